@@ -14,10 +14,19 @@ Drift is harmless, and keeps
 Whatever breaks one of these four rules fails, whichever bug has caused it. A failure is called damage, unless redrawn
 objects explain it.
 
-Similarity compares the structure of two frames: 1 for the same scene, and about 0 for different scenes. It is measured
-in the key frames, which are the first, the middle and the last. "Doublings" are the log2 of a ratio. In the comments on
-the limits, "drift reaches" gives the worst value among the 62 harmless pairs in reports/pairs, with which the limits
-were tuned.
+The checks read these fields of `Differences`:
+
+    alignments  for each key frame (the first, the middle and the last), how its structure fits the reference's. Its
+                `similarity` is 1 for the same scene, and about 0 for different scenes. `aligned` is the similarity once
+                the new frame is warped or flipped back. `shift` is how far the scene has moved, and `bend` is the part
+                of that which no move of the camera explains
+    by_frame    each frame's change in luma, chroma, detail and so on, by name
+    in_place    the changes in key frames that have not moved, compared place by place
+    timelines   for each of the two samples, every frame's mean colour and its difference from the frame before
+
+"Doublings" are the log2 of a ratio, and a "tone" is luma and chroma together. The limits were tuned on the 62 harmless
+pairs in reports/pairs. In the comments on them, "drift reaches" gives the worst value among those pairs. A "cache"
+there is a speed-up that reuses a network's outputs between steps.
 """
 
 from __future__ import annotations
@@ -63,17 +72,18 @@ MAX_GRID, MAX_LINE = 1.0, 0.45  # JPEG at quality 90 reaches 0.4, and a redrawn 
 SLACK = 1.5
 # 3. Regions
 MAX_REGION_TONE, MAX_REGION_DETAIL = 1.4, 1.1  # drift reaches 1.0 and 0.65, and a black tile has a tone of 1.7
-#: If a region differs in less than half of a clip, its excess may reach this value plus the clip's median excess. A
-#: limb that moves differently reaches 1.8.
+#: The wider limit for a region that differs in less than half of a clip (`_region_check`). A limb that moves
+#: differently reaches an excess of 1.8.
 BRIEF_REGION = 2.2
-# 4. Time. A step is a frame's mean difference from the frame before, and the distance is that from the reference.
+# 4. Time. A frame's "step" is its mean difference from the frame before it. Its "distance" is its mean difference from
+# the reference's frame.
 STEP_FLOOR = 0.15  # grey levels between two frames that compression alone causes
 MAX_SLOWING, MAX_SPEEDING = 2.0, 1.1  # doublings of one step; a limb that moves differently reaches 1.5 and 0.6
 MAX_SPEED = 0.7  # doublings of the median step; caches reach 0.3, and half the speed is 1
 MAX_FLASH = 3.0  # grey levels by which a channel's mean jumps; drift reaches 1.2
 MAX_SUDDEN, DISTANCE_FLOOR = 0.9, 2.0  # doublings of the distance in one step; drift reaches 0.35
-#: A frame is misplaced if it is this many times as far from the reference's frame at the same time as from the closest
-#: frame of the reference. The check fails if a quarter of the frames are misplaced. Drift reaches 1.05.
+#: Each new frame should resemble the reference's frame at the same time. It is misplaced if a frame at another time is
+#: closer by this factor. The check fails if a quarter of the frames are misplaced. Drift reaches 1.05.
 MAX_MISPLACED = 1.6
 
 #: The faults that redrawn objects can bring about, each with the largest excess that they explain. In the tuning pairs,
@@ -144,8 +154,12 @@ def damage_of(differences: Differences, tolerance: float = 1.0) -> list[Damage]:
 def rank_of(damage: Damage) -> int:
     """Return the rank by which failures are sorted; the lowest is named first.
 
-    FAULTS gives ranks 0 to 2 to the format, the scene and its geometry, and rank 5 to order, jumps and speed. All other
-    faults lie in between. Of these, a failure that names its frames tells more, and so comes earlier.
+    A fault that brings about others comes first. FAULTS fixes most ranks, and this function fills in the middle:
+
+        0 to 2  the format, the scene, and its geometry
+        3       any other fault that names its frames, and so tells the user more
+        4       any other fault
+        5       order, jumps and speed
     """
     if damage.fault.rank is not None:
         return damage.fault.rank
@@ -263,8 +277,8 @@ def _geometry_checks(differences: Differences) -> Iterator[_Check]:
 def _scene_excess(share: float) -> float:
     """Return the excess of a scene of which this share was redrawn.
 
-    The share and its limit are both turned into odds, share / (1 - share). A share cannot grow much beyond its limit,
-    but its odds can. So an unrelated scene still fails at a high tolerance.
+    An unrelated scene must fail even at a high tolerance. The plain quotient would not ensure that: a share of 0.9 is
+    only twice the limit of 0.45. So both are turned into odds, share / (1 - share), which gives 9 / 0.82 = 11.
     """
     odds = share / max(1 - share, 1 / CERTAIN)
     return odds * (1 - MAX_REDRAWN) / MAX_REDRAWN
@@ -309,14 +323,15 @@ def _in_place_checks(differences: Differences) -> Iterator[_Check]:
 def _region_check(differences: Differences, tolerance: float) -> _Check:
     """Check that each region has colours and detail that the reference has nearby (rule 3).
 
-    If most frames pass, the other frames are held against the wider limit for a brief difference, BRIEF_REGION.
+    A region may differ briefly without harm, as when a limb moves differently. So if most frames pass, the others get a
+    wider limit. With a median excess of 0.5, for example, a frame may reach an excess of BRIEF_REGION + 0.5 = 2.7.
     """
     values = differences.by_frame
     excess = np.maximum(values["region_tone"] / MAX_REGION_TONE, values["region_detail"] / MAX_REGION_DETAIL)
     median_excess = median(excess)
     if median_excess <= tolerance:  # most frames pass
         brief_excess = excess / (BRIEF_REGION + median_excess)
-        # Cap each frame at the median, which passes. A frame can then fail only by its `brief_excess`.
+        # The first term is at most the median, so it passes. A frame can thus fail only by its `brief_excess`.
         excess = np.maximum(np.minimum(excess, median_excess), brief_excess)
     worst = excess.argmax()
     place = float(values["x"][worst]), float(values["y"][worst])

@@ -37,7 +37,8 @@ NOT_AVERAGED = "not averaged"
 STALE = "stale.txt"  # the file beside a result that a later benchmark failed to replace (stale.py)
 STOPPED = "stopped"  # the key in the provenance that says why --until-decided has stopped the model
 HOW_TO_COMPLETE = "repeat its benchmark without --until-decided, which reuses the samples"
-#: What `Missing.command` says if no command would help: for unusable files, and for an optional network that failed.
+#: A missing metric normally comes with the command that would measure it. These texts stand there if no command would
+#: help: the first if the samples' files are unusable, and the second if an optional network has failed.
 CORRECT_FILES = "none: correct the files that Problems lists"
 MEND_NETWORK = "none: remove that cause, and repeat the command"
 
@@ -100,8 +101,9 @@ class Result:
     model       the model's name
     generation  how the samples were made: the content of generation.json
     provenance  how the samples were measured: versions, machine, networks and so on
-    expected    the number of prompts, which each metric's n should equal. Samples without prompts are split into
-                groups, which take the prompts' place (unpaired/saving.py)
+    expected    the number of prompts that were measured, and so the n of a metric that lacks no value. For a model
+                without prompts, it counts groups of samples instead (unpaired/saving.py)
+    missing     the suite's metrics that have no value at all
     problems    what went wrong, by the name of the sample, prompt or file, and then by metric
 
     Do not add a field: earlier versions of pdmd would refuse the file. Put new facts into `provenance` or `generation`.
@@ -140,7 +142,7 @@ class Result:
 
     @property
     def planned(self) -> int:
-        """The number of prompts, including those that an early stop has left out."""
+        """The number of prompts without an early stop. After 32 of 220 prompts, it is 220, and `expected` is 32."""
         return self.round.planned if self.round else self.expected
 
     @property
@@ -250,7 +252,8 @@ def from_json(row: Any, path: Path) -> Result:
 
 
 def _results_in(parsed: Any, path: Path) -> list[Result]:
-    """Check the parsed JSON of a file, and return its results in today's form."""
+    """Check the parsed JSON of a file, and return its results. Older results counted clips, and are converted to count
+    prompts."""
     version = parsed.get("schema_version") if isinstance(parsed, dict) else None
     if not isinstance(version, int):
         raise UserError(f"{path} is not a benchmark result: it has no schema_version")

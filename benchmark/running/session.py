@@ -1,15 +1,25 @@
 """Looks after everything around the steps of a benchmark run: checks, locks, ranks, GPU memory and progress bars.
 
-`make_results` in run.py opens a Session with `started`. It then calls `generate` and `folders_to_score`, and scores
-each folder inside `scoring`. An ordinary run does this once. With --until-decided it does so in several rounds, each
-with more prompts, and a Work says what one round covers.
-
-A run covers models, which pdmd samples, and "media", which are folders of samples that other tools have made. Each
+A run measures models, which pdmd samples, and "media", which are folders of samples that other tools have made. Each
 gets a result in a folder of its own. The base is the result that the others are judged against, and gates limit how
-much they may lose against it. "Networks" are always those of the metrics, such as RAFT. On a GPU they take turns with
-the models. A "test world" is a built-in toy domain, such as `sprites`.
+much they may lose against it. A "test world" is a built-in toy domain, such as `sprites`.
+
+`make_results` in run.py opens a Session with `started`, and then takes three steps:
+
+1. `generate` makes each model's samples.
+2. `folders_to_score` loads the metrics' networks, such as RAFT, and returns the folders of samples.
+3. Each folder is scored inside `scoring`.
+
+An ordinary run does this once. With --until-decided it does so in several rounds with more and more prompts, such as
+16, 32, 64, 128 and then all 220. Every round but the last is "early".
+
+"Networks" are always those of the metrics. If `shares_gpu` is true, they need the same GPU as the models, and the two
+take turns. The networks are first loaded for a trial, so that a problem shows before hours of sampling. They are
+unloaded for step 1, and loaded again in step 2.
 
 In a distributed run, all ranks make the same calls. They share the generating and the scoring, and rank 0 writes.
+`request.shard` has this process's `rank` and the `count` of ranks. `shard.gather(x)` returns the x of every rank, so
+`shard.gather(x)[0]` gives every rank the x of rank 0.
 """
 
 from __future__ import annotations
@@ -69,8 +79,9 @@ if TYPE_CHECKING:
 class Work:
     """What one round does.
 
-    `models` names the models that are sampled and scored. Each has the Round up to which it is sampled, or None for all
-    its prompts at once. `folders` hold the samples of other tools, which are only scored.
+    models   the models to sample and score, by name. Each maps to its Round, which says how many prompts it must have
+             by the end. None means all prompts: the model is not sampled in rounds
+    folders  the folders of media, which are only scored
     """
 
     models: Mapping[str, Round | None]
@@ -90,18 +101,19 @@ def started(request: Request, matched: Sequence[SampleFolder], gates: Gates | No
     if request.until_decided and request.base_file is None:
         raise UserError("until_decided needs a base; give the request a `base` or a `stored_base`")
     folders = [folder.named(name) for folder, name in zip(matched, request.media_names, strict=True)]
-    if request.first_frames and request.suite.frames != 1:
+    if request.first_frames and request.suite.frames != 1:  # image to video: note the image that each clip starts from
         folders = [with_inputs(folder, request.first_frames) for folder in folders]
-    request = with_chosen_flow(request, folders, gates)
+    request = with_chosen_flow(request, folders, gates)  # estimate optical flow as the base or the gates call for
     generations, networks = _prepare(request, folders, gates)
 
-    # `pdmd bench` writes reports, and locks all its results for the whole run. A comparison writes none. Several
-    # comparisons may need the same base at once, so they lock the result of a folder of media only inside `scoring`.
+    # Two commands must not write the same result at once. `pdmd bench` (`request.reports` is true) simply locks all its
+    # results for the whole run. A comparison (it is false) may share its base with other comparisons that run at the
+    # same time. So it locks only its models' results here, and `scoring` locks a result of media while it is scored.
     names_to_lock = request.names if request.reports else [model.name for model in request.models]
     with _locked(request, names_to_lock):
         if request.shard.rank == 0:
             for name in request.names:
-                make_room_for_result(request.out / name)
+                make_room_for_result(request.out / name)  # sets aside a baseline or a user's files
         yield Session(request, folders, {generation.model.name: generation for generation in generations}, networks)
 
 
@@ -139,8 +151,11 @@ class Session:
 
     @property
     def base(self) -> str | None:
-        """The name of the request's base, or else of a test world's teacher. In a test world, each other result gets
-        the Fréchet distance between its samples and those of this base."""
+        """The name of the result that the others refer to, or None.
+
+        It is the base that the request names. If the request names none, a test world's teacher serves as the base,
+        because a test world measures the Fréchet distance of each other result's samples from the base's.
+        """
         return self.request.base or _teacher_of_a_world(self.request)
 
     @property
@@ -171,8 +186,8 @@ class Session:
             if not is_in_memory(generation.model):  # it is loaded anew, and has to warm up again
                 earlier_timing.is_warm = False
             bar = add_bar(bars, f"{name}: samples{_rank_note(request)}")
-            # `working_on` blames any error on this model. But some command-line options are only refused once the model
-            # samples. `has_options` blames such a refusal on the command instead.
+            # `working_on` marks any error as a failure of this model. `has_options` exempts the model's refusal of a
+            # command-line option, such as --steps, since that is a mistake in the command.
             with working_on(name, has_options=True):
                 self.speeds[name] = _generate_model(generation, request, bar, self.warned, earlier_timing)
             self.generated[name] = round
@@ -202,13 +217,15 @@ class Session:
         return names
 
     def folders_to_score(self, work: Work, bars: Progress) -> list[tuple[SampleFolder, Update]]:
-        """Load the metrics' networks, and return each folder to score with its progress bar.
+        """Prepare the scoring of a round: load the metrics' networks, and return each folder with its progress bar.
 
-        The base comes first, because the other results refer to it. Only rank 0 gets the folders. The other ranks score
-        their shares during this call, and get an empty list.
+        The base comes first, because the other results refer to it.
+
+        Only rank 0 writes results, so only rank 0 gets the folders, and its caller enters `scoring` for each. The other
+        ranks must enter `scoring` with it to do their shares. They do so at the end of this call, and return [].
         """
         request, shard = self.request, self.request.shard
-        # If the ranks could not connect, each has a `count` of 1. Rank 0 then scores everything, and the rest are idle.
+        # If the ranks could not connect, each keeps its rank but has a `count` of 1. Rank 0 then scores everything.
         is_idle = shard.rank >= shard.count
         if is_idle:
             return []
@@ -240,8 +257,9 @@ class Session:
     def scoring(self, folder: SampleFolder, bar: Update) -> Iterator[tuple[Scorer, Update]]:
         """Yield the scorer and the progress bar for a folder, which is then scored inside the block.
 
-        In a distributed run, all ranks score their shares before the block begins, and the scorer has these scores in
-        its cache.
+        In a distributed run, the work is done on entering the block: each rank scores its share of the folder, and the
+        scores are gathered in the scorer's cache. Rank 0 then scores the whole folder inside the block, as a single
+        process would, and finds the scores in that cache.
         """
         request, shard = self.request, self.request.shard
         is_media = folder.name not in self.generations
@@ -269,8 +287,11 @@ class Session:
             return 0
 
     def _warn_of_replaced_results(self, work: Work) -> None:
-        """Warn if a student's first round, which has only some prompts, replaces a stored result of all prompts. A
-        table or a comparison may still need that result. Every model but the base counts as a student."""
+        """Warn if a round with few prompts is about to replace a complete result from an earlier command.
+
+        For example, a first round of 16 prompts overwrites a result of all 220, which a table or a comparison may still
+        need. The warning is given only for students, which here means all models but the base.
+        """
         for name, round in work.models.items():
             if round is None or not round.is_early:
                 continue
@@ -283,8 +304,7 @@ class Session:
     def _load_networks(self, may_continue: bool) -> None:
         """Wait for all ranks, and load the metrics' networks on this rank's device.
 
-        Usually the models leave the GPU first. `may_continue` says that a later round may sample them again. They then
-        stay if the GPU has room for the networks too, or if reloading them would run a user's code a second time.
+        Usually the models leave the GPU first. `may_continue` says that a later round may sample them again.
         """
         request, shard = self.request, self.request.shard
         if shares_gpu(request) and not _models_stay_on_gpu(request, may_continue):
@@ -292,7 +312,7 @@ class Session:
         shard.wait()  # until rank 0 has written the manifests, which list each model's samples
         if self.has_networks:
             return
-        failures = shard.gather(failures_in(self.networks))[0]  # those of rank 0
+        failures = shard.gather(failures_in(self.networks))[0]  # no rank retries what has failed on rank 0
         # Rank 0 has loaded the networks in `_prepare`, and has kept them unless the models needed the GPU.
         is_still_loaded = shard.rank == 0 and not shares_gpu(request)
         if not is_still_loaded:
@@ -306,8 +326,8 @@ class Session:
 def _models_stay_on_gpu(request: Request, may_continue: bool) -> bool:
     """Return whether the models stay loaded while the metrics' networks use the same GPU.
 
-    They leave unless a later round may sample them again (`may_continue`). In that case they stay if the GPU has room
-    for the networks too. They also stay if a model cannot be unloaded, as reloading it would run a user's code twice.
+    They can stay only if a later round may sample them again (`may_continue`), and then for either of two reasons. The
+    GPU has room for the networks too, or reloading a model would run a user's code a second time.
     """
     return may_continue and (has_free_room(request.device) or not all(map(can_unload, request.models)))
 
@@ -317,9 +337,8 @@ def _prepare(
 ) -> tuple[list[Generation], dict[str, Any]]:
     """Load and check everything that could fail before the first sample. Raises UserError for bad input.
 
-    Returns what each model has to generate, and the metrics' networks. Only rank 0 loads the networks here, to try them
-    out. If the models need the GPU first, the networks are freed again. The dict then holds only the errors of those
-    networks that have failed for another reason than a lack of memory.
+    Returns what each model has to generate, and the first value of `Session.networks`. Only rank 0 loads the networks
+    here, to try them out. If the models need the same GPU, the networks are then unloaded as in `_unload_networks`.
     """
     suite, shard = request.suite, request.shard
     networks = networks_for_trial(request, folders) if shard.rank == 0 else {}

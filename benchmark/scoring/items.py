@@ -65,7 +65,10 @@ class Item:
 
     @staticmethod
     def unreadable_clip(sample: Sample, metrics: Sequence[str], reason: str) -> Item:
-        """Return the item of a clip that cannot be read, with `reason` as the problem of all these metrics."""
+        """Return the item of a clip that cannot be read, with `reason` as the problem of all these metrics.
+
+        Like every clip, it has the fact "interval". That is 0 here, since no frames were compared.
+        """
         return replace(Item.of(sample), facts={"interval": 0}, problems=dict.fromkeys(metrics, reason))
 
 
@@ -129,9 +132,10 @@ def record(scored: Item | PromptScore, name: str, formula: Callable[[], float]) 
 
 
 def error_of(problem: str, prefix: str = "") -> ValueError:
-    """Return a sample's problem as an error, for the formula of its prompt to raise.
+    """Turn a sample's problem back into an error, to pass the problem on to its prompt.
 
-    A NetworkProblem becomes a NetworkError, so that `record` gives the prompt a NetworkProblem too.
+    If a prompt's metric needs a sample that has a problem, the metric's formula raises this error, and `record` stores
+    it as the prompt's problem. A NetworkProblem becomes a NetworkError, so that it keeps its kind on the way.
     """
     if isinstance(problem, NetworkProblem):
         return NetworkError(prefix + problem)

@@ -72,8 +72,10 @@ def generated(model: Model, name: str, seeds: range, encoder: Dinov2, batch_size
         progress(start, len(seeds))
         pixels, chunk_embeddings = _cached_or_new(model, seeds[start : start + CHUNK], encoder, batch_size)
         embeddings.append(chunk_embeddings)
+        # The shown images must be those of the first seeds, without a gap. A shipped set has the pixels of only its
+        # first 16 images. If it has embeddings of more, there is a gap, and no later image is shown.
         all_earlier_are_shown = len(shown) == start
-        if all_earlier_are_shown:  # the shown images must belong to the first seeds, without a gap
+        if all_earlier_are_shown:
             shown += list(pixels[: SHOWN - len(shown)])
     progress(len(seeds), len(seeds))
     return ImageSet(name, np.concatenate(embeddings), shown, shipped_set.provenance if shipped_set else None)
@@ -88,7 +90,7 @@ def generated_and_timed(
     with timing(model) as stopwatch:
         model.warm_up([""] * len(first_batch), first_batch)
         images = generated(model, name, seeds, encoder, batch_size, progress)
-        if not stopwatch.samples:
+        if not stopwatch.samples:  # all images were shipped or cached
             model.generate([""] * len(first_batch), first_batch)
     # This hash of what determines the first image lets a later run tell whether the stored speed still holds.
     first_sample = json_sha256([identity_without_path(model.identity), seeds[0]], sort_keys=True)

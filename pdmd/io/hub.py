@@ -55,8 +55,8 @@ USUAL_IN_FOLDER = (
 class HubError(UserError):
     """The hub refused a request, or did not answer it.
 
-    `status` is the HTTP status of the answer. It is None if there was no answer, and also if the repository is gated or
-    unknown.
+    `status` is the HTTP status of the answer, or None if there was no answer. It is also None if the repository is
+    gated or unknown, so that `look_up` does not mistake that refusal for a mirror's (NO_LISTING).
     """
 
     def __init__(self, message: str, status: int | None = None) -> None:
@@ -111,9 +111,10 @@ def split(name: str) -> tuple[str, str]:
 
 
 def pinned(name: str, pin: str) -> str:
-    """Return the hub id to load: `pin`, which is a recorded `Snapshot.pin`, if it belongs to the repository of `name`.
+    """Return the hub id that loads the same files as an earlier run did, even if the repository has changed since.
 
-    Returns `name` if the pin is empty or belongs to another repository, and also if `name` itself names a commit.
+    `pin` is the `Snapshot.pin` that the run has recorded. For the name "a/b" and the pin "a/b@COMMIT", the result is
+    the pin. It is `name` if the pin is empty or belongs to another repository, or if `name` has its own commit.
     """
     repository, revision = split(name)
     is_same_repository = HUB_ID.fullmatch(pin) and split(pin)[0] == repository
@@ -156,7 +157,8 @@ def _should_retry_download(error: Exception) -> bool:
     """Return whether a download has failed transiently, in a way that huggingface_hub has not retried already."""
     from huggingface_hub.errors import LocalEntryNotFoundError
 
-    # Recent versions of huggingface_hub retry a failed request for the file's metadata, a timeout and a rate limit.
+    # Recent versions of huggingface_hub retry three kinds of failure themselves: a timeout, a rate limit, and a failed
+    # request for the file's metadata. They report the last as LocalEntryNotFoundError, "not in the cache".
     lacks_metadata = isinstance(error.__cause__, LocalEntryNotFoundError)
     if hub_retries_downloads() and (lacks_metadata or is_timeout(error) or status_of(error) == TOO_MANY_REQUESTS):
         return False

@@ -80,7 +80,7 @@ def users_imports(
     cached_files_of = cache(_files_of)
     files = [file]
     seen = {file}
-    for importer in files:  # the list grows
+    for importer in files:  # newly found modules are appended, so their imports are followed too
         if importer is file and imports is not None:
             imports_to_follow = imports
         else:
@@ -124,8 +124,8 @@ def is_installed(module: Path) -> bool:
 def _is_users_module(module: Path, folder: Path | None) -> bool:
     """Return whether a module is not installed, and lies below `folder` if one is given.
 
-    With a folder, only the path below it is searched for "site-packages". So a virtual environment inside the folder
-    counts as installed, but the folder itself may lie in site-packages.
+    With a folder, only the part of the path below it decides whether the module is installed. For the folder /x,
+    /x/.venv/site-packages/a.py is installed. For the folder /site-packages/x, /site-packages/x/a.py is the user's.
     """
     if folder is None:
         return not is_installed(module)
@@ -182,12 +182,14 @@ def without_unused(
 ) -> list[ast.stmt]:
     """Return the statements that the `wanted` names need, directly or through other statements, in their order.
 
-    `defined` maps each statement to the names that it defines. A statement without any names is always needed.
-    `names_in` returns the names that a list of statements uses. For example, if `score` is wanted and calls `load`,
-    both functions are returned, and a function `plot` that neither of them names is left out.
+    For example, if `score` is wanted and calls `load`, both functions are returned. A function `plot` that neither of
+    them names is left out.
+
+    `defined` maps each statement to the names that it defines. A statement that defines nothing, such as a bare call,
+    is always needed. `names_in` returns the names that a list of statements uses.
     """
-    used_names = {*wanted, "*"}  # `from module import *` may define any name
-    unused = set(defined)
+    used_names = {*wanted, "*"}  # keeps `from module import *`, which may define any name
+    unused = set(defined)  # all at first; the loop below takes out the needed ones until it finds no more
 
     def is_needed(statement: ast.stmt) -> bool:
         names = defined[statement]
@@ -233,7 +235,8 @@ def imports_in(statements: Sequence[ast.AST]) -> list[Import]:
     """Return what these statements, and the statements inside them, import."""
     imports = []
     nodes = list(statements)
-    for node in nodes:  # the list grows; expressions are skipped, since they are most of a file
+    # Nested statements are appended to the list. `ast.walk` would also visit the expressions, which are most of a file.
+    for node in nodes:
         for field in "body", "orelse", "finalbody", "handlers", "cases":
             nodes += getattr(node, field, ())
         if isinstance(node, ast.Import):

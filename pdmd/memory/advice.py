@@ -8,9 +8,15 @@ The numbers come from estimate.py, and this module turns them into messages. It 
 Throughout, `size` holds the teacher's parameter counts, activations and FLOPs, and `processes` is the number of
 processes that train together, one for each GPU. "Room" is the memory or disk space that a run can use, in bytes.
 
-In the settings, `fake` is the critic and `fits` is the number of critic updates per student update. `probe_every` is
-the interval of validation. `context` is the number of processes that share one sample, and `accumulate` is the number
-of micro-batches in a batch. A teacher's "experts" are its denoisers, each for a range of noise levels.
+A teacher's "experts" are its denoisers, each for a range of noise levels. These settings of `config` appear below:
+
+    student, fake    whether the student and the critic (the fake score network) are trained in full, or as a "lora"
+    generator_steps  the number of training steps; each has one update of the student
+    fits             the number of critic updates in a step; it has nothing to do with fitting into memory
+    probe_every      the interval of validation; 0 turns validation off
+    context          the number of processes that share one sample
+    accumulate       the number of micro-batches in a batch; `rows_at_once` gives the samples in one micro-batch
+    keep             the number of checkpoints that stay on disk
 """
 
 from __future__ import annotations
@@ -66,8 +72,8 @@ SAVINGS: dict[str, Any] = {
 CHEAP_GPU_HOURS = 24.0
 #: Two of those suggestions: the default batch size, and as few critic updates as the toy teacher `sprites` gets.
 CHEAPER_BATCH, CHEAPER_CRITIC_UPDATES = 16, 1
-#: `keep_attention` is worth setting if it saves at least MIN_SAVING of a step's FLOPs. Settings that trade memory for
-#: speed may fill at most SAFE_SHARE of the memory, because the estimate of memory can be a fifth too low.
+#: MIN_SAVING is the share of a step's FLOPs that the setting `keep_attention` must save to be worth its memory.
+#: SAFE_SHARE is the share of the memory that may be filled to gain speed, since the estimate can be a fifth too low.
 MIN_SAVING, SAFE_SHARE = 0.03, 0.8
 #: How many prompts are shown, and how much of each.
 SHOWN_PROMPTS, SHOWN_CHARACTERS = 3, 60
@@ -83,8 +89,9 @@ DISK_LABELS = {
     "embedding_bytes": "the cache of encoded prompts",
 }
 
-#: (device, number of processes) -> the bytes of the device's memory that each process can use. A parameter `room` of
-#: this type hides the imported function `room`, so that the caller can ask about another machine than this one.
+#: A function that describes a machine's memory: (device, number of processes) -> the bytes that each process can use.
+#: The imported `room` describes this machine. The functions that search for a run that fits take a parameter `room`
+#: instead, so that a dry run can pass them an imagined machine, such as one with H100s.
 Room = Callable[[str, int], float]
 
 
@@ -115,7 +122,7 @@ def check(size: Size, config: Config, resumed: bool = False) -> str | None:
 def check_disk(size: Size, config: Config, folder: Path) -> str | None:
     """Return a warning if a run probably needs more space than is free on the disk of its `folder`, else None.
 
-    Raises UserError if the run would not fit even if it kept only one checkpoint.
+    If keeping only one checkpoint is enough, the warning suggests that. Raises UserError if even that is too much.
     """
     free, needed = disk_room(folder), disk_needs(size, config)
     checkpoint, _ = estimate.on_disk(size, config)
@@ -128,8 +135,8 @@ def check_disk(size: Size, config: Config, folder: Path) -> str | None:
     if disk_needs(size, replace(config, keep=1)) <= free:
         return f"{message}; make room, or add --set keep=1"
     message += "; make room, or name another disk with --out"
-    # A LoRA that is merged into the teacher is saved with a LoRA student. Its size is only an estimate, so it is left
-    # out here and cannot be the reason to refuse a run.
+    # Refuse only a run that certainly does not fit. `teacher_lora`, the user's LoRA for the teacher, is saved with
+    # a LoRA student, but its size is only an estimate. So leave it out, and merely warn if the rest fits.
     least_needed = disk_needs(size, replace(config, keep=1, teacher_lora=""))
     if least_needed > free:
         raise UserError(message)
@@ -209,7 +216,8 @@ def _busy_processes(config: Config, processes: int) -> int:
 def published_student_advice(config: Config) -> str | None:
     """Return a line that suggests trying an already published student of the teacher.
 
-    Return None if pdmd knows of no such student, or if the run starts from the user's own LoRA or student.
+    Return None if pdmd knows of no such student, or if the run starts from the user's own LoRA or student. If the
+    student has an `obstacle` that keeps pdmd from sampling it, the line points to its makers' program.
     """
     student = student_of(HUB_IDS.get(config.teacher, config.teacher))
     if not student or config.teacher_lora or config.start_from:
@@ -292,7 +300,7 @@ def settings_that_save(size: Size, config: Config, processes: int, room: Room, r
     """Return settings that save memory, such as {"dtype": "bfloat16", "checkpointing": True}.
 
     The SAVINGS are tried in order, and each is kept if it helps, until the run fits. The run may still be too large
-    with all of them.
+    with all of them. A `resumed` run may change only the settings in ON_RESUME.
     """
     samples_per_process = max(1, config.batch * config.context // processes)
     savings = SAVINGS | {"accumulate": samples_per_process}  # one sample in each micro-batch
@@ -357,6 +365,7 @@ def what_would_fit(size: Size, config: Config, processes: int, local_processes: 
         if count == processes:  # the run as it was started
             return room(device, local_processes)
         most_on_this_machine = max(1, torch.cuda.device_count()) if on_gpu else count
+        # The processes on one machine share its host memory. Any processes beyond its GPUs would run elsewhere.
         return room(device, min(count, most_on_this_machine))
 
     changes = settings_that_save(size, config, processes, room_here, resumed)
@@ -570,7 +579,7 @@ def _larger_micro_batches(size: Size, config: Config, processes: int, by_gpu: Ma
 
     An example is {"--set accumulate=4": "4 at a time on A100, H100"}. `by_gpu` is "on" in the result of `requirements`.
     """
-    if not size.gains_from_batches:
+    if not size.gains_from_batches:  # only some teachers with small samples get faster in larger micro-batches
         return {}
     gpus_by_micro_batch: dict[int, list[str]] = {}
     for name, on_gpu in by_gpu.items():
@@ -597,7 +606,7 @@ def _cheaper_options(
         "dtype": "bfloat16",
         "batch": max(CHEAPER_BATCH, processes),
         "fits": CHEAPER_CRITIC_UPDATES,
-        "reuse_sample": True,
+        "reuse_sample": True,  # the last critic update reuses the student's samples, which saves a rollout
     }
     options = {}
     for key, value in settings.items():

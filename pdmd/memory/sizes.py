@@ -39,16 +39,20 @@ if TYPE_CHECKING:  # they load diffusers
 
 #: The length of a prompt in tokens, which the formulas assume.
 PROMPT_TOKENS = 512
-#: An autoencoder's memory while it decodes, in bytes for each pixel of a frame and each channel of its layers of the
-#: highest resolution. Measured on the GPU that the tests simulate. PATCHED is for an autoencoder with a `patch_size`.
+#: Decoding takes this many bytes, times the pixels of a frame, times the channels of the autoencoder's layers of the
+#: highest resolution. The factor depends on the autoencoder's class, and DECODER_BYTES_PATCHED is for an autoencoder
+#: with a `patch_size`. They were measured on the GPU that the tests simulate.
 DECODER_BYTES = {"AutoencoderKLWan": 213, "AutoencoderKLQwenImage": 72}
 DECODER_BYTES_DEFAULT, DECODER_BYTES_PATCHED = 24, 90
 #: The memory for encoding the first frame of image-to-video, as a share of the memory for decoding. The first share
 #: applies if the frame is encoded with grey frames after it, and the second if it is encoded by itself.
 ENCODER_SHARE, ENCODER_SHARE_ONE_FRAME = 0.7, 0.085
-#: The memory of a transformer block, by dtype. The three pairs are for what the block saves for the backward pass, what
-#: it takes during that pass, and what it takes without gradient. A pair (a, b) means a * hidden size + b * feed-forward
-#: size bytes for each token. They were simulated on Wan2.1, and tests/memory/test_simulated_gpu.py checks them.
+#: The memory of a transformer block, by dtype. A pair (a, b) stands for a * hidden size + b * feed-forward size bytes
+#: for each token. The three pairs are:
+#:   1. what the block saves for the backward pass;
+#:   2. what it takes during the backward pass;
+#:   3. what it takes during a forward pass without gradient.
+#: They were simulated on Wan2.1, and tests/memory/test_simulated_gpu.py checks them.
 BLOCK_BYTES = {"bfloat16": ((46, 4), (58, 6), (15, 5)), "float32": ((60, 8), (84, 14), (30, 10))}
 #: The extra bytes for each token and channel if each token has its own noise level.
 LEVEL_BYTES = 68
@@ -94,7 +98,7 @@ class Size:
     pixels: int = 0  # of a clip
     domain: str = ""  # what its prompts are about: "open", or the name of a toy world
     frames: int = 1  # of a clip
-    guided: bool = True  # whether a step of the teacher takes two passes
+    guided: bool = True  # whether a step of the teacher takes two passes, for CFG
     gains_from_batches: bool = False  # whether it is a stock teacher whose samples are small enough to batch
     token_limits: Sequence[TokenLimit] = field(default=(), compare=False)  # of a counted teacher's text encoders
     smaller: tuple[Size, ...] = ()  # for a run with several resolutions: the sizes at all but the largest
@@ -158,8 +162,9 @@ def size_by_formulas(blueprint: Blueprint, overrides: Mapping[str, Any] | None =
             first_frame_latent = extra_channels * math.prod(latent_shape[1:])
             first_frame_bytes = ENCODER_SHARE * decoding
 
-    # `adapted_layers` get a LoRA, and `block_layers` make up the FLOPs. A built-in family adapts all linear layers of
-    # the blocks, so its pattern finds both. A user's family may adapt fewer, so the FLOPs prefer the built-in pattern.
+    # The size of a LoRA depends on the layers that it adapts, which the pattern `family.adapted_layers` matches. The
+    # FLOPs depend on all linear layers of the blocks. A built-in family adapts exactly those, so its pattern finds them
+    # too, even if a user's family for the same pipeline adapts fewer.
     adapted_layers = _linear_layers(net, family.adapted_layers)
     built_in_family = WITH_FORMULAS.get(blueprint.pipeline, family)
     block_layers = _linear_layers(net, built_in_family.adapted_layers)
@@ -247,12 +252,14 @@ def size_of(source: ModelSource, overrides: Mapping[str, Any] | None = None) -> 
     overrides = overrides or {}
     family = family_of(model, overrides)
     with explained(f"cannot read the size of {source.name}"):
+        # FAMILIES has all families, by the name of the pipeline's class. A stock teacher's class is not among them.
         has_tested_formulas = family in FAMILIES.values() and model.files.class_name in WITH_FORMULAS
         if has_tested_formulas:
             size = size_by_formulas(model.blueprint, {**model.settings, **overrides})
         else:
             size = _counted_or_guessed(model, family, overrides)
     size = replace(size, needs_download=model.needs_download)
+    # A student may divide the noise levels among its experts differently than its base does.
     return replace(size, bounds=tuple(model.student.bounds)) if model.student else size
 
 
@@ -296,8 +303,9 @@ def size_of_run(source: ModelSource, config: Config) -> Size:
 def counted_size(teacher: PipelineTeacher, counts: Counts) -> Size:
     """Return a teacher's sizes from the `counts` of running it without weights.
 
-    Of the activations, only those that are saved for the backward pass in float32 were counted. The others are assumed
-    to be in the same proportion to them as in a usual transformer block.
+    A `Size` needs four amounts of activations in each dtype. The counts have only two of them, `saved` and
+    `block_saved`, and only in float32. So this function finds the usual transformer that would save the same bytes, and
+    takes all amounts from `block_activations` for that transformer.
     """
     from pdmd.teachers.families.stock.batches import LARGEST_JOINED_LATENT
     from pdmd.teachers.families.stock.teacher import StockTeacher
@@ -306,8 +314,7 @@ def counted_size(teacher: PipelineTeacher, counts: Counts) -> Size:
     is_stock = isinstance(teacher, StockTeacher)  # it runs its pipeline's own loop
     takes_image = settings.image if is_stock else teacher.first_frames
 
-    # Find the `hidden` and `blocks` for which the formulas would give the counted bytes. They assume a usual
-    # transformer, whose feed-forward size is four times its hidden size.
+    # Solve `block_activations` for `hidden` and `blocks`. A usual feed-forward size is four times the hidden size.
     saved_per_hidden_element = block_activations("float32", hidden=1, feed_forward=4, blocks=1).saved
     hidden = counts.block_saved / saved_per_hidden_element
     blocks = counts.saved / counts.block_saved

@@ -124,7 +124,7 @@ def _ids(rows: Sequence[Mapping[str, Any]]) -> list[Any]:
 
     1. The column `id`, if any row has it. The caller checks these ids.
     2. The stems of the column `file_name`, if they are valid ids and all differ: "cat" for clips/cat.mp4.
-    3. The same with their folders: "clips_cat".
+    3. These stems with the names of their folders in front: "clips_cat".
     4. The numbers p001, p002 and so on.
     """
     if any("id" in row for row in rows):

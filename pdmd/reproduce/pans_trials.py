@@ -1,8 +1,14 @@
 """Trains and measures the models of the pages `fast-motion` and `diversity`, as their protocols in reports/paper say.
 
-These pages compare distillation methods on `pans`, a test world whose camera pans quickly. A model, or `Subject`, is
-either a `Teacher` or a `Trial`, which is one student. A model can be measured in several ways, and the parameter `way`
-chooses one: LATENTS, DIS, RAFT, LPIPS or DINOV2.
+These pages compare distillation methods on `pans`, a test world whose camera pans quickly. Its latents hold the
+camera's path, so a clip's "true" speed, blur and diversity can be read from them, without an estimator.
+
+A model, or `Subject`, is either a `Teacher` or a `Trial`, which is one student. The parameter `way` says how a model is
+measured:
+
+    LATENTS        its true speed and blur
+    DIS, RAFT      its motion by the benchmark's motion suite, with this estimator of optical flow
+    LPIPS, DINOV2  its diversity by this network. LPIPS also measures the true diversity
 
 The entry point is `measured`, which returns saved values, and trains and measures whatever is missing. Each measurement
 is a line in OUT/results/PAGE.jsonl, so a later run continues with the missing measurements, and several processes can
@@ -49,11 +55,9 @@ from .tables import FAST_MOTION
 CLIPS = 2400
 #: The blur is also read after this share of the updates, to see whether it has settled.
 EARLIER_SHARE = 5 / 6
-#: The ways to measure a model's motion: exactly from its latents, or by the benchmark's motion suite with either
-#: estimator of optical flow.
+#: The ways to measure a model's motion.
 LATENTS, DIS, RAFT = "latents", "dis", "raft"
-#: The ways to measure a model's diversity, named by their networks. The way LPIPS also measures the true diversity,
-#: from the latents.
+#: The ways to measure a model's diversity. Each is also the name of its network.
 LPIPS, DINOV2 = "lpips_trunk", "dinov2"
 PANS_DIVERSITY = "diversity"  # the name of the page on diversity, and of its file of results
 #: The metrics that are kept of a run of the motion suite.
@@ -129,11 +133,11 @@ class Trial:
         budget = training_compute(_config("phased", options.overrides))
         chosen = {**self.row.settings, "lr": self.lr, "seed": self.seed, "probe_every": 0}
         config = replace(_config(self.row.method, options.overrides), **chosen)
-        # A warm start has a fixed length, so the compute is not quite proportional to the updates. Scaling a second
-        # time comes closer to the budget.
+        # Some methods begin with a warm start, whose compute does not grow with the updates. So one scaling misses
+        # the budget a little, and a second comes closer.
         for _ in range(2):
             config = replace(config, generator_steps=round(config.generator_steps * budget / training_compute(config)))
-        # `_measure_latents` reads the earlier blur from this checkpoint.
+        # Save a checkpoint after EARLIER_SHARE of the updates, so that `_measure_latents` can read its blur.
         return replace(config, checkpoint_every=max(1, round(EARLIER_SHARE * config.generator_steps)))
 
     def settings(self, options: ReproduceOptions) -> dict[str, Any]:
@@ -286,7 +290,8 @@ def _measure_by_suite(options: ReproduceOptions, subject: Subject, way: str) -> 
 def _measure_diversity(options: ReproduceOptions, subject: Subject, way: str) -> Values:
     """Return the measures of diversity by the network `way`, whose weights must be in the options.
 
-    The network sees `decoded_clips` clips of each prompt. The true diversity needs no decoding, and uses LATENT_CLIPS.
+    The network sees only a few decoded clips of each prompt. The way LPIPS also measures the true diversity, which
+    needs no decoding. So it draws many more latents, LATENT_CLIPS, and decodes only some of them.
     """
     network = _network(way, options.weights[way])
     model = subject.load(options)

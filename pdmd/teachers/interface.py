@@ -39,8 +39,8 @@ if TYPE_CHECKING:  # commands refuse bad input before they load torch
 References: TypeAlias = "np.ndarray | tuple[np.ndarray, ...]"
 #: The images of some prompts; None if the prompts have none.
 Images = Sequence[References] | None
-#: The names of built-in teachers, which need no download. The built-in `pans` is a torch module, so it is listed in
-#: BUILT_IN_MODULES instead.
+#: The names of small teachers that come with pdmd, and need no download. One more, `pans`, is a plain torch module and
+#: is listed elsewhere, in BUILT_IN_MODULES.
 EMBEDDED = ("sprites", "sprites-i2v", "mixture")
 #: The kinds of models: the built-in Gaussian mixture, an unconditional U-Net, a diffusers pipeline, and a torch module
 #: wrapped in a FlowModel. The first two take no prompts, and their `Teacher.domain` is the name of their kind.
@@ -52,8 +52,9 @@ Guidance = float | Sequence[float]
 #: The guidance scales that mean "no guidance". Model cards write either number, although w = 0 taken literally would
 #: drop the prompt.
 GUIDANCE_OFF = (1.0, 0.0)
-#: The three orders in which a seed's random numbers may fill a latent: the pipeline's own order; token by token; and
-#: pixel by pixel, before the latent is packed into tokens. Results record the order.
+#: One seed gives different noise if its random numbers fill the latent in another order, so results record the order.
+#: AS_PIPELINE is the order of the model's own pipeline. AS_TOKENS fills the latent token by token. AS_PIXELS fills it
+#: pixel by pixel, before it is packed into tokens.
 AS_PIPELINE, AS_TOKENS, AS_PIXELS = "pipeline", "tokens", "pixels"
 Dtype = Literal["float32", "bfloat16"]
 DTYPES = get_args(Dtype)
@@ -180,16 +181,20 @@ class Compute:
 
     @property
     def stated(self) -> dict[str, str]:
-        """The entries "dtype" and "device" for a model's identity. A default, float32 or the CPU, is left out."""
+        """The settings that a model's identity must state: "dtype" and "device", unless they have their defaults.
+
+        For example, it is {"dtype": "bfloat16"} for bfloat16 on the CPU, and {} for float32 on the CPU.
+        """
         settings = {"dtype": self.dtype, "device": self.device}
         return {key: value for key, value in settings.items() if value != getattr(Compute, key)}
 
     def stated_with(self, weights: Mapping[str, Any]) -> dict[str, str]:
-        """Return `stated`, with a further entry "rounding" for a model into which a LoRA is merged in bfloat16.
+        """Return `stated` for a model with these `weights`, marked if a LoRA is merged into them in bfloat16.
 
-        `weights` is the identity of the model's weights, which has the key "fine_tune" if a LoRA is merged into them.
-        Version 0.4.0 lost a part of each LoRA that it merged in bfloat16. The further entry gives such a model a new
-        identity, so that the samples which that version made are not reused.
+        Version 0.4.0 lost a part of such a LoRA to rounding, so the samples that it made must not be reused. The mark,
+        an entry "rounding", gives the model a new identity, which those samples do not match.
+
+        `weights` is the identity of the model's weights. It has the key "fine_tune" if a LoRA is merged into them.
         """
         is_rounded = "fine_tune" in weights and self.dtype == "bfloat16"
         return self.stated | ({"rounding": "stochastic"} if is_rounded else {})
@@ -263,12 +268,13 @@ class Teacher(protocol.Teacher, Protocol):
     pin: str = ""
     #: Whether pdmd can choose the fastest attention backend for the whole network by timing just one of its blocks.
     tunable: bool = False
-    #: Whether each prompt needs an image: the image to edit, or the first frame of a clip of `frames` frames.
+    #: Whether each prompt needs an image. It is a clip's first frame or, despite the name, the image to edit.
     first_frames: bool = False
     #: Whether a prompt may have several images.
     several_references: bool = False
-    #: The height and width of the samples, if the prompts have images, and whether the model's settings state them.
+    #: The height and width of the samples, for a teacher whose prompts have images.
     size: tuple[int, int] = (0, 0)
+    #: Whether the model's settings state a size. If not, an editing model may take its shape from the prompts' images.
     size_is_set: bool = True
     #: The teacher's networks, if it has any. Each expert covers its own range of noise levels.
     experts: Sequence[nn.Module] = ()
@@ -277,7 +283,7 @@ class Teacher(protocol.Teacher, Protocol):
     roomy: bool = attribute_alias("experts_fit_on_device")  # its name up to 0.8.0
     #: The order in which a seed's random numbers fill its latents: AS_PIPELINE, AS_TOKENS or AS_PIXELS.
     noise_order: str = AS_PIPELINE
-    #: What `check_parity` has shown, as a line for the log.
+    #: A line for the log that says how `check_parity` has confirmed that the teacher matches its pipeline.
     proof: str = ""
     #: The names of the parameters that stay frozen in its students and critics.
     frozen_parameters: Collection[str] = ()
@@ -386,7 +392,10 @@ class Teacher(protocol.Teacher, Protocol):
         return
 
     def store(self, prompts: Sequence[str], images: Images, progress: Update | None) -> bool:
-        """Encode the prompts that the disk cache lacks, and add them to it. Return whether `encode` uses that cache."""
+        """Fill the disk cache of encoded prompts with those of these prompts that it lacks.
+
+        Returns whether `encode` uses such a cache. By default it does not, and nothing is stored.
+        """
         return False
 
     def token_limits(self) -> list[TokenLimit]:
@@ -450,17 +459,21 @@ class Teacher(protocol.Teacher, Protocol):
         resolve_name("pdmd.teachers.load:save_new_student")(self, experts, grid, steps, folder)
 
     def for_saving(self, on_cpu: Teacher) -> Teacher:
-        """Return the teacher that saves the student of a run whose networks are sharded over several processes.
+        """Return the teacher on which to call `write_student`, in a run whose networks are sharded over processes.
 
-        By default that is `on_cpu`: this teacher loaded a second time, on the CPU and without `check_parity`.
+        This teacher's own weights are then split among the processes. So the caller has loaded the model a second time,
+        on the CPU and without `check_parity`, and passes it as `on_cpu`. By default, that copy is returned.
         """
         return on_cpu
 
     # Offloading to the CPU. Only teachers whose networks may not fit on the device together override these methods.
 
     def keep_on_device(self, nets: Sequence[nn.Module], others: Sequence[nn.Module], t: float | None = None) -> None:
-        """Keep `nets` and the teacher's expert for noise level t on the device. `others` and the teacher's other
-        experts are offloaded to the CPU, and move to the device only while they run."""
+        """Choose which networks stay on the device: `nets`, and the teacher's expert for noise level t.
+
+        The networks in `others` and the teacher's remaining experts wait on the CPU, and move to the device only while
+        they run.
+        """
         return
 
     def keep_all_if_they_fit(self) -> None:

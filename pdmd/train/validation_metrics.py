@@ -32,12 +32,14 @@ from pdmd.trainees import Nets, nothing
 GREY_LEVEL = 1 / 255
 #: A change of up to this many grey levels does not count as motion: an autoencoder makes still clips flicker that much.
 FLICKER = 16
-#: If the teacher's `motion` or `following` is below this value, there is too little of it for the student to lose.
+#: The floors of `motion` and `following` (see `Limits`). A teacher below its floor hardly moves, or hardly follows its
+#: prompts, so a student cannot be blamed for having even less.
 CLEAR_MOTION, CLEAR_FOLLOWING = 0.1 * GREY_LEVEL, 0.3
 #: A difference from the teacher counts only if it exceeds this many standard errors (reports/gates/validation.md).
 STANDARD_ERRORS = 1.5
-#: A mark that is logged with the teacher's metrics, to say that `motion` is measured in pixels. Up to version 0.4.0 it
-#: was measured in latents, and there was no mark. The mark is a number, like every value in the log.
+#: Up to version 0.4.0, `motion` was measured in latents, and such values cannot be compared with today's, in pixels. So
+#: a run logs this mark with the teacher's metrics, and `read` rejects rows without it. It is a number, like every value
+#: in the log.
 MOTION_IN = {"teacher/motion_in_pixels": 1}
 #: The same mark as version 0.5.0 wrote it.
 MOTION_IN_AS_TEXT = {"teacher/motion_in": "pixels"}
@@ -65,9 +67,11 @@ class Limits:
     floor: float = GREY_LEVEL
 
 
-#: The limits of each metric. For scale: training with SGTS (rollouts that stop after a random number of steps) keeps
-#: only about half of the motion, both on `pans` and in Phased DMD's paper. Good students of `sprites` reach 1.44 times
-#: the colour, because they choose other scenes (the pictures in reports/paper at commit 9f7d2f62).
+#: The limits of each metric, which `ValidationMetrics` below defines. Two observations give a sense of scale:
+#: - Training with SGTS (rollouts that stop after a random number of steps) keeps only about half of the motion, both on
+#:   `pans` and in Phased DMD's paper. That is below the limit.
+#: - Good students of `sprites` reach 1.44 times the colour, because they choose other scenes (the pictures in
+#:   reports/paper at commit 9f7d2f62). That is within the limit.
 LIMITS = {
     "distance": Limits("diversity", 0.6, "collapsing", 1.75, "adding grain"),
     "motion": Limits("motion", 0.6, "slowing down", 3.0, "flickering or adding grain", CLEAR_MOTION),
@@ -88,7 +92,8 @@ class ValidationMetrics:
     motion     the mean change of a pixel from frame to frame, without flicker, from 0 to 1; 0 for images
     colour     the mean difference between a pixel's largest and smallest channel, from 0 to 1
     contrast   the mean standard deviation of a frame's grey values, from 0 to 1
-    fidelity   the share of the prompts' attributes that the samples show; None outside the built-in test world
+    fidelity   prompt accuracy: the share of the prompts' attributes that the samples show. It can only be read in the
+               built-in test world, and is None elsewhere
     following  how well the samples follow their prompts, as the teacher judges it: 0 if they ignore them, 1 for the
                teacher's samples without CFG, and more with CFG
     errors     the standard errors of these metrics, by name; runs that began before version 0.7.0 have none
@@ -188,8 +193,8 @@ def _ratio(name: str, value: float, expected: float) -> float:
         # student is above the floor.
         value, expected = max(value, floor), floor
     if name == "following":
-        # Any value between the teacher's without CFG (1) and with CFG (`expected`) is fine, and gets the ratio 1. A
-        # value outside this range is compared with the nearer end.
+        # The teacher scores 1 without CFG, and `expected` with CFG, say 2. A student anywhere between is fine, and gets
+        # the ratio 1. Any other student is compared with the nearer end: 0.5 gets 0.5 / 1, and 3 gets 3 / 2.
         expected = float(np.clip(value, min(expected, 1.0), max(expected, 1.0)))
     return value / expected
 

@@ -80,7 +80,10 @@ class SuiteWork:
 
 
 def work_of(request: Request, any_batch_size: bool) -> SuiteWork:
-    """Return what each of a request's models has to sample. Raises UserError if their prompts cannot be read."""
+    """Return what each of a request's models has to sample. Raises UserError if their prompts cannot be read.
+
+    With `any_batch_size`, existing samples count as reusable whatever the batch size that they were made with.
+    """
     suite = request.suite
     most_prompts = 0
     first_round: list[Work] = []
@@ -113,8 +116,10 @@ def _work_for_prompts(model: PlannedModel, suite: Suite, ids: frozenset[str], ex
 def dry_run(requests: Sequence[Request], device: str, dtype: str, any_batch_size: bool) -> list[str]:
     """Return the lines that `pdmd bench --dry-run` prints. The times are for GPUs that compute in `dtype`.
 
-    `any_batch_size` says that the batch size is not known, because the GPU that would decide it is in another machine.
-    Existing samples then count as reusable whatever their batch size was.
+    There is one request for each suite, and all have the same models and media.
+
+    Existing samples are normally reused only if they were made with the same batch size. But the batch size may depend
+    on a GPU in another machine, so that a dry run cannot know it. `any_batch_size` then counts them all as reusable.
     """
     models = cast(Sequence[PlannedModel], requests[0].models)
     lines = []

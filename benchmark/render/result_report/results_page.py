@@ -7,6 +7,10 @@ samples. The pages of a comparison and of a history use `gallery` too.
 A result is one model's benchmark. A label is the name under which the page shows that model. Of several results, the
 first is the base, and the others are the students that are compared with it. The opening is the row of samples at the
 top of the page. "Flow" is optical flow, the measure of motion.
+
+An "ordinary" prompt is one whose values are near the median, so that it gives a fair impression of a model. The
+"candidates" of a gallery are pairs of a heading and its prompt ids, with the best examples first. `each_once` cuts them
+down to the groups that are shown.
 """
 
 from __future__ import annotations
@@ -121,8 +125,10 @@ def _metric_names(results: Iterable[Result]) -> list[str]:
 
 
 def _prompt_means(saved: Mapping[str, SavedResult], names: Sequence[str]) -> tuple[Means, Means]:
-    """Return each prompt's means twice: for all prompts, and for only those that count towards their result's overall
-    mean. That mean leaves out prompts whose samples have another size or frame rate."""
+    """Return the `Means` of all prompts, and the `Means` of only those prompts that count in a result's overall mean.
+
+    A prompt does not count there if its samples have an odd size or frame rate. The histograms leave it out too.
+    """
     means, averaged_means = {}, {}
     for label, entry in saved.items():
         by_metric = {name: shown_values(entry, name) for name in names}
@@ -160,7 +166,7 @@ def _groups_to_show(
 def _opening(saved: Mapping[str, SavedResult], ordinary: Sequence[str], overview: Overview | None) -> Opening:
     """Choose the row of samples at the top of the page. Of several models, those with the worst verdicts come first."""
     ordered = overview.worst_first if overview else saved
-    if overview and overview.featured:
+    if overview and overview.featured:  # begin with the `evidence`: the prompts that best show one student's faults
         return choose_opening(ordered, ordinary, overview.featured.evidence, overview.featured.label)
     return choose_opening(ordered, ordinary, evidence={}, failed="")
 
@@ -168,8 +174,8 @@ def _opening(saved: Mapping[str, SavedResult], ordinary: Sequence[str], overview
 def shown_values(saved: SavedResult, metric: str) -> Values:
     """Return the values of a metric that a page may show for single prompts.
 
-    An unconditional model has none, because its metrics describe the whole set of samples. The values that it stores
-    for each group are the jackknife's pseudo-values, which mean nothing alone.
+    An unconditional model has none, because its metrics describe the whole set of samples. Its result does store a
+    number for each group of samples, but only to compute the interval (a jackknife). Alone, that number means nothing.
     """
     return values(saved, metric) if saved.result.has_prompts else Values({}, {}, {}, {}, {})
 
@@ -220,9 +226,12 @@ def _first_sample_values(saved: SavedResult, name: str, means: Mapping[str, floa
 def nearest_to_median(by_label: Means, name: str) -> list[str]:
     """Return the ids of the prompts that all models have, from the most to the least ordinary in the metric `name`.
 
-    A prompt is ordinary if each student's change from the base is close to that student's median change. With a single
-    model, a prompt is ordinary if its value is close to the median. The quarter of the prompts with the base's lowest
-    values comes last, because a slow clip hides a change.
+    A prompt is ordinary if it shows what the students usually do. For example, if a student keeps 70 % of the base's
+    motion in the median, a prompt on which it keeps 72 % comes before prompts on which it keeps 40 % or 100 %. With
+    several students, these distances from the median are added up. With a single model there is no change to look at,
+    so the prompt's value itself should be close to the median.
+
+    The quarter of the prompts with the base's lowest values comes last. A loss of motion is hard to see in a slow clip.
     """
     ids = list(mean_over_models(by_label, name))
     rows = []
@@ -342,8 +351,8 @@ def by_motion(by_label: Means, texts: Mapping[str, str], artefacts: Mapping[str,
     candidates = [(f"Clips that {artefact}", ids) for artefact, ids in artefacts.items()]
     candidates += _extreme_clips(by_label, names, flow_metric, with_artefacts)
 
-    # Take the ordinary clips from the half of the prompts that is nearest to the median. Avoid clips that have an
-    # artefact, and clips that another heading shows.
+    # Find the ordinary clips. Start from the half of the prompts that is nearest to the median. Drop the clips with
+    # artefacts (if none is left, fall back to all prompts), and then the clips that another heading shows.
     nearest = nearest_to_median(by_label, flow_metric) if flow_metric else list(texts)
     nearer_half = nearest[: (len(nearest) + 1) // 2]
     near_median = [prompt_id for prompt_id in nearer_half if prompt_id not in with_artefacts] or nearest

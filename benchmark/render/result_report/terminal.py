@@ -5,6 +5,13 @@ models get their `Overview` (overview.py): a verdict for each student, and one t
 first, the base. A column such as "sharpness kept" is a "share": the model's value as a percentage of the base's. A
 "head" is the title of a column. "The paper" is Phased DMD, whose metrics pdmd measures if it has their networks.
 
+An overview is printed in this order:
+
+1. the `answers`: for each student, a headline with its verdict, and a list of remarks on it;
+2. the table;
+3. the notes, which here means all further lines of facts below the table (`_notes`);
+4. the advice, and the path of the report.
+
 A terminal is narrow and short, so columns and remarks are dropped until the output fits. Output to a pipe or a file,
 such as a CI log, is complete. `visible` escapes the control characters in a text.
 """
@@ -83,7 +90,7 @@ def show_results(paths: Sequence[Path], overview: Overview | None, out: Path, ad
     results = [load(path) for path in paths]
     if overview:
         hints = [advice] if advice else []
-        # Say only how to get the paper's metrics. The table's heads already say which metrics stand in for them.
+        # If metrics of the paper are missing, say how to get them. The table's heads name their substitutes already.
         if how_to := how_to_run(results[0]):
             hints.append(f"The paper's metrics did not all run. {how_to}")
         show_overview(overview, hints=hints, report=out / "report.html")
@@ -102,9 +109,10 @@ def show_overview(
 ) -> None:
     """Print the verdicts with their remarks, the table of several models, the advice, and the path of the `report`.
 
-    `hints` are further advice of less importance. A terminal shows only the first hint, and only if the overview has no
-    advice of its own. With one student and a report, a terminal also drops notes and remarks until the output fits into
-    MAX_LINES, since the report has them all.
+    A pipe or a file gets everything. A terminal gets less, in two ways:
+
+    - `hints` are advice of less importance. Only the first is shown, and only if the overview has no advice of its own.
+    - The output for one student is cut to MAX_LINES by dropping notes and remarks, provided that a report has them all.
     """
     console = console or Console()
     verdict_remarks = [list(answer.remarks) for answer in overview.answers]
@@ -183,7 +191,11 @@ def _captioned_table(overview: Overview, console: Console) -> list[RenderableTyp
 
 
 def _notes(overview: Overview) -> list[Text]:
-    """Return the lines below the table, the most important first."""
+    """Return the lines below the table, the most important first.
+
+    These are the `caveats` that make a mean doubtful, a line of details for each model (`overview.remarks`), the
+    samples that are left out of the means, and the overview's other `notes`.
+    """
     notes = [Text(visible(line), "yellow") for line in overview.caveats]
     one_line_each = len(overview.remarks) > MAX_WRAPPED_REMARKS
     for remark in overview.remarks:
@@ -225,9 +237,11 @@ def _columns(overview: Overview, interval: str = " ({})") -> dict[str, list[str]
 def _least_needed_first(overview: Overview, columns: Mapping[str, list[str]]) -> list[str]:
     """Return the heads of the columns that a narrow terminal may drop, in the order of dropping them.
 
-    The first share column is about the suite's own topic, such as motion, so it is dropped after the other shares. The
-    share of sharpness goes later still, because no other column shows sharpness. A head may be listed twice, or be
-    absent from the table; `_columns_that_fit` skips such entries.
+    Costs go before the topics' shares. The first share column is about the suite's own topic, such as motion, so it
+    outlasts the other shares. The share of sharpness stays longer still, because no other column shows sharpness. The
+    prompt accuracy goes early if all models have the same, and late otherwise.
+
+    A head may be listed twice, or be absent from the table; `_columns_that_fit` skips such entries.
     """
     accuracy, sharpness = "prompt accuracy", "sharpness kept"
     shares = [head for head in overview.shares_head if head != sharpness]
@@ -237,7 +251,8 @@ def _least_needed_first(overview: Overview, columns: Mapping[str, list[str]]) ->
     if all_equally_accurate:
         heads.append(accuracy)
     heads += [SPEEDUP, *overview.distance_head, *reversed(other_shares), accuracy, *main_share, sharpness]
-    if overview.to_base_head:  # --same-seed adds columns that matter more, so the metrics' means may be dropped too
+    # --same-seed adds the columns `to_base_head`, such as PSNR. They matter more than the metrics' means.
+    if overview.to_base_head:
         heads += reversed(overview.metrics.values())
     return heads
 

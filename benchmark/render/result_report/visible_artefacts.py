@@ -37,8 +37,10 @@ class ModelCount:
     in_base     the base's count in that comparison
     stands_out  whether the rise over the base stands out
     failed      whether the count has failed the comparison
-    in_pairs    the count among the samples that have a partner; set only if it is lower than `affected`
-    is_part     whether the artefact is too infrequent to matter alone, and is judged in one count with other artefacts
+    in_pairs    the count among only the samples that have a partner. It is set if the comparison has left out blank or
+                noisy samples, which `affected` still counts
+    is_part     whether the artefact is too infrequent to matter alone. The comparison then judges it with others, by
+                the number of samples that have any of them, and that joint count has its own row
     """
 
     name: str
@@ -91,8 +93,9 @@ class ArtefactTable:
     def cell(self, label: str, artefact: str) -> str:
         """Return the text of a cell, such as "31 of 220" or "31 of 220 (base: 4): FAILED".
 
-        The base's count is added if this model's comparison found another count than the base's column shows. That
-        happens if the comparison has fewer prompts, or if the artefact is detected relative to a partner.
+        The base's own column counts all its samples, each by itself. A student's comparison may find another count for
+        the base, because it has fewer prompts, or detects the artefact relative to a partner. That is the count which
+        the student was judged against, so the cell adds it as "(base: 4)".
         """
         count = self.columns[label].get(artefact)
         if count is None:
@@ -190,9 +193,10 @@ def unpaired_table(by_label: Mapping[str, SavedResult]) -> ArtefactTable:
 def is_read_exactly(artefact: str, saved: SavedResult) -> bool:
     """Return whether this artefact need not be counted, because the result has an exact measure of the same thing.
 
-    A "twin" looks like another prompt's sample, and a "stranger" shows what the base shows for another prompt. Both are
-    guesses from thumbnails at whether a sample shows its prompt. In a built-in toy domain such as `sprites`, many
-    prompts look alike, and the metric `fidelity` answers that question exactly.
+    This concerns two artefacts that guess from thumbnails whether a sample shows its prompt. A "twin" looks like
+    another prompt's sample, and a "stranger" shows what the base shows for another prompt. In a built-in toy domain
+    such as `sprites`, many prompts look alike, which misleads these guesses. But there the result has the metric
+    `fidelity` (prompt accuracy), which reads exactly what each sample shows.
     """
     return artefact in ("twin", "stranger") and saved.result.metric("fidelity") is not None
 
@@ -209,6 +213,7 @@ def _unpaired_counts(saved: SavedResult) -> dict[str, ModelCount]:
     counts = {}
     for name, has_artefact in find_artefacts(samples, student=False).items():
         detector = detectors()[name]
+        # A `paired` detector looks at a sample's partner. One with `in_base` treats the base and a student differently.
         needs_comparison = detector.paired or detector.in_base
         if needs_comparison:
             continue

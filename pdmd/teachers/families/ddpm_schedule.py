@@ -31,8 +31,8 @@ CLIPPING_OPTIONS = ("clip_sample", "thresholding")
 #: What a network can predict, in diffusers' names.
 NOISE, SAMPLE, VELOCITY = "epsilon", "sample", "v_prediction"
 PREDICTIONS = (NOISE, SAMPLE, VELOCITY)
-#: Converting predicted noise to x0 multiplies its error by sigma / alpha, which is 157 at the last of DDPM's 1000
-#: timesteps. So a noise-predicting network is evaluated only up to this ratio. It corresponds to timestep 800, where
+#: The highest sigma / alpha at which a network that predicts noise is evaluated. Converting its noise to x0 multiplies
+#: its error by that ratio, which is 157 at the last of DDPM's 1000 timesteps. A ratio of 24 is timestep 800, where
 #: DDIM's authors start on CIFAR-10.
 HIGHEST_RATIO = 24.0
 #: The image side for which that ratio holds. The ratio grows in proportion to the side, because larger images stay
@@ -113,8 +113,9 @@ class Schedule:
     def student_grid(self, wanted: Sequence[float]) -> tuple[float, ...]:
         """Return the noise levels at which a student takes its steps. These are usually the `wanted` levels.
 
-        A short schedule may end below the second wanted level, so that the network could not tell the first two steps
-        apart. All levels after the first are then multiplied by `top`, which moves them into the schedule.
+        A short schedule may end below the second wanted level. With a `top` of 0.7 and the levels 1, 0.75, 0.5, ...,
+        the network would be evaluated at 0.7 in both of the first two steps. All levels after the first are then
+        multiplied by `top`, which gives 1, 0.525, 0.35, ...
         """
         if self.is_short and wanted[1] >= self.top:
             return (wanted[0], *(self.top * t for t in wanted[1:]))
@@ -155,11 +156,14 @@ class Schedule:
         return (x - x0) / t
 
     def first_level(self, s: float) -> float:
-        """Return the noise level from which a step of DDIM to s equals the flow's Euler step from 1 to s.
+        """Return the noise level at which DDIM must start, so that its step to s matches the student's from 1.
 
-        It is 1, unless the network predicts noise. DDIM would then divide by alpha = 0 at level 1, so it has to start
-        lower, a little above `top`. From that level, DDIM's step gives the network's output the same weight as the
-        Euler step does. Their weights of the initial noise differ by at most 0.002.
+        That is simply 1, unless the network predicts noise. DDIM would then divide by alpha = 0, so it has to start
+        lower.
+
+        With r(t) = t / (1 - t) = sigma / alpha, the student's step weights the predicted noise in proportion to r(top).
+        DDIM's step from t weights it in proportion to r(t) - r(s). So the level is the t with r(t) = r(top) + r(s),
+        which is a little above `top`. The two steps' weights of the initial noise then differ by at most 0.002.
         """
         if self.prediction != NOISE:
             return 1.0

@@ -153,7 +153,8 @@ def change_encoder(encoder: nn.Module, change: FineTune) -> None:
 def encoder_parameter(encoder: nn.Module, name: str) -> nn.Parameter:
     """Return a text encoder's parameter by the name that it has in a checkpoint.
 
-    Checkpoints of CLIPTextModel have the prefix "text_model.", which the model lacks in transformers 5.
+    In checkpoints of CLIPTextModel, names begin with "text_model.". In transformers 5 the model has no such submodule,
+    so the prefix is dropped.
     """
     has_prefix = "text_model" in dict(encoder.named_children())
     return encoder.get_parameter(name if has_prefix else name.removeprefix("text_model."))
@@ -271,9 +272,13 @@ def adapters_of(base: nn.Module) -> list[nn.Module]:
 
 
 def copy_without_adapters(net: nn.Module, dtype: torch.dtype = torch.float32) -> nn.Module:
-    """Return a copy of a network without adapters, in a dtype. The adapter of an `Adapted` is merged into the copy."""
+    """Return a plain network in `dtype` that computes the same as `net`, and shares no weights with it.
+
+    For an `Adapted`, that is a copy of the base with this one adapter merged into its weights. For a base, it is a copy
+    of the base's own weights. Either way, the copy has no adapter layers left.
+    """
     merged = without_adapters(copy.deepcopy(base_of(net)))
-    for p in merged.parameters():
+    for p in merged.parameters():  # float32 first, since `in_dtype` skips the modules that diffusers keeps in float32
         p.data = p.data.float()
     if dtype != torch.float32:
         in_dtype(merged, dtype)
@@ -290,7 +295,7 @@ def merged_in_place(net: Adapted) -> nn.Module:
 
 
 def without_adapters(base: nn.Module) -> nn.Module:
-    """Remove all adapters from a network, and return it."""
+    """Remove all adapters from a network in place, without merging them. Returns the same network."""
     for path, layer in layers_of(base).items():
         base.set_submodule(path, layer.get_base_layer())
     return base

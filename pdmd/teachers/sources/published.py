@@ -46,7 +46,10 @@ class Blueprint:
 
     @property
     def signature(self) -> tuple[Any, ...]:
-        """What distinguishes Wan models: the boundary, whether timesteps are per token, and the attention heads."""
+        """The values that tell apart models of one pipeline class, such as the many Wan models.
+
+        They are the boundary, whether each token has its own timestep, and the number of attention heads.
+        """
         heads = self.transformer.get("num_attention_heads", WAN_HEADS)
         return self.boundary, bool(self.options.get("expand_timesteps")), heads
 
@@ -63,7 +66,7 @@ class Blueprint:
 class Published:
     """A published model.
 
-    hub_id     its repository; empty if another entry has the same repository
+    hub_id     its repository; empty if the entry is a second use of another entry's model, as TI2V-5B with an image
     settings   its official settings. If their `shift` is 0, the scheduler's shift is used
     blueprint  its architecture
     comfyui    the file names of its transformers in ComfyUI's templates
@@ -232,7 +235,8 @@ HUB_IDS = {name: model.hub_id for name, model in PUBLISHED.items() if model.hub_
 def shift_for_size(defaults: Settings, height: int, width: int) -> float:
     """Return the makers' time shift for a model with these defaults, when its samples have this size in pixels.
 
-    A default shift of SHIFT_480P marks the Wan models whose shift depends on the size. Any other model keeps its shift.
+    Wan's makers sample some 14B models with a shift of 3 at 480P, and of 5 at 720P. In PUBLISHED, these are exactly the
+    models whose default is SHIFT_480P. They get SHIFT_720P for large samples. Any other model keeps its shift.
     """
     if defaults.shift == SHIFT_480P and height * width > PIXELS_BETWEEN:
         return SHIFT_720P

@@ -1,4 +1,6 @@
-"""The settings that only `pdmd sample` and `pdmd bench` follow, and the LoRA files that these settings name.
+"""The settings for sampling a model, such as its scheduler and its LoRAs, and the files of those LoRAs.
+
+`pdmd sample` and `pdmd bench` follow these settings. Training does not.
 
 A setting can be stated in several places, such as the command line, or a file called pdmd.json in the model's folder.
 The settings from one place form a `Layer`, which remembers its `Origin` so that pdmd can tell the user where each value
@@ -29,8 +31,8 @@ EULER = "euler"
 LEVELS = ("timesteps", "sigmas")
 #: The options of a flow's scheduler that hold its time shift.
 SHIFT_OPTIONS = ("shift", "flow_shift")
-#: The options with which a flow's scheduler moves the noise levels that it is given. Each maps to the value that turns
-#: the option off.
+#: The options with which a flow's scheduler changes the noise levels that it is given, for example by shifting them.
+#: Each maps to the value that turns the option off.
 SPACING_OPTIONS = {
     **dict.fromkeys(SHIFT_OPTIONS, 1.0),
     **dict.fromkeys(["use_dynamic_shifting", "use_karras_sigmas", "use_exponential_sigmas", "use_beta_sigmas"], False),
@@ -100,7 +102,9 @@ def check_sides(height: int | None, width: int | None) -> None:
 
 
 def spacing_options(shift: float | None, timesteps: str | None) -> dict[str, Any]:
-    """Return the settings that the options --shift and --timesteps state, as the keys of a pdmd.json.
+    """Convert the command-line options --shift and --timesteps to settings, with the keys of a pdmd.json.
+
+    For example, --timesteps 999,499 gives {"timesteps": [999, 499], "steps": 2}.
 
     Raises UserError if an option is out of range, or if both are given.
     """

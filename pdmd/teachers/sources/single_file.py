@@ -100,6 +100,7 @@ def read_checkpoint(file: Path) -> Checkpoint:
         input_channels = opened.get_slice(UNET_INPUT).get_shape()[1] if UNET_INPUT in names else 0
     architecture = _architecture_of(names)
     has_edm_schedule = "edm_mean" in names or "edm_vpred.sigma_max" in names
+    # pdmd supports neither inpainting models, which have more input channels, nor models with EDM's noise schedule.
     if input_channels != 4 or architecture is None or has_edm_schedule:
         raise MayBeLora(
             f"{file} is not a whole text-to-image checkpoint of Stable Diffusion 1.5 or SDXL; give other models as a "
@@ -140,7 +141,7 @@ def converted(file: Path) -> Path:
         # Another process may finish the same conversion first.
         with suppress(FileExistsError), whole_folder(folder) as temporary:
             _convert(file, checkpoint, temporary)
-            _unused_tensors(file, checkpoint, temporary)  # writes UNUSED_FILE, which the next call only has to read
+            _unused_tensors(file, checkpoint, temporary)  # only to write UNUSED_FILE before the folder is in place
     unused = _unused_tensors(file, checkpoint, folder)
     if in_unet := [name for name in unused if name.startswith(UNET)]:
         raise UserError(
@@ -157,9 +158,12 @@ def converted(file: Path) -> Path:
 def _converted_name(file: Path, checkpoint: Checkpoint) -> str:
     """Return the name of the converted folder, which also identifies the model. It is usually the file's checksum.
 
-    Earlier versions of pdmd converted some files differently. They ignored the scales of 8-bit weights, and followed
-    only the scheduler options that the file's marks state (`sampling.marked`). Such a file now gives another model,
-    which must not share the old name. So its name is a hash of the checksum and the scheduler's options.
+    Earlier versions of pdmd converted two kinds of files to another model than today's:
+
+    - A file with 8-bit weights, whose scales they ignored.
+    - A file with scheduler options beyond those that its marks state (`sampling.marked`), which they ignored too.
+
+    Such a file must not find its old conversion in the cache. So its name also hashes the scheduler's options.
     """
     sha256, scheduler = cached_sha256(file), checkpoint.sampling.scheduler
     earlier_versions_differ = checkpoint.has_scales or scheduler != checkpoint.sampling.marked

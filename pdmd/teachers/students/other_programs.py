@@ -3,17 +3,21 @@
 That is a ComfyUI workflow, a LightX2V configuration, and instructions for the student's model card.
 pipeline_students.py calls `other_programs` when it saves the LoRA files.
 
-A LoRA student has one file for each "expert", and each expert makes some of the steps, so a program must switch files
-between steps. The files apply to the "base", the model that the student was trained on, which may have two
-transformers. "The teacher's own LoRA" is one that the user merged into the teacher before training. The student's files
-include it. These names are used throughout:
+A LoRA student consists of one or more LoRA files, called its "experts". Each expert makes some of the steps, so a
+program must switch files between steps. The files apply to the "base", the model that the student was trained on. Most
+bases have one transformer, and some have two. For example, a student of four steps on a base with two transformers has:
 
-    on[k]                 the index of the base's transformer that expert k applies to
-    student.experts       the index of the expert of each step, such as [0, 0, 1, 1]; so its length counts the steps
-    teacher.experts       the base's transformers
-    teacher.merged        what the teacher's own LoRA changes, as `FineTune`s. Their `factors` are low-rank changes,
-                          `others` are dense changes of parameters, and `encoders` are changes of the text encoders
-    teacher.first_frames  whether the model starts from an input image
+    student.expert_count  2             the number of its LoRA files
+    student.experts       [0, 0, 1, 1]  the expert of each step, so its length is the number of steps
+    on                    [0, 1]        the transformer that each expert applies to; [0, 0] if there were only one
+    teacher.experts       two networks  the base's transformers, and not LoRA files
+
+The user may have merged a LoRA into the teacher before training. That is "the teacher's own LoRA". The student's files
+include its changes, but not every program can load all of them. `teacher.merged` has these changes as `FineTune`s:
+`factors` are the low-rank changes, `others` are dense changes of parameters, and `encoders` change the text encoders.
+
+`teacher.first_frames` says whether the model starts from an input image. `student.teacher` is the student's record of
+its base, and `student.grid` has the noise levels of its steps.
 """
 
 from __future__ import annotations
@@ -151,7 +155,7 @@ def obstacle_in_diffusers(teacher: PipelineTeacher, student: StudentFile, on: Se
         return f"{pipeline_class.__name__} loads no LoRA files"
     if len(teacher.experts) > 1 and not one_expert_each(teacher, on):
         return "the base's transformers do not carry one expert each"
-    if teacher.source.student and teacher.source.student.lora:
+    if teacher.source.student and teacher.source.student.lora:  # the teacher was loaded from another LoRA student
         return "their base is a LoRA student itself"
     if student.teacher.get(SCALED):
         return "it drops the scales of the base's weights"
@@ -195,7 +199,7 @@ def _loading_code(teacher: PipelineTeacher, base_name: str, student: StudentFile
         f"pipe = {class_name}.{load}({base}, dtype={teacher.stock_dtype})",
         f"pipe.scheduler = {_scheduler_code(teacher, scheduler)}",
     ]
-    if getattr(teacher.pipeline, "guider", None):
+    if getattr(teacher.pipeline, "guider", None):  # a component that applies guidance, which the student does not use
         lines.append("pipe.guider = pipe.guider.new(enabled=False)")
     for number, transformer in enumerate(on, 1):
         file = f'weight_name="expert_{number}.safetensors", adapter_name="expert_{number}"'
@@ -290,8 +294,9 @@ def workflow(teacher: PipelineTeacher, name: str, student: StudentFile, on: Sequ
     bases = [graph.add("UNETLoader", "Base model", unet_name=file, weight_dtype="default") for file in base_files]
     positive, negative, latent = _add_latent(graph, teacher, comfyui, vae, prompt)
 
-    # If the input image is the latent's first frame, each sampler hands that frame on with noise on it. So keep a clean
-    # copy, which is put back before each later sampler.
+    # With IN_PLACE_OF_NOISE, the input image is the latent's first frame, and must stay clean. But a sampler node that
+    # stops before the last step returns the whole latent with noise on it. So cut out a clean copy of that frame now,
+    # and put it back before each later sampler.
     first_frame = None
     if comfyui.latent == IN_PLACE_OF_NOISE and teacher.first_frames and student.expert_count > 1:
         first_frame = graph.add("LatentCut", "First frame alone", samples=latent, dim="t", index=0, amount=1)

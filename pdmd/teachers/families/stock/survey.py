@@ -4,10 +4,13 @@ The generic teacher (teacher.py) needs to know the size of the samples, the shap
 that turns guidance off. `survey` finds these with a few passes of the denoiser and one of the decoder, and returns them
 as a `Survey`.
 
-A loop (loop.py) is one way to call the pipeline, with fixed arguments. Its `passes` is the number of samples that go
-through the denoiser in one step: two with classifier-free guidance, and one without. `loop.measured` runs one step, and
-returns a copy of the loop that knows its passes and the shape of its latents. A condition is a prompt together with a
-recording of what the encoders returned for it.
+A `Loop` (loop.py) is one way to call the pipeline, with fixed arguments. A survey has two: "guided" and "unguided".
+
+    loop.record    runs the pipeline's encoders on a prompt, and returns a recording of their outputs. A `Condition` is
+                   a prompt with such a recording for each loop, so that the encoders are not needed afterwards
+    loop.measured  runs one step, and returns a copy of the loop that knows `latent` and `passes`
+    loop.latent    the shape of a sample's latent
+    loop.passes    how many samples go through the denoiser in a step: two with classifier-free guidance, one without
 """
 
 from __future__ import annotations
@@ -110,7 +113,7 @@ def at_length(surveyed: Survey, frames: int, network: Network) -> Survey:
 
     Raises ValueError if the pipeline makes no clips of this length.
     """
-    length = {str(length_argument(type(surveyed.guided.pipeline))): frames}
+    length = {str(length_argument(type(surveyed.guided.pipeline))): frames}  # such as {"num_frames": 49}
     loops = {}
     distinct = {loop.name: loop for loop in (surveyed.guided, surveyed.unguided)}  # one loop if there is no guidance
     for name, loop in distinct.items():
@@ -136,7 +139,8 @@ def with_aspect_ratio(surveyed: Survey, ratio: float, network: Network) -> Setti
     height = multiple * max(1, round(side * ratio**-0.5 / multiple))
     width = multiple * max(1, round(side * ratio**0.5 / multiple))
 
-    # A pipeline may make another size than it is asked for. Then ask for that size, until the pipeline keeps it.
+    # A pipeline may make another size than it is asked for. Then ask for that size, until the pipeline keeps it. In the
+    # loop, `settings` has the size that was last asked for, and `height` and `width` become the size that it gave.
     for _ in range(SIZE_ATTEMPTS):
         if (height, width) == (settings.height, settings.width):
             return settings
