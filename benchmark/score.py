@@ -15,8 +15,11 @@ gates/SUITE.toml. From outside pdmd, pass --metric FILE.py:NAME.
 The scorer (scoring/scorer.py) says which metrics apply to a folder, and holds their networks. A file that cannot be
 read, or a formula's ValueError, becomes a problem of that sample, and the run continues.
 
-An `Item` holds one sample's values and problems. Its `facts` are what the formulas note beside their values. A test
-world, such as `sprites`, is a small built-in domain with a reader, which recognises what a sample shows.
+An `Item` holds one sample's values and problems. Its `facts` are what the formulas note beside their values. Samples
+are scored in groups, which are one clip or all images of one prompt, and a `PromptScore` holds a group's Items. A
+"view" bundles the inputs of a formula. `record` calls a formula, and stores its value or its problem.
+
+A test world, such as `sprites`, is a small built-in domain with a reader, which recognises what a sample shows.
 """
 
 from __future__ import annotations
@@ -65,7 +68,7 @@ def score(folder: SampleFolder, scorer: Scorer, progress: Update = no_progress) 
     groups = score_groups(folder, scorer.groups(folder), scorer, progress)
     items = [item for group in groups for item in group.items]
     for metric in metrics:
-        if metric.user:
+        if metric.user:  # the metric is the user's own, from --metric
             metric.user.warn_of_inputs(items)
             metric.user.check_has_values(metric.name, groups)
         if metric.spec.of_folder:
@@ -74,7 +77,8 @@ def score(folder: SampleFolder, scorer: Scorer, progress: Update = no_progress) 
     prompts = averaged_prompts(groups, metrics, scorer)
     means = [average(metric, prompts, folder, scorer) for metric in metrics]
     outcomes = [*means, *absent_metrics(folder, scorer)]
-    prompt_scores = () if scorer.scores_clips else groups  # a group of images is a prompt, but a single clip is not
+    # Images are scored a prompt at a time, so their groups have values of their own. A clip's are in its Item.
+    prompt_scores = () if scorer.scores_clips else groups
     scored = Scored(items, prompt_scores, outcomes, scorer.provenance(folder))
     return with_features_for_comparisons(scored, folder, scorer, embedding_progress)
 
@@ -131,8 +135,9 @@ def score_clip(
         in_memory = video.whole() if is_test_world else None  # its reader needs all frames, and its clips are small
         all_frames = video if in_memory is None else in_memory
 
-        # The first pass is a chain of iterators that ends in the flow. On the way, `statistics` measures each frame,
-        # and `kept` collects the few frames that DINOv2 and the report need.
+        # The first pass is a chain of lazy iterators, which `score_flow` drives. Each frame goes through `statistics`,
+        # which measures it, then through the progress bar, and then through `kept`, which collects the few frames that
+        # DINOv2 and the report need.
         statistics, kept = ClipStatistics(all_frames, video.fps), KeptFrames(video, scorer)
         watched_frames = kept.watch(FramesWithProgress(statistics, task, passes))
         item.height, item.width, frames = with_size(watched_frames)
@@ -144,6 +149,7 @@ def score_clip(
         kept.keep()  # stores the collected frames on disk
 
         # The other metrics. Some need only the key frames: the first, the middle and the last.
+        # In image-to-video, `first_frame` is a description of the input image in words, which goes before the prompt.
         text = f"{folder.first_frame(sample)} {sample.prompt}".strip()
         for metric in sample_metrics:
             seen = statistics.key_frames if metric.spec.key_frames else FramesWithProgress(all_frames, task, passes)
@@ -215,7 +221,8 @@ def score_images(
                 seen = key_frames if metric.spec.key_frames else picture[None]
                 file = folder.file_of(sample)
                 view = SampleView(item.prompt, seen, None, metric.estimator, item.facts, file, scorer.device)
-                if metric.user and item.frames > 1:  # the sample is a clip, which is read again for the user's metric
+                if metric.user and item.frames > 1:
+                    # A user's metric gets the whole clip. `read_through` opens it again for `value_of_clip`.
                     formula = partial(folder.read_through, sample, partial(value_of_clip, metric, view))
                 else:
                     formula = partial(value_of_sample, metric, view)
@@ -231,7 +238,7 @@ def score_images(
             readings = [item.facts for item in items]
             seeds = SeedsView(prompt.prompt, np.stack(pixels), metric.estimator, folder.reader, readings)
             record(prompt, metric.name, partial(value_of_seeds, metric, seeds, items))
-        elif not metric.spec.of_folder:
+        elif not metric.spec.of_folder:  # a metric of single images, whose mean is the prompt's value
             record(prompt, metric.name, partial(images.seed_mean, items, metric.name))
     return prompt
 

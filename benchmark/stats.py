@@ -77,9 +77,12 @@ def subset_interval(amounts: np.ndarray, weights: np.ndarray, tails: tuple[float
     The ratio is then the share of the flow that was lost. The truth lies below the interval with the probability
     `tails[0]`, and above it with `tails[1]`. A prompt whose amount and weight are both 0 does not count.
 
-    The ends are quantiles of that ratio over the subsets of the prompts (Hartigan, JASA 64:1303, 1969). This inverts
-    the sign-flip test, so it is exact if the prompts scatter symmetrically. Unlike the ends of Student's interval,
-    these ends never fall if an amount rises.
+    The method is to compute the same ratio for the subsets of the prompts, and to take quantiles of these ratios as the
+    ends (Hartigan, JASA 64:1303, 1969). The interval holds the values that a sign-flip test would not reject, so it is
+    exact if the prompts scatter symmetrically.
+
+    The lower end of Student's interval can fall when one prompt's amount rises, because the spread rises too. The ends
+    of this interval never do.
     """
     power = int(np.clip(math.ceil(math.log2(SUBSETS_IN_A_TAIL / min(tails))), SUBSET_POWER, MAX_SUBSET_POWER))
     sums = _subset_sums(np.stack([_checked(amounts), _checked(weights)], axis=1), power)
@@ -90,8 +93,9 @@ def subset_interval(amounts: np.ndarray, weights: np.ndarray, tails: tuple[float
     low, low_factor = _quantile(subset_ratios, prompt_ratios, tails[0])
     negated_high, high_factor = _quantile(-subset_ratios, -prompt_ratios, tails[1])
     high = -negated_high
-    # The factors are 1, except with very few prompts, where they are smaller and widen the interval. The upper end then
-    # rises, whatever its sign. The lower end only moves if it is positive: a negative lower end proves no loss anyway.
+    # Usually both factors are 1, and the next two lines change nothing. With very few prompts, a factor below 1 widens
+    # the interval. At 0.5, a lower end of 0.2 becomes 0.1, an upper end of 0.2 becomes 0.4, and an upper end of
+    # -0.2 becomes -0.1. A negative lower end stays, since it proves no loss anyway.
     low = min(low, low * low_factor)
     high = max(high / high_factor, high * high_factor)
     return Interval(low, high, 1 - sum(tails), "from subsets of the prompts")
@@ -119,12 +123,12 @@ def _subset_sums(terms: np.ndarray, power: int) -> np.ndarray:
 def _quantile(subset_ratios: np.ndarray, prompt_ratios: np.ndarray, tail: float) -> tuple[float, float]:
     """Return the quantile `tail` of the subsets' ratios, and a factor up to 1 by which the caller widens the interval.
 
-    Usually the factor is 1. The empty subset, whose ratio is NaN, counts as the lowest.
+    Usually the factor is 1. The empty subset, whose ratio is NaN, gets the ratio of the lowest single prompt.
 
-    With four to seven prompts, the quantile may not exist. No subset has a lower ratio than the lowest single prompt,
-    and all n prompts lie above the truth with the probability 2^-n, which can exceed `tail`. The lowest prompt's ratio
-    is then returned, with a factor below 1 to make up for that. The factor's exponent is empirical: with the spread of
-    real students, it keeps the share of good students that fail within its limit (reports/gates).
+    With four to seven prompts, the subsets may not reach far enough. No subset has a lower ratio than the lowest single
+    prompt, but with 5 prompts, the truth lies below all of them in 1 of 2^5 = 32 cases. That is too often for a `tail`
+    of 1 in 100. The lowest prompt's ratio is then returned with a factor below 1, which makes up for that. The factor's
+    exponent is empirical: it was chosen so that good students do not fail more often than allowed (reports/gates).
     """
     n, lowest = len(prompt_ratios), float(prompt_ratios.min())
     if tail < 0.5**n:
@@ -233,7 +237,8 @@ def sign_flip(differences: ArrayLike) -> PValue:
     rng = np.random.default_rng(SEED)
     observed = abs(x.sum()) - TIE * abs(x).sum()
     as_extreme = 1  # the observed signs
-    # The generator makes 4 bytes at a time. Blocks of a multiple of 4 draws waste none, so BLOCK does not change signs.
+    # The signs are drawn in blocks, to save memory. numpy makes random bytes four at a time, and drops those left over
+    # after a block. With a multiple of 4 draws none are left over, so the p-value does not depend on the block's size.
     draws_per_block = max(4, BLOCK // len(x) // 4 * 4)
     for start in range(0, RESAMPLES, draws_per_block):
         signs = rng.integers(0, 2, (min(draws_per_block, RESAMPLES - start), len(x)), np.int8) * 2 - 1

@@ -37,11 +37,11 @@ TORCH_HUB_URL = "https://download.pytorch.org/models/"
 class WeightsSource:
     """One network and its default weights.
 
-    name           the network's name in error messages
-    what           the name of its default variant, such as "DINOv3 ViT-L/16"
+    name           the network's title in error messages, such as "DINOv3"; not its key in SOURCES
+    what           the title of the variant that these weights are, such as "DINOv3 ViT-L/16"
     network        its class, as MODULE:CLASS in this folder
     size           the size of the download, in words
-    required       whether a failure to download or load it ends a run. Merely having no weights does not
+    required       whether a failed download or load ends a run. Merely having no weights does not
     accepted       the files that can be used, in words
     torch_file     the name of the weights on torch's server and in torch hub's cache
     url            the address of weights that come from another server
@@ -158,8 +158,11 @@ HASH_IN_NAME = re.compile(r"-([0-9a-f]{8})\.(pth|safetensors)$")
 
 
 class FetchError(UserError):
-    """Weights could not be downloaded. `tried` names the networks whose download has been attempted, with or without
-    success, so that the command does not attempt them again."""
+    """Weights could not be downloaded.
+
+    The command catches this error, and downloads the remaining networks before it ends (running/networks.py). `tried`
+    names the networks that it can skip then, because they have been downloaded or have failed already.
+    """
 
     def __init__(self, message: str, tried: Collection[str] = ()) -> None:
         super().__init__(message)
@@ -180,7 +183,10 @@ def check_paths(paths: Mapping[str, Path]) -> None:
 
 
 def _names_alternative(name: str, paths: Mapping[str, Path]) -> bool:
-    """Return whether `paths` names the repository of a network's alternative. A local folder of that name wins."""
+    """Return whether the user's PATH for this network is the repository of its alternative, such as VGG_REPOSITORY.
+
+    If a local file or folder happens to have that name, the PATH means that file or folder, and the answer is False.
+    """
     alternative, path = SOURCES[name].alternative, paths.get(name)
     if alternative is None or path is None:
         return False
@@ -201,13 +207,15 @@ def local_weights(name: str, paths: Mapping[str, Path]) -> Path | None:
 
 
 def find(name: str, paths: Mapping[str, Path], fetch: bool = False) -> Path | None:
-    """Return a network's weights: the user's own from `paths`, or else the cached weights.
+    """Return the path of a network's weights, or None if the run has to do without that network.
 
-    With `fetch`, weights that are not there are downloaded. Otherwise the result is None for such weights. It is also
-    None, after a warning, if the weights are cached but the network's libraries are missing or too old.
+    The user's own weights in `paths` come first, then the cache, and with `fetch` a download.
 
-    A user who has asked for the network, by `paths` or `fetch`, gets an error in place of None. That is a LibraryError
-    for the libraries, and a UserError if `paths` names an alternative's repository that is not in the cache.
+    If the user has not asked for the network by `paths` or `fetch`, it is only used if it is ready. The result is None
+    if the cache lacks its weights. It is also None, after a warning, if a library that it needs is missing or too old.
+
+    If the user has asked for it, the result is never None. A missing library raises LibraryError. Weights that cannot
+    be had raise UserError.
     """
     user_asked_for_it = name in paths or fetch
     if user_asked_for_it:
@@ -222,7 +230,7 @@ def find(name: str, paths: Mapping[str, Path], fetch: bool = False) -> Path | No
     if fetch:
         _announce(name, source)
         return download(name, source)
-    if name in paths:
+    if name in paths:  # it names the alternative's repository, since any other path has been returned above
         problem = f"{paths[name]} is neither a folder here nor in the cache"
         raise UserError(f"{source.name} weights: {problem}; add --fetch to download it ({source.size})")
     return None
@@ -297,7 +305,8 @@ def _raise_if_required_failed(fetched: Mapping[str, Path | UserError], paths: Ma
         if name not in required:
             warn(str(error))
     message = "; ".join(str(failures[name]) for name in required)
-    # The advice below would fail for a repository that --weights names, since `find` refuses it without --fetch.
+    # Usually the user can leave out --fetch, and do without these metrics. That does not work if --weights names the
+    # repository of a failed network, because `find` would then raise an error.
     user_named_one = any(name in paths for name in required)
     if not user_named_one:
         message += "; or leave out --fetch to measure without these weights"

@@ -3,8 +3,9 @@
 The student is the model being judged, and the base is the model that it is compared with. A "result" has one model's
 measurements, and a "loss" is how much worse the student's are. The file has three parts:
 
-- The scales, `Difference` and its subclasses, turn two arrays of values into a loss and its interval. A scale computes
-  with "drops", such as differences of logarithms, and `stated` converts a drop into the loss that users see.
+- The scales, `Difference` and its subclasses, turn two arrays of values into a loss and its interval. A scale averages
+  each prompt's "drop", and `stated` converts that average into the loss that users see. On the scale `Ratio`, for
+  example, a fall from 10 to 8 is the drop log(10 / 8), and is stated as a loss of 0.2.
 - `PairedValues` holds one metric's values in both results, prompt by prompt, and chooses the scale for them.
 - `PairedCounts` holds which samples of both results have an artefact.
 
@@ -268,12 +269,13 @@ class PairedValues:
 
     @cached_property
     def losses(self) -> Difference:
-        """The values on their scale, in the order that makes a drop a loss of the student."""
+        """The scale, filled with both models' values, from which callers read the student's `loss` and its interval."""
         base = self.base
         student = np.where(self._is_among(self.nearly_still), base, self.student)  # slow drift is no loss and no gain
         if self.is_flow:
-            # A frozen clip has a flow near zero, so its ratio to a moving clip would be huge and arbitrary. Its flow is
-            # therefore raised to the least flow that is visible, and to VISIBLE_SHARE of the other clip's flow.
+            # A frozen clip has a flow near zero, so its ratio to a moving clip would be huge and arbitrary. So both
+            # flows are raised to a floor: the least visible flow, or VISIBLE_SHARE of the larger flow if that is more.
+            # A fall from 5 to 0.0001 pixels a frame then counts as a fall from 5 to 0.5.
             floor = np.maximum(self._least_visible_flow, VISIBLE_SHARE * np.maximum(base, student))
             # Prompts that stand still in both models are left out. If the base never moves, all prompts count.
             counted = self.is_visible if self.base_moves else None
@@ -304,8 +306,9 @@ class PairedValues:
     def _least_visible_flow(self) -> np.ndarray:
         """The flow above which each prompt counts as moving (n,), in pixels a frame.
 
-        It is usually VISIBLE_SHARE of the base's mean flow, clipped to lie between FLOW_FLOOR and MAX_SLOW_DRIFT. For
-        the prompts in `moving_visibly`, it is only FLOW_FLOOR.
+        A clip looks still beside clips that move much faster. So the limit is VISIBLE_SHARE of the base's mean flow,
+        clipped to lie between FLOW_FLOOR and MAX_SLOW_DRIFT. The prompts in `moving_visibly` are known to move although
+        their flow may be low, so their limit is only FLOW_FLOOR.
         """
         mean = self.base.mean() if len(self.base) else 0.0
         usual_limit = np.clip(VISIBLE_SHARE * mean, FLOW_FLOOR, MAX_SLOW_DRIFT)
@@ -322,8 +325,8 @@ class PairedCounts:
 
     base, student                  whether each sample has the artefact, bool (n,)
     base_prompts, student_prompts  the number of each sample's prompt (n,), counted from 0
-    in_twos                        whether the artefact comes in twos, as duplicates do, so that two prompts with it are
-                                   only one piece of evidence
+    in_twos                        whether one accident marks two prompts. If prompt A's sample duplicates prompt B's,
+                                   both have the artefact, but the test must count them as one piece of evidence
     """
 
     base: np.ndarray
@@ -350,10 +353,11 @@ class PairedCounts:
         return PairedCounts(np.any(in_base, axis=0), np.any(in_student, axis=0), base_prompts, student_prompts, in_twos)
 
     def without_falls_in(self, ruined: PairedCounts) -> PairedCounts:
-        """Return the counts without the improvements that only come from a total failure, which `ruined` counts.
+        """Return these counts without the improvements that only come from ruined samples.
 
-        For example, a student's blank samples cannot flicker, but that is no improvement. So in each prompt where this
-        artefact has fallen while `ruined` has risen, the artefact is cleared from the samples of both models.
+        `ruined` counts a total failure, such as blank samples. A student's blank samples cannot flicker, so it seems to
+        flicker less than the base, but that is no improvement. So in each prompt where this artefact has become rarer
+        and ruined samples more frequent, this artefact is counted in neither model.
         """
         is_hidden = (self._rise_by_prompt < 0) & (ruined._rise_by_prompt > 0)
         base, student = self.base & ~is_hidden[self.base_prompts], self.student & ~is_hidden[self.student_prompts]
@@ -387,5 +391,5 @@ class PairedCounts:
         return student_shares - base_shares
 
     def _count_as_evidence(self, prompts: np.ndarray) -> int:
-        """Return how many independent pieces of evidence the marked `prompts` are."""
+        """Return how many independent pieces of evidence the marked `prompts` are: one each, or half if `in_twos`."""
         return math.ceil(prompts.sum() / 2) if self.in_twos else int(prompts.sum())

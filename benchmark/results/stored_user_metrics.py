@@ -10,8 +10,12 @@ records for each of them:
 A comparison has two sides: the base, which is the reference, and the student. It uses `MetricCode` to find out whether
 both sides were measured with the same code, because their values cannot be compared otherwise.
 
-A metric may also be defined by a user's script that calls pdmd from Python, and adds it to metrics/table.py. Numbers
-such as 0.11.0 are releases of pdmd, whose results can still be read. A metric's own "version" is a field of MetricSpec.
+An edit to a file need not change its metric. So the code is divided into the statements that the metric "reaches",
+which it uses directly or indirectly, and the "unreached" rest, such as another metric in the same file. A user can also
+state a version in the MetricSpec, and then decides when the code counts as changed. Numbers such as 0.11.0 are no such
+versions, but releases of pdmd, whose results can still be read.
+
+Instead of --metric, a user's script that calls pdmd from Python may add a metric to the table in metrics/table.py.
 """
 
 from __future__ import annotations
@@ -60,14 +64,15 @@ class UserMetricRecord:
 class MetricCode:
     """What the values of a user's metric depend on. running/metric_code.py computes it.
 
-    version            with --metric, the checksum of its files' bytes; from a script, the version in its MetricSpec
+    version            with --metric, a checksum of its files' bytes, which is the fallback if `checksum` is empty.
+                       For a metric that a script has added, the same as `stated_version`
     checksum           the checksum of its syntax trees, which ignores comments; empty in results of 0.11.0
     weights            the sha256 of each file of weights that its code names, by file name
     states_direction   False for a plain function, which does not say whether higher or lower values are better
-    had_middle_frames  True if it got only the middle frames of the diversity suite's clips, as in version 0.11.0
-    stated_version     the version that its MetricSpec states. Results up to 0.12.0 lack this field and the next two
-    reached            like `checksum`, but of only those statements that the metric uses, directly or indirectly
-    unreached_weights  the names in `weights` that appear only in the other statements
+    had_middle_frames  True if it got only the middle frames of the diversity suite's clips, as in release 0.11.0
+    stated_version     the version that the user has stated. Results up to 0.12.0 lack this field and the next two
+    reached            like `checksum`, but of only the statements that the metric reaches
+    unreached_weights  the names in `weights` that appear only in unreached statements
     """
 
     version: str
@@ -88,8 +93,8 @@ class MetricCode:
         """
         if self.stated_version and other.stated_version:
             return "" if self.stated_version == other.stated_version else f"other code (version {self.stated_version})"
-        # At most one side states a version. Unless that is the default, 1, the user may have raised it to mark a
-        # change. `reached` leaves the version out and would miss that, whereas `checksum` includes it.
+        # At most one side states a version. If that is version=2, say, the user may have added it to mark a change. The
+        # checksum `reached` ignores the version and would miss that, so the stricter comparison is used.
         stated_version = self.stated_version or other.stated_version
         may_have_raised_version = stated_version not in ("", "1")
         if may_have_raised_version:
@@ -180,12 +185,11 @@ def lacked_prompts(sides: Sequence[SavedResult], metric: str) -> bool:
     """Return whether a metric needed prompts, but did not get usable ones in all of these results.
 
     If nobody has stated a sample's prompt, the metric gets a prompt from the file's name, or else an empty prompt. The
-    column LACKED_PROMPT records which. This function returns True in three cases:
+    metric's column LACKED_PROMPT has "0" for a name, and "1" for an empty prompt. The answer is True in three cases:
 
     - The metric has read an empty prompt.
-    - It took prompts from the names, but a result's different prompts all got the same text, as the files
-      "Wan output_1" and "Wan output_2" do.
-    - It took prompts from the names in one result, and went without them in another, as it did in 0.11.0.
+    - The names are no real prompts, because they all give the same text, as "Wan output_1" and "Wan output_2" do.
+    - One result has prompts from the names, but the other was measured without prompts, as release 0.11.0 did.
     """
     column = metric.removesuffix(DIS) + LACKED_PROMPT
     some_side_used_names = False
@@ -200,7 +204,7 @@ def lacked_prompts(sides: Sequence[SavedResult], metric: str) -> bool:
         prompt_ids = {row["id"] for row in without_stated_prompt}
         if saved.result.metric(metric) and len(prompt_ids) > 1:
             prompts_from_names = {prompt_in(PurePath(row["file"]).stem) for row in prompted_by_name}
-            if len(prompts_from_names) < 2:  # 1 in the second case above, and 0 in the third
+            if len(prompts_from_names) < 2:  # the names all gave the same text, or this side took nothing from them
                 some_side_lacks_distinct_prompts = True
     return some_side_used_names and some_side_lacks_distinct_prompts
 

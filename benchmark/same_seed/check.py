@@ -3,11 +3,16 @@
 `check_pair` takes a Pair and a Rule, and returns a CheckedPair. steps.py calls it for `pdmd compare`, and assertion.py
 for `pdmd.assert_same_sample`.
 
-artefacts/same_sample.py measures many kinds of difference, and returns a Damage for each. A Damage has a `cause`, such
-as "blur", and an `excess`, which is the difference divided by its limit. An excess above 1 fails. An all-or-nothing
-difference, such as a missing file, gets the excess CERTAIN, which is 100. A Damage's `fault` is a finer kind than its
-cause, and comes with advice for the user. The user may also set limits, called gates, on the pair's PSNR, SSIM and
-LPIPS. A failed gate becomes a Damage too, whose cause is the metric's name.
+artefacts/same_sample.py measures many kinds of difference. It returns a Damage for each kind, even if that difference
+is harmless. A Damage has:
+
+    excess  the difference divided by its limit. Above 1, the Damage `fails`. An all-or-nothing difference, such as a
+            missing file, gets the excess CERTAIN, which is 100
+    cause   the broad kind of difference, such as "blur". Users allow differences by their cause
+    fault   the exact kind, which comes with advice for the user. For example, the fault SOFT has the cause "blur"
+
+The user may also set limits, called gates, on the pair's PSNR, SSIM and LPIPS (PAIR_METRICS). A failed gate becomes a
+Damage too, whose cause is the metric's name.
 """
 
 from __future__ import annotations
@@ -207,8 +212,11 @@ def check_pair(pair: Pair, rule: Rule, task: TaskProgress | None = None) -> Chec
 def _compare_frames(
     reference: Frames, new: Frames, rule: Rule, task: TaskProgress | None
 ) -> tuple[Differences, list[Damage], dict[str, float]]:
-    """Return the measured differences of two samples, a Damage for every kind of difference whether it fails or not,
-    and the metrics by name. What the reference's lossy compression explains does not fail."""
+    """Compare two samples, and return their raw differences, the findings, and the metrics by name.
+
+    The findings are a Damage for every kind of difference, whether it fails or not, sorted with the main one first. A
+    difference does not fail if the reference's lossy compression explains it.
+    """
     for sample in reference, new:
         if isinstance(sample, np.ndarray):
             check_picture(Path("a sample"), sample.shape[2], sample.shape[1])  # raises for an unusable size

@@ -4,8 +4,12 @@ Optical flow is measured in pixels per frame, so it depends on both the size and
 in both are averaged (scoring/prompts.py) or compared. The modules in judging/align/ check this before scoring
 (pair_checks.py), for whole results (comparable.py), and pair by pair (aligned_results.py).
 
-Two formats "match" if they have the same size and frame rate. "Fit" is the slightly looser test that decides whether
-they can be compared: it also accepts a clip that is no longer a GIF, but still has a GIF's rounded frame rate.
+GIFs complicate this, because they show each frame for whole hundredths of a second, so that 7 fps become 7.14. There
+are two tests, which both need equal sizes:
+
+    matches  The frame rates are the same. If just one of the files is a GIF, its rounding is allowed for.
+    fits     They match, or one rate looks like a GIF's rounding of the other, as in an MP4 that was made from a GIF.
+             This looser test decides whether two samples can be compared.
 
 The two models of a comparison are the base and the student. If their formats do not fit, `how_to_match` writes the
 advice for the error message, usually with an ffmpeg command. items.csv is a result's table with a row for each sample.
@@ -95,6 +99,7 @@ def is_rounded_rate(first: float | None, second: float | None) -> bool:
     if not (first and second) or max(first, second) >= MAX_ROUNDED_FPS:
         return False
     durations = 100 / first, 100 / second  # in 1/100 s
+    # One of the durations must be whole, as a GIF's is, and the other must be less than one unit away from it.
     is_whole = any(abs(duration - round(duration)) < 0.02 for duration in durations)
     is_close = abs(first - second) <= ROUNDED_TOLERANCE * max(first, second)
     return is_whole and is_close and abs(durations[0] - durations[1]) < 1
@@ -195,6 +200,7 @@ def _lower_rate(rates: Set[float]) -> tuple[float, str]:
     24 give 8. If that would leave too few frames, it is the lowest of the `rates`.
     """
     lowest = min(rates)
+    # Try lowest / 1, lowest / 2 and so on. A stride of 3 keeps every third frame, and all strides have to be whole.
     for divisor in range(1, max(1, round(lowest / MIN_COMMON_RATE)) + 1):
         strides = [rate * divisor / lowest for rate in rates]
         if all(abs(stride - round(stride)) <= RATE_TOLERANCE * stride for stride in strides):
@@ -290,7 +296,7 @@ def usual_format(formats: Iterable[FrameFormat]) -> FrameFormat:
     counts = Counter(formats)
 
     def samples_that_fit(candidate: FrameFormat) -> int:
-        # A format without a frame rate fits every rate, so only the samples without a rate count for it.
+        # A format without a frame rate fits every rate, and would always win. So only samples without one count for it.
         has_rate = candidate.fps is not None
         return sum(n for other, n in counts.items() if other.fits(candidate) and (has_rate or other.fps is None))
 

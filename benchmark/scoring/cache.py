@@ -46,8 +46,11 @@ Rows = dict[str, dict[str, Any]]  # scores as JSON, by their cache keys
 
 @dataclass(frozen=True)
 class CacheFile:
-    """The `path` at which a score is cached. `states` has the state on disk that each measured file had when it was
-    hashed for the key, so that a later change can be noticed."""
+    """The `path` at which a score is cached.
+
+    A sample's file may change while it is being measured, and its score must then not be cached under the old key. To
+    notice that, `states` has each file's state on disk at the time when it was hashed.
+    """
 
     path: Path
     states: Mapping[Path, tuple[int, ...]]
@@ -90,7 +93,7 @@ class ScoreCache:
         self.basis = json.dumps([estimators, versions or {}, seeds, reader_versions], sort_keys=True)
 
     def place(self, media: SampleFolder, samples: Sequence[Sample]) -> CacheFile | None:
-        """Return the cache file for the score of a group; None if a sample's file cannot or may not be read."""
+        """Hash a group's files, and return the cache file for its score; None if a file cannot or may not be read."""
         try:
             paths = [media.file_of(sample) for sample in samples]
             states = {path: file_state(path) for path in paths}
@@ -100,6 +103,7 @@ class ScoreCache:
             ]
         except (OSError, UserError):
             return None
+        # `media.sizes` has the files that are measured at another size than their own, as with --downscale.
         sizes = [(sample.seed, media.sizes[sample.file]) for sample in samples if sample.file in media.sizes]
         full_paths = [str(path.resolve()) for path in paths] if self.by_path else []
         return self.named([media.suite, media.domain, media.clips, files, *sizes, *full_paths], states)

@@ -2,20 +2,20 @@
 
 The answer for each model is the number of steps that the teacher needs to be as good.
 
-Every set of images is scored against the "reference", a set that the teacher draws from the seeds 0, 1, 2 and so on.
-All other sets share a second range of seeds, which begins at SECOND_DRAW:
+To find that number, the teacher samples with more and more steps, such as 4, 8, 12 and 20. Each of these samplers is a
+"rung", and together they are a "ladder". A model's kernel distance (as in KID) places it between two rungs, which is
+its "standing" (ladder.py). There are two ladders: one of Euler steps, and one of a predictor-corrector solver.
 
-- the models that are measured;
-- two "ladders", which are the teacher with more and more steps ("rungs") of Euler and of a predictor-corrector
-  solver. A model's kernel distance (as in KID) places it between two rungs (ladder.py), which is its "standing";
-- the "second draw", which is the reference's sampler once more. It shows what chance alone does.
+The "reference" is a set of images that the teacher draws from the seeds 0, 1, 2 and so on. By default it is
+"converged": the teacher takes so many steps that more would hardly change its images. If the user names a number of
+steps, the reference is the teacher with that many Euler steps instead, and there is only Euler's ladder.
 
-By default the reference is "converged": the teacher takes so many steps that more would hardly change its images. In
-that case the kernel distance, unlike the other metrics, is measured against the second draw, because those images start
-from the same noise as the model's.
+All other sets share a second range of seeds, which begins at SECOND_DRAW, and are scored against the reference. They
+are the measured models, the rungs, and the "second draw". The second draw is the reference's sampler once more, and
+shows what chance alone does.
 
-If the user names a number of steps, the reference is the teacher with that many Euler steps, and there is only Euler's
-ladder.
+There is one exception. With a converged reference, the kernel distance is measured against the second draw, because
+those images start from the same noise as the model's.
 """
 
 from __future__ import annotations
@@ -47,8 +47,8 @@ from .saving import result_folders, save
 EULER_RUNGS, SOLVER_RUNGS = (4, 8, 12, 20), (4, 6, 8, 12)
 #: With this many steps of the predictor-corrector rule the flow has converged: reports/cifar/README.md.
 CONVERGED_STEPS = 24
-#: On that solver's ladder, step k of n starts at the noise level (1 - k / n) ** SOLVER_SHRINK. The reference has a
-#: larger exponent, but few steps do best if they get shorter more slowly.
+#: On that solver's ladder, step k of n starts at the noise level (1 - k / n) ** SOLVER_SHRINK, so the steps get shorter
+#: towards the end. The reference has a larger exponent, but a sampler with few steps does best with this smaller one.
 SOLVER_SHRINK = 1.25
 #: Images in each set by default.
 IMAGES = 256
@@ -232,7 +232,10 @@ def _sample_sets(
 
 
 def _ladders(samplers: TeacherSamplers, scores: Mapping[Guided, SetScores]) -> dict[str, Ladder]:
-    """Return the ladders. Each is keyed by the entry of the JSON that holds the models' places on it."""
+    """Return Euler's ladder, and the best solver's if there is one.
+
+    The keys are "standings" and "best_solver_standings", because the saved JSON has the models' standings under them.
+    """
     euler = {steps: scores[sampler] for steps, sampler in samplers.euler.items()}
     ladders = {"standings": Ladder("Euler", 1, euler)}  # the number is the solver's order
     if samplers.best_solver:

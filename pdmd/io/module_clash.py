@@ -55,11 +55,13 @@ def user_file(
 
     modules = _locate_absolute_imports(imports, search_path)
     # A file with relative imports also needs the package around it, such as FOLDER/pkg for FOLDER/pkg/model.py.
+    # `parents[1:]` are the folders above the file's own, and an import with leading dots is relative.
     for folder in folders:
         if folder in file.parents[1:] and any(leading_dots for _, leading_dots in imports_of(file)):
             modules |= _locate(file.relative_to(folder).parts[:1], [folder])
 
-    # An import outside any function or block has run already. Any other import may still come.
+    # Find the deferred imports. An import at the top level has run already, but one inside a statement with a body,
+    # such as a function or an `if`, may still come.
     plain_statements = [statement for statement in statements if not hasattr(statement, "body")]
     imported = {parts[0] for parts, _ in imports_in(plain_statements)}
     deferred = [name for name in modules if name not in sys.modules and name.partition(".")[0] not in imported]
@@ -111,8 +113,8 @@ def _clashes_of(file: UserFile, names: Sequence[str], imported_by_others: Set[st
         in_use = _in_use(name)
         if in_use is None or in_use == needed:
             continue
-        # The file would get an installed library. That is only a clash if the file has its own version of the library,
-        # and an earlier file imports the library too. Any other case is skipped.
+        # Getting an installed library is only a clash if the file has its own version, such as a fork of diffusers
+        # beside it, and an earlier file imports that library too.
         if is_installed(in_use):
             has_own_version = not is_installed(needed)
             if not (has_own_version and name in imported_by_others):

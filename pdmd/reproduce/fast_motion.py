@@ -8,9 +8,14 @@ A "row" is a distillation method with its settings, such as PHASED (Phased DMD) 
 truncation). The MAIN rows get the statistical tests, and the CHALLENGERS are further rows that might beat Phased DMD.
 A "trial" is one student, and a row has a trial for each training seed. A "world" is `pans` or a variant of it.
 
-`make` has the page's outline, and most other functions return one of its Markdown tables. They take a `JudgedStudents`,
-which lists each row's trials at the row's chosen learning rate. `outcome` and `measured` return the students' saved
-values, and train the students that have none. `saved_line` only looks up what is saved.
+`make` has the page's outline, and most other functions return one of its Markdown tables. Their argument `judged` lists
+the students that the page reports: `judged.trials(row)` are a row's students at the learning rate chosen for that row.
+
+Three imported functions give the numbers. The first two train and measure any model that has no saved values yet:
+
+    outcome     the motion and the blur of some models, as arrays with a value for each model
+    measured    a dict of values for each model, read from its latents or, with DIS or RAFT, from its optical flow
+    saved_line  one model's saved record, with its values and commit; None if there is none
 
 pans_protocol.py defines the rows, pans_trials.py trains and measures the students, and pans_pictures.py draws them.
 """
@@ -39,6 +44,7 @@ from .students import ReproduceOptions
 from .tables import FAST_MOTION
 from .verdict import ALPHA, holm, t_test
 
+#: The teacher with all its steps, and with as few steps as a student takes.
 TEACHER, UNDISTILLED = Teacher(), Teacher(steps=4)
 #: Of two rows, the one with more motion only wins if its blur is at most this many times the other's.
 EQUAL_BLUR = 1.05
@@ -164,7 +170,11 @@ def verdicts(judged: JudgedStudents, rows: Sequence[PansMethod] = MAIN) -> str:
 
 
 def _verdict(lead: float, blur_ratio: float, p: float) -> str:
-    """Return the verdict on Phased DMD, given its `lead` in motion, and its blur divided by the other row's."""
+    """Return the verdict on Phased DMD against another row.
+
+    `lead` is its motion minus the other row's, and `blur_ratio` is its blur divided by the other row's. The "leader" is
+    whichever of the two has more motion. Its lead does not count if it has clearly more blur.
+    """
     if p > ALPHA:
         return "no difference shown"
     leaders_blur_ratio = blur_ratio if lead > 0 else 1 / blur_ratio
@@ -176,7 +186,8 @@ def _verdict(lead: float, blur_ratio: float, p: float) -> str:
 def ablations(judged: JudgedStudents, trains: bool) -> str:
     """Return the section on Phased DMD without each of the paper's two ideas: motion and blur, tests, and tuning.
 
-    Missing students are only trained if `trains` is set. Otherwise the section just says how to train them.
+    Missing students are only trained if `trains` is set. Otherwise the section just says how to train them. That is
+    checked twice: for the students that choose the learning rates, and then for the students at the chosen rates.
     """
     options = judged.options
     sweeps = protocol.ABLATION_RATES  # the learning rates that each ablation is tried with

@@ -7,8 +7,14 @@ prompts and metrics, and the file of the results.
 
 Training a student takes minutes to hours, but its result is only a few kilobytes. So results are saved and committed,
 as one line of JSON per model in OUT/results/SAMPLES.jsonl. A saved line is used if it names the same teacher and the
-same settings. Each line ends with the sha256 of its content, so that an edited line is noticed. Some tables measure
-their models without the benchmark. They store their lines with the same functions, from `lines_file` to `read_line`.
+same settings. Each line ends with the sha256 of its content, so that an edited line is noticed.
+
+Three pairs of functions write and read these lines, and each pair builds on the next:
+
+    save_result, find_result  a benchmark's result, which must also have the right prompts
+    save_line, find_line      any content, for a model with the right teacher and settings. Tables that do without the
+                              benchmark call these too, and `samples` then only names their file
+    write_line, read_line     any content, by name alone
 
 The repository has these files compressed, as SAMPLES.jsonl.gz. A compressed file is only read, and only while there is
 no SAMPLES.jsonl. The first new result writes SAMPLES.jsonl with all lines.
@@ -61,8 +67,8 @@ SAMPLES = {
     "motion-i2v": get_suite("motion-i2v"),
     "sweep": get_suite("diversity", clips=True),
 }
-#: The name of the file whose lines also have "readings", which say what each clip shows (readings.py). Such a line has
-#: its own copy of the result, so that the result and the readings always come from the same training run.
+#: Some tables also need "readings", which say what each clip shows (readings.py). Their lines go into freeze.jsonl.
+#: Such a line repeats the model's result, so that the result and the readings come from the same training run.
 WITH_READINGS = "freeze"
 #: The kinds of samples that have a file of prompts instead of their suite's prompts.
 PROMPTS = {"sweep": Path(str(files("pdmd.prompts").joinpath("sprites", "sweep.jsonl")))}
@@ -215,7 +221,7 @@ def find_line(options: ReproduceOptions, samples: str, model: Model) -> dict[str
         return None
     identity = _identity(options, model)
     if isinstance(model, StudentRun):
-        # Settings that the line lacks count as their defaults.
+        # A line that was saved before a setting existed lacks that setting, which then counts as its default.
         row["settings"] = _as_stored(dataclasses.asdict(Config())) | row["settings"]
         # Settings that only affect the speed may differ. Copying the line's values makes them compare as equal.
         identity["settings"] |= {key: row["settings"][key] for key in SPEED_ONLY}

@@ -1,18 +1,25 @@
 """Finds the model that a fast model was made from, so that the two can be compared, as in `bench --with-teacher`.
 
-The "origin" of a pdmd student is its teacher, set up as it was in training. That includes the teacher's "fine-tune",
-the LoRA files that were merged into it. The origin of any other model is its "base": the model without the LoRAs or the
-folder of settings that were put on top of it. Such a folder has only a pdmd.json, which names another model and changes
-its settings.
+That model is called the "origin", and there are two cases:
+
+- The origin of a pdmd student is its teacher, set up as it was in training. That includes the teacher's "fine-tune",
+  the LoRA files that were merged into it.
+- The origin of any other model is its "base". For Wan with a few-step LoRA, that is Wan without the LoRA. A model may
+  also be a "folder of settings", which has only a pdmd.json that names another model and changes its settings. The base
+  is then that other model.
 
 A "run" is the output folder of a training. If a student still lies in its run, the run's config.json says where the
 teacher and its fine-tune are. A student that has left its run records only names and checksums, so its teacher is
 looked for on the hub, in the working folder, and beside the student. In both cases the user can name the teacher's new
 place with --teacher.
 
-Models are described by a ModelSource, and no weights are loaded here. A source's `overrides` change the model's own
-settings, such as its size. Its `layers` are options for sampling, each with a label that says where it comes from.
-That label is an `Origin`, which has nothing to do with the origin of a model.
+Models are described by a ModelSource, and no weights are loaded here. These of its fields are set here:
+
+    overrides   changes to the model's own settings, such as its size
+    layers      options for sampling, in groups of which a later one overrides an earlier one. `layer.only(KEYS)` drops
+                a group's other options. Each group has a label for messages, such as `Origin.TRAINING`; that class has
+                nothing to do with the origin of a model
+    teacher_of  for a student's teacher, that student
 """
 
 from __future__ import annotations
@@ -85,8 +92,8 @@ def _teacher_of(source: ModelSource, student: StudentFile) -> ModelSource:
     overrides = teacher.overrides
     is_named_by_run = run is not None and teacher.name == setup.name
     if not is_named_by_run:
-        # Training may have reached this model through a folder of settings, which only the run names. So apply the
-        # settings that the student has recorded.
+        # The teacher in training may have been a folder of settings on top of this model. Loading the teacher by the
+        # run's name would apply those settings, but it was found in another way. So apply the student's record of them.
         overrides = {**overrides, **recorded_overrides(student)}
     lora_settings = {"lora": setup.loras, "lora_strength": setup.lora_strength} if setup.loras else {}
     merged_loras = Layer(Origin.TRAINING, lora_settings)

@@ -46,6 +46,7 @@ def check_all_used(subclass: type[Trainer], run_trainer: type[Trainer]) -> None:
 
     `run_trainer` is the class RunTrainer, whose methods take the place of the subclass's.
     """
+    # `loss` is left out: a run does not set it, so a subclass may.
     trainer_arguments = [field.name for field in fields(Trainer) if field.name != "loss"]
     _check_nothing_is_ignored(subclass, run_trainer, trainer_arguments)
     saves_state = subclass.state_dict is not Trainer.state_dict
@@ -60,8 +61,12 @@ def _check_nothing_is_ignored(
 ) -> None:
     """Refuse a subclass that defines something that would have no effect in a run.
 
-    That is a method that a run never calls, a method that RunTrainer replaces, or a default for an argument that the
-    run sets. `begin_stage` is allowed, because RunTrainer's version calls the subclass's.
+    There are three such things:
+
+    - A method that a run never calls (NOT_CALLED).
+    - A default for one of the `trainer_arguments`, such as `lr`, since the run's settings override it.
+    - A method that RunTrainer defines too, and so replaces. `begin_stage` is allowed, because RunTrainer's version
+      calls the subclass's.
     """
     replaced = [name for name in vars(run_trainer) if not name.startswith("__") and name != "begin_stage"]
     advice_by_name = NOT_CALLED | dict.fromkeys(trainer_arguments, "use the run's settings (docs/settings.md)")
@@ -74,6 +79,7 @@ def _check_nothing_is_ignored(
 
 def _check_constructor(subclass: type[Trainer], trainer_arguments: Sequence[str]) -> None:
     """Refuse a subclass whose constructor does not accept the arguments that a run passes, or needs others."""
+    # A run passes the teacher and the plan by position, no `cond`, and everything else by keyword.
     keywords = [name for name in trainer_arguments if name not in ("teacher", "plan", "cond")]
     try:
         # Only the signature is tried, so the values are placeholders.
@@ -117,10 +123,11 @@ def checked_metrics(trainer: Trainer, metrics: object, done_before: int) -> dict
     name = f"{type(trainer).__name__}.update"
     if trainer.done <= done_before:
         raise UserError(f"{name} has made no update; call super().update()")
+    # Trainer.update's dict has "gradient_norm", and at least one of "fake_loss" and "gradient".
     if (
         not isinstance(metrics, Mapping)
         or "gradient_norm" not in metrics
-        or {"fake_loss", "gradient"}.isdisjoint(metrics)  # it has neither of them
+        or {"fake_loss", "gradient"}.isdisjoint(metrics)
     ):
         raise UserError(f"{name} must return the dict of super().update(), to which it may add numbers")
     numbers = {}

@@ -8,6 +8,8 @@ side is one of three things:
 - An outdated result, which was measured with other estimators than the base, such as another estimator of optical flow.
   Its values are not comparable, so its samples are measured again.
 
+A saved result's `path` is its result.json, and its `home` is the folder of its samples.
+
 `pair` sorts the paths into these kinds, pairs their files (folders.py), and returns the plan as `Sides`.
 compare/steps.py carries it out. The `gates` are the user's limits on how much worse each metric may get, or None for
 the defaults. A suite, such as "motion" or "diversity", says which metrics are measured.
@@ -68,7 +70,8 @@ class _Inputs:
     folders     the resolved paths of the sides that are folders of media
     saved       all results, by the path that the user gave
     outdated    the paths in `saved` whose results have to be measured again
-    unmeasured  the folders of all samples that have to be measured, each once, by resolved path
+    unmeasured  all that has to be measured: the `folders`, and the folders with the samples of the `outdated` results.
+                Each is listed once, by resolved path
     flow        the estimator of optical flow that both sides must have; None if nothing has chosen it
     """
 
@@ -157,8 +160,8 @@ def pair(
         return Sides(paths)
     only_student_is_saved = bool(saved) and paths[0] not in saved
     if only_student_is_saved:
-        # With gates, measuring would insist on the networks that the saved result has for their metrics. The base can
-        # do without those networks, because an optional gate is skipped if the base lacks its metric.
+        # The base is about to be measured. With gates, that would need the networks of the student's gated metrics,
+        # and fail without one. This is too strict here, since an optional gate is skipped if the base lacks its metric.
         gates = NO_GATES
     return _sides_to_measure(paths, to_measure, request, gates, inputs)
 
@@ -167,6 +170,7 @@ def _sides_to_measure(
     paths: Sequence[Path], to_measure: dict[Path, SampleFolder], request: Request, gates: Gates | None, inputs: _Inputs
 ) -> Sides:
     """Return the finished plan, with the adjustments for samples that have been measured before."""
+    # If anything else than `inputs.unmeasured` is to be measured, --downscale has added a side that has a result.
     downscales_usable_result = to_measure.keys() != inputs.unmeasured.keys()
     if downscales_usable_result:  # the new results go into a subfolder, so that they do not overwrite that result
         folders = [media.path for media in to_measure.values()]
@@ -229,8 +233,8 @@ def _outdated_results(
     A result is outdated if its estimator of optical flow is not `flow`. If neither is outdated for that reason, the
     student's result is outdated if it was measured without the base's networks, or with other weights for them.
 
-    Two kinds of result are never measured again: a result whose samples are gone, and a base that was stored with
-    --accept and keeps an earlier base in its subfolder first/ (compare/accept.py).
+    Two kinds of result are never measured again. One is a result whose samples are gone. The other is a base that the
+    user has stored with --accept in place of an earlier base, which it keeps for comparisons (`first_of`).
     """
     base, student = saved.get(paths[0]), saved.get(paths[-1])
     if base and student and base.result.suite != student.result.suite:  # they cannot be compared anyway
@@ -337,9 +341,10 @@ def _patterns_of_unmeasured(name_patterns: Sequence[str], paths: Sequence[Path],
 
 
 def _metrics_that_must_all_be_measured(gates: Gates | None, saved: Mapping[Path, SavedResult]) -> list[str]:
-    """Return the metrics that the gates need and that no saved result has.
+    """Return the metrics of the required gates, apart from those that a saved result has.
 
-    The run stops early if any of these metrics cannot be measured.
+    A gate is either required, or optional and skipped if its metric is missing. The list lets a run stop at its start,
+    and not after all the measuring, if any of these metrics cannot be measured.
     """
     if gates is None:
         return []
@@ -349,10 +354,11 @@ def _metrics_that_must_all_be_measured(gates: Gates | None, saved: Mapping[Path,
 def _metrics_of_which_one_must_be_measured(gates: Gates | None, saved: Mapping[Path, SavedResult]) -> list[str]:
     """Return the metrics of the user's gates, optional or not, apart from the metrics of prompt fidelity.
 
-    The run stops early if none of these metrics can be measured. An empty list turns that check off, in two cases:
+    If every gate were skipped, the comparison would judge nothing. So the run stops at its start if it can measure none
+    of these metrics. That check is turned off, by returning an empty list, in two cases:
 
     - A saved result already has one of the metrics.
-    - One of the metrics compares embeddings. Only measuring shows whether such a metric is available.
+    - One of the metrics compares the embeddings of both sides. Only measuring shows whether it is available.
     """
     if not gates:
         return []

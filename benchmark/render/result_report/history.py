@@ -97,6 +97,7 @@ class Point:
             return False
         old, new = before.metrics[metric], self.metrics[metric]
         has_same_format = all(old.details.get(key) == new.details.get(key) for key in CURVE_DETAILS)
+        # A metric's `n` counts the prompts with a value, and `missing` those without.
         fewer_prompts, more_prompts = sorted([old.n + old.missing, new.n + new.missing])
         return old.estimator == new.estimator and has_same_format and fewer_prompts >= MIN_PROMPT_SHARE * more_prompts
 
@@ -143,7 +144,7 @@ def _merged(first: Point, second: Point) -> Point:
     The merged point has the path of the original, where the samples are, and the mark and reason of the baseline.
     """
     baseline = second if second.accepted and not first.accepted else first
-    # Prefer a point that has a file, and then one that is not a baseline.
+    # The original is the point that has a file. If both or neither have one, it is the point that is not a baseline.
     original = min(first, second, key=lambda point: (point.path is None, point.accepted))
     return replace(original, accepted=baseline.accepted, reason=baseline.reason)
 
@@ -155,8 +156,9 @@ def _points(loaded: Result, file: Path) -> Iterator[Point]:
         commit = str((origin.get("git") or {}).get("commit", ""))[:8]
         return Point(str(model), str(origin.get("created", "")), commit, {metric.name: metric for metric in metrics})
 
-    # Each entry records one acceptance, such as "B replaced A, for this reason". It holds A's metrics but B's reason.
-    # So the loop carries each reason over to the next entry, and the last reason belongs to `loaded` itself.
+    # Each entry records one acceptance, with the metrics of the old baseline and the reason for accepting the new one.
+    # If B replaced A, and then C replaced B, the entries are (A's metrics, B's reason) and (B's metrics, C's reason).
+    # So a point takes its reason from the entry before, and the last reason belongs to `loaded`, which is C.
     acceptances = [entry for entry in loaded.provenance.get("accepted", []) if isinstance(entry, Mapping)]
     reason = ""
     for entry in acceptances:
@@ -195,8 +197,8 @@ def in_order(points: Sequence[Point]) -> list[Point]:
 def places(points: Sequence[Point]) -> list[float]:
     """Return the position of each ordered point on the time axis, from 0 to len(points) - 1.
 
-    Points are usually 1 apart. The checkpoints of a run get as much room in all, but are spaced by their steps. For
-    example, the steps 100, 200 and 500 get the positions 0, 0.5 and 2.
+    Points are usually 1 apart. The first and the last checkpoint of a run keep these positions, but the checkpoints
+    between them are spaced by their steps. For example, the steps 100, 200 and 500 get the positions 0, 0.5 and 2.
     """
     positions: list[float] = []
     for run, group in groupby(points, key=lambda point: point.run):

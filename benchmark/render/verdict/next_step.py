@@ -88,7 +88,7 @@ def _diagnosis(cause: Check, comparison: Comparison, max_remedies: int | None) -
         return cause.fault.advice
     is_from_training = bool(cause.fault and cause.fault.is_from_training)
     if _is_accelerated_base(comparison) and not is_from_training:
-        return SAME_SCENES_ADVICE
+        return SAME_SCENES_ADVICE  # nothing was trained, so advice on training would not help
     return remedy(cause.name, comparison.results.student.result, max_remedies)
 
 
@@ -144,7 +144,7 @@ def _look_and_decide(comparison: Comparison, command: str, pace: float) -> str:
 
 
 def _advice_to_try_first(comparison: Comparison) -> str:
-    """Return what to try before anybody generates more samples, or "" if there is nothing."""
+    """Return advice that may decide the verdict more cheaply than a larger benchmark, or "" if there is none."""
     results = comparison.results
     if advice := _advice_on_counts(comparison):
         return advice
@@ -153,7 +153,9 @@ def _advice_to_try_first(comparison: Comparison) -> str:
     if comparison.has_prompts and results.has_other_seed_count:
         return f"give both models the same --seeds{_then_accept(comparison)}"
     if comparison.has_prompts and _is_accelerated_base(comparison):
-        base, student = results.rows
+        # Such a model should be judged pair by pair, with --same-seed. That fails a pair whose lengths differ, so a
+        # difference of a single frame has to be allowed.
+        base, student = results.rows  # each side's rows of items.csv, by sample
         differ_in_length = any(base[key]["frames"] != student[key]["frames"] for key in base.keys() & student.keys())
         only_lost_a_frame = differ_in_length and not results.other_length  # `other_length` ignores a single frame
         options = "--same-seed --tolerance 2" + (" --allow length" if only_lost_a_frame else "")
@@ -187,7 +189,12 @@ def _then_accept(comparison: Comparison) -> str:
 
 
 def _where_prompts_are(comparison: Comparison) -> str:
-    """Return the end of a sentence that says where to get more prompts, or "" if the suite ships none that fit."""
+    """Return the end of a sentence that says where to get more prompts, or "" if the suite ships none that fit.
+
+    A suite, such as "motion", ships a file of prompts for each domain. The domain "open" is for real models, and the
+    other domains are pdmd's synthetic test worlds. The advice depends on whether the benchmark used a part of that
+    file, all of it, or other prompts.
+    """
     student = comparison.results.student
     suite = SUITES.get(_suite_for_prompts(comparison))
     if suite is None:
@@ -199,7 +206,7 @@ def _where_prompts_are(comparison: Comparison) -> str:
 
     available = len(load_prompts(suite, domain).prompts)
     suite_is_too_small = number_needed(comparison) > available
-    # A user's file of prompts has version 0, even if it is named like the suite's file.
+    # A user's file may have the same name as the suite's file, so the version is checked too: a user's is 0.
     used_suite_prompts = used_prompts.get("file") == suite.prompt_files[domain] and used_prompts.get("version")
     was_limited = used_suite_prompts and used_prompts.get("n", available) < available
     if was_limited:

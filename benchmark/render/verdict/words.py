@@ -3,12 +3,17 @@
 A comparison judges a student against its base, the model that it is compared with. Each finding is a Check, and there
 are two main kinds:
 
-- A gate limits the loss in one metric to a margin. Its evidence is an Outcome, and a Change has the metric's values.
+- A gate limits the student's loss in one metric to a margin, such as 20 % less motion. The Check's evidence is an
+  Outcome, which says what the gate decided. A Change has the metric's values.
 - A count says how many samples have an artefact, such as clips that stand still. Its evidence is an ArtefactCount.
 
-A Change has a "main row", which is an estimate with its confidence interval. Two metrics have a second row. Optical
-flow is also compared by geometric means, which reports call "the typical prompt". Sharpness is also compared at equal
-contrast. `Change.judged` is the row that gets described. At first it is the worst row, which has decided the gate.
+A Change has one or two "rows", and each row is an estimate of the change with its confidence interval. Most metrics
+have only the main row. Optical flow has a second row for geometric means, which reports call "the typical prompt", and
+sharpness has a second row at equal contrast. Two attributes of a Change are used throughout:
+
+    judged  the row that the words describe. It starts as the worst row, and `with_leading_row` may choose the other
+    losses  the two ends of that row's interval, as (least loss, most loss). Positive means that the student is worse,
+            and negative that it is better. So (-0.05, 0.07) reaches from a gain of 0.05 to a loss of 0.07
 
 The main entry points are `answers`, which gives a sentence for each metric, and `notes` and `background`, which give
 the lines below the table. The other functions supply phrases and numbers, also to headline.py and tables.py.
@@ -99,7 +104,7 @@ def answer(change: Change | None, outcome: Outcome | None) -> Check:
     """Return the answer for one metric, such as "36 % less motion (34 to 38), more than the 20 % allowed".
 
     `outcome` is None for a metric without a gate, and `change` is None for a gate without values. The answer has the
-    gate's status. `outcome.bound` is the end of the interval that the gate has tested, or None without an interval.
+    gate's status. `outcome.bound` is None if the gate had no confidence interval to test, as with too few prompts.
     """
     if outcome:
         failed_without_interval = outcome.bound is None and outcome.status == FAILED
@@ -122,7 +127,7 @@ def answer(change: Change | None, outcome: Outcome | None) -> Check:
 
 
 def _against_margin(change: Change, margin: float) -> str:
-    """Return a clause such as ", more than the 20 % allowed", or "" if the interval includes no loss at all."""
+    """Return a clause such as ", more than the 20 % allowed", or "" if even the worst end is no loss."""
     least_loss, most_loss = change.losses
     is_no_loss = most_loss <= 0
     if is_no_loss:
@@ -142,8 +147,9 @@ def _against_margin(change: Change, margin: float) -> str:
 def with_leading_row(change: Change) -> Change:
     """Return the change with `judged` set to the row that the headline, the table and the advice quote.
 
-    Readers expect the main row, which needs no qualifier such as "in the typical prompt". The worst row is quoted
-    instead if it is undecided, or if it has a worse status than the main row.
+    That is usually the main row, because readers expect it, and it needs no qualifier such as "in the typical prompt".
+    The worst row stays if it is undecided, or if it has a worse status than the main row, since the main row would then
+    not explain what the gate decided.
     """
     main_row = next(row for row in change.rows if row.name not in ROW_WORDS)
     worst_row = change.judged
@@ -213,13 +219,13 @@ def loss_range(change: Change, margin: float | None = None) -> str:
 def notes(comparison: Comparison) -> list[str]:
     """Return the notes that affect the answer, such as gates with too few prompts, and samples that were left out."""
     lines = []
+    # A strict gate fails unless the loss is proven to be within its margin. Its outcome is `blind` if there are so few
+    # prompts that it would often fail even an unchanged model.
     blind = [f"{title(outcome.metric)} {unchanged_words(outcome)}" for outcome in comparison.outcomes if outcome.blind]
-    # A strict ("non-inferior") gate fails unless the loss is proven to be within its margin. It is `blind` if it has so
-    # few prompts that it would often fail even an unchanged model.
     if blind:
         units = "prompts" if comparison.has_prompts else "samples"
         lines.append(f"too few {units}: {', '.join(blind)}")
-    if comparison.round and comparison.round.is_early:
+    if comparison.round and comparison.round.is_early:  # the benchmark stopped before it had used all its prompts
         lines.append(EARLY_STOP)
     return lines + [note for note in comparison.notes if note not in comparison.background]
 
@@ -230,8 +236,9 @@ def unchanged_words(outcome: Outcome) -> str:
 
 
 def background(comparison: Comparison) -> list[str]:
-    """Return the notes that do not change the answer: numbers without a gate, and metrics that were not judged."""
-    # The suffix DIS only says that OpenCV's DIS has estimated the optical flow in place of RAFT.
+    """Return the notes that do not change the answer: numbers without a gate, and gates without values."""
+    # The metrics whose gates had values to judge. A name ends in DIS if OpenCV's DIS has estimated the optical flow in
+    # place of RAFT, which does not matter here.
     measured = {outcome.metric.removesuffix(DIS) for outcome in comparison.outcomes if outcome.status != NOT_MEASURED}
     lines = []
     if comparison.distance:
@@ -239,6 +246,8 @@ def background(comparison: Comparison) -> list[str]:
     if comparison.coverage:
         lines.append(str(comparison.coverage))
     lines += comparison.background
+    # The metrics of fidelity compare a sample with its prompt. "content" compares it with the base's samples, to see
+    # whether it is most like those of the same prompt. Either would notice a student that ignores its prompts.
     checks_prompt_match = not measured.isdisjoint({*PROMPT_FIDELITY_METRICS, "content"})
     if comparison.has_prompts and not checks_prompt_match:
         lines.append(UNGUARDED)
@@ -246,13 +255,16 @@ def background(comparison: Comparison) -> list[str]:
 
 
 def _notes_on_absent_metrics(comparison: Comparison, measured: Set[str]) -> Iterator[str]:
-    """Yield up to two notes on the gated metrics that neither result has. The second says what `--fetch` would add.
+    """Yield up to two notes on the "absent" metrics, which have a gate, but no values in the base or in the student.
 
-    `measured` has the metrics that were judged. A metric that only one result has is reported by caveats.py instead.
+    The metrics that only lack a download get a note on `--fetch`, and the other note lists the rest. `measured` has the
+    metrics whose gates had values. A metric that just one of the two models lacks is reported by caveats.py instead.
     """
     skipped = [outcome.metric for outcome in comparison.outcomes if outcome.metric.removesuffix(DIS) not in measured]
     absent = [metric for metric in skipped if not why_one_sided(comparison.results, metric)]
     fetchable = _fetchable(absent, measured, comparison)
+    # These are not worth listing. Fidelity is covered by the note UNGUARDED, "factor_diversity" exists only for pdmd's
+    # synthetic domains, and "seeds_alike" needs several seeds for each prompt.
     often_absent = *PROMPT_FIDELITY_METRICS, "factor_diversity", "seeds_alike"
     if others := [metric for metric in absent if metric not in often_absent and metric not in fetchable]:
         yield f"not in both results, so not judged: {', '.join(map(title, others))}"
@@ -281,6 +293,7 @@ def _fetchable(absent: Sequence[str], measured: Set[str], comparison: Comparison
     fetchable = [metric for metric in absent if spec(metric).network in missing_networks]
     has_one_seed = all(len(samples) == 1 for samples in comparison.results.student.by_prompt.values())
     if has_one_seed:  # metrics that compare a prompt's seeds would still have no value
+        # A metric that is computed from another metric's embeddings goes by that metric, named in MISSING_REASON_FROM.
         fetchable = [metric for metric in fetchable if not compares_seeds(MISSING_REASON_FROM.get(metric, metric))]
     return fetchable
 
@@ -289,10 +302,11 @@ def _fetchable(absent: Sequence[str], measured: Set[str], comparison: Comparison
 
 
 def each_count_once(checks: Iterable[Check]) -> list[Check]:
-    """Return the checks, keeping only the first of those that share a joint count.
+    """Return the checks, keeping only the first of those that would print the same joint count.
 
-    Several artefacts may each be too rare to matter, and yet get a worse status when they are counted together. Each of
-    them still has its own check, and all these checks would print the same `joint` count.
+    Rare artefacts are also counted together. For example, 3 clips that flicker and 3 noisy clips may fail only as a
+    joint count of 6. The checks of flicker and of noise then both have that count as `joint`, and one of them is
+    enough. A check against the first accepted baseline (`since_first`) is another finding, and is kept separately.
     """
     kept_checks, seen = [], set()
     for check in checks:
@@ -390,7 +404,8 @@ def more_prompts(comparison: Comparison) -> str:
 def number_needed(comparison: Comparison) -> int:
     """Return how many prompts will probably decide the verdict, or 0 if that is not known.
 
-    For results without prompts, the number counts samples.
+    Results without prompts, as of an unconditional model, are compared in groups of samples that stand in for prompts.
+    For these results, the number of groups is converted to a number of samples.
     """
     base = comparison.results.base
     samples_per_prompt = 1 if comparison.has_prompts else len(base.items) / len(base.by_prompt)

@@ -116,8 +116,8 @@ class PipelineTeacher(Runner):
     template_tokens: ClassVar[int] = 0
     #: The text encoder's batch size.
     prompts_at_once: ClassVar[int] = 256
-    #: The family's default negative prompt in early versions of pdmd, whose identities had no entry for it. An
-    #: identity still has no entry for this prompt, so that it matches those of the early versions.
+    #: The one negative prompt that `identity` does not record. Early versions of pdmd used it by default and recorded
+    #: none, so leaving it out keeps their runs and results valid.
     unstated_prompt: ClassVar[str] = ""
     #: The licence of the family's published weights. Students inherit it unless a model card states another licence.
     licence: ClassVar[str] = "apache-2.0"
@@ -144,7 +144,7 @@ class PipelineTeacher(Runner):
         self.spec = str(folder)
         #: The disk cache of embeddings. If there is one, the text encoder is loaded only to fill it.
         self.embeddings: Embeddings | None = None
-        #: The embeddings that `encode_ahead` computed, by batch of prompts.
+        #: Without a disk cache: the embeddings that `encode_ahead` keeps in memory, by batch of prompts.
         self.encoded: dict[tuple[str, ...], list[Rows]] = {}
         #: The identity's entry for the LoRA files that are merged into the weights; None if there are none.
         self.fine_tune: dict[str, Any] | None = None
@@ -337,7 +337,7 @@ class PipelineTeacher(Runner):
         self.guidance, self.weights = 1.0, [1.0] * len(self.weights)
 
     def differences(self) -> list[str]:
-        """Return a warning for each setting that the user has changed, but that has no effect."""
+        """Return a warning for each setting that differs from its default, but has no effect."""
         defaults = self.defaults(self.pipeline)
         sentences = []
         is_guided = any(weight != 1 for weight in self.weights)
@@ -548,13 +548,15 @@ class PipelineTeacher(Runner):
     def earlier_identities(self) -> Iterator[dict[str, Any]]:
         """Yield the entries in which this model's identity may have differed in earlier versions of pdmd.
 
-        Each dict, laid over today's `identity`, gives one identity that an old run or result may have recorded.
+        Each dict, laid over today's `identity`, gives one identity that an old run or result may have recorded. Three
+        entries were once computed differently: the configuration's hash, the LoRA files, and the weights' hash. The
+        first dict has only the old configuration, and the later dicts add the other two.
         """
         files = self.source.files
         earlier_values = self._configuration(files.earlier_configuration_sha256)
         yield earlier_values
-        # "own_copies" means that each LoRA is merged into its own copy of the transformer. Earlier versions merged all
-        # of them into one copy, which gave a different model. So their entry is accepted only without "own_copies".
+        # "own_copies" marks a model with a LoRA for each range of noise levels, each on a copy of the transformer.
+        # Earlier versions merged all these LoRAs into one transformer. That was another model, so it must not match.
         if self.fine_tune and "own_copies" not in self.fine_tune:
             # Earlier versions recorded LoRA files by their bare names, so the last of several files with one name won.
             # They did not record PEFT's configuration.
@@ -597,7 +599,11 @@ class PipelineTeacher(Runner):
         return replace(self.settings, guidance=1.0, steps=len(grid) - 1, shift=shift_of(grid))
 
     def as_student(self, source: ModelSource, overrides: Mapping[str, Any]) -> PipelineTeacher:
-        """Return a teacher on the same pipeline, with the settings of the LoRA student `source` and the `overrides`."""
+        """Return a teacher object that stands for the LoRA student `source`, whose base model is this teacher.
+
+        It shares this teacher's pipeline, but has the student's steps, shift and lack of guidance, changed by the
+        `overrides`. The student's LoRA is not loaded here.
+        """
         assert source.student
         settings = replace(self.student_settings(source.student.grid), **overrides)
         teacher = type(self)(self.pipeline, Path(source.name).name, source.folder, settings)
@@ -612,7 +618,8 @@ class PipelineTeacher(Runner):
     def restore_from_student(self, student: StudentFile, folder: Path) -> None:
         """Prepare to write a stored student's files again. Most families have nothing to do.
 
-        A teacher that learns about its pipeline in `check_parity` reads those findings from the student instead.
+        Some teachers find out what they need for those files in `check_parity`, which compares pdmd's sampling with the
+        stock pipeline's. Such a teacher reads those findings from the stored student here.
         """
 
     def expert_names(self, count: int) -> list[str]:

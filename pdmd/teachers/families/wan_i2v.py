@@ -39,9 +39,11 @@ PIXELS_AT_ONCE = 2**20
 class FirstFrames:
     """An image-to-video condition: prompt embeddings (n, length, dim), and the encoded first frames in `given`.
 
-    For A14B, `given` has the channels (n, c, t, h, w) that are concatenated to the noisy latent: a mask, which is 1 for
-    the first frame, and the latent of a clip that is grey after its first frame. For TI2V-5B it is the latent (n, z, 1,
-    h, w) of the first frame, which replaces the first noisy latent frame.
+    The two models take the first frame in different ways, and `WanI2V.is_5b` tells them apart:
+
+    - For A14B, `given` has extra channels (n, c, t, h, w) that are concatenated to the noisy latent. They are a mask,
+      which is 1 for the first frame, and the latent of a clip that is grey after its first frame.
+    - For TI2V-5B, `given` is the first frame's latent (n, z, 1, h, w), which replaces the first noisy latent frame.
 
     `given` stays in host memory, because a network needs only the rows of one batch at a time.
     """
@@ -93,6 +95,7 @@ class WanI2V(Wan):
         is_wan22 = net.image_dim is None  # only Wan2.1 takes the output of an image encoder
         if is_wan22:
             return settings_of(pipeline, ("wan2.2-i2v-a14b", "wan2.2-ti2v-5b-i2v"))
+        # A network of another size is not the published Wan2.1, so it does not get that model's negative prompt.
         has_published_size = net.num_attention_heads == WAN_HEADS
         return WAN21_I2V if has_published_size else replace(WAN21_I2V, negative_prompt="")
 

@@ -68,8 +68,8 @@ def fit_on(device: torch.device, nets: Iterable[nn.Module]) -> bool:
 def move(net: nn.Module, device: torch.device, returns: bool = False) -> None:
     """Move a network to a device. An adapter moves without its base, and a base without its adapters.
 
-    Set `returns` if the network will soon return to the CPU. Its frozen weights then keep their copy on the CPU, so
-    that nothing has to be copied back.
+    Set `returns` if the network goes to the GPU only briefly. Each frozen weight then remembers its CPU tensor in the
+    attribute CPU_COPY, and the move back to the CPU reuses that tensor instead of copying the weight.
     """
 
     def moved(x: Tensor) -> Tensor:
@@ -95,7 +95,8 @@ def move(net: nn.Module, device: torch.device, returns: bool = False) -> None:
 def offloaded(nets: Sequence[nn.Module], device: torch.device, again: bool = False) -> Iterator[None]:
     """Offload these networks from the device to the CPU for this block, and bring them back afterwards.
 
-    Set `again` if they will soon be offloaded again. Their frozen weights then keep a copy on the CPU, as in `move`.
+    Set `again` if they will soon be offloaded again. They are then brought back with `move(..., returns=True)`, which
+    keeps their frozen weights on the CPU too, so that the next offloading copies nothing.
     """
     on_device = [net for net in nets if place(net) == device and device != CPU]
     for net in on_device:
@@ -131,12 +132,13 @@ class Runner(Teacher):
     """A teacher whose networks are diffusers models. It also runs the student and the critic.
 
     The first of the `experts` covers t >= bounds[0], the second covers t between bounds[1] and bounds[0], and so on.
-    `weights` has each expert's guidance scale, and not its parameters. `compute` holds the user's settings for speed
-    and memory, such as the dtype. Methods without a docstring are described in `Teacher`.
+    `compute` holds the user's settings for speed and memory, such as the dtype. Methods without a docstring are
+    described in `Teacher`.
     """
 
     experts: list[nn.Module]
     bounds: list[float]
+    #: The guidance weight w of each expert, also called its guidance scale. These are not the networks' parameters.
     weights: list[float]
     #: A regular expression for the full names of the layers that get LoRA adapters.
     adapted_layers: ClassVar[str]
@@ -193,10 +195,11 @@ class Runner(Teacher):
     def keep_on_device(self, nets: Sequence[nn.Module], others: Sequence[nn.Module], t: float | None = None) -> None:
         """Put the networks that are needed next on the device, and offload `others` and the remaining experts.
 
-        The needed networks are `nets` and the expert for noise level t. If `experts_fit_on_device`, all experts stay.
+        The needed networks are `nets` and the teacher's expert for noise level t. If `experts_fit_on_device` is set
+        (see `keep_all_if_they_fit`), all experts stay.
 
-        If one of `nets` is an adapter, its base is needed too. A critic with several adapters is an nn.ModuleDict, and
-        only its adapters are needed: `hold` loads each base when it runs.
+        If one of `nets` is an adapter, its base is needed too. The exception is a critic with several adapters,
+        which is an nn.ModuleDict of them. Its bases are left to `hold`, which loads each base when it runs.
         """
         if not self.movable:  # all networks are sharded, so none is offloaded
             return
@@ -240,10 +243,12 @@ class Runner(Teacher):
     def hold(self, net: nn.Module) -> Iterator[None]:
         """Keep a network on the device for this block. An offloaded network is loaded first and offloaded afterwards.
 
-        If the network is an adapter, its base is loaded with it. To make room for a base or a full network, the other
-        experts are offloaded meanwhile, but only with gradient checkpointing or activation offloading
-        (`compute.offload`). An expert may be between its forward and its backward pass, and without these options
-        autograd still holds references to its weights.
+        If the network is an adapter, its base is loaded with it.
+
+        An adapter is small, but loading a whole network needs room, so the other experts are offloaded meanwhile. That
+        is only done with gradient checkpointing or with activation offloading (`compute.offload`). The reason is that
+        another expert may be between its forward and its backward pass. Without these options, autograd then still
+        holds references to that expert's weights on the device.
         """
         base = base_of(net)
         to_load = [module for module in dict.fromkeys((base, net)) if place(module) != self.device]
