@@ -125,20 +125,20 @@ def apply_rules(aligned: Aligned, gates: Gates) -> Comparison:
     """Apply all rules, and return the comparison with their checks. The worst check is the comparison's `verdict`."""
     results = aligned.results
     check_gates(gates, results)
-    pairs = judge_pairs(results, gates)  # looks for damage in each sample, against the base's sample for its prompt
+    damage = judge_pairs(results, gates)  # looks for damage in each sample, against the base's sample for its prompt
 
     # The gates on the metrics and on speed.
     by_metric = {values.metric: values for values in aligned.values}
     gates_for_size = for_small_frames(gates) if results.has_small_frames else gates
     outcomes = decide(gates_for_size, by_metric, unjudged_gates(gates, results))
-    outcomes = tuple(_without_doubtful_gain(outcome, gates_for_size, aligned) for outcome in outcomes)
+    outcomes = tuple(_judged_both_ways(outcome, gates_for_size, aligned) for outcome in outcomes)
     changes, inflated = mark_inflated(changes_of(aligned, outcomes, gates.level), results)
     timing = speedup(results.base.result.speed, results.student.result.speed)
     checks = [outcome.as_check() for outcome in (*outcomes, *decide_speed(gates, timing))]
 
     # The counts of missing and damaged samples. `inflated` has a check for each metric that has risen so far that
     # artefacts may be the reason. The gates file can allow any of these findings, which then passes.
-    for check in *check_missing(results), *check_artefacts(results, gates), *pairs.checks, *inflated:
+    for check in *check_missing(results), *check_artefacts(results, gates), *damage.checks, *inflated:
         checks.append(check.allowed() if gates.allows(check.name) else check)
     comparison = Comparison(
         schema_version=SCHEMA_VERSION,
@@ -148,19 +148,19 @@ def apply_rules(aligned: Aligned, gates: Gates) -> Comparison:
         gates=gates.source,
         level=gates.level,
         changes=changes,
-        checks=tuple(with_repeats_marked(checks, pairs.main_cause)),
-        notes=(*aligned.notes, *pairs.notes, *aligned.background),
+        checks=tuple(with_repeats_marked(checks, damage.main_cause)),
+        notes=(*aligned.notes, *damage.notes, *aligned.background),
         background=tuple(aligned.background),
         same_files=results.same_files,
         results=results,
         coverage=coverage_of(results),
         speedup=timing,
         distance=distance_to_base(results),
-        follows_its_base=pairs.follows_its_base,
-        shares_first_frames=pairs.shares_first_frames,
+        follows_its_base=damage.follows_its_base,
+        shares_first_frames=damage.shares_first_frames,
         tone=tone_of(results, gates.level),
     )
-    return comparison.with_caveats(*caveats_of(aligned, gates, outcomes), *pairs.caveats)
+    return comparison.with_caveats(*caveats_of(aligned, gates, outcomes), *damage.caveats)
 
 
 def decide(gates: Gates, paired: Mapping[str, PairedValues], unjudged: Mapping[str, str]) -> tuple[Outcome, ...]:
@@ -244,7 +244,7 @@ def for_round(gates: Gates, round: Round) -> Gates:
     return replace(gates, level=1 - round.error_share * (1 - gates.level), is_early=round.is_early)
 
 
-def _without_doubtful_gain(outcome: Outcome, gates: Gates, aligned: Aligned) -> Outcome:
+def _judged_both_ways(outcome: Outcome, gates: Gates, aligned: Aligned) -> Outcome:
     """Return a gate's outcome, made stricter for a user's metric that does not say whether higher or lower is better.
 
     A gain in such a metric may really be a loss, so the gate is decided again with the base and the student swapped. If

@@ -417,32 +417,32 @@ def _checked_settings(settings: Mapping[str, Any], where: str) -> dict[str, Any]
     return check(Config, settings, where)
 
 
-def _with_learning_rates_for(recipe: Mapping[str, Any], user: Mapping[str, Any]) -> dict[str, Any]:
+def _with_learning_rates_for(defaults: Mapping[str, Any], user: Mapping[str, Any]) -> dict[str, Any]:
     """Return the recipe with learning rates that suit the `user`'s settings. A learning rate that the user sets is used
     unchanged, and does not affect the other network's learning rate."""
-    recipe = dict(recipe)
+    defaults = dict(defaults)
 
     # The critic's rate follows a switch between LoRA and full fine-tuning. The student's follows only a switch to full.
-    critic_training = recipe.get("fake", Config.fake)
-    if "fake_lr" in recipe and user.get("fake", critic_training) != critic_training:
-        recipe["fake_lr"] *= 1 / ADAPTER_RATE if critic_training == "lora" else ADAPTER_RATE
-    if "lr" in recipe and recipe.get("student") == "lora" and user.get("student") == "full":
-        recipe["lr"] /= ADAPTER_RATE
+    critic_training = defaults.get("fake", Config.fake)
+    if "fake_lr" in defaults and user.get("fake", critic_training) != critic_training:
+        defaults["fake_lr"] *= 1 / ADAPTER_RATE if critic_training == "lora" else ADAPTER_RATE
+    if "lr" in defaults and defaults.get("student") == "lora" and user.get("student") == "full":
+        defaults["lr"] /= ADAPTER_RATE
 
     # `lr_width` scales both learning rates by the transformer's width, unless the critic has its own `fake_lr_width`.
     # A rate that the user has set must not be scaled, so its width becomes 0, which turns the scaling off.
-    if recipe.get("lr_width") and "lr_width" not in user:
+    if defaults.get("lr_width") and "lr_width" not in user:
         if "lr" in user and "fake_lr" in user:
-            recipe["lr_width"] = 0
+            defaults["lr_width"] = 0
         elif "lr" in user:
-            recipe["fake_lr_width"] = recipe["lr_width"]
-            recipe["lr_width"] = 0
+            defaults["fake_lr_width"] = defaults["lr_width"]
+            defaults["lr_width"] = 0
         elif "fake_lr" in user:
-            recipe["fake_lr_width"] = 0
-    return recipe
+            defaults["fake_lr_width"] = 0
+    return defaults
 
 
-def _with_warm_start_for(recipe: Mapping[str, Any], user: Mapping[str, Any]) -> dict[str, Any]:
+def _with_warm_start_for(defaults: Mapping[str, Any], user: Mapping[str, Any]) -> dict[str, Any]:
     """Return the recipe with a warm start that suits the `user`'s settings.
 
     The warm start keeps its fraction of a shorter or longer run, as far as the phases leave room. A run that starts
@@ -450,30 +450,30 @@ def _with_warm_start_for(recipe: Mapping[str, Any], user: Mapping[str, Any]) -> 
 
     The recipe's `phase_steps` are dropped if there is no warm start, or if the user sets `early_steps` or `phases`.
     """
-    recipe = dict(recipe)
-    if "warm_start" not in recipe:
-        return recipe
+    defaults = dict(defaults)
+    if "warm_start" not in defaults:
+        return defaults
     if user.keys() & {"early_steps", "phases"}:
-        recipe.pop("phase_steps", None)
+        defaults.pop("phase_steps", None)
 
     if user.get("start_from"):
-        recipe["warm_start"] = 0
+        defaults["warm_start"] = 0
     else:
-        recipes_total = recipe.get("generator_steps", Config.generator_steps)
-        total = user.get("generator_steps", recipes_total)
-        scaled_length = math.ceil(recipe["warm_start"] * total / recipes_total)
-        room = total - _updates_of_early_phases(recipe, user) - 1  # the last phase needs an update too
-        recipe["warm_start"] = max(0, min(scaled_length, room))
+        default_total = defaults.get("generator_steps", Config.generator_steps)
+        total = user.get("generator_steps", default_total)
+        scaled_length = math.ceil(defaults["warm_start"] * total / default_total)
+        room = total - _updates_of_early_phases(defaults, user) - 1  # the last phase needs an update too
+        defaults["warm_start"] = max(0, min(scaled_length, room))
 
-    has_warm_start = bool(user.get("warm_start", recipe["warm_start"]))
+    has_warm_start = bool(user.get("warm_start", defaults["warm_start"]))
     if not has_warm_start:  # the recipe's lengths of the early phases assume its warm start
-        recipe.pop("phase_steps", None)
-    return recipe
+        defaults.pop("phase_steps", None)
+    return defaults
 
 
-def _updates_of_early_phases(recipe: Mapping[str, Any], user: Mapping[str, Any]) -> int:
+def _updates_of_early_phases(defaults: Mapping[str, Any], user: Mapping[str, Any]) -> int:
     """Return how many updates the phases before the last need at least, together."""
-    phase_steps = user.get("phase_steps") or recipe.get("phase_steps")
+    phase_steps = user.get("phase_steps") or defaults.get("phase_steps")
     if phase_steps:
         return sum(phase_steps)
     phases: int = user.get("phases") or 2

@@ -84,9 +84,9 @@ def between_bars(frame: np.ndarray) -> tuple[slice, slice]:
 
     If no more than half of the frame would remain, the slices keep the whole frame.
     """
-    step = max(1, min(frame.shape[:2]) // TONE_SAMPLES)
-    lit_rows = np.flatnonzero(frame[:, ::step].reshape(len(frame), -1).max(axis=1) > BAR_LEVEL)
-    lit_columns = np.flatnonzero(frame[::step].max(axis=0).max(axis=1) > BAR_LEVEL)
+    stride = max(1, min(frame.shape[:2]) // TONE_SAMPLES)
+    lit_rows = np.flatnonzero(frame[:, ::stride].reshape(len(frame), -1).max(axis=1) > BAR_LEVEL)
+    lit_columns = np.flatnonzero(frame[::stride].max(axis=0).max(axis=1) > BAR_LEVEL)
     if len(lit_rows) and len(lit_columns):
         inner = slice(lit_rows[0], lit_rows[-1] + 1), slice(lit_columns[0], lit_columns[-1] + 1)
         if 2 * frame[inner].size > frame.size:
@@ -179,8 +179,8 @@ def tone(frame: np.ndarray) -> dict[str, float]:
     dark, light  the grey levels of the darkest and of the lightest hundredth of the pixels
     green        the result of `_green_tint`
     """
-    step = max(1, min(frame.shape[:2]) // TONE_SAMPLES)
-    pixels = frame[::step, ::step].reshape(-1, 3).astype(np.float32)
+    stride = max(1, min(frame.shape[:2]) // TONE_SAMPLES)
+    pixels = frame[::stride, ::stride].reshape(-1, 3).astype(np.float32)
     channels = np.ascontiguousarray(pixels.T)  # NumPy is slow on short last axes
     highest, lowest = channels.max(axis=0), channels.min(axis=0)
     channel_range = highest - lowest

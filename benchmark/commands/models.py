@@ -171,7 +171,7 @@ def plan_models(
     rows = _rows_of_named_models(sources, overrides, teacher_takes_overrides=with_teacher and has_students)
     teacher = _teacher_row(rows, overrides) if with_teacher else None
     if teacher and has_students:
-        rows = [_matched_to_teacher(teacher.source, row) for row in rows]
+        rows = [_with_euler_steps_if_teacher(teacher.source, row) for row in rows]
     if untrained and teacher:
         teacher = _with_euler_steps(teacher)
     elif untrained:  # the first model is the teacher
@@ -182,11 +182,11 @@ def plan_models(
     models_by_row: list[list[LazyModel]] = []
     for row in reversed(rows):
         serves_as_teacher = row is rows[0] and not teacher
-        models_by_row.insert(0, _lazy_models(row, memory, overrides, untrained if serves_as_teacher else None))
+        models_by_row.insert(0, _load_row_once(row, memory, overrides, untrained if serves_as_teacher else None))
     models = list(chain.from_iterable(models_by_row))
     if teacher:
         teacher = _sized_like_first_student(teacher, rows, models_by_row)
-        models = _teacher_first(_lazy_models(teacher, memory, overrides, untrained), models)
+        models = _teacher_first(_load_row_once(teacher, memory, overrides, untrained), models)
     _give_functions_a_domain(models)
     return models
 
@@ -227,7 +227,7 @@ def _rows_of_named_models(
         if _is_pipeline(source) and source.kind == MODULE:
             rows += [replace(row, name="") for row in _rows_of_pipeline(source, overrides)]  # a module keeps its name
         elif _is_pipeline(source):
-            rows += _rows_of_pipeline(_fitted_to_others(source, sources, overrides.is_program), overrides)
+            rows += _rows_of_pipeline(_with_shared_noise_or_size(source, sources, overrides.is_program), overrides)
         elif pipelines or teacher_takes_overrides:
             rows.append(Row(source))
         else:
@@ -255,7 +255,7 @@ def _rows_of_pipeline(source: ModelSource, overrides: SamplingOptions) -> list[R
     return rows
 
 
-def _fitted_to_others(pipeline: ModelSource, sources: Sequence[ModelSource], is_program: bool) -> ModelSource:
+def _with_shared_noise_or_size(pipeline: ModelSource, sources: Sequence[ModelSource], is_program: bool) -> ModelSource:
     """Return the pipeline with the noise or the size that lets its samples pair with those of the other models. Usually
     nothing has to change.
 
@@ -306,18 +306,18 @@ def _teacher_of_students(students: Sequence[ModelSource], overrides: SamplingOpt
     """
     # With --lora, the overrides are meant for the pipeline with the LoRA, and not for the teacher.
     teacher_overrides = SamplingOptions(overrides.compute) if overrides.lora else overrides
-    teachers, identities = [], []
+    teachers, all_traits = [], []
     for source in students:
         assert source.student
         teacher = teacher_overrides.applied_to(origin_of(source))
         # What the students' teachers must have in common.
-        identity = {key: source.student.teacher.get(key) for key in ("sha256", "fine_tune", "settings")}
+        traits = {key: source.student.teacher.get(key) for key in ("sha256", "fine_tune", "settings")}
         if teacher_overrides.negative_prompt is None:
-            identity["negative_prompt"] = source.student.teacher.get("negative_prompt")
-        identity["guidance"] = teacher.source.options.get("guidance")
+            traits["negative_prompt"] = source.student.teacher.get("negative_prompt")
+        traits["guidance"] = teacher.source.options.get("guidance")
         teachers.append(teacher)
-        identities.append(identity)
-        if identity != identities[0]:
+        all_traits.append(traits)
+        if traits != all_traits[0]:
             raise UserError(
                 f"{students[0].name} and {source.name} differ in their teacher, its fine-tune or its guidance; "
                 "measure one at a time, or name a teacher with --model in place of --with-teacher"
@@ -328,7 +328,7 @@ def _teacher_of_students(students: Sequence[ModelSource], overrides: SamplingOpt
     return teachers[0]
 
 
-def _matched_to_teacher(teacher: ModelSource, row: Row) -> Row:
+def _with_euler_steps_if_teacher(teacher: ModelSource, row: Row) -> Row:
     """Return the row with Euler steps if it is the students' teacher itself. Any other row is returned unchanged.
 
     The user may both name the teacher with --model and add it with --with-teacher. With Euler steps the two rows are
@@ -348,7 +348,7 @@ def _with_euler_steps(row: Row) -> Row:
     return row.matching(scheduler=EULER)
 
 
-def _lazy_models(
+def _load_row_once(
     row: Row, memory: Memory, overrides: SamplingOptions, untrained: UndistilledBaselines | None
 ) -> list[LazyModel]:
     """Load each model of a row, and return LazyModels that describe the models and can load them again.

@@ -47,7 +47,7 @@ MODELS = {
 }
 
 
-def moments(frames: int, fps: float | Fraction | None) -> np.ndarray:
+def seen_frame_indices(frames: int, fps: float | Fraction | None) -> np.ndarray:
     """Return the indices of the frames that the model sees of a clip with this many `frames`.
 
     They are evenly spaced at about FPS a second, and their number is even. For example, the model sees 40 of 81 frames
@@ -155,7 +155,7 @@ class QwenVL(Network):
             return self.processor(text=[question], images=[image.copy()], return_tensors="pt")
 
         question = self._question(text, "video")
-        indices = moments(len(frames), fps).tolist()
+        indices = seen_frame_indices(len(frames), fps).tolist()
         metadata = {"total_num_frames": len(frames), "fps": float(fps or FPS), "frames_indices": indices}
         settings = {"do_resize": False, "do_sample_frames": False, "video_metadata": [metadata]}
         wanted = set(indices)

@@ -59,7 +59,7 @@ def change_of(values: PairedValues, level: float, outcome: Outcome | None = None
         change=main_change.change,
         interval=main_change.interval,
         test=values.losses.p_value() if main_change.interval else None,
-        verdict=UNDECIDED if values.problem else direction_of(judged_row.interval, margin),
+        verdict=UNDECIDED if values.problem else verdict_on_loss(judged_row.interval, margin),
         problem=values.problem,
         prompts=(),
         judged=_row_as_change(judged_row, values),
@@ -110,7 +110,7 @@ def _equal_tails(level: float) -> tuple[float, float]:
     return (1 - level) / 2, (1 - level) / 2
 
 
-def direction_of(loss: Interval | None, margin: float | None) -> str:
+def verdict_on_loss(loss: Interval | None, margin: float | None) -> str:
     """Return what the interval of a loss shows: SAME, WORSE, BETTER or UNDECIDED.
 
     It is SAME if the interval lies between -margin and +margin. Otherwise it is WORSE or BETTER if the interval
@@ -160,7 +160,7 @@ def _mean(x: np.ndarray) -> float:
     return float(x.mean()) if len(x) else 0.0
 
 
-def by_loss(values: PairedValues, results: AlignedResults) -> Iterator[PromptChange]:
+def prompt_changes(values: PairedValues, results: AlignedResults) -> Iterator[PromptChange]:
     """Yield the change of every prompt, from the greatest loss to the greatest gain. Ties keep the prompts' order."""
     texts, losses = results.base.first("prompt"), values.losses.drops
     base_files, student_files = results.base.first("file"), results.student.first("file")
@@ -183,5 +183,5 @@ def changes_of(aligned: Aligned, outcomes: tuple[Outcome, ...], level: float) ->
     changes = []
     for values in aligned.values:
         change = change_of(values, level, outcome_of.get(values.metric))
-        changes.append(replace(change, prompts=tuple(by_loss(values, aligned.results))))
+        changes.append(replace(change, prompts=tuple(prompt_changes(values, aligned.results))))
     return tuple(changes)

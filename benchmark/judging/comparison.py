@@ -312,7 +312,11 @@ class Comparison(CheckedResult):
     @property
     def lost(self) -> set[str]:
         """The names of everything that failed, and of the metrics with a significant loss."""
-        significant = [change.metric for change in self.changes if change.losses[0] > 0]
+        significant = []
+        for change in self.changes:
+            least_loss, _ = change.losses
+            if least_loss > 0:
+                significant.append(change.metric)
         return {*self.failed, *significant}
 
     @property
@@ -335,9 +339,9 @@ class Comparison(CheckedResult):
         for outcome in self.undecided:
             if not outcome.needed:
                 continue
-            is_significant = outcome.bound is not None and outcome.bound > 0
+            shows_some_loss = outcome.bound is not None and outcome.bound > 0
             worst_row = outcome.rows[0]
-            if worst_row.loss > outcome.margin and is_significant:
+            if worst_row.loss > outcome.margin and shows_some_loss:
                 to_fail.append(outcome.needed)
             to_pass.append(outcome.needed)
         return min(to_fail) if to_fail else max(to_pass, default=0)

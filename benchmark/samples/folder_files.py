@@ -59,7 +59,7 @@ def media_files(folder: Path, images: bool, others: Collection[Path] = ()) -> Fo
     kinds, unusable = _classify(folder, images, others)
     files = []
     left_out = {_relative_name(path, folder): reason for path, reason in unusable.items()}
-    for path in _candidates(kinds, images):
+    for path in _images_or_videos(kinds, images):
         file = _relative_name(path, folder)
         if reason := _why_a_duplicate(path, kinds.keys()):
             left_out[file] = reason
@@ -99,7 +99,7 @@ def _classify(folder: Path, images: bool, others: Collection[Path]) -> tuple[dic
     return kinds, unusable
 
 
-def _candidates(kinds: dict[Path, Kind], images: bool) -> list[Path]:
+def _images_or_videos(kinds: dict[Path, Kind], images: bool) -> list[Path]:
     """Return the images, or the videos if `images` is false.
 
     An encoder may save a clip that does not move as a single image. So if some videos are animated images, such as WebP
@@ -224,18 +224,18 @@ def _why_unusable(path: Path) -> str | None:
     return LFS_PROBLEM if is_pointer(path) else None
 
 
-def _why_a_duplicate(path: Path, others: Collection[Path]) -> str | None:
-    """Return which of the `others` a file duplicates, such as "is cat.mp4 as a GIF"; None if it is no duplicate.
+def _why_a_duplicate(path: Path, all_paths: Collection[Path]) -> str | None:
+    """Return which of the `all_paths` a file duplicates, such as "is cat.mp4 as a GIF"; None if it is no duplicate.
 
     Many tools write a clip twice, the second time as a GIF or with sound.
     """
     silent = path.with_name(path.stem.removesuffix(WITH_SOUND) + path.suffix)
-    if silent != path and silent in others:
+    if silent != path and silent in all_paths:
         return f"is {silent.name} with sound"
     if path.suffix.lower() == ".gif":
         for ending in sorted(VIDEOS - {".gif"}):
             clip = path.with_suffix(ending)
-            if clip in others:
+            if clip in all_paths:
                 return f"is {clip.name} as a GIF"
     return None
 

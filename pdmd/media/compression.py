@@ -62,7 +62,7 @@ def compression_of(sample: Frames) -> Compression | None:
     return _image_compression(file, sample) if is_read_by_pillow(file) else _video_compression(sample)
 
 
-def _image_compression(file: Path, sample: Clip) -> Compression | None:
+def _image_compression(file: Path, reference: Clip) -> Compression | None:
     """Return the compression of a JPEG, a GIF or a lossy WebP, and None for any other image. `file` is the sample's
     file, or its first frame."""
     with opened_image(file) as image:
@@ -70,9 +70,9 @@ def _image_compression(file: Path, sample: Clip) -> Compression | None:
             subsampling = JpegImagePlugin.get_sampling(image)
             return partial(_through_pillow, format="JPEG", qtables=image.quantization, subsampling=subsampling)
         if image.format == "GIF":
-            return partial(_through_gif, sample)
+            return partial(_through_gif, reference)
         if image.format == "WEBP" and _is_lossy_webp(file):
-            return partial(_through_webp, sample)
+            return partial(_through_webp, reference)
     return None
 
 
@@ -157,23 +157,23 @@ def _through_file(name: str, write: Callable[[Path], object]) -> np.ndarray:
         raise UserError(f"cannot write a temporary file: {error.strerror or error}") from error
 
 
-def _video_compression(sample: Clip) -> Compression | None:
+def _video_compression(reference: Clip) -> Compression | None:
     """Return the compression of a video, or None if its codec is not in ENCODERS or its pixels are not YUV.
 
     The encoder gets the settings that x264 wrote into the file. Without such settings, it aims at the file's bit rate.
     """
-    with opened_video(sample.path) as (container, stream):
+    with opened_video(reference.path) as (container, stream):
         codec, pix_fmt = stream.codec_context.name, stream.codec_context.pix_fmt or ""
         if codec not in ENCODERS or not pix_fmt.startswith("yuv"):
             return None
         packets = container.demux(stream)
         first_packet = bytes(next(packets))
         total_bytes = len(first_packet) + sum(packet.size for packet in packets)
-    fps = sample.fps or FOLDER_FPS  # pdmd's default, as for a folder of frames
+    fps = reference.fps or FOLDER_FPS  # pdmd's default, as for a folder of frames
     if note := X264_NOTE.search(first_packet):
         options = {"x264-params": _x264_params(note[1].decode())}
     else:
-        bit_rate = round(8 * total_bytes * fps / len(sample))
+        bit_rate = round(8 * total_bytes * fps / len(reference))
         options = {"b": str(bit_rate), "threads": "1"}
     if codec == "hevc":
         options["x265-params"] = "log-level=none"

@@ -120,10 +120,9 @@ def with_summary(comparison: Comparison) -> Comparison:
     caveats = [remark.text for remark in headline.remarks if remark.is_tone or not remark.is_shown_below]
     answers = []
     for answer in words.answers(comparison):
-        is_slight = isinstance(answer.evidence, ArtefactCount) and not (
-            answer.blocks_pass or answer.evidence.stands_out
-        )
-        if not (answer.is_repeat or is_slight):
+        count = answer.evidence
+        is_minor_count = isinstance(count, ArtefactCount) and not (answer.blocks_pass or count.stands_out)
+        if not (answer.is_repeat or is_minor_count):
             answers.append(words.line_of(answer))
     first_line = headline.in_full(comparison)
     if gates := failed_gates(comparison):  # scripts look for these names in this line
@@ -160,10 +159,10 @@ def _describe_failure(check: Check, comparison: Comparison) -> str:
     if isinstance(check.evidence, ArtefactCount):
         return check.evidence.brief
     if judged := judged_change(check, comparison):
-        change, outcome, source = judged
+        change, outcome, judged_in = judged
         if change.judged.status == FAILED:
-            return failure_words(change, outcome, source)
-        estimate = estimate_of(change, outcome, source)  # a non-inferior gate fails without a proven loss
+            return failure_words(change, outcome, judged_in)
+        estimate = estimate_of(change, outcome, judged_in)  # a non-inferior gate fails without a proven loss
         return f"{estimate.neutral_words}; {counted(estimate.n, comparison.units)} cannot prove it non-inferior"
     if check.name == SPEED and comparison.speedup and comparison.speedup.denoising is not None:
         return "it is not as fast as the gates require"

@@ -104,7 +104,8 @@ def failure_words(change: Change, outcome: Outcome, comparison: Comparison) -> s
         has_less_contrast = contrast.change < 0
         return f"it has {tone}, so {loss}" if has_less_contrast else f"with {tone}, {loss}"
     verb = "fell" if change.direction == "higher" else "rose"
-    figure = f"{plain_title(change.metric)} {verb} by {_size(change)} {_qualifier(change)}({words.loss_range(change)})"
+    name, size = plain_title(change.metric), _unsigned_amount(change)
+    figure = f"{name} {verb} by {size} {_row_words(change)}({words.loss_range(change)})"
     return f"it lost diversity: {figure}" if _is_similarity(change) else f"its {figure}"
 
 
@@ -123,7 +124,7 @@ def estimate_of(change: Change, outcome: Outcome, comparison: Comparison, since:
         has, lowers = ("has", "lowers") if words.is_clear(contrast) else ("may have", "would lower")
         text = neutral_text = f"it {has} {words.tone_words(contrast)}, which {lowers} its {_topic_noun(change)}{since}"
     else:
-        text, neutral_text = _about_change(change, since, concern)
+        text, neutral_text = _wordings(change, since, concern)
     if contrast and contrast.change > 0:
         text = neutral_text = f"with {words.tone_words(contrast)}, {neutral_text}"
     # A row of motion skips the prompts that stand still. Its own count is only quoted if it skips at least half of all.
@@ -139,18 +140,18 @@ def _concern(loss: float, margin: float, change: Change) -> Concern:
     return Concern.BORDERLINE if loss > margin / 2 else Concern.FINE
 
 
-def _about_change(change: Change, since: str, concern: Concern) -> tuple[str, str]:
+def _wordings(change: Change, since: str, concern: Concern) -> tuple[str, str]:
     """Return the words and the neutral words of an Estimate, as a share of the base if the metric has a share."""
-    noun, share = _topic_noun(change), _share(change)
-    suffix = f" {_qualifier(change)}".rstrip() + since
+    noun, share = _topic_noun(change), _estimated_share(change)
+    suffix = f" {_row_words(change)}".rstrip() + since
     if not noun or share is None:
-        return _about_difference(change, suffix, concern)
+        return _difference_wordings(change, suffix, concern)
     if change.judged.name == TYPICAL:  # "typical motion" is shorter than "motion in the typical prompt"
-        return _about_share(f"typical {noun}", share, since, concern)
-    return _about_share(noun, share, suffix, concern)
+        return _share_wordings(f"typical {noun}", share, since, concern)
+    return _share_wordings(noun, share, suffix, concern)
 
 
-def _about_share(noun: str, share: float, suffix: str, concern: Concern) -> tuple[str, str]:
+def _share_wordings(noun: str, share: float, suffix: str, concern: Concern) -> tuple[str, str]:
     """Return the words and the neutral words for a share of the base. `suffix` is, for example, the row's qualifier."""
     percent = f"{100 * share:.0f} %"
     if concern >= Concern.POSSIBLE:
@@ -164,9 +165,9 @@ def _about_share(noun: str, share: float, suffix: str, concern: Concern) -> tupl
     return f"its {noun} {judgement} ({percent} kept{suffix})", f"it keeps {percent} of the {noun}{suffix}"
 
 
-def _about_difference(change: Change, suffix: str, concern: Concern) -> tuple[str, str]:
+def _difference_wordings(change: Change, suffix: str, concern: Concern) -> tuple[str, str]:
     """Return the words and the neutral words for a change that cannot be given as a share of the base."""
-    name, size = plain_title(change.metric), _size(change)
+    name, size = plain_title(change.metric), _unsigned_amount(change)
     past, participle = ("fell", "fallen") if change.judged.change < 0 else ("rose", "risen")
     judgement = "looks fine" if concern == Concern.FINE else "is borderline"
     signed = amount(change.judged.change, change.scale, DIGITS, sign="+")
@@ -232,17 +233,17 @@ def _topic_noun(change: Change) -> str:
     return next((noun for topic, noun in TABLE_NOUNS.items() if change.metric in TOPICS[topic]), "")
 
 
-def _share(change: Change) -> float | None:
+def _estimated_share(change: Change) -> float | None:
     """Return the judged row's estimate as a share of the base, or None if the base's value is not positive."""
     base = 1.0 if change.scale == Ratio.name else change.base  # a ratio is already relative to the base
     return max(0.0, 1 + change.judged.change / base) if base > 0 else None
 
 
-def _size(change: Change) -> str:
+def _unsigned_amount(change: Change) -> str:
     """Format the judged row's change without its sign, such as "36 %"."""
     return amount(abs(change.judged.change), change.scale, DIGITS)
 
 
-def _qualifier(change: Change) -> str:
+def _row_words(change: Change) -> str:
     """Return the words that name the judged row, such as "at equal contrast ", or "" for a plain row."""
     return ROW_WORDS.get(change.judged.name, "")

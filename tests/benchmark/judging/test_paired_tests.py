@@ -8,7 +8,7 @@ import numpy as np
 import pytest
 
 from pdmd.benchmark.judging import paired_tests
-from pdmd.benchmark.judging.changes import BETTER, SAME, WORSE, direction_of
+from pdmd.benchmark.judging.changes import BETTER, SAME, WORSE, verdict_on_loss
 from pdmd.benchmark.judging.checks import UNDECIDED
 from pdmd.benchmark.judging.paired_tests import FLOW_FLOOR, Difference, MeanShare, PairedValues, Ratio, Share
 from pdmd.benchmark.judging.sensitivity import Sensitivity
@@ -57,7 +57,7 @@ def test_a_loss_is_the_old_one_s_lead_where_higher_is_better() -> None:
     ],
 )
 def test_verdicts(low: float, high: float, margin: float | None, says: str) -> None:
-    assert direction_of(Interval(-high, -low, 0.95, "t"), margin) == says
+    assert verdict_on_loss(Interval(-high, -low, 0.95, "t"), margin) == says
 
 
 def test_a_detectable_loss_fails_about_four_times_in_five() -> None:

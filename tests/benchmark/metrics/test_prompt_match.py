@@ -89,7 +89,7 @@ def test_images_are_seen_whole_and_clips_at_8_frames_a_second(model) -> None:
     ],
 )
 def test_which_frames_are_seen(frames: int, fps: float | None, expected: list[int]) -> None:
-    assert qwen_vl.moments(frames, fps).tolist() == expected
+    assert qwen_vl.seen_frame_indices(frames, fps).tolist() == expected
 
 
 @pytest.mark.parametrize("suite", ["motion-i2v", "diversity"])
