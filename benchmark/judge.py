@@ -2,7 +2,7 @@
 
 This is step 5 of a benchmark (run.py lists the steps). The base is the reference: the teacher, or a baseline, which is
 an earlier result that the user has accepted. Before this step, judging/align/ reads both results' CSV files and pairs
-each metric's values prompt by prompt, which gives an `Aligned`.
+each metric's values prompt by prompt. That gives an `Aligned`, with a `PairedValues` for each metric.
 
 A gate tests whether the student's loss in a metric stays within a margin. The default margins are in gates/SUITE.toml;
 for example, the optical flow may lose 20 %. An ordinary ("not-worse") gate fails if the loss is shown to exceed the
@@ -10,7 +10,10 @@ margin, and a "non-inferior" gate fails unless the loss is shown to be within it
 and visible artefacts. A check is the finding of one gate or count, and the status of the worst check is the verdict.
 
 With --until-decided, a student is sampled in rounds that each add prompts. A round is early if more can follow.
-judging/gates.py lists all rules, with their error rates.
+
+A false alarm is a failure of a student that is in fact good enough. The gates' confidence `level`, such as 0.95, sets
+the chance of one at 5 %, which the gates, the rounds and the baselines divide among themselves. judging/gates.py lists
+all rules, with their error rates.
 """
 
 from __future__ import annotations
@@ -58,10 +61,10 @@ REASONS = {FAILED: "the loss is shown to exceed the margin", UNDECIDED: "the los
 
 @dataclass(frozen=True)
 class Verdict:
-    """The verdict on one of several students against their base.
+    """What `judge_all` found for one student. `status` is its verdict, such as "passed".
 
-    If the gates do not fit its result, `refusal` says why, and the `comparison` was made without gates. `own_gates` is
-    the file of the user's gates, if there is one.
+    The gates may be unusable for this student's result. Then `refusal` has the error message, the `comparison` was made
+    without gates, and `status` is empty. `own_gates` is the file of the user's gates, if there is one.
     """
 
     aligned: Aligned
@@ -80,7 +83,7 @@ def judge_all(results: Mapping[str, SavedResult], gates: Gates | None = None) ->
     own_gates = gates.source if gates else ""
     verdicts = {}
     for label, student in students:
-        aligned = align_saved(base, student, same_noise=False, by_prompt=False)  # their means share one table
+        aligned = align_saved(base, student, same_noise=False, by_prompt=False)  # all models' means go into one table
         aligned = with_first_baseline(aligned, student, same_noise=False)
         try:
             verdicts[label] = Verdict(aligned, judge(aligned, gates), own_gates=own_gates)
@@ -113,7 +116,7 @@ def judge(aligned: Aligned, gates: Gates | None = None, ballots: Ballots | None 
         comparison = _against_both_baselines(aligned, aligned.first, replace(gates, share=0.5))
     if round:  # report the confidence that the user asked for, and not the round's stricter one
         comparison = replace(comparison, level=overall_level)
-    if round and comparison.passed and not round.may_pass:
+    if round and comparison.passed and not round.may_pass:  # too few prompts so far, so the pass becomes undecided
         comparison = replace(comparison, checks=(*comparison.checks, TOO_EARLY))
     if ballots:
         people, left_out = count_votes(ballots, aligned.results)
@@ -132,12 +135,12 @@ def apply_rules(aligned: Aligned, gates: Gates) -> Comparison:
     gates_for_size = for_small_frames(gates) if results.has_small_frames else gates
     outcomes = decide(gates_for_size, by_metric, unjudged_gates(gates, results))
     outcomes = tuple(_judged_both_ways(outcome, gates_for_size, aligned) for outcome in outcomes)
+    # A metric is inflated if it has risen so far that artefacts may be the reason. `inflated` has a check for each.
     changes, inflated = mark_inflated(changes_of(aligned, outcomes, gates.level), results)
     timing = speedup(results.base.result.speed, results.student.result.speed)
     checks = [outcome.as_check() for outcome in (*outcomes, *decide_speed(gates, timing))]
 
-    # The counts of missing and damaged samples. `inflated` has a check for each metric that has risen so far that
-    # artefacts may be the reason. The gates file can allow any of these findings, which then passes.
+    # The other findings, such as missing and damaged samples. The gates file can allow any of them, which then passes.
     for check in *check_missing(results), *check_artefacts(results, gates), *damage.checks, *inflated:
         checks.append(check.allowed() if gates.allows(check.name) else check)
     comparison = Comparison(
@@ -168,14 +171,18 @@ def decide(gates: Gates, paired: Mapping[str, PairedValues], unjudged: Mapping[s
 
     `paired` holds the values of the metrics that both results have. A gate fails if its values have a `problem`, or if
     `unjudged` gives a reason why it has no comparable values. Any other gate without values is NOT_MEASURED. The
-    remaining gates are tested, each with one or two rows (see `decide_gate`).
+    remaining gates are tested. Each has one or two rows, which are ways of measuring its loss, with an interval each.
+
+    A not-worse gate fails if the lower end of any row's interval exceeds the margin. So all these rows split the rate
+    of false alarms: at a level of 0.95, five rows get 1 % each. `gates.share` halves that if there are two baselines.
+    A pass needs the upper ends of all rows within their margins, so each upper end may use the whole 5 %.
     """
     problems = {metric: values.problem for metric, values in paired.items() if values.problem} | dict(unjudged)
     measured = [gate for gate in gates.gates if gate.metric in paired and gate.metric not in problems]
     row_count = sum(len(losses_of(paired[gate.metric])) for gate in measured if gate.require == NOT_WORSE)
     alpha = 1 - gates.level
-    lower_tail = gates.share * alpha / max(1, row_count)  # any row can fail, so the rows split the false alarms
-    upper_tail = alpha  # passing needs every row, so each has the whole error rate
+    lower_tail = gates.share * alpha / max(1, row_count)
+    upper_tail = alpha
     has_primary = any(not paired[gate.metric].is_secondary for gate in measured)
 
     outcomes = []
@@ -186,8 +193,9 @@ def decide(gates: Gates, paired: Mapping[str, PairedValues], unjudged: Mapping[s
             outcome = Outcome(gate.metric, gate.margin, gate.require, NOT_MEASURED, "not both results have it")
         else:
             outcome = decide_gate(gate, paired[gate.metric], (lower_tail, upper_tail), gates.is_early)
-            # A secondary metric only backs up the primary ones. So its undecided gate is ignored if it shows no loss.
-            # That needs a primary gate to rely on, and no later round in which the secondary gate may well fail.
+            # A secondary metric is a side check, and not the subject of the suite. If its gate is undecided but shows
+            # no loss, it should not block a pass, and `counts=False` takes it out of the verdict. It stays in if no
+            # primary metric was measured, or if it may well fail in a later round.
             may_be_skipped = has_primary and not (gates.is_early and may_fail_later(outcome))
             if may_be_skipped and is_secondary_without_loss(outcome, paired[gate.metric]):
                 outcome = replace(outcome, counts=False, needed=None)
@@ -247,8 +255,9 @@ def for_round(gates: Gates, round: Round) -> Gates:
 def _judged_both_ways(outcome: Outcome, gates: Gates, aligned: Aligned) -> Outcome:
     """Return a gate's outcome, made stricter for a user's metric that does not say whether higher or lower is better.
 
-    A gain in such a metric may really be a loss, so the gate is decided again with the base and the student swapped. If
-    that gives a worse status, the user is asked for the direction: by a UserError if it fails, or else by a warning.
+    pdmd takes a rise in such a metric for a gain. But the metric may be an error, for example, and a rise would then
+    pass wrongly. So the gate is decided again with the base and the student swapped. If that gives a worse status, the
+    user is asked for the direction: by a UserError if it fails, or else by a warning and an undecided outcome.
     """
     name = outcome.metric
     code = code_in(aligned.results.student, name)  # None for pdmd's own metrics

@@ -35,7 +35,7 @@ class Suite:
     prompt_files   a model's domain -> a file in prompts/
     metrics        names from metrics/table.py, besides those that every suite has, such as sharpness. With a metric of
                    optical flow, the samples are measured as clips, otherwise as images
-    seeds          the seeds of each prompt's samples
+    seeds          one number for each of a prompt's samples; `seeds_of` shifts them by an offset for each prompt
     frames         the length of each sample; None for the model's own length
     first_frames   whether each prompt has an image: the first frame of its clip, or the image to edit
     seed_stride    how far the seeds of consecutive prompts lie apart; 0 for the number of `seeds`
@@ -59,13 +59,19 @@ class Suite:
 
     def seeds_of(self, prompt: Prompt) -> tuple[int, ...]:
         """The seeds of one prompt's samples. No two prompts share a seed, so a confidence interval over prompts also
-        covers the variation that comes from the noise."""
+        covers the variation that comes from the noise.
+
+        With the `seeds` (0, 1), prompt 0 gets (0, 1), prompt 1 gets (2, 3), and so on.
+        """
         stride = self.seed_stride or len(self.seeds)
         return tuple(stride * prompt.number + seed for seed in self.seeds)
 
     def with_seeds(self, count: int) -> Suite:
-        """The suite with `count` seeds for each prompt. A smaller count has the first seeds of a larger count, so their
-        samples are reused. Raises UserError for a count that the suite cannot take."""
+        """The suite with `count` seeds for each prompt. Raises UserError for a count that the suite cannot take.
+
+        Raising the count only adds seeds, so the samples that exist can be reused. That is why the stride between
+        prompts stays as it is, and why further seeds lie a SEED_BLOCK higher, clear of the next prompt's seeds.
+        """
         check_number("--seeds", count, 2 if self.compares_seeds else 1, MAX_SEEDS)
         seeds = []
         for index in range(count):

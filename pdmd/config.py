@@ -7,12 +7,13 @@
 3. The user's own recipe file, from --recipe.
 4. The overrides: `--set KEY=VALUE` on the command line, or the keywords of `pdmd.distill`.
 
-The built-in recipe adapts to the user's settings, for example with a shorter warm start for a shorter run. An unknown
-key or a wrong value is an error. `Config.plan` turns the settings into the Plan (plan.py) that the trainer follows.
+The code calls layer 2 `defaults`, layer 4 `options`, and layers 3 and 4 together `user`. The built-in recipe adapts to
+the user's settings, for example with a shorter warm start for a shorter run. An unknown key or a wrong value is an
+error. `Config.plan` turns the settings into the Plan (plan.py) that the trainer follows.
 
 In the names of settings, `fake` is the critic, `fits` are its updates, and `generator` is the student. A phase is a run
-of consecutive sampling steps that has its own network. The warm start is training by regression on the teacher, before
-a method with a critic begins.
+of consecutive sampling steps that has its own network. A stage is a phase, or several phases that are trained together.
+The warm start is training by regression on the teacher, before a method with a critic begins.
 """
 
 from __future__ import annotations
@@ -62,8 +63,9 @@ ADAPTER_RATE = 10
 #: The settings that a resumed run may change although they affect what it learns. Such a change is recorded with the
 #: run and with its student.
 RECORDED_CHANGES = ("lr", "fake_lr", "warm_start_lr", "fits", "image_fits")
-#: The other settings that pdmd's messages advise changing when a run is resumed. If a cluster later requeues the job,
-#: its recipe still has the earlier values. The run remembers these values, so that they do not undo the change.
+#: The other settings that pdmd's messages advise changing when a run is resumed. Suppose that the user resumes with
+#: accumulate=4 in place of 2, and a cluster later restarts the job with its old recipe, which still says 2. The run
+#: remembers that 2 was replaced, so that the old recipe does not undo the change.
 ADVISED_CHANGES = (
     "dtype",
     "accumulate",
@@ -209,8 +211,12 @@ class Config:
     def _arguments_for(self, make_plan: Callable[..., Plan]) -> tuple[dict[str, Any], int | None]:
         """Return the keyword arguments for a method's function, and the boundary between two networks, if any.
 
-        The setting `boundary` has two meanings. A method that splits its steps into phases gets it as an argument. Any
-        other method gets a second network after that many steps, and only then is the boundary returned separately.
+        The setting `boundary`, say 1, has two meanings:
+
+        - For a method that splits its steps into phases, such as `phased`, the first phase ends after step 1. The
+          boundary is then among the keyword arguments, and the second value is None.
+        - Any other method, such as `sgts`, keeps its phases, but a second network takes over after step 1. The
+          boundary is then the second value, for `with_two_networks`.
 
         Raises UserError for a setting that the function does not take.
         """
@@ -247,8 +253,7 @@ class Config:
         return replace(plan, warm_start=WarmStart(self.warm_start, regression_plan))
 
     def _check_lengths(self, stages: int) -> None:
-        """Raise UserError unless the updates can be divided among the warm start and this many stages. A stage is a
-        phase, or several phases that are trained together."""
+        """Raise UserError unless the updates can be divided among the warm start and this many stages."""
         remaining = self.generator_steps - self.warm_start
         total = f"generator_steps {self.generator_steps}"
         if self.warm_start:
@@ -351,6 +356,7 @@ def choose(
     """Return the configuration that `make_config` describes, with its recipe and what to tell the user about it. `find`
     resolves the teacher's name."""
     options = _options(method, teacher, overrides)
+    # `recipes.base` has the settings of the built-in recipe, and `recipes.stated` those of the user's file.
     recipes = find_recipe(recipe, options.get("teacher"), find, options)
     reason = ""
     if "method" not in options:
@@ -367,10 +373,7 @@ def choose(
 
 
 def _defaults_for(recipe: Recipe, method: str, user: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the built-in recipe's settings for a method, adapted to the user's settings.
-
-    Here and below, `user` has the settings from the user's recipe file together with the overrides.
-    """
+    """Return the built-in recipe's settings for a method, adapted to the user's settings."""
     defaults = for_method(recipe.base, method, recipe.name)
     defaults = _with_learning_rates_for(defaults, user)
     defaults = _with_warm_start_for(defaults, user)
@@ -418,11 +421,12 @@ def _checked_settings(settings: Mapping[str, Any], where: str) -> dict[str, Any]
 
 
 def _with_learning_rates_for(defaults: Mapping[str, Any], user: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the recipe with learning rates that suit the `user`'s settings. A learning rate that the user sets is used
-    unchanged, and does not affect the other network's learning rate."""
+    """Return the defaults with learning rates that suit the `user`'s settings. A learning rate that the user sets is
+    used unchanged, and does not affect the other network's learning rate."""
     defaults = dict(defaults)
 
-    # The critic's rate follows a switch between LoRA and full fine-tuning. The student's follows only a switch to full.
+    # LoRA needs a higher rate than full fine-tuning. So if the user switches the critic from one to the other, its
+    # default rate is scaled by ADAPTER_RATE. The student's rate is only ever lowered, for a switch from LoRA to full.
     critic_training = defaults.get("fake", Config.fake)
     if "fake_lr" in defaults and user.get("fake", critic_training) != critic_training:
         defaults["fake_lr"] *= 1 / ADAPTER_RATE if critic_training == "lora" else ADAPTER_RATE
@@ -434,21 +438,22 @@ def _with_learning_rates_for(defaults: Mapping[str, Any], user: Mapping[str, Any
     if defaults.get("lr_width") and "lr_width" not in user:
         if "lr" in user and "fake_lr" in user:
             defaults["lr_width"] = 0
-        elif "lr" in user:
+        elif "lr" in user:  # only the critic's rate is still scaled
             defaults["fake_lr_width"] = defaults["lr_width"]
             defaults["lr_width"] = 0
-        elif "fake_lr" in user:
+        elif "fake_lr" in user:  # only the student's rate is still scaled
             defaults["fake_lr_width"] = 0
     return defaults
 
 
 def _with_warm_start_for(defaults: Mapping[str, Any], user: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the recipe with a warm start that suits the `user`'s settings.
+    """Return the defaults with a warm start that suits the `user`'s settings.
 
-    The warm start keeps its fraction of a shorter or longer run, as far as the phases leave room. A run that starts
-    from an earlier student gets no warm start.
+    The warm start keeps its fraction of the run: 100 of 400 updates become 50 if the user asks for 200. It is cut
+    further if the phases would otherwise get too few updates. A run that starts from an earlier student gets none.
 
-    The recipe's `phase_steps` are dropped if there is no warm start, or if the user sets `early_steps` or `phases`.
+    The default `phase_steps`, the updates of the early phases, assume the recipe's phases and its warm start. So they
+    are dropped if the user sets `early_steps` or `phases`, or if there is no warm start.
     """
     defaults = dict(defaults)
     if "warm_start" not in defaults:
@@ -466,7 +471,7 @@ def _with_warm_start_for(defaults: Mapping[str, Any], user: Mapping[str, Any]) -
         defaults["warm_start"] = max(0, min(scaled_length, room))
 
     has_warm_start = bool(user.get("warm_start", defaults["warm_start"]))
-    if not has_warm_start:  # the recipe's lengths of the early phases assume its warm start
+    if not has_warm_start:
         defaults.pop("phase_steps", None)
     return defaults
 

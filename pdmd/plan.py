@@ -1,16 +1,19 @@
 """The methods as data. A method is a function that returns a Plan, and the trainer never branches on its name.
 
-A student makes a sample in N steps. A phase is a run of consecutive steps, from the noise level `start` down to s, and
-has its own network, the phase's expert. Phases are trained one after the other, or all together; the phases that are
-trained together are called a stage in the code. Most methods train a critic, called `fake` in settings. These methods
-can begin with a warm start, in which the student learns by regression as in `path`. CausVid (arXiv 2412.07772) starts
-from regression, too. A method with one network can have two instead, which train together: see `with_two_networks`.
+A student makes a sample in N steps, from the noise level 1 down to 0. Running these steps in training is a rollout.
+
+    phase       a run of consecutive steps, from the noise level `start` down to s
+    expert      one of the student's networks. Usually each phase has its own; `with_two_networks` splits a phase
+    stage       the phases that are trained together. Usually that is one phase, and the stages follow each other
+    critic      the fake score network that most methods train, called `fake` in names
+    warm start  regression on the teacher before a method with a critic begins, as in CausVid (arXiv 2412.07772)
+    SGTS        stochastic gradient truncation: a rollout stops at a random step, and jumps to the phase's end
 
 A teacher may have several networks too, each for a range of noise levels, as Wan2.2 does. In this file they are called
 the teacher's networks, and an "expert" is always the student's. The levels at which the teacher switches are `bounds`.
 
-In the table, t is the noise level at which the student's samples are compared with the teacher's. The critic's targets
-are defined in loss.py.
+In the table, t is the noise level at which the student's samples are compared with the teacher's. The critic's target
+is "exact" for Phased DMD's score matching above s, and "x0" for TDM's regression on the student's x0 (loss.py).
 
 | method     | steps | phases | gradient through                | t drawn from          | critic's target |
 |------------|-------|--------|---------------------------------|-----------------------|-----------------|
@@ -68,8 +71,7 @@ class Phase:
 
     By default only the last step carries gradient. With `full_graph` the gradient flows through all steps. With
     `each_step` every step gets a gradient, but it does not flow through later steps, so only one step's graph is in
-    memory at a time. With `random_stop` a rollout jumps to the phase's end after a random number of steps (SGTS,
-    stochastic gradient truncation).
+    memory at a time. With `random_stop` a rollout jumps to the phase's end after a random number of steps (SGTS).
     """
 
     times: tuple[float, ...]
@@ -129,18 +131,20 @@ class WarmStart:
 class Plan:
     """A method: its phases, the critic's target and the weight of the student's gradient.
 
-    Phases are trained one after the other. With `interleaved`, each training step picks a phase at random instead.
+    weight        "paper" is Phased DMD's weight, and "normalised" is DMD's
+    interleaved   each training step picks a phase at random. Otherwise the phases are trained one after the other
+    fits          the number of critic updates per student update
+    ema           the decay of the student's EMA, which is exported in place of its latest weights; 0 turns it off
+    t_shift       the time shift of the noise levels t; with 1 they are uniform
+    fake_samples  the rollouts that the critic learns from: "stopped" at random if the phase has `random_stop`, or
+                  "finished", as at inference
+    reuse_sample  the last critic update follows the student's update and reuses its samples, as in DMD2
 
-    `fits` is the number of critic updates per student update. `fake_samples` says which rollouts the critic learns
-    from: those with the phase's random stop, or finished rollouts, as at inference. With `reuse_sample` the last critic
-    update follows the student's update and reuses its samples, as in DMD2.
+    A plan with `points` has no critic. Each of the student's steps is regressed on the guided teacher's mean velocity:
 
-    `ema` is the decay of the student's EMA, which is exported in place of its latest weights; 0 turns the EMA off.
-    `t_shift` is the time shift of the noise levels t; with 1 they are uniform.
-
-    A plan with `points` has no critic. Each of the student's steps is regressed on the guided teacher's mean velocity,
-    evaluated at this many points `along` the student's straight line or the teacher's own path. With `unit_gradients`
-    the gradient of each step is scaled to norm 1, so that all steps count equally.
+    points          how often the teacher is evaluated within a step
+    along           where these points lie: on the student's straight "line", or on the teacher's own "path"
+    unit_gradients  the gradient of each step is scaled to norm 1, so that all steps count equally
     """
 
     phases: tuple[Phase, ...]
@@ -191,8 +195,11 @@ class Plan:
 
     def rollout_steps(self, phase: Phase, of_fake: bool = False) -> float:
         """The mean number of network calls in a rollout of the phase: for a student update, or with `of_fake` for a
-        critic update. With `each_step` a student update takes every step twice, without gradient and then with
-        gradient."""
+        critic update.
+
+        A phase of 4 steps needs 4 calls, or 2.5 if it stops at random. With `each_step` a student update needs 8,
+        because it takes every step twice: without gradient, and then with gradient.
+        """
         if phase.each_step and not of_fake:
             return 2 * phase.steps
         random_stop = phase.random_stop and not (of_fake and self.fake_samples == "finished")
@@ -205,17 +212,17 @@ class Plan:
         return self.reuse_sample and self.fits > 0 and same_samples
 
     def level(self, expert: int) -> float:
-        """The noise level that stands for an expert. The expert is initialised from the teacher's network for it.
+        """The noise level that selects the teacher's network from which an expert is initialised.
 
         For the expert that takes the first step, the level is 1. For a later expert it is the middle of the expert's
-        first phase, raised to that phase's `floor`.
+        first phase, such as 0.4 for a phase from 0.8 to 0, but at least that phase's `floor`.
         """
         phase = next(phase for phase in by_expert(self.phases) if phase.expert == expert)
         return 1.0 if expert == self.experts[0] else max((phase.start + phase.end) / 2, phase.floor)
 
     def fake_level(self, stage: int) -> float:
         """The noise level that selects the teacher's network from which the critic is initialised: the middle of the
-        range that the critic is trained on in this stage."""
+        range that the critic is trained on in this stage. This is `fake_levels` for a single critic."""
         return self.fake_levels(stage)[0]
 
     def fake_levels(self, stage: int, bounds: Sequence[float] = ()) -> list[float]:
@@ -346,9 +353,12 @@ PAPER_NAMES = {"dmd2": "sgts"}
 def training_schedule(plan: Plan, updates: int | Sequence[int]) -> dict[int, range]:
     """Return the range of update numbers of each stage, beginning with WARM_START.
 
-    `updates` has a count for each of the plan's stages, or is a total. What the warm start leaves of a total is split
-    evenly. For example, 400 updates of two stages without a warm start give {WARM_START: range(0, 0), 0: range(0, 200),
-    1: range(200, 400)}. Raises UserError if `updates` does not fit the plan.
+    `updates` is either a count for each of the plan's stages, or a total. A total includes the warm start, and the
+    rest of it is split evenly. For example, a total of 400 with a warm start of 100 and two stages gives
+
+        {WARM_START: range(0, 100), 0: range(100, 250), 1: range(250, 400)}
+
+    Raises UserError if `updates` does not fit the plan.
     """
     warm_start = plan.warm_start.updates if plan.warm_start else 0
     stages = len(plan.stages)
@@ -384,7 +394,7 @@ def with_two_networks(plan: Plan, boundary: int) -> Plan:
         raise ValueError("each of its phases has a network already; leave out boundary or phases")
     if not 1 <= boundary < steps:
         raise ValueError(f"no boundary after step {boundary} of {steps} leaves each of two networks a step")
-    phases, steps_left = [], boundary
+    phases, steps_left = [], boundary  # the steps that the first expert has yet to take
     for phase in plan.phases:
         if steps_left <= 0:
             phases.append(replace(phase, expert=1))
@@ -397,8 +407,8 @@ def with_two_networks(plan: Plan, boundary: int) -> Plan:
 def with_floor(plan: Plan, floor: float) -> Plan:
     """The plan with the noise levels t of its early phases clamped to at least `floor`.
 
-    A phase is clamped if all its steps start above `floor`. The last phase never is. On Wan2.2, Phased DMD thus leaves
-    its first phase to the teacher's high-noise network.
+    Phased DMD does this on Wan2.2, so that its first phase only ever asks the teacher's high-noise network. A phase is
+    clamped if all its steps start above `floor`. The last phase never is.
 
     Raises ValueError if no phase is clamped.
     """

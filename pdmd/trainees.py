@@ -27,7 +27,7 @@ __all__ = ["Nets", "NotFinite", "Trainee"]
 
 #: Gradients are clipped to this norm.
 CLIP = 1.0
-#: Called before each micro-batch. It may raise to stop the run.
+#: Called before each micro-batch, which names in this file also call a "part". It may raise to stop the run.
 BeforePart = Callable[[], None]
 
 
@@ -72,8 +72,8 @@ class Trainee:
     def step(self, name: str, unit: bool = False) -> Tensor:
         """Take one optimiser step with the clipped gradient, and return the gradient's norm before clipping.
 
-        With `unit`, a gradient with a norm below CLIP is scaled up to that norm. `name`, such as "student", is for the
-        error.
+        With `unit`, a smaller gradient is also scaled up, so that its norm is always CLIP. `name`, such as "student",
+        is for the error.
 
         Raises NotFinite if the gradient is not finite before the step, or the weights after it. In the second case the
         state must not be saved.
@@ -103,7 +103,8 @@ def _unsharded(norm: Tensor) -> Tensor:
 class Nets:
     """The networks of an update: the teacher, the student's expert for this phase, and the critic if there is one.
 
-    level     selects one of the teacher's experts by a noise level in its range, if this update uses only that expert
+    level     a noise level that says which of the teacher's experts this update uses: the one whose range contains it.
+              None if the update is not tied to one expert
     own_rows  returns this process's share of a batch, if several processes split the batch
     """
 
@@ -114,11 +115,14 @@ class Nets:
     own_rows: Callable[[Batch], Batch] = all_rows
 
     def with_student(self, net: nn.Module) -> Nets:
-        """Return the same networks with `net` as the student. It is one of several experts that share the optimiser."""
+        """Return the same networks with `net` as the student. The optimiser stays, since the experts share it."""
         return replace(self, student=replace(self.student, net=net))
 
     def student_velocity(self, x: Tensor, t: float, cond: Cond) -> Tensor:
-        """The student's velocity (n, ...) at one noise level for all samples."""
+        """The student's velocity (n, ...) at one noise level for all samples.
+
+        `teacher.velocity` runs any network of the teacher's architecture, so it also serves the student and the critic.
+        """
         return self.teacher.velocity(self.student.net, x, x.new_full((len(x),), t), cond)
 
     def critic_velocity(self, x_t: Tensor, t: Tensor, cond: Cond) -> Tensor:
@@ -167,8 +171,10 @@ def in_groups(
 ) -> list[Group]:
     """Split the batch into `parts` micro-batches, and return them in groups.
 
-    Usually each micro-batch is its own group. They form a single group if the update needs an offloaded expert of the
-    teacher. The update needs the expert for `nets.level`, or if that is None, the experts for the noise `levels`.
+    Usually each micro-batch is its own group. They form a single group if the update needs an expert of the teacher
+    that is offloaded, so that this expert is moved to the device only once.
+
+    `levels` are the noise levels at which the update evaluates the teacher. They only matter if `nets.level` is None.
     """
     micro_batches, shares = zip(*batch.parts(parts), strict=True)
     used_levels = levels if nets.level is None else [nets.level]

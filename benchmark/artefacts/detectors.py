@@ -7,6 +7,8 @@ sample with its partner, which is the other result's sample for the same prompt.
 frame_statistics.py and clip_statistics.py define the statistics. These are the ones with the least obvious names:
 
 look                a thumbnail of 8 x 8 pixels
+noise               the standard deviation of the grain, in grey levels from 0 to 255
+green               how green the pixels are that should be grey; below 0 they are purple
 stopped             the share of a clip that comes after its last visible change
 own_change          the share of a clip's change that no move of the camera explains
 unrest              how much a clip oscillates, relative to how much it moves forward
@@ -19,8 +21,8 @@ dark, light         the grey levels of the darkest and of the lightest hundredth
 colour, hues        how strong the colours are, and how much they differ between pixels
 lost, burnt         the shares of pixels that are black or white, and that have a strong but clipped colour
 
-A missing statistic is NaN, and fails every comparison. So `~(x > limit)` is true without a value, while `x <= limit` is
-not.
+A missing statistic is NaN, and every comparison with NaN is false. So where a detector writes `~(x > limit)` in place
+of `x <= limit`, it also accepts the samples that have no value for x.
 
 If a detector needs a new statistic, compute it in one of those two files, and raise STATISTICS_VERSION in
 scoring/cache.py. Name the statistic in the detector's `needs`, since older results lack it. reports/artefacts/README.md
@@ -129,10 +131,12 @@ class Detector:
 
     find         returns which samples have the artefact, bool (n,)
     paired       `find` compares a sample with its partner, so chance differences between good samples can trigger it
-    in_base      replaces `find` for the base's samples; None if `find` suits both models
+    in_base      replaces `find` for the base's samples; None if `find` suits both models. For example, the student's
+                 `strangers` are counted against the base's `twins`
     unambiguous  no good sample looks like this, so no statistical test is needed if most samples have the artefact
     rare         good samples hardly ever have the artefact, so two cases are reported if the base has none
-    in_twos      the artefact always affects two samples, as a duplicate does, so two cases are one piece of evidence
+    in_twos      the artefact always affects two samples of one model, as a duplicate does, so two cases are one piece
+                 of evidence. This has nothing to do with partners or with `paired`
     needs        a column that older results lack. Unless both results have it, the artefact is not counted
     """
 
@@ -199,9 +203,10 @@ def newly_pure_noise(samples: Samples) -> np.ndarray:
 
 
 def judged_by_thumbnail(samples: Samples) -> np.ndarray:
-    """Find samples that may be coarse noise, and whose partners have to be judged by their thumbnails.
+    """Find samples that look like noise, and whose partners have no `picture_score` to compare with.
 
-    `picture_score` is about 0 for noise and about 1 for a photograph. An older result lacks the statistics for it.
+    This is a helper, and no artefact. `picture_score` is about 0 for noise and about 1 for a photograph. An older
+    result lacks the statistics for it, so that only its thumbnails can say whether its samples show pictures.
     """
     return (picture_score(samples.column) < MAX_NOISE_SCORE) & np.isnan(picture_score(samples.partner_column))
 
@@ -211,9 +216,10 @@ def _is_coarse_noise(samples: Samples) -> np.ndarray:
     score = picture_score(samples.column)
     partner_score = picture_score(samples.partner_column)
 
-    # A partner from an older result has no score, so a score is estimated from its thumbnail. That estimate can be too
-    # high: grain averages out in a thumbnail, so a faintly lit texture passes for a picture. It is therefore only used
-    # if the sample differs from its partner both in texture and in its thumbnail.
+    # All but the last line deal with partners from an older result, whose score is NaN. Their score is estimated from
+    # the thumbnail instead. But grain averages out in a thumbnail, so a faintly lit texture passes for a picture. A
+    # sample that shows the same texture would then wrongly count as noise. So the estimate is only used if the sample
+    # differs from its partner both in texture and in its thumbnail.
     same_softness = abs(samples.column("softness") - samples.partner_column("softness")) <= SOFTNESS_STEP
     same_fineness = abs(samples.column("fineness") - samples.partner_column("fineness")) <= FINENESS_STEP
     same_texture = same_softness & same_fineness
@@ -225,8 +231,9 @@ def _is_coarse_noise(samples: Samples) -> np.ndarray:
 
 
 def unsteady(samples: Samples) -> np.ndarray:
-    """Find clips that shake, or whose texture churns: they oscillate more than their partners and than quick motion.
+    """Find clips that shake, or whose texture churns.
 
+    Their `unrest` is well above that of their partners, and above 0.9, which allows for quick motion.
     Noise, flicker, cuts and changing light have the same effect, so clips with any of those do not count.
     """
     is_clean = (samples.column("noise") < 2) & (samples.column("flicker") < 0.01)
@@ -253,7 +260,7 @@ def soft(samples: Samples) -> np.ndarray:
 def hard(samples: Samples) -> np.ndarray:
     """Find samples with harder edges than their partners, unless that is because the partners are blurred."""
     hardness, partner_hardness = samples.column("sudden"), samples.partner_column("sudden")
-    # A blurred partner has a low hardness, which pulls the sum down.
+    # The limit on the sum rules out a blurred partner: 1.2 against 0.9 is hard, but 0.9 against a blurred 0.5 is not.
     return (hardness > partner_hardness + 0.25) & (hardness + partner_hardness > 1.95)
 
 
@@ -309,9 +316,12 @@ def tinted(samples: Samples) -> np.ndarray:
 
 
 def pale(samples: Samples) -> np.ndarray:
-    """Find samples with less than half of their partners' colour and hues, or less than a quarter of their colour.
+    """Find samples whose colours are washed out.
 
-    If a partner is very colourful itself (VIVID), only the quarter counts. Samples that are `dim` are left out.
+    A sample is pale if it has less than half of both its partner's `colour` and `hues`. That test is skipped if the
+    partner is unusually colourful (VIVID). A sample with less than a quarter of the `colour` is pale in any case.
+
+    A sample does not count if its partner is nearly grey, or if it is `dim`, since a darker picture has less colour.
     """
     colour, partner_colour = samples.column("colour"), samples.partner_column("colour")
     hues, partner_hues = samples.column("hues"), samples.partner_column("hues")

@@ -49,7 +49,7 @@ def frame_statistics(frame: np.ndarray) -> dict[str, float]:
 
     grid, line              the results of `grid_strength` and `longest_line`
     coarse_...              the texture of a reduced copy, which only a large frame has
-    grey_mean, grey_spread  brightness and contrast. They have these names so that a user's metric can be "contrast"
+    grey_mean, grey_spread  brightness and contrast. The plain names are left free for users' own metrics
 
     Black bars around the picture are cut off first. Only the grid is measured in the whole frame.
     """
@@ -98,10 +98,10 @@ def texture(grey: np.ndarray) -> dict[str, float]:
     """Return the statistics of texture, measured in the middle of a greyscale picture (H, W).
 
     noise     the standard deviation of the noise, in grey levels
-    fineness  the exponent p, if the mean squared difference of two pixels grows as distance^p from 1 pixel to 2. It
-              rises with blur: sharp photographs have up to 1.6, and a picture without fine detail has 2. It also
+    fineness  log2(D(2) / D(1)), where D(d) is the mean squared difference of pixels that lie d apart. Despite its name,
+              it rises with blur: sharp photographs have up to 1.6, and a picture without fine detail has 2. It also
               shows compression blocks, which are soft inside but have sharp edges
-    softness  the same exponent from 2 pixels to 4
+    softness  log2(D(4) / D(2)), which rises with coarser blur
     sudden    how hard the edges are (`_edge_hardness`)
     """
     height, width = grey.shape
@@ -124,7 +124,10 @@ def _noise_level(grey: np.ndarray) -> float:
 
 
 def _edge_hardness(grey: np.ndarray) -> float:
-    """Return the curvature of a picture's steepest edges, divided by their slope."""
+    """Return the curvature of a picture's steepest edges, divided by their slope.
+
+    That is high if an edge rises within a pixel or two, and low if it is a wide ramp.
+    """
     across = cv2.Sobel(grey, -1, 1, 0, scale=1 / 8)
     down = cv2.Sobel(grey, -1, 0, 1, scale=1 / 8)
     slope = np.sqrt(across**2 + down**2)  # cv2.magnitude does not always round equal slopes alike
@@ -148,9 +151,9 @@ def structure(frame: np.ndarray) -> dict[str, float]:
     layout_correlation    the correlation of distant points, across or down: about 0.5 in a photograph, and 0 in noise
     step_ratio            the root mean square of the steps between pixels, divided by their mean size: 1.25 in Gaussian
                           noise, and about 1.8 in a photograph, which has calm areas and outlines
-    channel_independence  the steps form a cloud of points in RGB, and this is its shortest principal axis divided by
-                          its longest: 1 in coloured noise, and about 0.1 in a photograph, where light and shade change
-                          all channels together
+    channel_independence  how independently red, green and blue change: 1 in coloured noise, and about 0.1 in a
+                          photograph, where light and shade change all channels together. It is the ratio of the
+                          shortest to the longest principal axis of the steps, taken as points in RGB
     """
     picture = reduced(frame, STRUCTURE_SIDE).astype(np.float32)
     distance = min(picture.shape[:2]) // LAYOUT_PARTS
@@ -243,9 +246,9 @@ def grid_strength(steps: Sequence[np.ndarray]) -> float:
     for along_axis in steps:
         _, clipped = cv2.threshold(along_axis, MAX_STEP, 0, cv2.THRESH_TRUNC)
         mean_steps = _column_sums(clipped) / len(along_axis)
-        # By how much each step exceeds the mean of the two steps beside it. The grid's lines lie before the pixels
-        # side, 2 * side, and so on.
-        excess = mean_steps[1:-1] - (mean_steps[:-2] + mean_steps[2:]) / 2  # excess[i] is of the step into pixel i + 2
+        # By how much each step exceeds the mean of the two steps beside it. excess[i] belongs to the step from pixel
+        # i + 1 to i + 2. A grid of 8 has its lines before the pixels 8, 16, ..., which are excess[6], excess[14], ...
+        excess = mean_steps[1:-1] - (mean_steps[:-2] + mean_steps[2:]) / 2
         by_axis.append([excess[side - 2 :: side].mean() for side in GRID_SIDES])
     return float(np.mean(by_axis, axis=0).max())
 

@@ -157,8 +157,8 @@ def plan_models(
     """Return the models in the order of the result table. Only the first model stays in memory. With `with_teacher`,
     the teacher comes first, and the others are judged against it.
 
-    The `untrained` baselines follow the teacher. If there are students or LoRAs, the teacher is added for them even
-    without `with_teacher`. If no teacher is added, the first named model serves as the teacher.
+    The `untrained` baselines are made from the teacher, and follow it in the table. So asking for them implies
+    `with_teacher` if there are students or LoRAs. If no teacher is added, they are made from the first named model.
 
     Each model is loaded once here, so that none fails after hours of sampling the others. Raises UserError if a model
     cannot be loaded, if an override fits no model, or if the teacher cannot be found.
@@ -208,11 +208,12 @@ def _rows_of_named_models(
 ) -> list[Row]:
     """Return a row for each named model, and for each LoRA strength of a pipeline.
 
-    The height and width apply to all models. The other overrides, such as --steps, are meant for the pipelines. With
-    `teacher_takes_overrides`, they are also meant for the teacher, whose row is added later.
+    The height and width apply to all models. The other overrides, such as --steps, only suit pipelines and modules.
+    With a student and a pipeline, for example, `--steps 8` changes the pipeline, and the student keeps its steps.
+    `teacher_takes_overrides` says that a teacher will be added later, and that the overrides are meant for it too.
 
-    If there is no such model, --steps must not be ignored in silence. The students and functions then get the
-    overrides, and loading them raises an error that explains why they take none.
+    With neither a pipeline nor such a teacher, --steps would be ignored in silence. So the students and functions then
+    get the overrides, and loading them raises an error that explains why they take none.
     """
     sources = [source.with_options(height=overrides.height, width=overrides.width) for source in sources]
     pipelines = [source for source in sources if _is_pipeline(source)]
@@ -228,9 +229,9 @@ def _rows_of_named_models(
             rows += [replace(row, name="") for row in _rows_of_pipeline(source, overrides)]  # a module keeps its name
         elif _is_pipeline(source):
             rows += _rows_of_pipeline(_with_shared_noise_or_size(source, sources, overrides.is_program), overrides)
-        elif pipelines or teacher_takes_overrides:
+        elif pipelines or teacher_takes_overrides:  # a student or function; the overrides are for another model
             rows.append(Row(source))
-        else:
+        else:  # no model suits the overrides, so loading this one will refuse any that are set
             rows.append(overrides.applied_to(source))
     return rows
 
@@ -256,11 +257,13 @@ def _rows_of_pipeline(source: ModelSource, overrides: SamplingOptions) -> list[R
 
 
 def _with_shared_noise_or_size(pipeline: ModelSource, sources: Sequence[ModelSource], is_program: bool) -> ModelSource:
-    """Return the pipeline with the noise or the size that lets its samples pair with those of the other models. Usually
-    nothing has to change.
+    """Return the pipeline with the noise or the size of the other models, so that their samples can be compared.
 
-    Noise: a function on the command line probably calls a diffusers pipeline itself. So next to a function, and without
-    students, the pipeline draws its noise as diffusers does. A call from Python (`is_program`) skips this rule.
+    Usually nothing has to change. There are two exceptions.
+
+    Noise: pdmd may arrange a seed's random numbers in another order than diffusers does. But a function on the command
+    line probably calls diffusers itself, so a pipeline next to it keeps diffusers' order. This rule is skipped if there
+    are students, and in a call from Python (`is_program`).
 
     Size: a student that edits images makes them in the size of its training images. A pipeline of the same class takes
     that size too, unless it states a size.
@@ -296,11 +299,13 @@ def _teacher_row(rows: Sequence[Row], overrides: SamplingOptions) -> Row:
         if other.spec != first.spec:
             advice = "name one first with --model instead"
             raise UserError(f"{first.name} and {other.name} have different bases; {advice}")
-    return Row(origin_of(first))
+    return Row(origin_of(first))  # the origin of a model that is not a student is its base
 
 
 def _teacher_of_students(students: Sequence[ModelSource], overrides: SamplingOptions) -> Row:
     """Return the row of the students' common teacher, with the fine-tune and the CFG of their training.
+
+    A fine-tune is a LoRA that was merged into the teacher before the students were trained.
 
     Raises UserError if the students differ in their teacher's weights, fine-tune, settings or guidance.
     """
@@ -309,8 +314,8 @@ def _teacher_of_students(students: Sequence[ModelSource], overrides: SamplingOpt
     teachers, all_traits = [], []
     for source in students:
         assert source.student
-        teacher = teacher_overrides.applied_to(origin_of(source))
-        # What the students' teachers must have in common.
+        teacher = teacher_overrides.applied_to(origin_of(source))  # a student's origin is its teacher
+        # What the students' teachers must have in common. `student.teacher` is the record made in training.
         traits = {key: source.student.teacher.get(key) for key in ("sha256", "fine_tune", "settings")}
         if teacher_overrides.negative_prompt is None:
             traits["negative_prompt"] = source.student.teacher.get("negative_prompt")
@@ -331,10 +336,11 @@ def _teacher_of_students(students: Sequence[ModelSource], overrides: SamplingOpt
 def _with_euler_steps_if_teacher(teacher: ModelSource, row: Row) -> Row:
     """Return the row with Euler steps if it is the students' teacher itself. Any other row is returned unchanged.
 
-    The user may both name the teacher with --model and add it with --with-teacher. With Euler steps the two rows are
-    equal, so that `_teacher_first` drops the duplicate.
+    The user may both name the teacher with --model and add it with --with-teacher. The added teacher takes Euler steps,
+    as in training, whereas the named one would use its own scheduler. With Euler steps the two rows are equal, so that
+    `_teacher_first` drops the duplicate. A row that is meant to differ, such as by its scheduler or a LoRA, is kept.
     """
-    if row.source.spec != teacher.spec or not _is_pipeline(row.source):
+    if row.source.spec != teacher.spec or not _is_pipeline(row.source):  # `spec` says which model a source is
         return row
     is_sampled_differently = row.source.options.keys() & SAMPLING_KEYS or teacher.loras
     return row if is_sampled_differently else _with_euler_steps(row)

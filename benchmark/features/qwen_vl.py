@@ -62,7 +62,11 @@ class QwenVL(Network):
     """The model behind `prompt_match`.
 
     Its files are checked at once. The network is only loaded for the first sample, because until then the GPU may be
-    needed to generate samples.
+    needed to generate samples. From then on, the model is in one of three states:
+
+    loaded           `net` is the network
+    broken           `net` is None, and `problem` has the error message from loading it
+    short of memory  `net` is None, and `problem` is empty
     """
 
     def __init__(self, folder: Path, device: str = "cpu") -> None:
@@ -71,7 +75,7 @@ class QwenVL(Network):
             self.name = model_name(folder)
             self.processor, self.answer_token = load_processor(folder)
             self.digest, self.earlier_digest = folder_digests(folder)
-        self.problem = ""  # the error message if loading has failed; see `net`
+        self.problem = ""
 
     def label(self, height: int, width: int) -> str:
         return f"VQAScore ({VERSION}) by {self.name}, weights {self.digest[:8]}"
@@ -98,10 +102,7 @@ class QwenVL(Network):
 
     @cached_property
     def net(self) -> torch.nn.Module | None:
-        """The network, loaded on first use; None if that has failed, so that it is not tried again for each sample.
-
-        After a failure, `problem` has the reason. It stays empty if memory was short.
-        """
+        """The network, loaded on first use; None if that has failed, so that it is not tried again for each sample."""
         from transformers import AutoModelForImageTextToText
         from transformers.utils import logging
 
@@ -203,9 +204,11 @@ def load_processor(folder: Path) -> tuple[Any, int]:
 def folder_digests(folder: Path) -> tuple[str, str]:
     """Return one sha256 for all weights in a folder, and the digest that pdmd up to 0.10.0 recorded for them.
 
-    The two are usually equal. In the hub's cache, a file is a link to a blob that is named by its sha256, and those
-    versions trusted such a name instead of hashing the file. But some caches link on to a file that is named by its Xet
-    hash, which only looks like a sha256. There the two digests differ.
+    The second digest lets pdmd recognise the same weights in older results. The two are usually equal.
+
+    In the hub's cache, a file links to a blob that is named by its sha256. The older versions took that name for the
+    checksum, and did not hash the file. But in some caches the name is a hash from Xet, the hub's storage system, and
+    only looks like a sha256. There the two digests differ.
 
     Raises an error if there are no weights, or if a file was cut short.
     """

@@ -4,7 +4,8 @@ The metrics of motion get their flow from `Raft.pairs`. RAFT encodes both frames
 frame also into a context, at one cell for each 8 x 8 pixels. Recurrent units then refine the flow in 20 iterations.
 
 VBench's `raft-things.pth` and torchvision's `raft_large` with C_T_V1 weights are the same network from the same
-training, so both files are accepted. The input is in [-1, 1], and is padded by replication to a multiple of 8.
+training, on FlyingChairs and FlyingThings3D, so both files are accepted. Small frames are upscaled first, and their
+flow is divided by the same factor. The input is in [-1, 1], and is padded by replication to a multiple of 8.
 
 This file has its own forward pass, for four savings that change the result only by rounding:
 
@@ -131,9 +132,12 @@ def _training_of(sha256: str) -> str:
 class Gru:
     """The weights of torchvision's ConvGRU, split so that the context's part can be computed once for all iterations.
 
-    context, bias  apply to the context, for all three gates z, r and q
-    zr             applies to the hidden state and the motion features, for the gates z and r
-    q              applies to the same inputs, for the gate q
+    A ConvGRU has three gates z, r and q. Each is a convolution over the channels [hidden state, context, motion]. A
+    convolution is a sum over its input channels, so the context's channels can be convolved apart and added later.
+
+    context, bias  the weights for the context's channels, and the bias, of all three gates
+    zr             the weights of the gates z and r for the other channels: the hidden state and the motion features
+    q              the weights of the gate q for those other channels
     """
 
     context: torch.Tensor
@@ -188,7 +192,7 @@ class OnDevice:
 class Raft(Network):
     """The estimator behind the metrics `optical_flow` and `dynamic_degree`."""
 
-    suffix = ""  # other estimators add a suffix to these names, such as "_dis"
+    suffix = ""  # for the names of these two metrics; OpenCV's estimator DIS has "_dis"
     guesses_on_blank_frames = True  # it reports motion even where there is nothing to see
 
     def __init__(self, weights: Path, device: str = "cpu") -> None:
@@ -215,8 +219,11 @@ class Raft(Network):
     def pairs(self, frames: Iterable[np.ndarray], interval: int = 1, max_batch: int = 0) -> Iterator[PairFlow]:
         """Yield the flow between consecutive frames, and between every `interval`-th frame.
 
-        The pairs are ordered by their later frame, and then by their earlier frame. They run in batches of about
-        BATCH_BYTES. A caller that may stop early can limit the pairs in a batch with `max_batch`; 0 sets no limit.
+        For example, five frames with an interval of 2 give the pairs (0, 1), (0, 2), (1, 2), (2, 3), (2, 4), (3, 4), in
+        this order. The frames are streamed: each is kept only until its last pair has run.
+
+        The pairs run in batches of about BATCH_BYTES. A caller that may stop early can limit the pairs in a batch with
+        `max_batch`; 0 sets no limit.
         """
         frame_buffer: dict[int, np.ndarray] = {}
         on_device = OnDevice()
@@ -266,7 +273,8 @@ class Raft(Network):
             first_contexts = torch.stack([on_device.contexts[i] for i in firsts])
             flows = self.flow(first_features, second_features, first_contexts).cpu()
 
-        # The flows are made contiguous, or OpenCV would copy them for each use.
+        # Each flow is returned twice: cropped to the frame (`inner`), and with the network's padding. The flows are
+        # made contiguous, or OpenCV would copy them for each use.
         padded = flows.permute(0, 2, 3, 1).contiguous().numpy() / factor
         left, right, top, bottom = padding(height * factor, width * factor)
         inner = padded[:, top : padded.shape[1] - bottom, left : padded.shape[2] - right]

@@ -38,8 +38,10 @@ def change_of(values: PairedValues, level: float, outcome: Outcome | None = None
 
     If the metric has a gate, pass its `outcome`, so that the change shows the very intervals that decided the gate.
 
-    The fields `change` and `interval` come from the metric's main row, which for optical flow is TYPICAL. The fields
-    `verdict` and `judged` come from the gate's worst row, or without a gate from the first row.
+    Two rows supply the fields. For a metric with a single row, they are the same:
+
+    - The main row gives `change` and `interval`. It is the row without a name, or for optical flow TYPICAL.
+    - The judged row gives `verdict` and `judged`. It is the gate's worst row, or without a gate the first row.
     """
     tails = _equal_tails(level)
     rows = outcome.rows if outcome and outcome.rows else rows_of(values, tails)
@@ -72,11 +74,12 @@ def change_of(values: PairedValues, level: float, outcome: Outcome | None = None
 def _rough_interval(values: PairedValues, level: float) -> Interval | None:
     """Return an interval of the loss to show when there are too few prompts for a gate, or None for a single prompt.
 
-    It is the t interval of the "drops", which are the prompts' losses on the metric's scale, such as differences of
-    logarithms. `stated` converts its ends to the unit of the reports. It is widened to include the loss itself.
+    It is a plain t interval over the prompts, widened if necessary to include the estimated loss.
     """
+    # `losses.drops` has each prompt's loss on the metric's scale, such as a difference of logarithms. `losses.stated`
+    # converts a drop to the unit of the reports, such as the share that is lost, and `losses.loss` is in that unit.
     losses = values.losses
-    # Some prompts do not count, such as clips that stand still in both models. All are used if too few would be left.
+    # Only `losses.n` prompts are `counted`: clips that stand still in both models are not. With fewer than 2, use all.
     drops = losses.drops[losses.counted] if losses.n > 1 else losses.drops
     of_drops = t_interval(drops, level)
     if of_drops is None:
@@ -129,7 +132,7 @@ def verdict_on_loss(loss: Interval | None, margin: float | None) -> str:
 
 def _row_as_change(row: Loss, values: PairedValues) -> ChangeRow:
     """Return a row's loss and interval with the sign of student minus base. Rounding errors become 0."""
-    # On the scale Ratio, a loss is already a share of the values.
+    # A loss is a rounding error if it is tiny beside `magnitude`. On the scale Ratio, a loss is a share already.
     magnitude = 1.0 if values.scale.name == Ratio.name else max(abs(row.base), abs(row.student))
 
     def to_change(loss: float) -> float:

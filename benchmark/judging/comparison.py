@@ -119,6 +119,9 @@ class ChangeRow:
 class Change:
     """How one metric changed from the base to the student.
 
+    The fields `change` and `interval` describe the metric as a whole. A gate looks at each of the `rows` instead, and
+    the worst row decides.
+
     direction      which values are better: "higher" or "lower"
     scale          how the values are compared: "difference", "ratio" or "share"
     base, student  the means over the `n` prompts that both results have
@@ -128,8 +131,8 @@ class Change:
     verdict        "better", "worse", "same within margin" or "undecided"; this is not the status of the gate
     problem        why the metric cannot be judged; None if it can
     prompts        the change of each prompt, from the greatest loss to the greatest gain
-    judged         the worst of the `rows`, which decides the gate
-    kept           the ratio of the two means, if higher values are better
+    judged         the row that reports quote. It is the worst row, unless `by_row` has chosen another
+    kept           the student's mean as a share of the base's mean, if higher values are better
     wording        the words for a better and for a worse value
     """
 
@@ -177,8 +180,10 @@ class Change:
 
     @property
     def losses(self) -> tuple[float, float]:
-        """The lower and the upper end of the judged interval, as losses, which are positive where the student is worse.
-        Both are 0 if there is no interval."""
+        """The least and the greatest loss in the interval of the `judged` row; both are 0 if it has no interval.
+
+        If higher values are better, a change between -0.3 and -0.1 gives (0.1, 0.3).
+        """
         interval = self.judged.interval
         if interval is None:
             return 0.0, 0.0
@@ -291,9 +296,9 @@ class Comparison(CheckedResult):
 
     @property
     def fails_on_quality(self) -> bool:
-        """Whether a count of artefacts or a guard failed. A guard is a metric whose low values mean bad samples.
+        """Whether the samples are so bad that more motion or diversity must not be reported as a gain.
 
-        In that case, more motion or diversity does not count as a gain.
+        That is so if a count of artefacts failed, or the gate of a "guard": a metric whose low values mean bad samples.
         """
         artefacts = [count for count in self.faults if count.status == FAILED and count.name != MISSING]
         failed = [outcome.metric for outcome in self.outcomes if outcome.status == FAILED]
@@ -332,14 +337,16 @@ class Comparison(CheckedResult):
     def prompts_needed(self) -> int:
         """How many prompts will probably decide the verdict; 0 if that is not known.
 
-        One gate is enough to fail. So if some gates look like failing, the one that needs the fewest prompts counts.
-        Otherwise all gates have to pass, and the one that needs the most counts.
+        Each undecided gate estimates the prompts `needed` to decide it. Suppose that two gates need 20 and 50. To pass,
+        both have to be decided, so the answer is 50. But one gate is enough to fail. So if the first gate looks like
+        failing, the answer is 20. A gate looks like failing if its estimated loss exceeds the margin, and its interval
+        shows some loss.
         """
         to_fail, to_pass = [], []
         for outcome in self.undecided:
             if not outcome.needed:
                 continue
-            shows_some_loss = outcome.bound is not None and outcome.bound > 0
+            shows_some_loss = outcome.bound is not None and outcome.bound > 0  # the interval's end that the gate tests
             worst_row = outcome.rows[0]
             if worst_row.loss > outcome.margin and shows_some_loss:
                 to_fail.append(outcome.needed)
@@ -348,6 +355,7 @@ class Comparison(CheckedResult):
 
 
 def origin_of(saved: SavedResult) -> ResultOrigin:
+    """Return a result's model, path, date, commit and sampling settings, as the reports show them."""
     provenance, sampling = saved.result.provenance, saved.result.sampling
     git = provenance.get("git") or {}
     settings = [f"{key} {value}" for key, value in sampling.values("sampler", "steps", "guidance").items()]

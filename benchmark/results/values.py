@@ -42,9 +42,10 @@ SAME_MEAN = 1e-6  # a smaller difference between two means may come from summing
 class Values:
     """One metric of a result. A Key is a prompt's id and a seed.
 
-    samples   the value of each sample, or of each prompt if the metric belongs to whole prompts
+    samples   the value of each sample, or of each prompt if the metric belongs to whole prompts, as diversity does
     missing   the reason for each sample whose cell is empty
-    problems  what else is wrong, by prompt id; these prompts have no values. The entry "" counts prompts without a row
+    problems  what else is wrong, by prompt id, such as a repeated row; these prompts have no values. Prompts without
+              any row have no known id, so they share the key "", with a text such as "3 of 20 are missing"
     means     the mean of each prompt that misses no sample, by prompt id
     averaged  those `means` that went into the mean in result.json, which skips samples of an odd size or frame rate
     """
@@ -65,8 +66,9 @@ def values(saved: SavedResult, metric: str) -> Values:
         problems[""] = f"{prompts_without_rows} of {saved.result.expected} are missing"
     outside_mean = {key_of(row) for row in rows if not saved.averaged(row)}
 
-    # Check the rows against the mean in result.json. A comparison may pass a changed copy of a result, with other ids
-    # or fewer prompts. The mean then fits only the original, `saved.stored`, so the original is checked instead.
+    # If the rows do not give the mean that result.json states, the files are from different runs. But `saved` may be a
+    # copy with other ids or fewer prompts, made for a comparison. Then `saved.stored` is the result as it is on disk,
+    # and that original is checked instead.
     if saved.stored:
         values(saved.stored, metric)  # called only for its errors
     elif not (problems or missing):
@@ -131,6 +133,7 @@ def without_blank_frames(row: Mapping[str, str], metric: str) -> float | None:
     shows_nothing = set(row.get("look", "")) == {"0"}
     corrected = _number(row.get(WITHOUT_BLANK[metric], "0" if shows_nothing else ""))
     stated = _number(row.get(metric, ""))
+    # Counting frames as still can only lower a value. The test is also false if either cell is empty, and so NaN.
     return corrected if 0 <= corrected < stated * (1 - CELL_ROUNDING) else None
 
 

@@ -64,7 +64,8 @@ def media_files(folder: Path, images: bool, others: Collection[Path] = ()) -> Fo
         if reason := _why_a_duplicate(path, kinds.keys()):
             left_out[file] = reason
         elif not images and kinds[path] == "image" and path.suffix.lower() != STILL_CLIPS:
-            # Of the still images among the videos, only WebP (STILL_CLIPS) can be read as a clip that stands still.
+            # `_images_or_videos` also returns still images that lie among animations. A still WebP (the extension
+            # STILL_CLIPS) can be read as a clip that does not move. Any other is left out, but with a reason.
             left_out[file] = "is a single image"
         else:
             files.append(PurePosixPath(file))
@@ -76,7 +77,7 @@ def media_files(folder: Path, images: bool, others: Collection[Path] = ()) -> Fo
 def _classify(folder: Path, images: bool, others: Collection[Path]) -> tuple[dict[Path, Kind], dict[Path, str]]:
     """Return the kind of each readable path, such as "image" or "video", and the reason for each unusable path.
 
-    Folders of frames only count as clips if there are no video files.
+    A folder of frames has the kind "video". But if there are video files too, such folders are listed as unusable.
     """
     kinds: dict[Path, Kind] = {}
     unusable: dict[Path, str] = {}
@@ -102,8 +103,8 @@ def _classify(folder: Path, images: bool, others: Collection[Path]) -> tuple[dic
 def _images_or_videos(kinds: dict[Path, Kind], images: bool) -> list[Path]:
     """Return the images, or the videos if `images` is false.
 
-    An encoder may save a clip that does not move as a single image. So if some videos are animated images, such as WebP
-    files, the still images with the same extension are returned with the videos.
+    An encoder may save a clip that does not move as a single image. So if a.webp is an animation and b.webp is a still
+    image, b.webp is probably a clip too, and is returned with the videos. A still c.png beside them is not returned.
     """
     stills = [path for path, kind in kinds.items() if kind == "image"]
     if images:
@@ -225,7 +226,7 @@ def _why_unusable(path: Path) -> str | None:
 
 
 def _why_a_duplicate(path: Path, all_paths: Collection[Path]) -> str | None:
-    """Return which of the `all_paths` a file duplicates, such as "is cat.mp4 as a GIF"; None if it is no duplicate.
+    """Return which other file a file duplicates, such as "is cat.mp4 as a GIF"; None if it is no duplicate.
 
     Many tools write a clip twice, the second time as a GIF or with sound.
     """

@@ -1,7 +1,7 @@
 """Runs a command of the program `pdmd`, and turns its errors and signals into one line and an exit code.
 
 `__main__.py` calls `run_command` before torch is imported, so this is also where the process gets its environment
-variables and its output streams. A command that does not end by itself exits with one of these codes:
+variables and its output streams. A command that raises an error or is stopped exits with these codes:
 
     2    the user can do something about the error: bad input, an error of the operating system, or too little memory
     3    a defect in pdmd, for which the traceback is printed too
@@ -74,7 +74,8 @@ def run_command(command: Callable[[], object]) -> None:
         raise Stopped
 
     previous_handlers = {}
-    # Under torchrun, the default handlers stay. It ends the other processes once the first has reported its error.
+    # When one process fails, torchrun ends the others with SIGTERM. That is no interruption by the user, so under
+    # torchrun the default handlers stay.
     is_under_torchrun = "LOCAL_RANK" in os.environ
     if not is_under_torchrun:
         for number in signal.SIGINT, signal.SIGTERM:
@@ -84,7 +85,8 @@ def run_command(command: Callable[[], object]) -> None:
     except (Stopped, KeyboardInterrupt):
         _exit("interrupted", INTERRUPTED)
     except Exception as error:
-        # A signal during an import leaves that library half imported. It may then raise any other error.
+        # A signal during an import leaves that library half imported, and `Stopped` may turn into any other error. That
+        # error is then no defect.
         if was_stopped:
             _exit("interrupted", INTERRUPTED)
         _report_and_exit(error)

@@ -63,8 +63,8 @@ def compression_of(sample: Frames) -> Compression | None:
 
 
 def _image_compression(file: Path, reference: Clip) -> Compression | None:
-    """Return the compression of a JPEG, a GIF or a lossy WebP, and None for any other image. `file` is the sample's
-    file, or its first frame."""
+    """Return the compression of a JPEG, a GIF or a lossy WebP, and None for any other image. `file` is the
+    reference's file, or its first frame if it is a folder."""
     with opened_image(file) as image:
         if isinstance(image, JpegImagePlugin.JpegImageFile):
             subsampling = JpegImagePlugin.get_sampling(image)
@@ -95,8 +95,9 @@ def _through_pillow(frames: Frames, **options: Any) -> np.ndarray:
 def _through_gif(reference: Clip, frames: Frames) -> np.ndarray:
     """Compress frames like the GIF `reference`.
 
-    A GIF does not record its dithering, so three methods are tried on the first of the new `frames`. That frame differs
-    from the GIF's first frame by some amount. The best method is the one that changes the frame by the closest amount.
+    A GIF does not record its dithering, so three methods are tried on the first of the new `frames`. They are compared
+    by the size of their error, and not pixel by pixel. Suppose that the GIF's first frame lies at a distance of 900
+    from the new frame, and the methods move the new frame by 300, 850 and 2000. Then the second method is chosen.
     """
     gif_frame = reference.pick([0])[0]
     first_frame = next(iter(frames))
@@ -175,7 +176,7 @@ def _video_compression(reference: Clip) -> Compression | None:
     else:
         bit_rate = round(8 * total_bytes * fps / len(reference))
         options = {"b": str(bit_rate), "threads": "1"}
-    if codec == "hevc":
+    if codec == "hevc":  # x265 would otherwise print its own log
         options["x265-params"] = "log-level=none"
     encoder = Encoder(ENCODERS[codec], pix_fmt, options)
     return partial(_through_encoder, encoder, fps)

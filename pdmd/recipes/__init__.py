@@ -31,8 +31,9 @@ DEFAULT_METHOD = "phased"
 #: The default method for image teachers. On images it is as good as DEFAULT_METHOD, and its student has one network in
 #: place of two. On clips, every method with one network was worse in some respect (reports/lora).
 FOR_IMAGES = "trajectory"
-#: The settings that concern the phases or the critic ("fake") of DEFAULT_METHOD. The first is the TOML table [phased].
-#: A user who sets one of them and names no method gets DEFAULT_METHOD, also for an image teacher.
+#: The settings that concern the phases or the critic ("fake") of DEFAULT_METHOD. A user who sets one of them, such as
+#: fake_lr, evidently wants that method, and gets it even for an image teacher unless a method is named. The first entry
+#: is no setting, but the name of the TOML table [phased].
 DEFAULT_METHOD_KEYS = (
     DEFAULT_METHOD,
     *("phases", "boundary", "sgts", "interval", "early_steps", "phase_steps", "pool", "pool_refresh"),
@@ -53,8 +54,8 @@ class Recipe:
     base         the settings of the built-in recipe
     stated       the settings in the user's file; empty without a file
     for_images   whether the default method is FOR_IMAGES, because the teacher makes images
-    micro_batch  how many of the teacher's samples fit a GPU at once. It decides the setting `accumulate`, the number of
-                 micro-batches in a batch. None leaves that setting as it is in `base`
+    micro_batch  how many of the teacher's samples fit a GPU at once. If 4 fit, a batch of 16 is split into 4
+                 micro-batches (the setting `accumulate`). None leaves that setting as it is in `base`
     """
 
     name: str
@@ -125,7 +126,8 @@ def find_recipe(
 
     Raises UserError if the file or the teacher cannot be read.
     """
-    # Read what the user has asked for, and find the teacher.
+    # Read what the user has asked for: `stated` has the settings in the user's file, and `chosen_name` is the built-in
+    # recipe that the user has named, if any. Either may name the teacher.
     stated, chosen_name = _read_recipe_option(recipe)
     chosen_settings = _built_in_settings(chosen_name) if chosen_name else {}
     model = find(str(teacher or (chosen_settings | stated).get("teacher") or "sprites"))
@@ -135,8 +137,9 @@ def find_recipe(
     base = chosen_settings or _built_in_settings(name)
     if model.module:
         base = module_defaults(model.module) | base
-        if has_scalars(model.module) and not chosen_name:
+        if has_scalars(model.module) and not chosen_name:  # samples that are single numbers need another loss weight
             base |= FOR_SCALARS
+    # Only these two general recipes switch to the method FOR_IMAGES if the teacher makes images.
     for_images = name in ("default", "stable-diffusion") and compat.has_default_for_images(model)
     micro_batch = images_at_once(model) if name == "stable-diffusion" else None
 

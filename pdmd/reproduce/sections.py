@@ -57,7 +57,8 @@ PANELS = {"images": ("factor_diversity", "images", "diversity"), "motion": (FLOW
 def base_by_guidance(results: Sequence[PartResult], options: ReproduceOptions) -> list[Section]:
     """Return sections with the base model's metrics at lower guidance scales w.
 
-    They matter because guidance also reduces diversity, and a student starts as the teacher's network at w = 1.
+    Guidance reduces diversity too, so these values help to tell its effect from that of distillation. The scale w = 1
+    means no guidance, which is the network that a student starts from.
     """
     sections = []
     for result in results:
@@ -93,12 +94,16 @@ def by_stated_motion(results: Sequence[PartResult], options: ReproduceOptions) -
 def compare_flow_leads(part: Part, subset: Mapping[str, Row], others: Mapping[str, Row]) -> list[Ordering]:
     """Return, for each claim, the verdict on whether its lead in flow is larger on a subset of the prompts.
 
-    `subset` and `others` are the same rows, each with one group of prompts. The groups are not paired, so the test over
-    prompts is Welch's. A verdict needs equal fidelity in both groups. Claims about "dmd" are skipped, and so is a claim
-    for which one group has no legible clips.
+    For example: does phased beat sgts by more where the prompt leaves the motion open? `subset` and `others` are the
+    same rows, each with one group of prompts.
+
+    The difference has to hold both over training seeds and over prompts. The two groups have different prompts, so the
+    test over prompts is Welch's. A verdict also needs equal fidelity in both groups; otherwise `reason` says why not.
+
+    Claims about "dmd" are skipped, and so is a claim for which one group has no legible clips.
     """
     orderings = []
-    for pair in part.pairs:
+    for pair in part.pairs:  # each claim, as the labels of its two rows
         if "dmd" in pair:
             continue
         subset_leads, other_leads = leads(subset, pair, FLOW_READ), leads(others, pair, FLOW_READ)  # (seeds, prompts)
@@ -126,13 +131,14 @@ def compare_flow_leads(part: Part, subset: Mapping[str, Row], others: Mapping[st
 def equal_fidelity_only(results: Sequence[PartResult], options: ReproduceOptions) -> list[Section]:
     """Return sections with the verdicts on only those prompts where phased and sgts are at equal fidelity.
 
-    The p-values are multiplied by `looks`, the number of times that the data were analysed. This is one more analysis
-    of the same data, so `looks` grows by one.
+    Each analysis of the same data is another chance of a false finding, so a part's p-values are multiplied by its
+    `looks`, the number of analyses. This is one more analysis, so `looks` grows by one.
     """
     sections = []
     for result in results:
         title = f"{result.part.title}, asked afterwards: the prompts of equal fidelity"
         phased, sgts, base = (result.rows[label]["fidelity"].mean() for label in ("phased", "sgts", BASE))
+        # These are fidelities by prompt id. `why_fidelities_differ` returns "" if they are about equal.
         ids = {key for key in result.prompts if not why_fidelities_differ(phased[key], sgts[key], base[key])}
         if ids:
             part = replace(result.part, looks=result.part.looks + 1)
@@ -182,6 +188,7 @@ def _means_section(result: PartResult, rows: Mapping[str, Sequence[Row]]) -> Sec
     means = {}
     for label, by_scale in rows.items():
         means[label] = {metric: mean_over_guidance(by_scale, metric) for metric in result.metrics}
+    # The part gets one row for each method, in place of one for each method and scale, for the claims to name.
     methods = {method: at_equal_compute(method) for method in CURVE_METHODS}
     judged = judge_part(replace(result.part, rows=methods, claims=CURVE_CLAIMS), means)
     return Section(f"{result.part.title}: means over all guidance scales", orderings=judged)

@@ -6,7 +6,8 @@ distillation method with settings, and the teacher is always added as the row "b
 says which row should lead. The tables `figure2` and `modes` are not here, but in one_dimension.py and modes.py.
 
 A student takes its steps in one or more phases, which are trained one after the other. The method `phased` has two
-phases by default. `sgts` has one, and stops each training rollout after a random number of steps.
+phases by default. `sgts` has one, and stops each training rollout after a random number of steps. `stepwise` trains
+each step by itself. These methods also train a critic, the fake score network, whereas `trajectory` needs none.
 
 `pdmd --help` reads the names of the tables here, so this module has no slow imports.
 """
@@ -55,7 +56,7 @@ class Variant:
     name            appears in the name of the student's folder
     settings        key=value, as for `--set`
     lr              the learning rate; None means the best of three rates that are tried for the method
-    last_phase      multiplies the student updates in the second of two phases, and leaves the first phase as it is
+    last_phase      a factor: with 4, the second of two phases gets four times its usual updates
     default_recipe  whether the settings override the recipe that users get, instead of the tables' recipe
     """
 
@@ -72,7 +73,8 @@ class Part:
     """One comparison between the variants in `rows`, by label, and the base model.
 
     samples        what each model generates, such as "images" or "motion"; a key of SAMPLES in model_results.py
-    metrics        the metrics on which the claims are tested, provided that the two rows have equal prompt accuracy
+    metrics        the metrics on which the claims are tested. A model that ignores its prompts can seem diverse or
+                   lively, so a claim only gets a verdict if its two rows have about equal prompt accuracy
     claims         which row should lead which, such as "phased > sgts; base > phased"
     fidelity       whether the claims are also tested on prompt accuracy itself
     seeds          the number of training seeds for each row
@@ -148,12 +150,14 @@ TWICE_THE_UPDATES = {
     "phased, 2 x": Variant("phased-twice", "phased", ("generator_steps=960",)),
 }
 
-#: By row: the student updates with which each student costs the same number of network calls, as counted by
-#: pdmd/reproduce/same_price.py at commit e58d5e0. With "finished", the critic sees only finished samples.
+#: The student updates of each row in the tables that compare methods at equal training compute. The methods' updates
+#: differ in cost, so these numbers give all rows the same total of network calls, as counted by
+#: pdmd/reproduce/same_price.py at commit e58d5e0. With "finished", the critic's rollouts never stop early.
 UPDATES = {"sgts": 320, "sgts, finished": 261, "phased": 401, "phased, finished": 367, "stepwise": 188}
-TRAJECTORY_UPDATES = 186  # 20 calls for each sample of an update, where `sgts` makes 11.6
+#: The same for `trajectory`. Its update makes 20 network calls per sample, and that of `sgts` 11.6: 320 * 11.6 / 20.
+TRAJECTORY_UPDATES = 186
 GUIDANCE_SCALES = (2.0, 3.0, 4.5)  # the teacher's default is 3
-CURVE_METHODS = ("sgts", "phased", "stepwise")  # these methods are trained at every guidance scale
+CURVE_METHODS = ("sgts", "phased", "stepwise")  # the table `curves` trains these at each of GUIDANCE_SCALES
 
 
 def at_equal_compute(label: str, guidance: float = 3.0) -> Variant:

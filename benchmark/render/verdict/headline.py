@@ -1,15 +1,16 @@
 """Writes the headline of a comparison: the verdict, and the one number that decides it.
 
-An example is "FAILED: it keeps only 48 % of the motion (39 to 62)", where "it" is the student, and the share is that of
-its base. All report formats take the headline from `headline_of`.
+An example is "FAILED: it keeps only 48 % of the motion (39 to 62)". "It" is the student, and the share is relative to
+the base, the model that the student is compared with. All report formats take the headline from `headline_of`.
 
 A headline has at most MAX_WORDS words. Each verdict therefore has a few wordings, and the fullest wording that fits is
-used. The advice on seeds is dropped first, and the cause last. What does not fit follows as a short list of remarks.
+used. Advice such as "try 4 seeds" is dropped first, and the cause last. What does not fit follows as remarks.
 
 Terms:
 
     gate            a limit, called the margin, on the loss in one metric
-    count           how many samples have an artefact, such as flicker
+    count           how many samples have an artefact. Its `brief` is a phrase such as "5 of 10 clips flicker", and
+                    `student` is the 5. A notable count is worth a remark even if it does not affect the verdict
     check           the finding of a gate or a count. Its `evidence` is an Outcome or an ArtefactCount, respectively
     cause           the check that the headline is about; causes.py chooses it
     estimate        the measured loss in a metric whose gate is undecided
@@ -48,7 +49,7 @@ from .next_step import advised_seeds
 from .words import with_and
 
 MAX_WORDS = 25
-OPENING = "motion: student against base: FAILED"  # what precedes a reason in the longest form of a headline
+OPENING = "motion: student against base: FAILED"  # never shown; `_fits` counts its words as the start of a headline
 NAMED_COUNTS = 3  # so many further failed counts get a remark each; the rest are listed by their titles alone
 LARGE_GAP = 0.1  # if more than this share of the student's frames or prompts is missing, the headline says so
 VERDICT_VERBS = {PASSED: "passed", UNDECIDED: "is undecided", FAILED: "FAILED"}
@@ -118,6 +119,8 @@ def with_summary(comparison: Comparison) -> Comparison:
     first = None if comparison.first is None else with_summary(comparison.first)
     headline = headline_of(comparison)
     caveats = [remark.text for remark in headline.remarks if remark.is_tone or not remark.is_shown_below]
+    # An answer is a check with a sentence for people. It gets no line if another check reports the same fault under a
+    # better name (`is_repeat`), or if it is a minor count.
     answers = []
     for answer in words.answers(comparison):
         count = answer.evidence
@@ -159,10 +162,11 @@ def _describe_failure(check: Check, comparison: Comparison) -> str:
     if isinstance(check.evidence, ArtefactCount):
         return check.evidence.brief
     if judged := judged_change(check, comparison):
-        change, outcome, judged_in = judged
-        if change.judged.status == FAILED:
+        change, outcome, judged_in = judged  # `judged_in` may be the comparison with the first baseline
+        if change.judged.status == FAILED:  # the loss is proven to exceed the margin
             return failure_words(change, outcome, judged_in)
-        estimate = estimate_of(change, outcome, judged_in)  # a non-inferior gate fails without a proven loss
+        # Otherwise this is a "non-inferior" gate, which fails unless the loss is proven to be within the margin.
+        estimate = estimate_of(change, outcome, judged_in)
         return f"{estimate.neutral_words}; {counted(estimate.n, comparison.units)} cannot prove it non-inferior"
     if check.name == SPEED and comparison.speedup and comparison.speedup.denoising is not None:
         return "it is not as fast as the gates require"
@@ -179,8 +183,9 @@ def _second_artefact(check: Check) -> str:
 def _further_failures(failures: Sequence[Check], cause: Check) -> list[Remark]:
     """Return remarks on the `failures` other than the headline's `cause`.
 
-    The first few artefact counts get a remark each, with their numbers. One remark before them lists all other failures
-    by title. A failure since the first baseline is left out if the same check is already mentioned.
+    The first remark lists failures by their titles alone: "it also fails on A and B". Up to NAMED_COUNTS artefact
+    counts are not in that list, and follow with their numbers: "also failed: 5 of 10 clips flicker". A check that
+    fails against both the base and the first baseline is mentioned only once.
     """
     against_base = [check for check in failures if not check.since_first]
     named_counts = [check for check in against_base if isinstance(check.evidence, ArtefactCount)][:NAMED_COUNTS]
@@ -202,11 +207,16 @@ def _further_failures(failures: Sequence[Check], cause: Check) -> list[Remark]:
 def _passed(comparison: Comparison) -> Headline:
     """Say what the student keeps, and add the remarks after a "but".
 
-    If that is too long, what it keeps is dropped. If the remarks alone are still too long, the caveats are shortened. A
-    remark on tone is never shortened, and moves below the headline instead.
+    The first of these forms that fits is used:
+
+    1. "passed: it keeps 96 % of the motion, but REMARKS"
+    2. "passed, but REMARKS"
+    3. "passed, but SHORT CAVEATS". A remark on tone has no short form, and moves below the headline.
+
+    If the only remark is on tone and form 2 does not fit, the headline says what the student keeps, without a "but".
     """
     after, remarks = _after_round(comparison), _remarks(comparison)
-    is_unchanged = comparison.results.is_unchanged
+    is_unchanged = comparison.results.is_unchanged  # the samples are the same as in this model's accepted result
     what_is_kept = words.UNCHANGED if is_unchanged else kept_words(comparison)
     without_remarks = f"{after}: {what_is_kept}" if what_is_kept else after
     if not remarks:
@@ -260,8 +270,9 @@ def _undecided(comparison: Comparison) -> Headline:
 def _undecided_with_estimate(estimates: Sequence[Estimate], comparison: Comparison) -> Headline:
     """Quote the most worrying of the `estimates`, and say that the prompts are too few.
 
-    An estimate's `words` include a judgement, such as "its motion looks fine", and its `neutral_words` never call it
-    fine. If the tone has changed, the headline uses the neutral words and names the change, provided that this fits.
+    An estimate has two wordings. Its `words` include a judgement, such as "its motion looks fine", and are the usual
+    choice. Its `neutral_words` never call it fine. They are used if the tone has changed, and the headline then names
+    that change too, provided that this fits.
     """
     worst = estimates[0]
     other_estimates = _also_undecided(estimates[1:], in_headline=[worst])
@@ -284,8 +295,10 @@ def _undecided_with_count(
 ) -> Headline:
     """Quote the artefact `count` of this `check`, and ask the reader to look at the samples.
 
+    For example: "3 of 10 clips flicker, so look at them; 10 prompts are too few".
+
     The count may be merely notable, while a gate is what leaves the verdict undecided. If that gate's estimated loss
-    exceeds its margin, the headline quotes both the count and the loss.
+    exceeds its margin (Concern.POSSIBLE or more), the headline quotes both the count and the loss.
     """
     seen = count.brief + since_words(check) + _missing_clause(comparison, "and")
     remarks = [remark for remark in _remarks(comparison) if remark.text != count.brief]
@@ -295,6 +308,7 @@ def _undecided_with_count(
         reason = _fullest(f": {seen}, and {loss}", f": {seen}; {loss}")
         if _fits(reason):
             return Headline(UNDECIDED, reason, [*remarks, *_also_undecided(estimates[1:], in_headline=[worst])])
+    # A fault has its own `advice` if more prompts would not help. `what` is the word for the samples, such as "clips".
     more_prompts_cannot_decide = check.blocks_pass and check.fault and check.fault.advice
     if more_prompts_cannot_decide:
         endings = [f"; look at the {comparison.results.what}"]

@@ -8,8 +8,9 @@ headline.py and causes.py call them. Here "it" is the student, and a share is re
 that the student is compared with. A gate is a rule that limits the student's loss in one metric, and its margin is the
 largest loss that it allows. An Outcome is a gate's decision. A Change says how one metric differs between the models.
 
-A Change has one or two "rows". Each is one way of measuring the change, with an estimate and its interval, and
-`Change.judged` is the row to quote. The "plain" row measures the metric as it is. Two metrics have a second row:
+A Change has one or two "rows". Each is one way of measuring the change, and `Change.judged` is the row to quote. A row
+has an estimate with its interval: `change.judged.change` is student minus base, so that -0.3 means 30 % less motion.
+A "loss" is positive if the student is worse. The "plain" row measures the metric as it is. Two metrics have a second:
 
 - Motion is also measured in the "typical prompt", which gives each moving prompt the same weight.
 - Sharpness grows with contrast, so it is also measured "at equal contrast". If a change of contrast explains a loss of
@@ -114,20 +115,21 @@ def estimate_of(change: Change, outcome: Outcome, comparison: Comparison, since:
 
     `since` is a phrase to put after the number, such as " since the first baseline".
     """
-    change = words.with_leading_row(change)
+    change = words.with_leading_row(change)  # chooses the row to quote
     loss = next(row.loss for row in outcome.rows if row.name == change.judged.name)
     concern = _concern(loss, outcome.margin, change)
     contrast = _contrast_behind(change, outcome, comparison)
-    if change.has_still_base:
+    if change.has_still_base:  # the base does not move, so a share of its motion would mean nothing
         text = neutral_text = words.STILL_BASE
-    elif contrast and contrast.change < 0:
+    elif contrast and contrast.change < 0:  # less contrast causes the loss, so the words are about the contrast
         has, lowers = ("has", "lowers") if words.is_clear(contrast) else ("may have", "would lower")
         text = neutral_text = f"it {has} {words.tone_words(contrast)}, which {lowers} its {_topic_noun(change)}{since}"
     else:
         text, neutral_text = _wordings(change, since, concern)
-    if contrast and contrast.change > 0:
+    if contrast and contrast.change > 0:  # more contrast hides the loss: "with 20 % more contrast, it ..."
         text = neutral_text = f"with {words.tone_words(contrast)}, {neutral_text}"
-    # A row of motion skips the prompts that stand still. Its own count is only quoted if it skips at least half of all.
+    # A row of motion skips the prompts that stand still. If 8 of 10 prompts move, the headline still speaks of 10. If
+    # only 5 or fewer move, it gives that number.
     row_has_most_prompts = 2 * change.judged.n > change.n
     n = change.n if row_has_most_prompts else change.judged.n
     return Estimate(change, n, concern, text, neutral_text, is_from_contrast=contrast is not None)
@@ -186,8 +188,11 @@ def _difference_wordings(change: Change, suffix: str, concern: Concern) -> tuple
 def _contrast_behind(change: Change, outcome: Outcome, comparison: Comparison) -> ChangeRow | None:
     """Return the change of contrast if it explains a loss of sharpness, and None otherwise.
 
-    There are two cases. Less contrast can cause a loss in the plain row. More contrast can hide a loss: the plain row
-    then loses at most half of the margin, while the row at equal contrast loses more than that.
+    There are two cases:
+
+    - Less contrast causes a loss in the plain row (`is_from_contrast`).
+    - More contrast hides a loss. The plain row loses at most half of the margin, but the row at equal contrast loses
+      more than that. With a margin of 20 %, for example, they may lose 5 % and 25 %.
     """
     contrast = next((tone for tone in comparison.tone if tone.name == "contrast"), None)
     if contrast is None:
@@ -215,8 +220,8 @@ def is_from_contrast(change: Change, outcome: Outcome) -> bool:
         return False
     remaining_loss = max(0.0, -at_equal_contrast.change)
     kept_plain, kept_at_equal_contrast = 1 + plain.change, 1 - remaining_loss
-    # Over half of the loss must be gone, on a logarithmic scale. If 0.9 is kept at equal contrast, that holds if the
-    # plain row keeps less than 0.81.
+    # Shares multiply: kept_plain = kept_at_equal_contrast * (the factor that is due to contrast). The contrast is the
+    # main cause if its factor is the smaller of the two. With 0.9 at equal contrast, kept_plain must be below 0.81.
     is_mostly_gone = kept_plain < kept_at_equal_contrast**2
     return remaining_loss <= outcome.margin and is_mostly_gone
 

@@ -5,8 +5,8 @@ methods that have no docstring here. The functions below the class find, check a
 puts them together.
 
 pdmd treats every teacher as a rectified flow, x_t = (1 - t) x0 + t eps, in which t is the noise level. DDPM's sample is
-the same sample in other units, x_t / radius(t). ddpm_schedule.py converts the U-Net's predictions to the flow's
-velocities, and ../students/ddpm_students.py saves and loads the students.
+x_t / radius(t), where radius(t) = sqrt((1 - t)^2 + t^2) brings x_t to unit variance. ddpm_schedule.py converts the
+U-Net's predictions to the flow's velocities, and ../students/ddpm_students.py saves and loads the students.
 """
 
 from __future__ import annotations
@@ -37,8 +37,9 @@ from pdmd.teachers.interface import CONFIGURATION, UNCONDITIONAL, Compute, Image
 from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.pipeline_folder import WEIGHT_SUFFIXES, read_table, unet_weights, variant_of
 
-#: The most steps that a student can have. Its time embedding is rewritten for its scheduler, which requires the
-#: embeddings of its timesteps to be linearly independent.
+#: The most steps that a student can have. A saved student's scheduler has other timesteps than its teacher's, so the
+#: U-Net's time embedding is rewritten for them. That only works while their embeddings are linearly independent, so a
+#: narrow U-Net, whose embedding has few channels, allows even fewer steps (`check_student`).
 MAX_STEPS = 16
 SCHEDULER = "scheduler_config.json"
 #: The options of a scheduler that define its noise levels.
@@ -52,8 +53,8 @@ OUT_OF_RANGE = 1.1
 MAX_BURNT = 0.05
 #: That share is measured on two images, which are sampled with this many steps.
 CLIPPING_STEPS = 8
-#: The hash of the options of google/ddpm-cifar10-32. pdmd ships samples of that model, whose record of the model has no
-#: such hash. `Ddpm.identity` leaves it out too, so that these samples still match.
+#: The hash of the options of google/ddpm-cifar10-32. pdmd ships samples of that model, and the identity stored with
+#: them lacks this hash. So `Ddpm.identity` omits it too, or those samples would not match their model.
 UNSTATED_CONFIGURATION = "2216937b285c6d65a3edcdeb4aa23fd8b00b65bb92ed65ac9adeac9c341f376b"
 
 
@@ -88,13 +89,13 @@ class Ddpm(Teacher):
         return unet.to(self.device)
 
     def frozen(self, unet: Any) -> Any:
-        """Prepare a U-Net that is not trained: cast it to the run's precision, and move it to the device."""
+        """Prepare any U-Net that is not trained: cast it to the run's precision, and move it to the device."""
         return self.on_device(nn.Module.to(unet, getattr(torch, self.compute.dtype)))
 
     @cached_property
     def _frozen(self) -> Any:
-        """The copy of the U-Net that computes the teacher's velocity."""
-        return self.frozen(copy.deepcopy(self.unet))  # students start from the float32 weights
+        """The teacher's own `frozen` U-Net. It is a copy, because students start from `unet` in float32."""
+        return self.frozen(copy.deepcopy(self.unet))
 
     def shape(self, frames: int) -> tuple[int, ...]:
         if frames != 1:
@@ -139,6 +140,7 @@ class Ddpm(Teacher):
         return float((x.abs() > OUT_OF_RANGE * limit).float().mean())
 
     def check_student(self, grid: Sequence[float], lora: bool) -> None:
+        """Raise UserError for a student with LoRA, with too many steps, or with noise levels that cannot be used."""
         if lora:
             raise UserError(f"teacher {self.name} is a U-Net and takes no LoRA: leave student and fake at full")
         max_steps = min(MAX_STEPS, self.unet.config.block_out_channels[0] // 4)
@@ -310,7 +312,8 @@ def scheduler_config(folder: Path) -> dict[str, Any]:
 def read_schedule(folder: Path, side: int | None) -> Schedule:
     """Return the noise schedule of the pipeline in a folder. Raises UserError if it cannot be read.
 
-    `side` is the longer side of a teacher's images, and None for a student.
+    `side` is the longer side of a teacher's images, which limits the noise level up to which its U-Net is evaluated. It
+    is None for a student, which needs no such limit.
     """
     path = scheduler_file(folder)
     try:
@@ -337,7 +340,7 @@ def blank(source: ModelSource, compute: Compute) -> Ddpm:
 
 def _unet_folder(source: ModelSource, compute: Compute) -> Path:
     """Return the folder of a teacher's U-Net. Raises UserError for a student, or if it cannot run as `compute` says."""
-    if (source.alias_of or source).student:
+    if (source.alias_of or source).student:  # a folder that only has settings is an alias of the model that it names
         raise UserError(
             f"{source.name} is a student and only works at its own steps; to train it further, name its teacher and "
             f"add --set {quote(f'start_from={source.name}')}"

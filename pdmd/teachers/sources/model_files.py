@@ -144,7 +144,8 @@ def read_student(folder: Path) -> StudentFile:
 def refuse_newer(folder: Path) -> None:
     """Raise UserError if a newer pdmd wrote the folder's student.json.
 
-    Call this only when something in the folder is not understood. A newer version's files are accepted otherwise.
+    A newer version's files are fine as long as they can be read. So call this only after reading has failed, to tell
+    the user to upgrade in place of calling the file damaged.
     """
     path = folder / STUDENT_FILE
     try:
@@ -213,8 +214,8 @@ class SettingsFile(Settings):
                    pdmd's own Euler steps
     timesteps      the timestep of each sampling step
     prompt_suffix  text that is appended to each prompt
-    noise          "pipeline" lets the pipeline arrange a seed's random numbers in its latents in its own order, even if
-                   the model's students get these numbers in another order
+    noise          "pipeline" makes a seed give the same noise as in diffusers. By default, pdmd may reorder a seed's
+                   random numbers, so that the model starts from the same noise as its students
     """
 
     lora: Sequence[str] | str | None = None

@@ -34,7 +34,8 @@ DIFFUSERS = "0.40"
 #: The keys under which diffusers and transformers record the folder that a part was loaded from.
 PATHS = {"_name_or_path", "name_or_path"}
 
-#: The beginning of the card for a pipeline's student. PIPELINE, MANY_EXPERTS or LORA follows it.
+#: The beginning of the card for a pipeline's student. PIPELINE, MANY_EXPERTS or LORA follows it. `card` fills in the
+#: fields in braces. Words in capitals, such as FOLDER, stay for the reader to replace, and {words} explains them.
 HEAD = """---
 {licence}{base}library_name: diffusers
 pipeline_tag: {tag}
@@ -127,7 +128,7 @@ first and makes wrong samples with it, so run the steps yourself. FOLDER is this
             x = scheduler.step(unets[expert](x, t).sample, t, x).prev_sample
     image = (x / 2 + 0.5).clamp(0, 1)
 """
-#: The sentence about a LoRA student's base, for a base that is on the hub, built in, or neither.
+#: The field `needs` of LORA: the sentence about the student's base, which is on the hub, built in, or neither.
 ON_HUB = "These LoRA files fit `{}` on the hub, and no other model."
 SHIPPED_BASE = (
     "These LoRA files fit `{}`, which ships with pdmd, and no other model. BASE is the folder `pdmd/sprites/{}`."
@@ -178,7 +179,11 @@ def saving_code(teacher: PipelineTeacher, call: str) -> list[str]:
 
 
 def _clip_skip_workaround(teacher: PipelineTeacher) -> list[str]:
-    """Return the line without which Stable Diffusion's pipeline fails on a `clip_skip`; no line if none is needed."""
+    """Return a line of code that makes `clip_skip` work in Stable Diffusion's pipeline, or no line if none is needed.
+
+    For `clip_skip`, that pipeline reads `text_encoder.text_model`, an attribute that transformers 5 may lack. Pipelines
+    with a second text encoder need no workaround.
+    """
     is_needed = teacher.stock_arguments.get("clip_skip") is not None and "text_encoder_2" not in teacher.encoders
     if not (is_needed and lacks_text_model(teacher.pipeline.text_encoder)):
         return []
@@ -212,7 +217,7 @@ def _licence_fields(teacher: PipelineTeacher) -> dict[str, str]:
         words = "unknown: the base model has no model card that states one. Find out before you publish this student"
     else:
         words = f"{licence.identifier}, that of the family's published weights"
-    if teacher.fine_tune:
+    if teacher.fine_tune:  # the user has merged LoRA files into the teacher
         words += ". The student includes the teacher's own LoRA, whose licence applies too"
     return {"licence": licence.front_matter, "licence_in_words": words}
 
@@ -274,7 +279,7 @@ def _schedule_fields(student: StudentFile) -> dict[str, Any]:
 def _sample_fields(teacher: PipelineTeacher) -> dict[str, Any]:
     """Return the templates' fields for what the student makes: the hub's tag for its task, and the samples' size."""
     makes_images = teacher.frames == 1
-    task_input = "image" if teacher.first_frames else "text"
+    task_input = "image" if teacher.first_frames else "text"  # `first_frames`: each prompt comes with an image
     task_output = "image" if makes_images else "video"
     return {
         "tag": f"{task_input}-to-{task_output}",
@@ -286,7 +291,7 @@ def _sample_fields(teacher: PipelineTeacher) -> dict[str, Any]:
 
 def _code_fields(teacher: PipelineTeacher, student: StudentFile) -> dict[str, str]:
     """Return the templates' fields for the example code, and for the sentence that explains its placeholders."""
-    if teacher.first_frames:  # each prompt comes with an image
+    if teacher.first_frames:
         inputs = "image=IMAGE, prompt=PROMPT"
         what_image_is = "the image to edit" if teacher.frames == 1 else "its first frame"
         placeholders = f"FOLDER is this folder, PROMPT your text, IMAGE {what_image_is}."

@@ -50,9 +50,11 @@ def default_settings(pipeline: Any) -> Settings:
 
     Height, width and frames are then 0, because most pipelines decide them only during a call.
 
-    If the pipeline has a family for images, the guidance and the steps come from that family. Wan takes all of its
-    settings from its family. These may include a time shift, and a guidance scale for each expert (Wan2.2 has two
-    transformers, or experts, for different noise levels).
+    Pipelines that have a family in pdmd get that family's defaults:
+
+    - Wan takes all its settings from there. They may include a time shift, and a guidance scale for each of the two
+      transformers ("experts") that Wan2.2 has for different noise levels.
+    - FLUX.2 klein, Qwen-Image and Z-Image take only the guidance and the steps from there.
     """
     for family in Wan, WanI2V:
         if isinstance(pipeline, family.pipeline_class):
@@ -113,8 +115,9 @@ def _default_guidance(pipeline: Any) -> float:
 def noise_order_of(pipeline_class: Any) -> str:
     """Return the order in which a seed's random numbers fill the generic teacher's latent: AS_PIPELINE or AS_TOKENS.
 
-    The teacher draws its noise in the shape that the scheduler gets. Usually that is the pipeline's own noise. It is
-    not if the pipeline packs its noise into tokens, or draws other random numbers first.
+    The generic teacher draws its noise in the shape of the latents that the scheduler gets. For most pipelines, a seed
+    then gives the same noise as in the stock call (AS_PIPELINE). It gives other noise (AS_TOKENS) if the stock call
+    draws its noise first and packs it into tokens afterwards, or if it draws other random numbers before the noise.
     """
     if hasattr(pipeline_class, "_pack_latents") or DRAWS_FOR_IMAGE_FIRST.match(pipeline_class.__name__):
         return AS_TOKENS
@@ -133,13 +136,15 @@ def guidance_argument(pipeline_class: Any) -> str | None:
 def guidance_offset(pipeline_class: Any) -> float:
     """Return how much larger the setting `guidance` is than the pipeline's argument.
 
-    This is 0, except for Z-Image. Its pipeline counts the scale from 0, but its family in pdmd counts from 1.
+    This is 0, except for Z-Image. Its pipeline counts the scale from 0, but its family in pdmd counts from 1. So pdmd's
+    guidance=5 is its guidance_scale=4.
     """
     return 1.0 if issubclass(pipeline_class, ZImage.pipeline_class) else 0.0
 
 
 def _guidance_value(pipeline_class: Any, guidance: float) -> float:
     """Return the value of the pipeline's argument for this value of the setting `guidance`."""
+    # The setting's values 1 and 0 both mean no guidance (GUIDANCE_OFF), but these pipelines only understand 0.
     if guidance in GUIDANCE_OFF and OFF_AT_ZERO.match(pipeline_class.__name__):
         return 0.0
     return guidance - guidance_offset(pipeline_class)
@@ -217,8 +222,8 @@ def stock_arguments(pipeline_class: Any, settings: Settings) -> Arguments:
     if arguments.get("true_cfg_scale", 1) > 1:  # without a negative prompt, such a pipeline would not guide
         arguments.setdefault("negative_prompt", " ")
 
-    # A pipeline fills its KV cache in its first step. But the generic teacher runs no network in that step (loop.py),
-    # so the cache has to be off.
+    # Some pipelines fill a KV cache in their first step, and reuse it later. The generic teacher skips the network in
+    # that step (loop.py), so the cache would stay unfilled, and has to be off.
     if "use_kv_cache" in parameters:
         arguments["use_kv_cache"] = False
 
