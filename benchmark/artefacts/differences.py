@@ -180,7 +180,8 @@ def _from_cells(
     alignments = [align(reference[..., LUMA], new[..., LUMA]) for reference, new in key_cells]
     in_place = np.zeros((len(key_cells), len(IN_PLACE)))
     for i, alignment in enumerate(alignments):
-        if alignment.similarity > UNMOVED:
+        has_stayed_in_place = alignment.similarity > UNMOVED
+        if has_stayed_in_place:
             in_place[i] = _in_place(*key_cells[i])
     return Differences(
         frames=frames,

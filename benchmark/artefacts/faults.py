@@ -329,8 +329,9 @@ def find_artefacts(samples: Samples, student: bool = True) -> dict[str, np.ndarr
     # If a clip and its partner both only drift slowly (`nearly_still`), nobody sees their artefacts of motion, so these
     # are dropped. They are kept if both clips stand quite still, which means that their picture does not change.
     both_still = detected["still"] & (samples.partner_column("stopped") > find.STANDS_STILL)
+    would_be_visible = ~samples.nearly_still | both_still
     for name in MOTION_ARTEFACTS:
-        detected[name] &= ~samples.nearly_still | both_still
+        detected[name] &= would_be_visible
 
     # A sample that is blank or pure noise has no other artefact. Only those two have `unambiguous` detectors.
     shows_nothing = detected[BLANK] | detected[STATIC]

@@ -187,8 +187,9 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Meas
 
     # 4. Complete the requests. That validates all of them before the first one runs.
     requests = _with_models(requests, options, models)
-    if own_teacher and own_teacher.module and own_teacher.module.condition and not options.prompts:
-        requests = [_with_module_prompts(own_teacher.module, request) for request in requests]
+    teacher_module = own_teacher.module if own_teacher else None
+    if teacher_module and teacher_module.condition and not options.prompts:
+        requests = [_with_module_prompts(teacher_module, request) for request in requests]
     requests = [_with_base(request, sources, options.dry_run) for request in requests]
     if options.dry_run:
         print_cost(options, requests, models)
@@ -202,7 +203,8 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Meas
     paths = []
     run_suite = partial(_run, sources=sources) if call.shows_results else _run_silently
     for index in range(len(requests)):
-        paths += run_and_finish_downloads(requests[index:], run_suite)
+        this_and_later_requests = requests[index:]
+        paths += run_and_finish_downloads(this_and_later_requests, run_suite)
     return Measured({str(path): parse_json(path.read_bytes()) for path in paths}, paths)
 
 
@@ -269,8 +271,8 @@ def _find_models(
                 f"{source.name} makes samples of the shape {source.module.shape}, but every metric needs pictures; "
                 "give its FlowModel a to_pixels"
             )
-    has_teacher = options.lora or any(source.student or source.alias_of or source.loras for source in sources)
-    if options.with_teacher and not has_teacher:
+    some_model_is_derived = options.lora or any(source.student or source.alias_of or source.loras for source in sources)
+    if options.with_teacher and not some_model_is_derived:
         raise UserError(
             "--with-teacher needs a student, or a base with a LoRA; for any other model, name its teacher first: "
             "--model TEACHER --model FAST"

@@ -69,7 +69,8 @@ def resume(generation: Generation, out: Path, wanted: Mapping[str, tuple[Prompt,
     Another model's samples are moved aside. Only rank 0 calls this."""
     _adopt_earlier_samples(generation, out, wanted)
     record = generation.record()
-    if not any(sample.identity in wanted for sample in _listed_samples(out)):
+    has_wanted_samples = any(sample.identity in wanted for sample in _listed_samples(out))
+    if not has_wanted_samples:
         make_room(out, record)  # sets another model's samples aside, and restores this model's earlier ones
     write_record(out, record | recorded_schedule(out, record))
     for half_written in (out / "media").glob(PART):

@@ -188,12 +188,12 @@ def _from_memory(metric: Any) -> UserMetric:
     source = f"the metric {name}"
     compiled = getattr(definition, "__code__", None)  # the class of a callable object has none
     file = getattr(compiled, "co_filename", "")
-    spec = replace(_checked_spec(metric, name, source), version=_checksum_of(definition)[:CHECKSUM_LENGTH])
+    spec = replace(_checked_spec(metric, name, source), version=_checksum_of_function(definition)[:CHECKSUM_LENGTH])
     code = _with_declarations(code_in_memory(formula, str(spec.version)), metric)
     return UserMetric(name, spec, source, file, uuid.uuid4().hex, code)
 
 
-def _checksum_of(formula: Callable[..., Any]) -> str:
+def _checksum_of_function(formula: Callable[..., Any]) -> str:
     """Return the checksum of a function's code, and of the numbers and texts among its defaults and in its closure."""
     try:
         code: object = inspect.getsource(formula)

@@ -250,5 +250,5 @@ def training_step(part: str, device: str, tiny: bool, **_: object) -> Iterator[M
     rows = updates(teacher.frames)
     yield from rows
     seconds = sum(row["seconds"] for row in rows)
-    expected = {"seconds": seconds, "GB": estimated_memory(size, config) / GB}
-    yield {"what": "both, by the estimate"} | expected | speed(device, step_flops(size, config), seconds)
+    totals = {"seconds": seconds, "GB": estimated_memory(size, config) / GB}
+    yield {"what": "both, by the estimate"} | totals | speed(device, step_flops(size, config), seconds)

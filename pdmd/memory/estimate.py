@@ -89,7 +89,8 @@ def student_expert_counts(config: Config) -> tuple[int, int]:
     """Return the most experts of the student that a stage trains, and how many others are frozen meanwhile."""
     plan = config.plan()
     trained = max(len(plan.trained_experts(stage)) for stage in range(len(plan.stages)))
-    return trained, 1 + max(plan.experts) - trained
+    expert_count = 1 + max(plan.experts)
+    return trained, expert_count - trained
 
 
 def critic_count(size: Size, config: Config) -> int:

@@ -156,9 +156,9 @@ class ValidationSet:
     @torch.no_grad()
     def run(self, phases: Sequence[Phase], trainer: Trainer) -> Tensor:
         """Return the samples (n, ...) that the student makes of the validation noise in the plan's first `phases`."""
-        return self._run(phases, trainer, self.z, self.cond)
+        return self._sample_with_student(phases, trainer, self.z, self.cond)
 
-    def _run(self, phases: Sequence[Phase], trainer: Trainer, z: Tensor, cond: Cond) -> Tensor:
+    def _sample_with_student(self, phases: Sequence[Phase], trainer: Trainer, z: Tensor, cond: Cond) -> Tensor:
         """Return the samples that the student makes of the noise z in these phases, one network after the other."""
         x = self.teacher.from_noise(z, trainer.plan.grid[0])
         for phase in by_expert(phases):
@@ -193,7 +193,7 @@ class ValidationSet:
         following = self.following(x)
         if processes.rank() == 0:
             return processes.broadcast(replace(self._measure_pixels(x, show), following=following))
-        for _ in self._decode_batches(x):
+        for _ in self._slices_to_decode(x):
             pass  # only joins rank 0 in checking for signals
         return processes.broadcast(None)
 
@@ -232,7 +232,8 @@ class ValidationSet:
             cond = self.teacher.encode([self.extra_texts[i] for i in indices]).to(self.teacher.device)
             seeds = (SEEDS + 1 + indices).tolist()
             z = noise(self.teacher, seeds, self.teacher.frames)
-            extra_gain, extra_difference = self._prompt_gain(self._run(trainer.plan.phases, trainer, z, cond), cond, 1)
+            extra_samples = self._sample_with_student(trainer.plan.phases, trainer, z, cond)
+            extra_gain, extra_difference = self._prompt_gain(extra_samples, cond, per_prompt=1)
             gain += extra_gain
             difference += extra_difference
         return gain / max(difference, MIN_GUIDANCE_NORM**2)
@@ -312,10 +313,10 @@ class ValidationSet:
 
     def _decoded(self, x: Tensor) -> Iterator[np.ndarray]:
         """Yield the clip (frames, H, W, 3) of each latent. Large latents are decoded one at a time."""
-        for rows in self._decode_batches(x):
+        for rows in self._slices_to_decode(x):
             yield from self.teacher.pixels(x[rows], self.cond[rows])
 
-    def _decode_batches(self, x: Tensor) -> Iterator[slice]:
+    def _slices_to_decode(self, x: Tensor) -> Iterator[slice]:
         """Yield the slices of x that are decoded together, and check for signals before each."""
         count = max(1, DECODE_ELEMENTS // x[0].numel())
         for first in range(0, len(x), count):

@@ -57,8 +57,8 @@ def pair_and_check(
     Raises UserError if the paths cannot be compared.
     """
     table, folders = pair_folders(paths, saved, request)
-    folder_paths = dict.fromkeys(path.resolve() for path in paths if path not in saved)
-    to_measure = dict(zip(folder_paths, folders, strict=True))
+    unmeasured_paths = dict.fromkeys(path.resolve() for path in paths if path not in saved)
+    to_measure = dict(zip(unmeasured_paths, folders, strict=True))
     formats = _format_readers(paths, saved, to_measure, are_clips=request.suite.frames != 1)
     sample_folders = [saved[path].home if path in saved else path for path in paths]
     if most_must_pair:
@@ -86,7 +86,8 @@ def pair_and_check(
     pair_checks.check_pairs(table, paths, same_noise)
     # Reading a format means decoding the file, so all pairs are read only if a spot check finds a mismatch.
     # `check_formats` returns a warning if some pairs differ in size or frame rate, and raises if all do.
-    if not all(base.fits(student) for base, student in pair_checks.some_format_pairs(table, formats)):
+    spot_check_passes = all(base.fits(student) for base, student in pair_checks.some_format_pairs(table, formats))
+    if not spot_check_passes:
         warn(pair_checks.check_formats(pair_checks.format_pairs(table, formats), sample_folders))
     return to_measure
 

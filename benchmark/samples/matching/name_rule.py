@@ -91,7 +91,7 @@ def read_names(
     if len(sides) == 2:
         base, student = sides
         _ignore_constants(base, student)  # rule 2
-        by_order = _only_counted(base, student) or _counted_from_0_and_1(base, student)
+        by_order = _counted_in_different_ranges(base, student) or _counted_from_0_and_1(base, student)
         if not by_order:
             doubt = _ignore_disagreeing(base, student)  # rule 3
     if not by_order:
@@ -112,9 +112,9 @@ def _signs_matter(files: Sequence[str]) -> bool:
     """Return whether some names differ only in a sign, as "pan -30" and "pan +30" do. Otherwise a dash is no sign."""
     if not any(" -" in file or "_-" in file or "=-" in file for file in files):
         return False
-    with_signs = {_all_words(name_of(file, signed=True)) for file in files}
-    without_signs = {_all_words(name_of(file)) for file in files}
-    return len(with_signs) > len(without_signs)
+    names_with_signs = {_all_words(name_of(file, signed=True)) for file in files}
+    names_without_signs = {_all_words(name_of(file)) for file in files}
+    return len(names_with_signs) > len(names_without_signs)
 
 
 def _all_words(name: Name) -> tuple[str, ...]:
@@ -182,7 +182,7 @@ def _vocabulary(side: FolderState) -> set[str]:
 # Names that only count the files, which are then paired by their order
 
 
-def _only_counted(base: FolderState, student: FolderState) -> bool:
+def _counted_in_different_ranges(base: FolderState, student: FolderState) -> bool:
     """Return whether only a time or ComfyUI's counter tells the files apart, with another range in each folder.
 
     An example is ComfyUI_00001_ to ComfyUI_00008_ against ComfyUI_00009_ to ComfyUI_00016_. Equal numbers then mean
@@ -277,7 +277,8 @@ def _ignore_disagreeing(base: FolderState, student: FolderState) -> str:
     doubt = ""
     for rival in choices:
         is_as_good = rival in close_choices and rival.suspects == 0
-        if rival is not best and (best.suspects > 0 or is_as_good):
+        is_serious = best.suspects > 0 or is_as_good
+        if rival is not best and is_serious:
             doubt = _doubt_about_pairs(base, student, best, rival)
             if doubt:
                 break
@@ -485,8 +486,8 @@ def _look_like_samples(side: FolderState, columns: Set[NameColumn]) -> bool:
     are_categories = min(groups.values()) > max(MAX_SAMPLES, len(groups))
     if are_categories:
         return False
-    run_on = any(column.kind == "id" or (column.is_last and column.counts_files) for column in columns)
-    return not (side.folder.only_numbers and run_on)
+    numbers_never_restart = any(column.kind == "id" or (column.is_last and column.counts_files) for column in columns)
+    return not (side.folder.only_numbers and numbers_never_restart)
 
 
 def _with_counterpart(sides: Sequence[FolderState], side: FolderState, column: NameColumn) -> list[set[NameColumn]]:

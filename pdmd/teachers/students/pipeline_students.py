@@ -270,12 +270,12 @@ def _lora_tensors(change: FineTune, fold_factors: bool) -> dict[str, Tensor]:
         if not is_folded:
             tensors |= {f"{layer}.lora_A.weight": a, f"{layer}.lora_B.weight": b}
     for name, x in change.others.items():
-        layer, _, part = name.rpartition(".")
-        if fold_factors and part == "weight" and layer in factors:
+        layer, _, kind = name.rpartition(".")
+        if fold_factors and kind == "weight" and layer in factors:
             a, b = factors[layer]
             x = x.cpu().float() + product(a.cpu(), b.cpu())
-        if part in DIFFERENCES:
-            tensors[f"{layer}.{DIFFERENCES[part]}"] = x
+        if kind in DIFFERENCES:
+            tensors[f"{layer}.{DIFFERENCES[kind]}"] = x
         else:  # a parameter that belongs to no layer, such as a scale-shift table
             tensors[f"{name}.diff"] = x
     return tensors
@@ -288,7 +288,7 @@ def read_lora(file: Path, names: Collection[str]) -> FineTune:
     transformer's parameter names, decide between the two.
     """
     tensors = load_file(file)
-    part_by_suffix = {suffix: part for part, suffix in DIFFERENCES.items()}
+    kind_by_suffix = {suffix: kind for kind, suffix in DIFFERENCES.items()}
     change = FineTune({}, {})
     for stored_key, x in tensors.items():
         network, key = DIFFUSERS_KEY.fullmatch(stored_key).groups("")  # type: ignore[union-attr]
@@ -299,8 +299,9 @@ def read_lora(file: Path, names: Collection[str]) -> FineTune:
             network_change.factors[key.removesuffix(".lora_A.weight")] = x, b
         elif ".lora_" not in key:  # a dense difference
             layer, _, suffix = key.rpartition(".")
-            name = f"{layer}.{part_by_suffix[suffix]}"
-            if not is_encoder and name not in names:
+            name = f"{layer}.{kind_by_suffix[suffix]}"
+            belongs_to_no_layer = not is_encoder and name not in names
+            if belongs_to_no_layer:
                 name = layer
             network_change.others[name] = x
     return change
@@ -352,15 +353,15 @@ def attach(base: PipelineTeacher, folder: Path, student: StudentFile) -> list[nn
     check_base(base, folder, student)
     experts: list[nn.Module] = []
     base.merged = [FineTune({}, {}) for _ in base.experts]
-    for k, (name, on) in enumerate(zip(lora.files, lora.on, strict=True)):
+    for k, (name, transformer) in enumerate(zip(lora.files, lora.on, strict=True)):
         with explained(f"cannot load {folder / name} on {lora.base}"):
             change = read_lora(folder / name, ())  # no parameter names are needed, since `change.others` is not used
             # All experts on one transformer have the same dense differences, so these are merged only once.
-            if not base.merged[on].others:
-                base.merged[on] = merge_file(base.experts[on], folder / name, 1.0, with_factors=False)
+            if not base.merged[transformer].others:
+                base.merged[transformer] = merge_file(base.experts[transformer], folder / name, 1.0, with_factors=False)
             if k == 0:  # likewise, all experts have the same changes of the text encoders
                 base.change_encoders(change.encoders)
-            net = _adapter_with(change.factors, base.experts[on], f"expert_{k}")
+            net = _adapter_with(change.factors, base.experts[transformer], f"expert_{k}")
         experts.append(net.requires_grad_(False).eval())
     return experts
 
