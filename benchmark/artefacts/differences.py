@@ -38,22 +38,28 @@ REGION = 4  # cells on each side of the smallest region that is judged
 TONE_FLOOR, DETAIL_FLOOR = 10, 9
 FINE_STRIDE = 8  # fine detail is measured anew in every eighth frame
 ORDER_FRAMES = 16  # the number of new frames that are searched for in the reference
-#: What is measured in a pair of frames. The first six compare the cells' values after sorting each channel, as
-#: histograms would, so motion does not count.
+#: What is measured in a pair of frames. The first six measures compare the frames' histograms, by sorting the cells of
+#: each channel. So they ignore where things are, and motion does not count.
 #:
-#:   luma, chroma         how far they have changed, in grey levels
-#:   brightness           the change of the mean luma, and `contrast` that of its standard deviation
-#:   detail, fine_detail  how far they have changed, in doublings; negative if detail is lost
-#:   region_tone          the largest change of a region's tone that no small move explains, relative to the frame's
+#:   luma, chroma         the mean absolute change of the sorted values, in grey levels
+#:   brightness           the change of the mean luma
+#:   contrast             the change of the luma's standard deviation
+#:   detail, fine_detail  the mean absolute change of the sorted values, in doublings; made negative if detail is lost
+#:
+#: The other measures compare each cell with the cell at the same place.
+#:
+#:   region_tone          how much the worst region's change of tone stands out from the rest of the frame. A change
+#:                        that a small move explains does not count
 #:   region_detail        the same for detail
 #:   x, y                 the middle of the worst region, as shares of the width and the height
 #:   distance             the mean difference of the cells' tone, in grey levels, summed over the three channels
 MEASURES = "luma chroma brightness contrast detail fine_detail region_tone region_detail x y distance".split()
-#: What is measured cell by cell in key frames that have stayed in place, which means a similarity above UNMOVED.
+#: What is measured only in key frames whose content has stayed in place. That is assumed if the two frames have a
+#: similarity above UNMOVED, on a scale from about 0 for different scenes to 1 for the same scene.
 #:
 #:   shading       how unevenly the light has changed, in grey levels
 #:   blotches      how unevenly the colour has changed, relative to the light; redrawn things change both
-#:   lost, added   the largest change of fine detail in a region that was not redrawn, in doublings
+#:   lost, added   the largest loss and the largest gain of fine detail in a region that was not redrawn, in doublings
 IN_PLACE = "shading", "blotches", "lost", "added"
 UNMOVED = 0.85
 REDRAWN_LEVELS = 3  # a cell was redrawn if its luma has changed by this many grey levels against its surroundings
@@ -76,8 +82,9 @@ class Differences:
     rates       the frame rates, if they differ; the caller fills them in
     patterns    how much more the new middle frame shows a "grid" of blocks, and a straight "line" in luma or in chroma
     noisy       the indices of the key frames that are nothing but noise, where the reference shows a picture
-    misplaced   for some new frames, how much better they fit at another time of the reference; 1 if they do not
-    rearranged  the median `distance` that no change of light or colour explains, in grey levels of one channel
+    misplaced   a ratio for each of a few new frames. It is 1 if the frame is most like the reference's frame at the
+                same time, and larger if it is more like a frame at another time, as in a clip that runs backward
+    rearranged  how much the frames differ because things have changed their place, in grey levels of one channel
     """
 
     frames: Sequence[int]
@@ -255,9 +262,12 @@ def _region_scores(unexplained: np.ndarray, change: np.ndarray, floor: float) ->
 def _unexplained_tone(reference: np.ndarray, change: np.ndarray) -> np.ndarray:
     """Return the part of each cell's `change` of tone that no small move explains, float32 (rows, columns, 3).
 
-    A move mixes a cell's colour with one of the colours nearby. So the change is projected onto the line from the
-    cell's colour to each neighbour's colour, and the best projection is taken away. The channels are judged together,
-    or black would pass for the luma of a blue neighbour with the chroma of a grey one.
+    If a red ball moves a little, a grey cell beside it becomes a mix of grey and red. That is harmless, whereas the
+    cell turning green is not. So for each neighbour, this finds the mix of the cell's old colour and the neighbour's
+    that comes closest to the new colour. What the best of these mixes leaves of the change is returned.
+
+    All three channels must take the same mix. Otherwise a cell that turns black could be excused with the luma of a
+    blue neighbour and the chroma of a grey one.
     """
     # The step from each cell's colour to the colour of each neighbour within REACH
     rows, columns = reference.shape[:2]
@@ -273,7 +283,7 @@ def _unexplained_tone(reference: np.ndarray, change: np.ndarray) -> np.ndarray:
     squared_lengths = np.einsum("knc,knc->nc", to_neighbours, to_neighbours)
     shares = np.clip(dot_products / np.maximum(squared_lengths, 1), 0, 1)
 
-    # The neighbour that removes the most from the squared change
+    # The best neighbour, by how much its mix reduces the squared change: |change|^2 - |change - share * step|^2
     explained_squares = shares * (2 * dot_products - shares * squared_lengths)
     best = explained_squares.argmax(axis=0)
     cells = np.arange(rows * columns)

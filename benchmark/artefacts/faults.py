@@ -3,11 +3,14 @@
 The student is the model that is judged, and the base is the model that it is compared with. pdmd looks for faults in
 two ways, and some rows of the table serve both:
 
-- It counts the samples of a student that have a fault, and compares that count with the base model's. Most counts are
-  of artefacts, which a function in detectors.py finds. The user's "gates file" sets the rules by which a
-  comparison passes. It can forbid a count, so that a rise fails the comparison, or allow it.
-- It checks one pair: a new sample against its reference from the same seed (same_sample.py). There the user can accept
-  a fault with --allow.
+- By counting. It counts the student's samples that have a fault, as in "5 of 20 clips flicker", and compares that count
+  with the base's. The user's "gates file" sets the rules of the comparison. It can forbid a fault, so that a higher
+  count fails the comparison, or allow it.
+- In one pair. It compares a new sample with its reference from the same seed (same_sample.py). There the user can
+  accept a fault with --allow.
+
+Most counted faults are "artefacts", which means that a function in detectors.py finds them in the samples' statistics.
+Some detectors compare a sample with its "partner", the other model's sample for the same prompt.
 
 To add a count, write its detector in detectors.py, and add a row to FAULTS and TITLES. Gates files, the verdict and
 every report take it from there. Code tells faults apart by their rows, and never by their words.
@@ -64,12 +67,12 @@ class Fault:
 
     These fields describe a fault that same_sample.py or same_seed/ finds in one pair:
 
-    cause             what the JSON and --allow call the fault in a pair. Several faults may share a cause: for
-                      example, the artefacts "still" and "halted" would both show in a pair as "freeze"
+    cause             the fault's second name, which the JSON of a pair and --allow use. It is coarser than `name`: the
+                      faults "still" and "halted" both have the cause "freeze". It is unrelated to `is_root_cause`
     has_synonym       `name` and `cause` mean the same, such as "soft" and "blur", so either works in a gates file and
                       in --allow
-    rank              orders the faults of a pair, lowest first, since a fault such as a wrong size brings about others.
-                      With None, `same_sample.rank_of` chooses the rank
+    rank              the faults of a pair are listed by rank, lowest first. A wrong size has rank 0, since it brings
+                      about other faults. With None, `same_sample.rank_of` chooses the rank
     pair_advice       what to do about such a pair
     is_damage         the line about the pair calls it "damaged"
     may_be_intended   the advice also says how to accept the fault
@@ -97,7 +100,14 @@ class Fault:
 
 _ROWS = (
     # Artefacts, the most serious first. The first four arguments are `name`, `description`, `diagnosis` and `detector`.
-    # `above` and `below` compare one of a sample's statistics with a limit. detectors.py explains Detector's flags.
+    # `above` and `below` compare one of a sample's statistics with a limit. A Detector's options mean:
+    #
+    #   unambiguous  no good sample looks like this
+    #   rare         good samples hardly ever look like this
+    #   paired       the detector compares each sample with its partner
+    #   in_twos      the artefact always affects two samples at once, as a duplicate does
+    #   in_base      another function, which is used for the base's samples
+    #   needs        a statistic that older results lack; without it, the artefact is not counted
     Fault(BLANK, "show nothing", UNSTABLE, Detector(find.blank, unambiguous=True, rare=True), cause=SCENE, rank=1),
     Fault(
         STATIC,
@@ -326,8 +336,9 @@ def find_artefacts(samples: Samples, student: bool = True) -> dict[str, np.ndarr
     if student:  # a duplicate is not also counted as a swapped prompt
         detected["stranger"] &= ~detected["twin"]
 
-    # If a clip and its partner both only drift slowly (`nearly_still`), nobody sees their artefacts of motion, so these
-    # are dropped. They are kept if both clips stand quite still, which means that their picture does not change.
+    # `nearly_still` says that a clip and its partner both move too slowly for anybody to see. Nobody would see their
+    # artefacts of motion either, so these are dropped. The exception is a pair in which both clips are really frozen.
+    # The statistic "stopped" is the share of a clip that comes after its last change.
     both_still = detected["still"] & (samples.partner_column("stopped") > find.STANDS_STILL)
     would_be_visible = ~samples.nearly_still | both_still
     for name in MOTION_ARTEFACTS:
@@ -342,7 +353,10 @@ def find_artefacts(samples: Samples, student: bool = True) -> dict[str, np.ndarr
 
 
 def _run_detectors(samples: Samples, student: bool) -> dict[str, np.ndarray]:
-    """Return what each detector finds on its own. No sample is compared with a black partner."""
+    """Return what each detector finds on its own, bool (n,) by name.
+
+    A detector that compares a sample with its partner reports nothing if that partner is a black picture.
+    """
     has_black_partner = np.array([is_black(partner) for partner in samples.partners], bool)
     detected = {}
     for name, detector in detectors().items():

@@ -8,8 +8,13 @@ A model appears in two forms. A ModelSource is what the model's name stands for,
 LazyModel is a row of the result table, and loads its weights when its turn comes. A "module" is the user's own network,
 wrapped in a FlowModel. The "base" is the model or result that the others are judged against.
 
---teacher has two uses. As FILE.py:FUNCTION it names a module, called `own_teacher` here. Otherwise it says where a
-student's teacher is now, if that has moved since training (`moved_teacher`).
+A student is loaded with the help of the teacher that it was trained from. The option --teacher supplies that teacher in
+two cases, so at most one of these two variables is set:
+
+own_teacher    the teacher is the user's own module, which --teacher FILE.py:FUNCTION builds
+moved_teacher  the teacher's files have moved since training, and --teacher names their new place
+
+--with-teacher is a different option. It adds a student's teacher to the result table.
 """
 
 from __future__ import annotations
@@ -64,7 +69,7 @@ class Call:
     """The arguments of `pdmd.bench` that the command's options cannot express.
 
     in_memory       the sources of the models that are Python objects, by their placeholder names in `options.model`
-    teacher         a FlowModel that takes the place of --teacher FILE.py:FUNCTION
+    teacher         the user's own teacher as a Python object; the command line gives it as --teacher FILE.py:FUNCTION
     prompts         a list of prompts; `options.prompts` is then a temporary file with the same prompts
     request         fields of the Request, which override the values from the options and the command line
     shows_results   whether the table is printed
@@ -151,6 +156,7 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Meas
     # 1. Refuse the bad input that shows at once.
     check_models_exist(options, list(call.in_memory))
     _compute(options)  # refuses an unknown device or dtype
+    # `teacher_function` is the text of --teacher if that has the form FILE.py:FUNCTION. Step 2 runs the function.
     teacher_function = options.teacher if FUNCTION_NAME.fullmatch(options.teacher or "") else None
     if options.dry_run and (teacher_function or call.teacher):
         raise UserError("--dry-run cannot estimate your own module; time a short run with --limit 2")
@@ -162,13 +168,13 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Meas
         options = replace(options, model=[default_model])
         command = provenance.command("--model", default_model)
     names_to_load = [name for name in options.model or [] if name not in call.in_memory]
-    if options.model:
+    if options.model:  # the name RUN/checkpoints stands for each checkpoint in that folder
         options = replace(options, model=with_each_checkpoint(options.model))
     own_teacher, moved_teacher = read_teacher_option(call.teacher or options.teacher)
     sources = _find_models(options, call, own_teacher, moved_teacher)
 
-    # Models that take no prompts have separate benchmarks, and no suite. Only a Python caller who passes prompts can
-    # put such a model through a suite.
+    # Unconditional models and the Gaussian mixture take no prompts, so each kind has its own benchmark instead of a
+    # suite. Only a Python caller who passes prompts can put such a model through a suite.
     forces_suite = is_from_python and options.prompts
     for kind, bench_of_kind in WITHOUT_PROMPTS.items():
         sources_of_kind = [source for source in sources if source.kind == kind]
@@ -187,6 +193,7 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Meas
 
     # 4. Complete the requests. That validates all of them before the first one runs.
     requests = _with_models(requests, options, models)
+    # A module has a `condition` if it takes prompts. Its own prompts are then used, unless the user has given others.
     teacher_module = own_teacher.module if own_teacher else None
     if teacher_module and teacher_module.condition and not options.prompts:
         requests = [_with_module_prompts(teacher_module, request) for request in requests]
@@ -198,11 +205,12 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Meas
         file = prompt_file(call.prompts, options.out or Path("bench", options.suite or ""))
         requests = [replace(request, prompts=file) for request in requests]
 
-    # 5. Run the suites one by one. Each call runs only the first request that it gets. If the download of a metric's
-    # network fails, the call still fetches the networks of the later requests before it raises the error.
+    # 5. Run the suites one by one.
     paths = []
     run_suite = partial(_run, sources=sources) if call.shows_results else _run_silently
     for index in range(len(requests)):
+        # Only this request is run. The later ones matter if the download of a metric's network fails: their networks
+        # are still downloaded before the error is raised, so that the user has to fetch only one file by hand.
         this_and_later_requests = requests[index:]
         paths += run_and_finish_downloads(this_and_later_requests, run_suite)
     return Measured({str(path): parse_json(path.read_bytes()) for path in paths}, paths)
@@ -251,8 +259,8 @@ def _find_models(
 ) -> list[ModelSource]:
     """Return the source of each model in `options.model`.
 
-    Raises UserError if there is no such model, if its samples are not pictures, or if --teacher or --with-teacher fits
-    no model.
+    Raises UserError if there is no such model, or if its samples are not pictures. It is also an error if --teacher or
+    --with-teacher is given, but applies to none of the models.
     """
     from pdmd.train.teacher_option import check_is_used
 
@@ -260,6 +268,7 @@ def _find_models(
 
     sources = []
     for name in options.model or []:
+        # `working_on` records which model an error came from, so that its earlier result can be marked as stale.
         with working_on(name, has_options=own_teacher is not None or moved_teacher is not None):
             sources.append(call.in_memory.get(name) or _find_model(name, options, own_teacher, moved_teacher))
     check_is_used(moved_teacher, sources)
@@ -271,6 +280,8 @@ def _find_models(
                 f"{source.name} makes samples of the shape {source.module.shape}, but every metric needs pictures; "
                 "give its FlowModel a to_pixels"
             )
+    # --with-teacher adds the model that another is derived from: a student's teacher, or the model to which a LoRA is
+    # applied. An alias, which is a folder with only settings for another model, counts as derived from that model.
     some_model_is_derived = options.lora or any(source.student or source.alias_of or source.loras for source in sources)
     if options.with_teacher and not some_model_is_derived:
         raise UserError(
@@ -285,8 +296,8 @@ def _find_model(
 ) -> ModelSource:
     """Return the source of the model with this name.
 
-    A student of the module `own_teacher` can only be found with that module. But the benchmark may also have unrelated
-    models, so the name is first tried without the module. If the second try fails too, its error is raised.
+    With --teacher FILE.py:FUNCTION, the name may be that of a student of the module, or of an unrelated model. So it is
+    first looked up as an ordinary model. If that fails, it is looked up as a student of the module.
     """
     from pdmd.train.trained import find_trained
 
@@ -295,7 +306,7 @@ def _find_model(
 
         return find_without_weights(name, moved_teacher)
     if own_teacher and name == own_teacher.name and FUNCTION_NAME.fullmatch(name):
-        return own_teacher
+        return own_teacher  # the model to measure is the teacher itself
     try:
         return find_trained(name, options.device, moved=moved_teacher)
     except UserError:

@@ -51,8 +51,9 @@ def resume_on_all_ranks(
 ) -> dict[str, Sample]:
     """Return the `wanted` samples that a folder already holds, by identity. All ranks must call this.
 
-    Rank 0 prepares the folder while the other ranks wait. It passes the old samples to `check_old`, which may set them
-    aside.
+    Rank 0 prepares the folder while the other ranks wait. `check_old` is for a model that is a user's function, whose
+    output can change although its identity does not. It makes a few of the old samples again, and sets all old samples
+    aside if the new ones differ.
     """
     if shard.rank == 0:
         old = resume(generation, out, wanted)
@@ -72,6 +73,7 @@ def resume(generation: Generation, out: Path, wanted: Mapping[str, tuple[Prompt,
     has_wanted_samples = any(sample.identity in wanted for sample in _listed_samples(out))
     if not has_wanted_samples:
         make_room(out, record)  # sets another model's samples aside, and restores this model's earlier ones
+    # The record, generation.json, says how the samples are made. Reused samples keep the schedule that it had for them.
     write_record(out, record | recorded_schedule(out, record))
     for half_written in (out / "media").glob(PART):
         half_written.unlink()
@@ -188,9 +190,11 @@ def look_alike(file: Path, other: Path) -> bool:
 def _adopt_earlier_samples(generation: Generation, out: Path, wanted: Mapping[str, tuple[Prompt, int]]) -> None:
     """Give today's identities to the samples that an earlier version of pdmd has made, so that they are reused.
 
-    Earlier versions computed a model's identity differently: they hashed other files, or left out the configuration. An
-    identity without the configuration does not fix the samples' size. So the samples are adopted only if the first of
-    them has the size and length that the model makes today.
+    Earlier versions computed a model's identity differently, so after an upgrade its samples would look like another
+    model's. This finds them by the identities that they would have had then, and rewrites their lines in the manifest.
+
+    Some old identities left out the model's configuration, which sets the size of the samples. So the samples are
+    adopted only if the first of them has the size and length that the model makes today.
     """
     model: Any = generation.model
     samples = _listed_samples(out)
@@ -216,7 +220,8 @@ def _new_identities_by_old(generation: Generation, wanted: Mapping[str, tuple[Pr
     """Map each identity that an earlier version of pdmd may have given a wanted sample to today's identity."""
     model: Any = generation.model
     new_identities = {}
-    # Each dict has the entries in which one earlier identity of the model differed. {} stands for today's entries.
+    # An old identity may differ from today's in two ways: some entries had other values, or the configuration was left
+    # out. Both are tried. The loop starts with {}, for an old identity that only lacked the configuration.
     for earlier_values in ({}, *model.earlier_identities()):
         model_identity = model.identity | earlier_values
         without_configuration = {key: value for key, value in model_identity.items() if key != CONFIGURATION}

@@ -1,9 +1,14 @@
 """Loads the metrics of `--metric FILE.py:NAME` and of `metrics=[...]`, and refuses those that cannot work.
 
 request.py calls `load_metrics` for each benchmark. The user gives a plain function of one sample, or a MetricSpec,
-which also says what the values mean. Each becomes a UserMetric (scoring/call_user_metrics.py) with two kinds of
-checksum. Its `cache_key` decides whether cached scores can be reused. Its `code` (metric_code.py) is stored in the
-result, and decides whether two results have measured the same thing.
+which also says what the values mean. Each becomes a UserMetric (scoring/call_user_metrics.py), which has three
+checksums for three purposes:
+
+cache_key     decides whether cached scores can be reused. Any edit of the metric's files changes it
+code          decides whether two stored results have measured the same thing. It ignores edits that change no value,
+              such as a new comment (metric_code.py)
+spec.version  is a short checksum of the source. It replaces any version that the user has stated, which is kept as
+              `code.stated_version`
 
 A MetricSpec may state a `margin`. The metric then gets a "gate", which limits how much worse than its base model a
 student may be. A metric's `source` is what messages call it, such as "--metric my_metrics.py:redness".
@@ -43,8 +48,8 @@ from ..scoring.items import Item
 from .metric_code import code_in_file, code_in_memory, definition_of, plain_values, weights_in
 
 CHECKSUM_LENGTH = 12
-#: The limit for the margin of a metric that is compared by ratio, and in which lower is better. A margin of 2 is valid
-#: there, and allows a rise by 200%. But a margin of 5 or more was probably meant in percent.
+#: The limit for the margin of a metric such as an error, which is compared by ratio and in which lower is better. An
+#: error can more than double, so a margin of 2 (a rise by 200%) is valid. But 5 or more probably means percent.
 MAX_RISE = 5.0
 #: The fixed keys of a result's provenance, which records how the result was made. Each metric gets a key there too.
 PROVENANCE_KEYS = "accepted causes command created flow git judging name packages platform python speed stopped threads"
@@ -121,8 +126,9 @@ def _cache_key(file: Path, checksum: str, code: MetricCode, imported_before: Seq
     """Return the key under which the scores of a file's metric are cached. It covers the file's `checksum`, the user's
     modules that the file imports, and any weights that they may load.
 
-    Python does not import a module twice. If the script or notebook that calls pdmd has imported one of those modules
-    already, the code that runs may not be the code on disk. The key is then random, so that no cached score is used.
+    The key is random if a notebook or script had imported one of those modules before it called pdmd. The user may have
+    edited the module since, and Python does not import it again. The files on disk then do not show which code runs, so
+    no cached score may be used.
     """
     helpers = users_imports(file)
     inputs = [checksum, code.stated_version, code.weights, *map(sha256, helpers), *_weights_beside([file, *helpers])]
@@ -222,7 +228,8 @@ def _checked_spec(metric: Any, name: str, source: str) -> MetricSpec:
         return MetricSpec("no unit", "higher", "higher", "lower", of_sample=metric, max_margin=math.inf)
 
     formulas = [formula for formula in (metric.of_sample, metric.of_seeds, metric.of_flow) if formula]
-    # `of_reading` and `of_folder` are only for pdmd's own metrics. `by_prompt` is true if the spec has an `interval`.
+    # A spec needs exactly one of these three formulas. `of_reading` and `of_folder` are formulas that only pdmd's own
+    # metrics may have. It also needs an `interval`, and `by_prompt` is true if it has one.
     if len(formulas) != 1 or metric.of_reading or metric.of_folder or not metric.by_prompt:
         raise UserError(f"{source}: a MetricSpec needs an interval, and one of of_sample, of_seeds and of_flow")
     if metric.network not in (None, "ocr", "sprites", *SOURCES):
@@ -242,8 +249,9 @@ def _checked_spec(metric: Any, name: str, source: str) -> MetricSpec:
 def _with_fitting_max_margin(metric: MetricSpec) -> MetricSpec:
     """Return the spec with a limit for its margin that fits its scale, unless the user has set that limit.
 
-    The default limit of 1 catches a percentage that was meant as a share. It is too tight for two kinds of metric:
-    those that are compared by their difference, and those that MAX_RISE describes.
+    A margin is usually a share, so the default limit of 1 catches a user who writes 5 for 5%. That limit is too tight
+    in two cases. A margin for a difference is in the metric's own unit, and gets no limit. A margin for a ratio in
+    which lower is better gets the limit MAX_RISE.
     """
     is_set_by_user = metric.max_margin != MetricSpec.max_margin
     if is_set_by_user:

@@ -9,11 +9,13 @@ They also ignore the fields of a MetricSpec, the metric's declaration, that only
 Each file is cut into its top-level statements, and a statement that only defines names which the metric never uses is
 left out. For example, adding a second metric to the file does not change the first metric's checksums.
 
-There are two checksums, which differ in how much they leave out:
+A MetricCode has two such checksums, in the fields `checksum` and `reached`. Normally two metrics count as the same code
+if either checksum agrees.
 
-checksum  leaves out only the unused definitions of the metric's own file. Users' stored baselines hold this checksum,
-          so the way in which it is computed must never change
-reached   also leaves out the unused definitions of imported modules, and the setup of unused objects such as a model
+checksum  is the older one. It leaves out only the unused definitions of the metric's own file. Users' stored baselines
+          hold it, so the way in which it is computed must never change
+reached   covers only the code that the metric reaches. It also leaves out the unused definitions of imported modules,
+          and statements such as `judge = load_model()` if the metric never uses `judge`
 """
 
 from __future__ import annotations
@@ -71,10 +73,13 @@ def code_in_file(file: Path, name: str, version: str) -> MetricCode:
 
 
 def _checksum_and_weights(file: Path, name: str, only_reached: bool) -> tuple[str, dict[str, str]]:
-    """Return a checksum of the statements that the metric `name` needs, and the sha256 of the weights that they name,
-    by file name. It is the checksum `reached` if `only_reached` is set, and otherwise `checksum`."""
-    # 1. The statements of the metric's own file, without those that the metric does not use. `fields` are the fields of
-    # a MetricSpec to ignore, and `defined` maps each statement to the names that it provides.
+    """Return a checksum of the statements that the metric `name` needs, and the weights that these statements name.
+
+    With `only_reached`, the checksum is the one called `reached`. The weights come as a sha256 by file name.
+    """
+    # 1. The statements of the metric's own file that the metric needs. `fields` are the fields of a MetricSpec to
+    # ignore; `reached` ignores its version too. `defined` maps each statement to the names that it provides, and
+    # `without_unused` keeps the statements that provide the metric's name, or any name that a kept statement uses.
     root, fields = package_root(file), DESCRIPTIVE_FIELDS | {"version"} if only_reached else DESCRIPTIVE_FIELDS
     statements = _statements(syntax_tree(file), name, fields)
     defined = _names_set_up(statements) if only_reached else {each: _names_defined_by(each) for each in statements}
@@ -107,13 +112,15 @@ def _checksum_and_weights(file: Path, name: str, only_reached: bool) -> tuple[st
 def code_in_memory(formula: Callable[..., Any], version: str) -> MetricCode:
     """Return the checksums of a function, a partial or a callable object that was passed from Python as a metric.
 
-    A top-level definition of a module is treated like a metric in a file. Of any other definition, such as a nested
-    function or a function in the main script, only its own source counts. Without any source, `version` serves as the
-    checksum.
+    Which code is hashed depends on where the `formula` is defined:
 
-    The numbers and texts that are bound to the formula count too, such as the 0.5 in `partial(redness, threshold=0.5)`.
-    `reached` leaves out the outer variables that the function itself assigns to. Such a variable, for example a counter
-    of calls, changes while the metric runs, and is no setting.
+    - At the top level of an imported module: it is treated like a metric in a file.
+    - In the main script, or inside another function: only its own source is hashed.
+    - Without any source: `version` serves as the checksum.
+
+    The numbers and texts that are "bound" to the formula are hashed too, since they are its settings. An example is the
+    0.5 in `partial(redness, threshold=0.5)`. An outer variable that the function assigns to, such as a counter of its
+    calls, is no setting, so `reached` leaves it out.
     """
     definition, bound = definition_of(formula), _bound_values(formula)
     try:
@@ -226,8 +233,9 @@ def _function_called(node: ast.expr) -> str:
 def _copies_of_specs(tree: ast.Module, metric: str) -> list[ast.expr]:
     """Return the top-level calls of `replace` that make a MetricSpec, such as `strict = replace(redness, margin=0.1)`.
 
-    These are the calls that make the `metric` itself, or that copy a MetricSpec of this module. Any other call of
-    `replace` may copy another dataclass, in which a field such as `scale` does change the values.
+    The descriptive fields are ignored in such a call, just as in `MetricSpec(...)`. But `replace` can copy any
+    dataclass, and in another dataclass a field such as `scale` may well change the values. So a call is only returned
+    if it surely makes a MetricSpec: it makes the `metric` itself, or it copies a MetricSpec of this module.
     """
     specs: set[str] = set()
     copies: list[ast.expr] = []
@@ -266,13 +274,17 @@ def _names_defined_by(statement: ast.stmt) -> set[str]:
 
 
 def _names_set_up(statements: Sequence[ast.stmt]) -> dict[ast.stmt, set[str]]:
-    """Return for each statement the names that it defines or sets up. The checksum `reached` leaves a statement out if
-    all of its names are unused.
+    """Return for each statement the names that it defines or sets up, so that `reached` can leave out unused setup.
 
-    This extends `_names_defined_by` to the statements that set up an object, such as `pipe = load()`, `pipe.to(device)`
-    or `make.fps = 8`. Such a statement may change every object that it mentions, so it gets the names of all of them.
-    For example, if `net` is such an object, `missing = load(net, file)` gets the names `missing` and `net`. It is then
-    kept for a metric that uses only `net`.
+    A file with two metrics may load a network for each, and one metric's checksum should not depend on the other's
+    network. So each statement gets the names of the objects that it may create or change. It is left out if the metric
+    uses none of these names.
+
+        net = build()                  net
+        net.to(device)                 net
+        missing = load(net, file)      missing and net, since `load` may change the network
+
+    Plain definitions get their names from `_names_defined_by`. Any other statement gets no names, and always counts.
     """
     # `objects` collects the names to which the result of a call, or a dict, has been assigned so far. `functions` has
     # the file's functions and classes, and `imported` the names from its `from ... import` statements.

@@ -4,7 +4,8 @@ A row is a `Measurement`, which is a dict of cells. `attempt` makes a row from a
 failed row. Training settings are written as for `pdmd train --set`.
 
 `losses`, `compiled` and `two_processes` check correctness. They train the tiny built-in teacher `sprites` for a few
-steps in two ways, such as on the GPU and on the CPU, and compare what the two runs log.
+steps in two ways, such as on the GPU and on the CPU, and compare what the two runs log. `within` makes the row that
+says whether the two agree closely enough.
 
 `first_minute` and `training_step` measure the time and memory that a published model needs. Its networks have random
 weights, because the cost of a step does not depend on them. With `tiny`, `sprites` stands in for the published model.
@@ -56,7 +57,7 @@ from .parts import Measurement, attempt, speed, timed, within
 METRICS = ("fake_loss", "gradient", "gradient_norm", "normaliser/50%")
 #: The largest relative difference that is allowed between two runs, by dtype.
 ALLOWED = {"float32": 5e-3, "bfloat16": 0.1}
-#: Four updates of the student on clips and on single frames, in both phases.
+#: A very short run that still trains on clips and on single frames, in both phases of the method `phased` (Phased DMD).
 SHORT_RUN = (
     "generator_steps=4", "batch=4", "fits=1", "pool=4", "prompt_count=8", "image_every=2", "probe_every=0",
 )  # fmt: skip
@@ -215,9 +216,11 @@ def first_minute(device: str, tiny: bool, **_: object) -> Iterator[Measurement]:
 def training_step(part: str, device: str, tiny: bool, **_: object) -> Iterator[Measurement]:
     """Measure the seconds and peak memory of a critic update and of a student update, on one clip.
 
-    This function serves one part for each of several published models, so `part` is the name of the model. The updates
-    use the first of MEMORY_SAVINGS that fits into memory, or else the last. The last row has the speed of both updates
-    together, and the memory that pdmd estimates for them.
+    The GPU test runs this once for each of several published models, and `part` is the name of the model. The updates
+    use the first of MEMORY_SAVINGS that fits into memory, or else the last.
+
+    The last row has the measured seconds and speed of both updates together. Its memory is not measured, but is pdmd's
+    estimate, to be compared with the rows above.
     """
     spec = str(SPRITES) if tiny else part
     size = find_size(spec)

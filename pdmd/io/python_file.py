@@ -42,8 +42,8 @@ class _WeakModule(ModuleType):
         vars(module)["_pdmd_module"] = module
 
     def __getattr__(self, name: str) -> Any:
-        # Hide the file's functions from cloudpickle. If it found a function in this module, it would send a worker
-        # process only the function's name, and the worker cannot import the module. As it is, it sends the code.
+        # cloudpickle sends functions to worker processes. If it can find a function in its module, it sends only the
+        # name, but a worker cannot import this module. So the functions are hidden from it, and it sends their code.
         if _is_called_by_cloudpickle():
             raise AttributeError(name)
         return getattr(self._pdmd_module(), name)
@@ -112,8 +112,9 @@ def run_file(file: Path, called: Sequence[str] = ()) -> ModuleType:
 def checking_imports(file: Path | None) -> Iterator[None]:
     """Wrap a call of a file's function, which may add folders to `sys.path` in order to import from them.
 
-    Afterwards, raises UserError for a clash: the file imports a module from such a folder, but gets another module of
-    the same name.
+    `run_file` cannot check those imports, since the folders are only added during the call. So they are checked after
+    this block. Raises UserError if the file meant to import a module from such a folder, but another module of the same
+    name had been imported already.
     """
     sys_path_before = list(sys.path)
     yield
@@ -138,9 +139,10 @@ def keeping_directory(file: Path) -> AbstractContextManager[None]:
 def directory_of_calls(file: Path, chosen: Path) -> Path | None:
     """Return the working directory in which a file's functions must be called, or None for the current directory.
 
-    A file may change the working directory while it runs. `chosen` is the directory that it changed to, which
-    `keeping_directory` has left again. That directory is returned only if the path `file` is valid from there too. For
-    example, `../engine/model.py` is still valid after the file has changed to its own folder, engine/.
+    A file may call `os.chdir` while it runs, and `chosen` is the directory that it changed to. `keeping_directory` has
+    undone that change, but the file's functions may rely on it. So they are called in `chosen`, provided that the path
+    `file` also leads to the file from there. For example, after a change to engine/, `../engine/model.py` still does,
+    but `engine/model.py` does not.
     """
     return chosen if chosen != Path.cwd() and (chosen / file).is_file() else None
 

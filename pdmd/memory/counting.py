@@ -126,7 +126,8 @@ class Weightless(TorchDispatchMode):
     def _with_values(self, func: Any, args: Any, kwargs: dict[str, Any]) -> Any:
         """Run an operation that has no meta tensor among its inputs.
 
-        If it asks for a small new tensor on the meta device, it gets a real tensor on the CPU instead.
+        A pipeline creates tensors such as masks and timesteps on its network's device, which here is the meta device.
+        It needs their values, so a small new tensor is created on the CPU instead.
         """
         result = func(*args, **kwargs)
         if isinstance(result, Tensor) and result.is_meta and result.numel() <= MOST_REAL_ELEMENTS:
@@ -136,8 +137,9 @@ class Weightless(TorchDispatchMode):
     def _without_values(self, func: Any, args: Any, kwargs: dict[str, Any]) -> Any:
         """Run an operation on the meta device.
 
-        torch takes a millisecond to work out a result's shape, and a network repeats its blocks. So the layout of a new
-        tensor is cached, by the operation and the layouts of its arguments.
+        torch takes a millisecond to work out a result's shape, which adds up over a network's many equal blocks. So the
+        result's layout is cached. If the same operation comes again with arguments of the same layouts, it is skipped,
+        and an empty tensor of the cached layout is returned.
         """
         returns_one_tensor = [str(output.type) for output in func._schema.returns] == ["Tensor"]
         makes_new_tensor = returns_one_tensor and not func._schema.returns[0].alias_info
@@ -233,8 +235,8 @@ class _CountedOnce:
     This saves time, because an autoencoder calls its networks for each of hundreds of tiles. A later call with the same
     shapes is counted with the same peak memory, and gets empty tensors of the right shapes.
 
-    Wan's autoencoder caches frames in lists that it passes as arguments. So a later call also fills such lists as the
-    first call did.
+    A call may also change its arguments: Wan's autoencoder passes lists, in which the network caches frames for the
+    next call. So a later call also fills those lists with empty tensors, of the shapes that the first call left there.
     """
 
     def __init__(self, net: nn.Module, counter: Weightless) -> None:
@@ -310,6 +312,7 @@ def _count_stock(teacher: StockTeacher, counter: Weightless) -> Counts:
     """Count a stock teacher, by running its pipeline's own loop without guidance."""
     net: Any = teacher.experts[0]
     surveyed = survey(teacher.loop(), teacher.settings, net)  # trial runs that find out what the pipeline does
+    # `loop` runs single parts of the pipeline's sampling loop, and `example` is an example prompt with its encoding.
     loop, example = surveyed.unguided, surveyed.example
     latent = torch.zeros(1, *loop.latent)
     encoding = counter.peak_of(lambda: loop.record(example.prompt, example.image))  # `record` runs the encoders
@@ -328,14 +331,14 @@ def _count_family(teacher: PipelineTeacher, counter: Weightless) -> Counts:
     teacher.device = torch.device("meta")
     net, latent = teacher.experts[0], torch.zeros(1, *teacher.shape(teacher.frames))
     images = [np.zeros((*teacher.size, 3), np.uint8)] if teacher.first_frames else None
-    conds = []
+    conds = []  # receives the encoded prompt, since `peak_of` returns only the bytes
     with without_logged_warnings():  # pipelines warn that they cut the prompt
         encoding = counter.peak_of(lambda: conds.append(teacher.encode(["a " * teacher.length], images)))
     (cond,) = conds
     decoding = counter.peak_of(lambda: teacher.run_decoder(latent))
     pass_counts = _count_forward(counter, net, lambda: teacher.velocity(net, latent, torch.tensor([0.5]), cond))
     prompt_elements = _elements([cond, getattr(cond, "__dict__", None)])  # `cond` is a tensor, or holds tensors
-    is_guided = teacher.calls_at(1.0) > 1
+    is_guided = teacher.calls_at(1.0) > 1  # the passes of a step at noise level 1; guidance takes two
     return Counts(teacher.settings, latent.numel(), is_guided, *pass_counts, encoding, decoding, prompt_elements)
 
 

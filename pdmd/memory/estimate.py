@@ -2,8 +2,17 @@
 
 advice.py turns these numbers into warnings and into the dry run. Most functions take the teacher's `size` (its
 parameter counts, activations and FLOPs), the run's `config`, and the number of `processes`, one for each GPU. Start
-with `step_memory`; `needs` puts all memory together. A bare factor of 4 is usually the bytes of a float32. Counts in
-`size`, such as `block`, `encoder` or `latent`, are numbers of parameters or of elements, not bytes.
+with `step_memory`; `needs` puts all memory together. A bare factor of 4 is usually the bytes of a float32.
+
+The fields of `size` (sizes.py) come in three units:
+
+parameters  `parameters` of one expert, `block` of its largest block, `per_rank` of a LoRA adapter of rank 1, `encoder`
+            of the text encoder, and `autoencoder`
+elements    `latent` of one sample, `prompt` of one prompt's embedding, and `block_inputs` of the inputs of all blocks
+bytes       `activations` of one sample, `decoding` a sample, encoding a `first_frame`, and `level_bytes`, which a
+            sample takes in addition if each token has its own noise level
+
+These terms are used throughout:
 
 - An expert is one of a model's networks, each of which serves a range of noise levels. `size.bounds` are the noise
   levels between the teacher's experts, so the teacher has `len(size.bounds) + 1` of them.
@@ -58,12 +67,14 @@ FACTOR_A, DENSE_CHANGE = re.compile(r"lora[._](A|down)\."), re.compile(r"dora_sc
 def experts_on_device(size: Size, config: Config) -> int:
     """Return the most experts of the teacher that a single process keeps on its device. The others are offloaded.
 
-    A stage needs the teacher's expert for the critic's noise levels. If the student consists of LoRA adapters, the
-    stage also needs each of the teacher's experts whose adapter it trains.
+    Every stage needs the teacher's expert that serves the noise levels on which the critic is trained. A LoRA student
+    has no networks of its own, but adapters on the teacher's experts. So the stage then also needs the expert under
+    each adapter that it trains.
     """
     plan = config.plan()
     counts = []
     for stage in range(len(plan.stages)):
+        # Each network has one noise level that stands for it, and `expert_at` gives the teacher's expert for a level.
         noise_levels = [plan.fake_level(stage)]
         if config.student == "lora":
             noise_levels += map(plan.level, plan.trained_experts(stage))
@@ -96,8 +107,8 @@ def student_expert_counts(config: Config) -> tuple[int, int]:
 def critic_count(size: Size, config: Config) -> int:
     """Return the most critics that a stage has.
 
-    With `fake_experts`, a stage has a critic for each of the teacher's experts that its noise levels reach. Otherwise
-    it has one.
+    A stage usually has one critic. With the setting `fake_experts`, the critic is split at the same noise levels as the
+    teacher. A stage then has a critic for each of the teacher's experts that its noise levels reach.
     """
     plan = config.plan()
     bounds = size.bounds if config.fake_experts else ()
@@ -121,6 +132,7 @@ def step_memory(size: Size, config: Config, processes: int = 1) -> dict[str, flo
         CRITIC: TRAINED_BYTES * critic_count(size, config) * parameters["fake"] / processes,
         GATHERED: _gathered_bytes(size, config, processes),
         POOL: pool_bytes(size, config),
+        # This entry also includes the autoencoder's weights.
         ACTIVATIONS: 4 * size.autoencoder + _temporary_bytes(size, config, processes),
     }
 
@@ -170,7 +182,8 @@ def _temporary_bytes(size: Size, config: Config, processes: int) -> float:
 
     per_parameter = ADAMW_TEMPORARIES if processes == 1 else SHARDED_ADAMW_TEMPORARIES
     in_update = per_parameter * max(trained_parameters(size, config).values()) / processes
-    # `step_memory` always adds the gathered weights. AdamW's update does not need them, so they are taken off here.
+    # `step_memory` adds the gathered weights to this result. They exist only during the passes, so they are subtracted
+    # from the update's peak, where the two then cancel.
     return max(in_passes, in_update - _gathered_bytes(size, config, processes))
 
 
@@ -178,6 +191,7 @@ def _graph_bytes(size: Size, config: Config, samples: float) -> float:
     """Return the bytes of activations on the device during the backward pass of this many samples."""
     activations = size.activations[config.dtype]
     running_block = samples * activations.block_backward  # the block whose gradient is being computed
+    # Usually the gradient flows through one sampling step. With `full_graph`, it flows through all steps of a phase.
     steps_in_graph = max(phase.steps if phase.full_graph else 1 for phase in config.plan().phases)
     if config.checkpointing:  # the inputs of all blocks are kept, and one block at a time is recomputed
         inputs = steps_in_graph * samples * size.block_inputs * bytes_per_weight(config)
@@ -201,7 +215,7 @@ def _cast_bytes(size: Size, config: Config) -> int:
 def pool_bytes(size: Size, config: Config) -> int:
     """Return the bytes of the pool. A run that trains at several resolutions has a pool for each."""
     _, frozen_experts = student_expert_counts(config)
-    latents = size.latent + sum(other.latent for other in size.smaller)
+    latents = size.latent + sum(other.latent for other in size.smaller)  # `smaller` has the lower resolutions
     return 4 * latents * config.pool if frozen_experts else 0
 
 
@@ -214,7 +228,7 @@ def keeps_attention(config: Config) -> bool:
 
 
 def total(size: Size, config: Config, processes: int = 1) -> float:
-    """Return the bytes on each device at the peak of a training step."""
+    """Return the bytes on each device at the peak of a training step. `peak` covers the run's other activities too."""
     return sum(step_memory(size, config, processes).values())
 
 
@@ -363,8 +377,8 @@ def on_disk(size: Size, config: Config) -> tuple[float, float]:
 def teacher_lora_parameters(size: Size, config: Config) -> float:
     """Return the parameters that the teacher's own LoRAs add to the LoRA file of each of a student's experts.
 
-    The setting `teacher_lora` names LoRAs that are merged into the teacher, and a LoRA student's files include them.
-    Only LoRAs that are on the disk already are counted.
+    The user may merge LoRAs into the teacher, with the setting `teacher_lora`. A LoRA student's files then include
+    these LoRAs too, which makes them larger. Only LoRAs that are on the disk already are counted.
     """
     count = 0
     for name in config.lora_files:
@@ -404,7 +418,7 @@ def step_flops(size: Size, config: Config) -> float:
     The gradient of a linear layer's input takes as many operations as its forward pass, and so does the gradient of its
     weights. The gradient of attention takes twice as many as its forward pass.
     """
-    per_sample = passes(config, size.guided)
+    per_sample = passes(config, size.guided)  # how many forward and backward passes a step makes for each sample
     linear, attention = size.linear_flops, size.attention_flops
     forward = linear + attention
     if keeps_attention(config):

@@ -2,8 +2,19 @@
 
 The teacher is a Gaussian mixture, whose score is exact. A student is measured by TV, the total variation between its
 modes' shares of the samples and the modes' true weights. `make` trains a student for each of the ROWS, which are
-variants of the methods, tests the CLAIMS about them, and writes the page. NOTE explains the rows' labels, and the row
-"base" is the teacher itself.
+variants of the methods, tests the CLAIMS about them, and writes the page. The row "base" is the teacher itself.
+
+A row's label names a method ("dmd", "few-step", "sgts", "phased" or "stepwise"), and how its settings differ from the
+usual ones. A label without a method is a variant of "phased". SGTS is stochastic gradient truncation, which stops each
+rollout at a random step. These are the differences:
+
+4 x           four times the student updates
+finished      the critic learns only from finished samples
+normalised    the student's gradient is weighted as in DMD
+both          finished and normalised
+after step k  the first phase ends after step k, instead of step 2
+naive         the critic has the naive, biased target
+disjoint      each phase trains only on its own range of noise levels
 
 Students of the mixture train in seconds to minutes, so every comparison has five training seeds.
 """
@@ -67,7 +78,8 @@ ROWS = {
 }
 PAPERS_CLAIMS = "The paper's claims"
 #: Families of claims, by title. "a > b" claims that row a is nearer to the modes' weights (has a smaller TV) than row
-#: b. Holm's method adjusts the p-values of each family separately.
+#: b. Semicolons separate the claims, and a comma is part of a label. Holm's method adjusts the p-values of each family
+#: separately.
 CLAIMS = {
     PAPERS_CLAIMS: (
         "phased > sgts; phased > dmd; phased > naive; phased > disjoint; base > phased; base > sgts; base > dmd"

@@ -62,8 +62,8 @@ STUDENTS = {
 }
 #: The networks whose weights the metrics need.
 NETWORKS = ("raft", "lpips_trunk", "dinov2")
-#: A replicate's noise seeds begin at its training seed times this number. The teacher's second set of clips uses the
-#: seeds that begin halfway to the next replicate's.
+#: Each replicate has a range of this many noise seeds: training seed 100 gets those from 1,000,000 on. The teacher also
+#: makes a second set of clips from other noise, which starts in the middle of the range, at 1,005,000.
 NOISES = 10_000
 BATCH_SIZE = 20
 
@@ -130,9 +130,11 @@ def _unguided_teacher(name: str) -> Teacher:
 def training_compute(config: Config) -> float:
     """Return a student's training compute as the protocols count it, in forward passes of one sample.
 
-    Every `image_every`-th update trains on single images. These updates are counted separately from those on clips,
-    because they have their own number of critic updates (`fits`). Each kind of update also has its own pool, a cache of
-    the outputs of the student's earlier phases. `first_pools` counts the passes that fill it for the first time.
+    The compute is that of all updates, plus the passes that first fill the pool (`first_pools`). The pool is a cache of
+    the outputs of the student's earlier phases. A backward pass counts as BACKWARD forward passes.
+
+    If `image_every` is 4, a quarter of the updates train on single images instead of clips. These updates have their
+    own pool, and their own number of critic updates (`fits`). So the two kinds are counted separately, and added.
     """
 
     def compute(share_of_updates: float, fits: int | None) -> float:
@@ -153,7 +155,8 @@ def measured_replicates(options: ReproduceOptions, rows: Sequence[str]) -> list[
     Raises UserError before the first training if the weights of a metric are missing.
     """
     count = options.seeds or REPLICATES
-    too_few_prompts = options.limit and options.limit < REPLICATES  # RAFT needs a clip for each replicate
+    # The slow flow estimator RAFT scores every eighth clip in each replicate, so fewer prompts would leave it none.
+    too_few_prompts = options.limit and options.limit < REPLICATES
     if count > REPLICATES or too_few_prompts:
         raise UserError(f"this table takes --seeds up to {REPLICATES}, and --limit {REPLICATES} or more")
     replicates = [Replicate(options, number) for number in range(count)]
@@ -243,6 +246,7 @@ def means_of(folder: Path, *metrics: str) -> Values:
     means = {}
     for metric in metrics:
         measured = without_blank(saved, metric)
+        # `missing` and `problems` give the reason for each value that could not be measured.
         reasons = [*measured.missing.values(), *measured.problems.values()]
         if reasons:
             raise UserError(f"{folder}: {metric} of {reasons[0]}; delete that folder, and run the command again")
@@ -261,7 +265,8 @@ def _distance(first: Path, second: Path) -> float:
 def _by_raft(replicate: Replicate, clips: Path, weights: Mapping[str, Path]) -> Values:
     """Return the paper's two metrics of motion, optical flow and dynamic degree, as RAFT estimates them.
 
-    Each replicate scores only its share of the clips in the folder `clips`: every eighth clip, from its own number on.
+    RAFT is too slow for all clips in the folder `clips`. So replicate 0 scores the clips 0, 8, 16 and so on, replicate
+    1 scores the clips 1, 9, 17, and together they cover all prompts.
     """
     media = read_media(clips, MOTION.name)
     share = media.samples[replicate.number :: REPLICATES]

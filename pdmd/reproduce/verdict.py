@@ -177,11 +177,13 @@ def _with_verdict(ordering: Ordering, adjusted: float) -> Ordering:
 
 
 def judge_seeds(values: Mapping[str, Sequence[float]], pairs: Pairs, metric: str) -> list[Ordering]:
-    """Return the verdicts on models that have no prompts: does the first of each pair have more of a positive quantity?
+    """Return for each pair of models the verdict on whether the first has the larger `values`.
 
-    `values` has each model's value for each training seed, with the same seeds for every model. A model may also have a
-    single value. Leads are differences of logarithms. There is only the test over training seeds, so its p-value stands
-    for both tests, and `n` counts seeds.
+    This is for models that take no prompts. `values` has each model's value for each training seed, with the same seeds
+    for every model. A model with a single value, such as the teacher, is compared with every seed of the other model.
+    The values must be positive, since the leads are differences of their logarithms.
+
+    There is only the test over training seeds. So its p-value stands for both tests, and `n` counts seeds.
     """
     family = []
     for first, second in pairs:
@@ -230,7 +232,8 @@ def leads(rows: Mapping[str, Row], pair: tuple[str, str], metric: str) -> np.nda
     """
     first_label, second_label = pair
     first, second = paired_values(rows[first_label][metric], rows[second_label][metric])
-    # A scale, such as Ratio, is a class. Its `drops` are its first argument minus its second, on that scale.
+    # A scale is a class that takes two arrays. `Scale(a, b).drops` is a minus b on that scale, and for Ratio it is the
+    # difference of their logarithms. So the drops from the first model to the second are the first model's leads.
     if metric == FLOW_READ:  # a kind of flow that is not among the benchmark's metrics, so `scale_of` does not know it
         return Ratio(first, second).drops
     scale = scale_of(metric, first.ravel(), second.ravel())
@@ -257,7 +260,7 @@ def judge_part(part: Part, rows: Mapping[str, Row]) -> list[Ordering]:
     Holm's method adjusts the p-values over the claims, separately for each metric.
     """
     metrics = [metric for metric in part.metrics if metric in rows[BASE]]
-    if part.fidelity:
+    if part.fidelity:  # whether the claims are also tested on fidelity itself
         metrics.insert(0, "fidelity")
     orderings = []
     for metric in metrics:

@@ -42,19 +42,22 @@ class LayerNames:
     """Finds the parameters of a denoiser by the names that an adapter file may give their layers.
 
     diffusers has converters for other programs' names, but they drop what they do not support, such as DoRA's
-    magnitudes. So they are never given the user's file. They get a made-up tensor for one layer, whose values are its
-    row numbers. Their output then shows where each row goes, and that answer serves every kind of adapter.
+    magnitudes. So they are never given the user's file, and are only used to find out where a layer's rows go. They get
+    a made-up tensor that holds the row numbers. If [0, 1, 2, 3, 4, 5] goes in as `qkv`, and [0, 1] comes out as `to_q`,
+    then the first two rows belong to `to_q`. That answer serves every kind of adapter.
     """
 
     def __init__(self, net: Any, convert: Convert | None = None) -> None:
         self.net, self.convert = net, convert
         #: The parameters by name, without the "base_layer" that PEFT inserts when it wraps a layer.
         self.parameters = {name.replace(".base_layer.", "."): p for name, p in net.named_parameters()}
-        #: Each parameter's name, by that name with underscores for dots. For a U-Net, also by its original name.
+        #: Finds a parameter's name from its spelling with underscores: "attn_to_q_weight" gives "attn.to_q.weight". For
+        #: a U-Net, the names in the original code are keys too.
         self.names = {name.replace(".", "_"): name for name in self.parameters}
         if isinstance(net, UNet2DConditionModel):
             self.names |= {original_name(net, name).replace(".", "_"): name for name in self.parameters}
-        #: For a transformer in original_names.py: diffusers' layers, by the original name with underscores for dots.
+        #: Maps a layer's name in the original code, with underscores, to the one or more layers that diffusers has for
+        #: it. It is empty unless original_names.py has a table for this transformer.
         self.original = {name.replace(".", "_"): layers for name, layers in original_layers(net).items()}
 
     def targets(self, layer: str, part: str, count: int) -> Targets:
@@ -83,7 +86,10 @@ class LayerNames:
         yield self._by_lora_converter(f"lora_unet_{layer.replace('.', '_')}", ("lora_down", "lora_up"), part, rows)
 
     def _by_original_name(self, layer: str, part: str) -> Targets:
-        """Return the targets according to the tables in original_names.py; empty if they do not have the layer."""
+        """Return the targets according to the tables in original_names.py; empty if they do not have the layer.
+
+        The layer's rows are handed out to its targets in order, and each target takes as many rows as it has.
+        """
         targets = {}
         first_row = 0
         for target in self.original.get(layer.removesuffix(".scale").replace(".", "_"), ()):
@@ -188,6 +194,7 @@ class EncoderNames:
         Usually the number 2 stands for "text_encoder_2", and so on. But kohya's scripts give T5 the number 3 even in
         FLUX.1, which has only two encoders. Such a 3 stands for any encoder that is not a CLIP model.
         """
+        # In ComfyUI, "clip_g" is the second CLIP model, and any other "clip..." is the first.
         if comfyui_name == "clip_g":
             return self.clips[1:]
         if comfyui_name and comfyui_name.startswith("clip"):

@@ -2,12 +2,17 @@
 
 loop.py wraps each update in `SubclassWatch.update`, and calls `warn_of_unsaved_state` after each checkpoint. A resumed
 run can differ if the subclass draws from a global random generator, or if it changes attributes that its `state_dict`
-does not save. Attributes and saved state are compared as sets of the numbers inside them (subclass_values.py).
+does not save.
 
-A "late schedule" is a learning rate scheduler that the subclass makes in its first update and does not save. The
-subclass will make it again after resuming, so subclass_state.py must know of it to restore the learning rate correctly.
-A "role" names an optimiser: "expert" is the student's, and "fake" is the critic's. A "stage" is a part of the run that
-has optimisers of its own, and `trainer.done` counts the finished updates.
+pdmd cannot know under which key an attribute is saved, so it compares only the numbers inside (subclass_values.py). For
+example, if `self.count` has become 37 and the `state_dict` has no 37 anywhere, the attribute counts as unsaved.
+
+A "late schedule" is a learning rate scheduler that the subclass makes in its first update and does not save. After
+resuming, the subclass makes it again and winds it forward. If pdmd had restored the decayed learning rate before that,
+the rate would decay twice. So this file detects late schedules, and subclass_state.py then restores the rate later.
+
+A "trainee" is a network with its optimiser, and its "role" is "expert" for the student or "fake" for the critic. A
+"stage" is a part of the run that has optimisers of its own, and `trainer.done` counts the finished updates.
 """
 
 from __future__ import annotations
@@ -62,9 +67,9 @@ class SubclassWatch:
             yield rates
             return
 
-        # Before each optimiser step, `note_rates` records the learning rates. At a role's first step, it also records
-        # the factors by which this update has changed them so far. After resuming, subclass_state.py uses the factors
-        # to continue the trend of a late schedule.
+        # `note_rates` runs before each optimiser step, and records two things. `rates` gets the learning rates, for the
+        # log. `factors` gets the trend of each role's rates: 0.99 if the update has run `lr *= 0.99` before the role's
+        # first step. After resuming, subclass_state.py uses that trend to continue a late schedule.
         rates_before = {role: learning_rates_of(trainee.optimizer) for role, trainee in trainer.trainees.items()}
         factors: dict[str, list[float]] = {}
 
@@ -75,7 +80,8 @@ class SubclassWatch:
             pairs = zip(used, rates_before[role], strict=False)
             factors.setdefault(role, [lr / before if before else 1.0 for lr, before in pairs])
 
-        # Note the state before the update, and let the update run.
+        # Note the state before the update, and let the update run. A "first" update is the first of a stage, or the
+        # first since this process began or resumed the run.
         generators, attributes = _global_generators(trainer.teacher.device), _with_items(_attributes(trainer))
         is_first_update = trainer.done in (self._first_done, trainer.schedule[trainer.stage].start)
         with ExitStack() as hooks:

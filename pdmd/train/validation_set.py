@@ -5,12 +5,17 @@ unless a built-in test world, such as the synthetic `sprites`, asks for more see
 prompts and seeds are the reference.
 
 The student's sampling steps are split into phases, which are usually trained one after the other, each in a "stage" of
-the run. The student runs the phases that are trained so far, and the teacher, with guidance (CFG), finishes the
-samples. In the last phase the student's samples are cheap, so it also samples 32 other prompts, to see whether it
-follows them (the metric `following`).
+the run. Until the last stage, the student cannot make a whole sample. So it runs the phases that are trained so far,
+and the teacher finishes the samples with guidance (CFG).
 
-An "expert" is one of a model's networks; a model may have several, each for its own range of noise levels. To "check
-for signals" is to call `split.before_part`, which may raise to stop the run. All ranks must do so equally often.
+The metric `following` says how well samples follow their prompts. In the last stage, samples are cheap because the
+teacher is no longer needed to finish them. The student then also samples 32 "extra" prompts for this metric.
+
+An "expert" is one of a model's networks; a model may have several, each for its own range of noise levels. An expert
+may be offloaded, and `teacher.hold` keeps it on the device for a block.
+
+Validation can take long, so it often calls `split.before_part`, which raises if a signal has asked the run to stop.
+This is called "checking for signals" below. All ranks must check equally often.
 
 GuidanceProgress, at the end of the file, uses the same samples to notice early that a student hardly learns.
 """
@@ -49,8 +54,8 @@ from pdmd.trainer import Trainer
 
 #: The number of validation prompts, and the usual number of samples of each.
 PROMPTS, SEEDS = 4, 4
-#: Each sample has its own noise, from this seed on. The metric `following` uses lower seeds: the number SEEDS for the
-#: noise that it adds to the samples, and the numbers after it for the samples of the extra prompts.
+#: Validation sample i starts from the noise of the seed FIRST_SEED + i. The metric `following` needs further noise, and
+#: takes it from lower seeds: 4 (SEEDS) to add noise to the samples, and 5, 6 and so on to sample the extra prompts.
 FIRST_SEED = 1000
 #: Further prompts with one sample each, which only the student generates.
 EXTRA_PROMPTS = 32
@@ -60,8 +65,8 @@ PREVIEW_FRAMES = 5
 DECODE_ELEMENTS = 2**21
 #: About how many steps the guided teacher takes to finish a sample.
 FINISH_STEPS = 10
-#: After FIRST_CHECK updates of a stage, the run warns if the student would end below MIN_PROGRESS at its current speed.
-#: Its samples would then hardly differ from the unguided teacher's with as few steps.
+#: GuidanceProgress measures the student after FIRST_CHECK updates of a stage. The run warns if, at that speed, the
+#: student would end the stage with less progress than MIN_PROGRESS, which means that it would hardly learn.
 FIRST_CHECK, MIN_PROGRESS = 10, 0.1
 #: The noise level at which the teacher judges whether a sample shows its prompt.
 FOLLOWING_T = 0.6
@@ -99,8 +104,10 @@ class ValidationSet:
         self.prompts = prompts[rows]
 
         noise_seeds = [FIRST_SEED + i for i in range(len(rows))]
-        is_old_reference = reference and not reference.errors  # only those from before 0.7.0 lack standard errors
-        if is_old_reference:  # back then all prompts shared their noise, and the student must get that noise too
+        # The student must get the noise that the `reference` was measured with. Before version 0.7.0, all prompts
+        # shared their noise. A reference from that time can be recognised because it has no standard errors.
+        is_old_reference = reference and not reference.errors
+        if is_old_reference:
             noise_seeds = [i % self.seeds for i in range(len(rows))]
         #: The noise (n, ...) and the encoded prompts of the samples.
         self.z = noise(teacher, noise_seeds, teacher.frames)
@@ -139,6 +146,7 @@ class ValidationSet:
     def sample(self, trainer: Trainer, stage: int) -> Tensor:
         """Return the student's latents (n, ...). The teacher finishes them if there are phases after this stage."""
         plan = trainer.plan
+        # An `interleaved` plan trains all its phases together, in a single stage.
         trained_phases = plan.phases if plan.interleaved else plan.phases[: stage + 1]
         x = self.run(trained_phases, trainer)
         level = trained_phases[-1].end
@@ -148,6 +156,7 @@ class ValidationSet:
 
     def _finishing_grid(self, level: float) -> tuple[float, ...]:
         """Return the noise levels of about FINISH_STEPS steps of the teacher, from `level` down to 0."""
+        # Take the levels below `level` from a finer grid of the teacher, and thin them out.
         lower_levels = [t for t in self.teacher.grid(4 * FINISH_STEPS) if t < level]
         stride = max(1, len(lower_levels) // FINISH_STEPS)
         grid = (level, *lower_levels[::stride], 0.0)
@@ -208,10 +217,14 @@ class ValidationSet:
     def following(self, x: Tensor) -> float | None:
         """Return how well the validation latents x (n, ...) follow their prompts; None if that cannot be judged.
 
-        The teacher is the judge. It denoises each sample twice, with the right prompt and with a wrong prompt. The
-        result is how much smaller its squared error is with the right prompt, relative to the squared difference of the
-        two predictions. It is 1 for the teacher's samples without guidance, more with guidance, and 0 for samples that
-        ignore their prompts.
+        The teacher is the judge: if a sample shows its prompt, knowing that prompt helps to denoise it. So noise is
+        added to each sample, and the teacher predicts the velocity twice, with the right prompt and with a wrong one.
+
+            gain        the squared error with the wrong prompt, minus the squared error with the right prompt
+            difference  the squared distance between the two predictions
+
+        The result is gain / difference. It is 1 for the teacher's samples without guidance, more with guidance, and 0
+        for samples that ignore their prompts.
         """
         if not self.can_judge_prompts:
             return None
@@ -240,7 +253,7 @@ class ValidationSet:
 
     @torch.no_grad()
     def _prompt_gain(self, x: Tensor, cond: Cond, per_prompt: int) -> tuple[float, float]:
-        """Return the numerator and the denominator of `following`, for latents with `per_prompt` samples a prompt."""
+        """Return the gain and the difference that `following` defines. x has `per_prompt` samples of each prompt."""
         teacher = self.teacher
         net = teacher.experts[expert_at(FOLLOWING_T, teacher.bounds)]
         eps = torch.randn(x.shape, generator=torch.Generator().manual_seed(SEEDS)).to(x.device)  # see FIRST_SEED
@@ -300,7 +313,8 @@ class ValidationSet:
             fidelity = float(np.nanmean(fidelities))
             by_sample = by_sample | {"fidelity": fidelities}
         errors = {name: standard_error(np.reshape(values, (-1, self.seeds))) for name, values in by_sample.items()}
-        errors["distance"] *= 2  # each pair of samples counts for both of its samples
+        # The samples' distances are not independent, since each pair of samples enters the values of both.
+        errors["distance"] *= 2
         return ValidationMetrics(distance, motion, colour, contrast, fidelity, errors=errors)
 
     def _distances(self, x: Tensor) -> list[float]:
@@ -348,14 +362,14 @@ def _preview_frames(clip: np.ndarray) -> np.ndarray:
 class GuidanceProgress:
     """Measures how far the student has moved since its stage began, to notice early that it hardly learns.
 
-    At the stage's first noise level, the student begins with the velocity of the unguided teacher. The change that
-    guidance makes to this velocity is the least that the student has to learn, so progress is a fraction of that
-    change.
+    The student starts as a copy of the teacher without guidance, and must at least learn what guidance does. So its
+    progress is how far its velocity has moved, divided by how far guidance moves the teacher's velocity. Both are
+    measured at the stage's first noise level. A progress of 0.1 means a tenth of that distance.
 
-    In bfloat16, two nearly equal networks differ by their rounding errors, which are larger than a slow student's
-    change. `rounded` says that the run has this problem. The student's change is then measured twice, at nearly the
-    same samples. The errors are independent, so they cancel in the inner product of the two changes, which estimates
-    the squared distance.
+    In bfloat16, rounding errors can be larger than a slow student's change, and would pass for progress. `rounded` says
+    that the run has this problem. The student's change is then measured twice, at the samples and at slightly scaled
+    samples. Both measurements have nearly the same true change, but independent errors. So their inner product
+    estimates the square of the true change, and the errors average out.
     """
 
     @torch.no_grad()

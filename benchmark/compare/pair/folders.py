@@ -50,15 +50,20 @@ def pair_and_check(
 ) -> dict[Path, SampleFolder]:
     """Pair the files of two paths, log how they were paired, and return the media to measure, by resolved path.
 
+    A side that is a saved result has been measured already, so it is normally not among the returned media.
+
     same_noise      demand that paired samples have the same seeds
-    most_must_pair  refuse pairs that may be accidents: a few among many files, or numbered files of different sizes
-    downscale       measure the larger sample of a pair at its partner's size, even if it has a result already
+    most_must_pair  refuse pairs that may be accidents. That is so if only a few of many files have a partner, or if the
+                    files are merely numbered alike and differ in size
+    downscale       measure the larger sample of a pair at its partner's size. A saved result with larger samples is
+                    then measured again
 
     Raises UserError if the paths cannot be compared.
     """
     table, folders = pair_folders(paths, saved, request)
     unmeasured_paths = dict.fromkeys(path.resolve() for path in paths if path not in saved)
     to_measure = dict(zip(unmeasured_paths, folders, strict=True))
+    # `formats` has a function for each side, which gives a file's size and frame rate.
     formats = _format_readers(paths, saved, to_measure, are_clips=request.suite.frames != 1)
     sample_folders = [saved[path].home if path in saved else path for path in paths]
     if most_must_pair:
@@ -69,6 +74,7 @@ def pair_and_check(
     left_out = sum(len(folder.left_out) for folder in folders)
     remarks = [f"{_counted(left_out, 'file')} left out"] if left_out else []
     if downscale:
+        # For each side: the new size of each file that is larger than its partner.
         sizes_by_side = [smaller_sizes(table, side, formats) for side in (0, 1)]
         for side, sizes in enumerate(sizes_by_side):
             if not sizes:
@@ -127,11 +133,14 @@ def pair_folders(
 
     Returns the table of pairs, and the folders of `request.media` with the ids that their samples have in that table.
 
-    Files are first matched to the suite's prompts, which leaves out any file that is not named after such a prompt. If
-    pairing by file names alone finds clearly more pairs, that pairing is used instead, and no prompts are known.
+    The files are first matched to the suite's prompts, which leaves out any file that is not named after such a prompt.
+    That goes wrong if, say, the user has sampled their own prompts, of which a few are in the suite too. So if the
+    prompts fit badly, the files are also paired by their names alone. That pairing is used if it finds clearly more
+    pairs, although the prompts are then unknown.
     """
     folders = request.match_media(alone=False)
     table = _table_of(paths, saved, folders)
+    # A folder's `domain` names the set of prompts that its files were matched to.
     prompts_fit_badly = any(folder.left_out for folder in folders) or len({folder.domain for folder in folders}) > 1
     user_chose_prompts = request.prompts or request.limit or request.domain
     if prompts_fit_badly and not user_chose_prompts:

@@ -1,14 +1,17 @@
 """Decides what each number in a folder's file names means: it identifies the prompt, is a seed, or means nothing.
 
-pairing.py calls `read_names` with the files of one folder, or of the two folders of a comparison: the student's, and
-that of the base model that it is compared with. It then pairs the files by what is left of their names. These terms
-are used throughout:
+A comparison pairs each of a student's files with the base model's file for the same prompt, but tools put all sorts of
+numbers into names. For example, fox_step500_0.png and fox_0.png show the same prompt, while clip_1.png and clip_2.png
+do not. pairing.py calls `read_names` with the files of one folder or of both, and then pairs the files by what is left
+of their names. These terms are used throughout:
 
     side         a folder's names (`side.folder`), and what has been decided about them so far (name_sides.py)
     column       a position at which most names of a folder have a number (name_columns.py). Its `values` are these
-                 numbers, file by file, and `distinct` is their set. A side's `prompt_columns` are not ignored so far
+                 numbers, file by file, and `distinct` is their set. A side's `prompt_columns` are those not yet ignored
     kind         what a column's numbers look like, such as "time", "id", "process" (rank0), "counter" (ComfyUI's
                  running number) or "plain" (a bare number). Times, ids and processes are the INCIDENTAL kinds
+    order        a column `counts_files` if it numbers the files consecutively. It `follows_order` if it does that, or
+                 holds times or processes. Two folders may agree in such a column whatever their files show
     key          what is left of a name without the ignored columns; files with the same key show the same prompt
     group        the files of a folder that have the same key. `side.groups(columns)` gives the size of each group if
                  these columns are ignored too
@@ -21,10 +24,13 @@ A number identifies the prompt, unless one of these rules makes pdmd ignore it. 
    name_columns.py has applied this rule already, and keeps these "marked seeds" in `side.folder.seeds`.
 2. It is the same in all names of a folder, and the other folder does not have it, such as step500 in all the student's
    names. The same goes for words.
-3. The folders disagree on it: without it, clearly more names have a partner in the other folder.
-4. The names differ without it, and it looks like a counter, a process, a time or an id, as in rank0_a_red_fox.
+3. The folders disagree on it, as fox_17 and fox_93 do: without it, clearly more names have a partner.
+4. It looks like a counter, a process, a time or an id, as in rank0_a_red_fox, and the names still differ without it.
 5. It is the last number, and without it the names fall into small groups, as cat_0, cat_1, dog_0 and dog_1 do. Each
    group holds the samples of one prompt.
+
+There is one special case. If the names do nothing but count the files, and the two folders count differently, rules 3
+to 5 are skipped and the files are paired by their order.
 
 name_labels.py turns the decisions into a label for each file, and a line for the log.
 """
@@ -41,8 +47,8 @@ from .name_columns import INCIDENTAL, PROMPT_WORDS, FolderNames, NameColumn
 from .name_labels import Label, labels_of, log_line
 from .name_sides import DEPTHS, FolderState
 
-#: One interpretation only beats another if it pairs more than CLEAR_FACTOR times as many names, and more than
-#: CHANCE_MATCHES additional names, since some numbers agree by chance.
+#: Some numbers agree by chance. So one interpretation only beats another if it pairs more than CLEAR_FACTOR times as
+#: many names, and more than CHANCE_MATCHES additional names. 26 pairs beat 20, but 25 do not, and 4 do not beat 2.
 CLEAR_FACTOR, CHANCE_MATCHES = 1.25, 2
 #: At most this many of a folder's columns are tried in all combinations.
 MAX_TRIED_COLUMNS = 5
@@ -57,7 +63,7 @@ class NameLabels:
     labels       for each folder, the label of each file
     line         tells the user what was assumed about the names; empty if nothing was
     by_order     whether the names only count the files, so that the files have to be paired in the order of their keys
-    short_texts  the key of each known id or prompt, without the words that one folder adds to all its names
+    short_texts  maps each of the known texts to its key, which lacks the words that rule 2 ignores
     is_unclear   whether `line` includes a doubt about the pairs
     """
 
@@ -96,7 +102,7 @@ def read_names(
             doubt = _ignore_disagreeing(base, student)  # rule 3
     if not by_order:
         _ignore_incidental(sides)  # rule 4
-        _find_samples(sides, grouped)  # rule 5
+        _find_samples(sides, grouped)  # rule 5: ignores the number that tells a prompt's samples apart
 
     has_sample_groups = any(side.has_sample_groups for side in sides)
     labels = [labels_of(side, has_sample_groups) for side in sides]
@@ -130,9 +136,9 @@ def shared_words(texts: Sequence[Collection[str]], other_texts: Sequence[Collect
     These are the words that all `texts` have, minus the words that all `other_texts` have. For example, "student cat"
     and "student dog" against "cat" and "dog" give {"student"}.
 
-    Texts that differ only in numbers, such as "student cat 0" and "student cat 1", show a single prompt. They all have
-    the word "cat", although the folder has not added it. In that case, the words that are subtracted are those of the
-    most similar other text, here "cat".
+    A folder with a single prompt needs another rule, since the prompt's words are in all its names too. For example,
+    "student cat 0" and "student cat 1" against "cat" and "dog" would give {"student", "cat"}. So if the `texts` differ
+    only in numbers, they are compared with just the most similar other text, here "cat". That gives {"student"}.
     """
     if not texts or not other_texts:
         return set()
@@ -183,7 +189,7 @@ def _vocabulary(side: FolderState) -> set[str]:
 
 
 def _counted_in_different_ranges(base: FolderState, student: FolderState) -> bool:
-    """Return whether only a time or ComfyUI's counter tells the files apart, with another range in each folder.
+    """Return whether only a time or ComfyUI's counter tells the files apart, with a different range in each folder.
 
     An example is ComfyUI_00001_ to ComfyUI_00008_ against ComfyUI_00009_ to ComfyUI_00016_. Equal numbers then mean
     nothing, so the files can only be paired by their order.
@@ -222,7 +228,9 @@ def _counting_column(side: FolderState) -> NameColumn | None:
 def _is_one_prompt(side: FolderState) -> bool:
     """Return whether the text that all names of a folder share is a prompt, so that the files are its samples.
 
-    Words that the other folder lacks do not count, because they name the model.
+    It is a prompt if the tool that wrote the files is known to put the prompt into the name (`has_prompt`), or if it
+    has at least PROMPT_WORDS words, as "a red fox" has. Words that the other folder lacks do not count, because they
+    name the model.
     """
     shared = [word for word in side.folder.texts[0] if word not in side.folder.added_words]
     return side.folder.reads_like_prompts and (side.folder.names[0].has_prompt or len(shared) >= PROMPT_WORDS)
@@ -251,8 +259,8 @@ class _Choice:
 
     in_base, in_student  the columns to ignore
     common_keys          the number of keys that both folders then have
-    suspects             the number of remaining columns that only follow the order in which the files were written:
-                         times, processes and consecutive numbers. Such columns may agree whatever the files show
+    suspects             the number of "suspect" columns: those that are not ignored, and only follow the order in
+                         which the files were written. Pairs that rely on such a column may be accidents
     """
 
     in_base: frozenset[NameColumn]
@@ -264,8 +272,9 @@ class _Choice:
 def _ignore_disagreeing(base: FolderState, student: FolderState) -> str:
     """Apply rule 3: ignore the columns without which the most names have a partner in the other folder.
 
-    Of the choices that pair nearly the most names, the choice with the fewest suspect columns wins. Returns a warning
-    for the user if the choice is unclear, and otherwise an empty string.
+    Each plausible choice of columns is tried. Several choices may pair about equally many names, and then the choice
+    with the fewest suspect columns wins. Returns a warning for the user if the choice is unclear, and otherwise an
+    empty string.
     """
     choices = _plausible_choices(base, student)
     most_common_keys = max(choice.common_keys for choice in choices)
@@ -290,8 +299,9 @@ def _ignore_disagreeing(base: FolderState, student: FolderState) -> str:
 def _doubt_about_ignored(side: FolderState, ignored: Set[NameColumn]) -> str:
     """Return a warning if rule 3 has ignored a column that may matter; otherwise an empty string.
 
-    Times, ids, processes and counters do not matter, since they are expected to differ between folders. A warning also
-    needs a second varying column, which then decides the pairs in place of the ignored column.
+    For example, if clip_1_17 is paired with clip_1_93, the first number has decided the pair, although the second might
+    be the one that identifies the prompt. So this doubt only arises if at least two columns vary. Times, ids, processes
+    and counters cause no doubt, since they are expected to differ between folders.
     """
     varying = [column for column in side.folder.columns if not column.constant and column.kind not in INCIDENTAL]
     if len(varying) < 2:
@@ -312,8 +322,11 @@ def _is_close(count: int, best_count: int) -> bool:
 def _plausible_choices(base: FolderState, student: FolderState) -> list[_Choice]:
     """Return the choices of columns to ignore that are worth considering. The first choice ignores nothing.
 
-    The other choices are tried in turn. A choice is kept if it pairs more than half of the smaller folder's prompts,
-    and at least half as many as the best choice so far. It must not merge the files of different prompts.
+    The other choices are tried in turn, and a choice is kept if all of these hold:
+
+    - It pairs more than half of the smaller folder's prompts.
+    - It pairs at least half as many prompts as the best choice so far.
+    - It does not put the files of different prompts into one group.
     """
     nothing = frozenset[NameColumn]()
     choices = [_try_ignoring(base, student, nothing, nothing)]
@@ -339,13 +352,16 @@ def _try_ignoring(
     base: FolderState, student: FolderState, in_base: frozenset[NameColumn], in_student: frozenset[NameColumn]
 ) -> _Choice:
     """Return how well the folders would agree if these columns were ignored. The sides are not changed."""
+    # If the folders have marked seeds in common, the keys include the seed, so that single samples are matched. That is
+    # impossible with known texts, whose keys have no seed.
     base_seeds, student_seeds = base.folder.seeds, student.folder.seeds
     share_seeds = bool(base_seeds and student_seeds and base_seeds.distinct & student_seeds.distinct)
     with_seeds = share_seeds and not (base.known_texts or student.known_texts)
     common_keys = 0
     base_sets, student_sets = base.key_sets(in_base, with_seeds), student.key_sets(in_student, with_seeds)
-    # Each side has several sets of keys: with the names of all enclosing folders, of the nearest one, and of none. A
-    # later combination, which drops some of these names, only wins if it pairs clearly more files.
+    # The names of subfolders may or may not belong to the prompt. So each side has three sets of keys: run/cats/fox.png
+    # is read as "run cats fox", as "cats fox" and as "fox". All combinations are tried, the longest keys first. A later
+    # combination only wins if it pairs clearly more files.
     for base_keys, student_keys in product(base_sets, student_sets):
         count = len((base_keys & student_keys) - {""})
         if count > CLEAR_FACTOR * common_keys:
@@ -424,7 +440,11 @@ def _needed_by_no_side(sides: Sequence[FolderState], columns: Sequence[Set[NameC
 
 
 def _is_not_needed(side: FolderState, columns: Set[NameColumn]) -> bool:
-    """Return whether the files still differ without these columns, in their keys or in their marked seeds."""
+    """Return whether the files can still be told apart without these columns.
+
+    Usually their keys do that: rank0_fox and rank1_dog do not need the rank. Marked seeds may do it too, as in
+    rank0_fox_seed1 and rank1_fox_seed2.
+    """
     groups = side.groups(without=columns)
     if "" in groups:  # nothing would be left of a name
         return False
@@ -442,7 +462,10 @@ def _is_not_needed(side: FolderState, columns: Set[NameColumn]) -> bool:
 
 
 def _find_samples(sides: Sequence[FolderState], grouped: bool) -> None:
-    """Apply rule 5: ignore the last varying column if it numbers the samples of each prompt, or if no side needs it."""
+    """Apply rule 5: ignore the last varying column if it numbers the samples of each prompt, as in cat_0 and cat_1.
+
+    The column is also ignored if all names still differ without it, as cat_0 and dog_1 do.
+    """
     for side in sides:
         varying = [column for column in side.prompt_columns if not column.constant]
         if not varying or not _may_number_samples(side, varying[-1]):
@@ -470,9 +493,14 @@ def _may_number_samples(side: FolderState, column: NameColumn) -> bool:
 def _look_like_samples(side: FolderState, columns: Set[NameColumn]) -> bool:
     """Return whether the files that differ only in these columns look like samples of one prompt.
 
-    They do in cat_0, cat_1, dog_0 and dog_1. They do not if all files fall into one group, as clip_1, clip_2 and clip_3
-    do, or into a few large categories. Nor do they if bare numbers run on from folder to folder, as in cats/1, cats/2,
-    dogs/3 and dogs/4.
+    They do in cat_0, cat_1, dog_0 and dog_1. In these three cases, the numbers more likely identify prompts:
+
+    - All files fall into one group, as clip_1, clip_2 and clip_3 do.
+    - The files fall into a few large categories, such as animal_1 to animal_50 and food_1 to food_50.
+    - The names are bare numbers that never start again, as in cats/1, cats/2, dogs/3 and dogs/4.
+
+    If the columns hold only times, these cases do not apply. The files are then samples, unless they all fall into one
+    group whose name does not read like a prompt, such as "output".
     """
     processes = {column for column in side.prompt_columns if column.kind == "process"}
     groups = side.groups(without=columns | processes)

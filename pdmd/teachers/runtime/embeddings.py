@@ -4,8 +4,10 @@ A text encoder can be as large as the transformer. With the cache, it is loaded 
 encode. A teacher (families/pipeline.py) asks `Embeddings.rows` for its prompts, and passes a function `embed` that is
 called only for the prompts that are not cached.
 
-The embedding of one prompt is a dict of named tensors, called `Rows`. A part is a component of a pipeline, such as
-"text_encoder". The functions from `encoder_dtype` on load such a part, with or without its weights.
+The embedding of one prompt is a dict of named tensors. Its type is called `Rows`, so a variable `rows` always belongs
+to a single prompt. A "part" is a component of a pipeline, such as "text_encoder".
+
+The file has the cache first, and then the functions that load a text encoder, with or without its weights.
 """
 
 from __future__ import annotations
@@ -91,6 +93,7 @@ class Embeddings:
         `encoders` names the pipeline's text encoders. `others` names further parts that the embeddings depend on.
         """
         self.folder, self.files, self.encoders = folder, files, encoders
+        # A changed encoder or tokenizer must not get the old embeddings, so their files are hashed into the cache keys.
         loaded_files, all_files = [], []
         for encoder in (*encoders, *others):
             tokenizer = encoder.replace("text_encoder", "tokenizer")
@@ -100,7 +103,7 @@ class Embeddings:
                 all_files += sorted(file for file in (files.path / part).glob("*") if file.is_file())
         #: The hash of the files that are loaded for these parts. It is a part of every cache key.
         self.encoder_sha256 = _sha256_of(loaded_files)
-        #: The hash that earlier versions used instead. It covers all files of these parts, loaded or not.
+        #: Earlier versions hashed all files of these parts, loaded or not. This hash finds what they have cached.
         self.earlier_encoder_sha256 = _sha256_of(all_files)
         self.in_memory: dict[Path, Rows] = {}
         self.bytes_in_memory = 0
@@ -135,8 +138,10 @@ class Embeddings:
         """Return the embedding of each prompt, in float32 on the CPU.
 
         Prompts that are not cached are encoded by `embed`, and then cached. `device` is where `embed` runs, which
-        decides the precision. If LoRAs have changed the encoders, `changes` is a text that identifies those changes. It
-        becomes a part of the cache key. Raises UserError if the cache cannot be written.
+        decides the precision. Raises UserError if the cache cannot be written.
+
+        A LoRA may change an encoder without changing its files. `changes` is then a text that identifies that change.
+        It goes into the cache key, so that the changed encoder has its own embeddings.
         """
         paths = {prompt: self.path(changes + prompt, encoder_dtype(device)) for prompt in prompts}
         cached = {prompt: self._read_cached(path) for prompt, path in paths.items()}

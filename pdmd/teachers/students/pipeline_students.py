@@ -4,14 +4,18 @@ A student has one or more "experts", which are networks that each make some of i
 saved as a whole pipeline folder (`save_pipeline`). After LoRA training, it is saved as one file for each expert
 (`save_lora`), which `attach` loads onto the "base", the model that the student was trained on.
 
-In both cases, student.json has the noise levels (the "grid") and the expert of each step. For LoRA files, it also names
-the base, and `on` has the index of each file's transformer in that base. docs/export.md describes the formats.
+In both cases, student.json (`StudentFile`) has the noise levels (the "grid") and the expert of each step. For LoRA
+files, it also names the base. A base may have several transformers, so the list `on` says which of them each file
+applies to. For example, [0, 0, 1] puts two experts on the first transformer, and one on the second. docs/export.md
+describes the formats.
 
-The teacher is the base, possibly with a LoRA of the user's merged into it. A LoRA student's files then include that
-LoRA too, so that they work on the base alone. A pipeline's "parts" are its components, such as the autoencoder.
+The teacher is usually the base itself. But the user may have merged a LoRA into the base to make the teacher. A LoRA
+student's files then include that LoRA too, so that they work on the plain base.
 
-A `FineTune` holds a change of weights: low-rank `factors` by layer, dense differences (`others`) by parameter, and the
-changes of the text `encoders`. A quantised weight is stored with "scales", by which it is multiplied when it is loaded.
+part      a component of a pipeline, such as the autoencoder
+FineTune  a change of weights. It has low-rank `factors` by layer, dense differences (`others`) by parameter, and the
+          changes of the text `encoders`
+scales    the numbers by which a quantised weight is multiplied when it is loaded
 """
 
 from __future__ import annotations
@@ -76,7 +80,10 @@ def _teacher_record(teacher: PipelineTeacher) -> dict[str, Any]:
 
 
 def _change_of_base(teacher: PipelineTeacher, adapter: Adapted, transformer: int) -> FineTune:
-    """Return all that an expert changes in the base: any LoRA merged into the teacher, and then the adapter."""
+    """Return all that an expert changes in the base's transformer with this index.
+
+    That is the user's LoRA, if one was merged into the teacher (`teacher.merged`), plus the expert's own adapter.
+    """
     fine_tune = teacher.merged[transformer] if teacher.merged else FineTune({}, {})
     change = replace(fine_tune, factors=dict(fine_tune.factors))  # a copy, so that the teacher's record stays as it is
     change.add(FineTune(adapter.factors(), {}))
@@ -115,6 +122,8 @@ def save_pipeline(
     """
     student = _without_private_path(student)
     expert_names = teacher.expert_names(len(experts))
+    # The entries of model_index.json in which the student differs from its teacher. A value is a part, None for an
+    # empty slot, or a plain option such as `boundary_ratio`.
     replaced = {"scheduler": teacher.scheduler(student.grid), **teacher.student_parts(experts, student.bounds)}
 
     # diffusers' files.
@@ -142,8 +151,9 @@ def _write_teachers_parts(teacher: PipelineTeacher, replaced: Collection[str], d
     source = teacher.pipeline_files
     changed_encoders = {name for name, _ in teacher.tuned_encoders}
     for name in source.parts:
+        # Most parts are copied. A text encoder is loaded and saved anew if a LoRA has changed it. So is a quantised
+        # encoder, because transformers would load a copy without its scales.
         is_scaled = name in teacher.encoders and has_scales(source.path / file for file in source.weights_of(name))
-        # A quantised encoder cannot simply be copied, because transformers would load the copy without its scales.
         if name in changed_encoders or is_scaled:
             _save_changed_encoder(teacher, name, dtype, to / name)
         elif name not in replaced:
@@ -175,8 +185,8 @@ def _write_index(source: PipelineFolder, replaced: Mapping[str, Any], to: Path) 
 def _copy_part(source: PipelineFolder, part: str, to: Path) -> None:
     """Copy a part of a pipeline, with only those of its weights that pdmd loads.
 
-    The copies lose the variant in their names, such as ".fp16". The student's own weights have no variant, and
-    diffusers takes one variant for all parts.
+    The copies lose the "variant" in their names: model.fp16.safetensors becomes model.safetensors. That is needed
+    because diffusers loads the same variant of all parts, and the student's own weights have none.
     """
     to.mkdir()
     for file in source.small_files_of(part):
@@ -325,8 +335,9 @@ def check_base(base: PipelineTeacher, folder: Path, student: StudentFile) -> Non
 def warn_of_other_configuration(base: PipelineTeacher, folder: Path, student: StudentFile) -> None:
     """Warn if a LoRA student's base has moved, and has another configuration than in training.
 
-    This is not an error, because the configuration's checksum also covers the size of the samples, which the user may
-    have changed on purpose. There is no warning if the student's folder has a pdmd.json, which may set the size.
+    The configuration is compared by a checksum, which also covers the size of the samples. The user may have changed
+    that size on purpose, so a difference is no error. If the student's folder has a pdmd.json, that file may set the
+    size and so explain the difference, and there is no warning either.
     """
     assert student.lora
     recorded = student.teacher.get(CONFIGURATION)
@@ -345,8 +356,10 @@ def warn_of_other_configuration(base: PipelineTeacher, folder: Path, student: St
 def attach(base: PipelineTeacher, folder: Path, student: StudentFile) -> list[nn.Module]:
     """Load a LoRA student's experts as frozen adapters on the base's transformers, and return them.
 
-    The files may also hold dense differences and changes of text encoders, from a LoRA that the user had merged into
-    the teacher. Those are merged into the base. Raises UserError if the files do not fit, or if the base has changed.
+    This may also change `base` itself. If the user had merged a LoRA into the teacher, the files may hold dense
+    differences and changes of text encoders. An adapter cannot express those, so they are merged into the base.
+
+    Raises UserError if the files do not fit, or if the base's weights are not those of the training.
     """
     lora = student.lora
     assert lora
