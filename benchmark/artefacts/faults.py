@@ -28,7 +28,7 @@ from ..samples.black import is_black
 from . import detectors as find
 from .detectors import Detector, Samples, above, below
 
-#: Faults that other code refers to by name, and that a rule in judging/ counts.
+#: Faults that other code refers to by name, because a rule in judging/ takes part in counting them.
 MISSING, DAMAGED, WRONG_START, DRIFTING, INFLATED = "missing", "damaged", "wrong_start", "drifting", "inflated"
 #: Artefacts that other code refers to by name. STATIC is pure noise, like the static of a television.
 BLANK, STATIC, SOFT, NOISY, BRIGHT = "blank", "static", "soft", "noisy", "bright"

@@ -5,6 +5,9 @@ often has such an import in a function that pdmd never calls, such as its traini
 
 A statement is "reached" if code that runs mentions its name. The search begins with the file's top-level code and with
 the functions that pdmd calls, whose names are in `called`. It goes by words alone, so it is an estimate.
+
+For that search, each statement gets its "triggers": the names whose mention makes the statement run. The trigger of
+`def fit` is `fit`, and that of a top-level statement in utils.py is `utils`. A statement without triggers always runs.
 """
 
 from __future__ import annotations
@@ -42,17 +45,19 @@ def statements_that_run(file: Path, called: Sequence[str]) -> list[ast.stmt]:
 
 
 def reached_modules(file: Path, folders: Sequence[Path], called: Sequence[str]) -> set[str]:
-    """Return the top-level names of the modules that a file imports when pdmd runs it and calls what is `called`.
+    """Return the top-level names of the modules that a file would import. `called` names its functions that pdmd calls.
 
     The search continues into the user's modules in these `folders`. A module, a function or a method counts as running
     if running code names it. All those modules are parsed, which takes seconds for a large repository.
     """
+    # First collect the statements of the file, and those of each file of the user's that it may import.
     statements = statements_that_run(file, called)
-    triggers = _triggers_by_statement(statements, module_names=set())
+    triggers = _triggers_by_statement(statements, module_names=set())  # the file's top-level code always runs
     for module in users_imports(file, find=partial(folders_among, folders), imports=imports_in(statements)):
         name = module.parent.name if module.stem == "__init__" else module.stem
         triggers |= _triggers_by_statement(without_main_block(syntax_tree(module)), module_names={name})
 
+    # Then search through all of them, from the called functions, or from every name in the file if those are unknown.
     # The packages that contain the file count as imported, since a relative import runs them without naming them.
     own_packages = file.relative_to(package_root(file)).parts[:-1]
     first_names = called or words_in(statements)
