@@ -70,8 +70,8 @@ QUICKSTART_STUDENTS = {"sgts": "SGTS", "phased": "Phased DMD"}
 QUICKSTART_SEEDS = 6
 #: What the study on the length of training adds to the quickstart's result.
 EARLY_SGTS = (
-    "That lead depends on the length of training: SGTS loses motion as it trains, and if it is stopped early, its "
-    "clips look much like Phased DMD's (reports/paper/length.md)."
+    "That lead depends on the length of training: SGTS loses motion as it trains, and if it is tuned and stopped "
+    "early, it keeps as much motion as Phased DMD (reports/paper/length.md)."
 )
 #: The demo's suites, each with its folder and a batch size that divides its number of samples. Large batches are
 #: faster for the built-in model.

@@ -1,4 +1,4 @@
-"""The paper's result on motion: the committed page, README's table, and two students that are trained again."""
+"""The paper's result on motion: the committed page, and two students that are trained again."""
 
 import json
 import re
@@ -52,22 +52,6 @@ def test_a_user_s_files_move_aside_and_the_table_s_own_files_are_replaced(cli, t
         assert cli("reproduce", "fast-motion", "--out", "out", "--runs", runs) == 0
     kept = {file.name: file.read_text() for file in out.glob("*.earlier*")}
     assert kept == {"fast-motion.md.earlier": notes, "fast-motion-speed.png.earlier": notes}
-
-
-def test_readme_has_the_pages_figures():
-    """README's columns are the page's motion and blur, without intervals."""
-    cells = [line[2:-2].split(" | ") for line in rows_of(PAPER / "fast-motion.md")]
-    all_models = {row[0]: row[1:3] for row in cells if len(row) == 7}
-    readme = (ROOT / "README.md").read_text(encoding="utf-8")
-    for label in "teacher, 80 NFE", "DMD, four steps", "SGTS", "SGTS, critic on finished rollouts", "Phased DMD":
-        means = " | ".join(cell.split()[0] for cell in all_models[label])
-        assert f"| {label} | {means} |" in readme
-
-    with_four_cells = {row[0]: row[1:3] for row in cells if len(row) == 4}  # the sweep, and then the other methods
-    _, motion, blur = with_four_cells["DMD, four steps"][0].split()
-    assert f"lower learning rate | {motion} | {blur.strip('()')} |" in readme
-    motion, blur = (cell.split()[0] for cell in with_four_cells["trajectory"])
-    assert f"no critic | {motion} | {blur} |" in readme
 
 
 def test_the_findings_have_the_ablations_saved_figures():

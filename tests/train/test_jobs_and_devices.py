@@ -76,8 +76,10 @@ def test_processes_that_would_share_a_gpu_are_refused(monkeypatch, device, gpus,
 def test_start_from_copies_full_networks_off_the_device(wan_folder, monkeypatch):
     """The teacher is not sharded yet, so each GPU would hold all experts in float32."""
     config = make_config("phased", str(wan_folder), None, ["student=full", f"start_from={wan_folder}"])
-    places, plain = [], runner.plain
-    monkeypatch.setattr(runner, "plain", lambda net: places.append(runner.place(net).type) or plain(net))
+    places, plain = [], runner.copy_without_adapters
+    monkeypatch.setattr(
+        runner, "copy_without_adapters", lambda net: places.append(runner.place(net).type) or plain(net)
+    )
     with card(1e9):
         teacher = load_teacher(str(wan_folder), compute=Compute(device="cuda"))
         assert len(start_weights(teacher, config)) == 2

@@ -190,7 +190,7 @@ def test_a_built_in_module_records_its_domain_and_resumes_by_name(tmp_path, monk
     assert load_teacher(source).identity()["domain"] == load_teacher(source).domain == "sprites"
     assert load_teacher(source).differences() == []
     assert "domain" not in load_teacher(of_module(images())).identity()
-    monkeypatch.setattr(same_teacher, "find_teacher", lambda *_: source)
+    monkeypatch.setattr(same_teacher, "find_teacher", lambda *_, **__: source)
     distill(images(), tmp_path)
     with closing(Run.reopen(tmp_path)) as run:
         run.begun_with["teacher"]["domain"] = "sprites"

@@ -1,0 +1,52 @@
+"""The page on the length of training has its saved results, and the study's shortcut changes no student."""
+
+import re
+from pathlib import Path
+
+import pytest
+import torch
+
+import pdmd
+from pdmd.reproduce.pans_protocol import PHASED, SGTS, SGTS_FINISHED
+from pdmd.reproduce.students import ReproduceOptions
+from tests.scripts import saved_students
+from tests.scripts.training_length import page, students
+
+PAPER = Path(__file__).parents[2] / "reports/paper"
+
+pytestmark = pytest.mark.integration
+
+
+@pytest.fixture
+def study(tmp_path, monkeypatch) -> students.Study:
+    monkeypatch.setattr(saved_students, "measure_and_save", lambda _, run: pytest.fail(f"{run.name} is not saved"))
+    return students.Study(ReproduceOptions(runs=tmp_path, out=PAPER))
+
+
+def test_the_page_has_the_figures_of_the_saved_results(study):
+    text = (PAPER / "length.md").read_text(encoding="utf-8")
+    rows = [line for line in text.splitlines() if line.startswith("|")]
+    assert rows == "\n".join(page.tables(study)).splitlines()
+    assert page.gain_of_validations_choice(study) in " ".join(text.split())
+
+
+def test_readme_has_the_motion_of_the_saved_results(study):
+    candidates = [students.on_curve(method, students.DEFAULT_LENGTH) for method in (PHASED, SGTS, SGTS_FINISHED)]
+    candidates.append(study.tuned(SGTS))
+    expected = [f"{study.outcome(candidate)['motion'].mean():.0f}" for candidate in candidates]
+    section = (PAPER.parents[1] / "README.md").read_text(encoding="utf-8").partition("## Does it work?")[2]
+    assert re.findall(r"keeps\s(\d+) %", section.partition("On published samples")[0]) == expected
+
+
+@pytest.mark.parametrize("method", ["sgts", "trajectory"])
+def test_an_extended_run_gives_the_student_of_a_longer_run(tmp_path, method):
+    """The study extends one run from length to length, in place of training a run for each."""
+
+    def latents_after(updates: int, run: str) -> torch.Tensor:
+        settings = {"generator_steps": updates, "batch": 4, "probe_every": 0}
+        student = pdmd.distill("pans", method, out=tmp_path / run, quiet=True, **settings)
+        return student.latents(["a pan over hills on a clear spring night"], [0])
+
+    shorter = latents_after(2, "extended")
+    assert torch.equal(latents_after(4, "extended"), latents_after(4, "straight"))
+    assert not torch.equal(latents_after(4, "extended"), shorter)
