@@ -56,6 +56,11 @@ def train(shown: Shown, folder: Path) -> None:
         assert re.search(r"\d (hours|days|minutes)", shown.prose), shown
         assert not shown.had_row(TRAINING_BAR), shown
         return
+    if moved := re.search(r"--resume --out (\S+) --teacher models/(\S+)", shown.command):  # the run has finished
+        assert not shown.had_row(TRAINING_BAR), shown
+        config = json.loads((folder / moved[1] / "config.json").read_text(encoding="utf-8"))["config"]
+        assert Path(config["teacher"]).name == moved[2], shown
+        return
     assert shown.had_row(TRAINING_BAR), shown
     assert shown.had_row(LOSSES), shown
     assert re.search(r"step +━+ (\d+)/\1 +0:00:00", shown.text), shown

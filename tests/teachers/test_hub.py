@@ -220,7 +220,7 @@ def test_a_student_is_known_by_its_id(hub, tiny, tmp_path, monkeypatch) -> None:
             identity, as_teacher = load_model(name).identity, load_teacher(name)
             assert (identity["kind"], identity["steps"]) == ("student", 2)
             assert (as_teacher.steps, as_teacher.guidance, as_teacher.spec) == (2, 1.0, name)
-            assert find_size(name).pixels == 5120
+            assert find_size(name).pixels == 5 * 32 * 48
 
 
 @pytest.mark.long
