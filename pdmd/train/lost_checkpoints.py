@@ -11,6 +11,7 @@ from pathlib import Path
 
 from pdmd.io.files import write_bytes
 from pdmd.io.outputs import EARLIER, free_place, move_aside
+from pdmd.teachers.sources.run_layout import best_students
 from pdmd.train import checkpoints
 from pdmd.train.run import Run
 
@@ -28,7 +29,7 @@ def keep_earlier_work(run: Run) -> str:
     if not unusable and not has_lost_all:
         return ""
 
-    to_move = [*unusable, *run.best_students(later_than=step)]
+    to_move = [*unusable, *best_students(run.folder, later_than=step)]
     new_places = {path: _earlier_path(path) for path in to_move}
     move_aside(new_places)
     kept_paths = list(new_places.values())

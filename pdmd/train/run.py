@@ -50,14 +50,12 @@ from pdmd.libraries.requirements import problem_of
 from pdmd.media import contact_sheet, write_png
 from pdmd.teachers.interface import CONFIGURATION
 from pdmd.teachers.sources.model_files import STUDENT_FILE, SettingChange, has_student, pin_record
-from pdmd.teachers.sources.run_layout import BEST_NAME, CHECKPOINTS, RUNS, STUDENT
+from pdmd.teachers.sources.run_layout import CHECKPOINTS, PROBE_FILE, RUNS, STUDENT, best_students
 from pdmd.train.run_config import VERSION, TrainerRecord, read_config, recorded_changes, recorded_trainer, trains_module
 from pdmd.version import __version__
 
 #: Libraries whose versions a run records, because another version may round differently.
 LIBRARIES = ("torch", "diffusers", "peft", "numpy")
-#: A file in a folder best-STEP, with the gap between the student's validation metrics and the teacher's.
-PROBE_FILE = "probe.json"
 #: The name of a run's log. Earlier versions began a new log, with a number, every 100,000 steps.
 LOG_NAME = re.compile(r"metrics(-\d+)?\.jsonl")
 #: Training changed in two ways after version 0.5.0: small updates are kept from being rounded away in bfloat16, and
@@ -297,7 +295,7 @@ class Run:
     @property
     def logs(self) -> list[Path]:
         """The run's log files: metrics.jsonl, and the numbered logs of earlier versions."""
-        return self._entries(LOG_NAME)
+        return [path for path in self.folder.iterdir() if LOG_NAME.fullmatch(path.name)]
 
     @property
     def has_logged_updates(self) -> bool:
@@ -402,7 +400,7 @@ class Run:
         The gap says how far the student's validation metrics are from the teacher's, so smaller is better.
         """
         gaps = {}
-        for path in self.best_students():
+        for path in best_students(self.folder):
             validation = parse_json((path / PROBE_FILE).read_bytes())
             gaps[path] = float(validation["gap"])
         return min(gaps.items(), key=lambda item: item[1], default=None)
@@ -410,17 +408,8 @@ class Run:
     def forget_best(self, later_than: int = -1) -> None:
         """Remove the best students of the steps after `later_than`, by default all. A resumed run makes them again."""
         if self._is_writer:
-            for path in self.best_students(later_than):
+            for path in best_students(self.folder, later_than):
                 shutil.rmtree(path)
-
-    def best_students(self, later_than: int = -1) -> list[Path]:
-        """Return the folders best-STEP that validation has written after this step."""
-        folders = [path for path in self._entries(BEST_NAME) if (path / PROBE_FILE).is_file()]
-        return [path for path in folders if int(path.name.removeprefix("best-")) > later_than]
-
-    def _entries(self, name: re.Pattern[str]) -> list[Path]:
-        """Return the files and folders whose whole name matches. Similar names, such as best-final, are the user's."""
-        return [path for path in self.folder.iterdir() if name.fullmatch(path.name)]
 
     def close(self) -> None:
         if self._tensorboard is not None:

@@ -68,6 +68,7 @@ def test_remedies_follow_the_students_run(cli, refused, wan_folder, tmp_path):
     assert "guidance" not in remedy("optical_flow_dis", student)
     assert "stop training earlier" in remedy("optical_flow_dis", student)
     best = shutil.copytree("run/student", Path("run/best-000001"))
+    (best / "probe.json").write_text('{"step": 1, "gap": 0.1}')
     assert f"take the earlier student {best} (" in remedy("optical_flow_dis", student, most=1)
     assert cli(*ONE_CLIP, best) == 0
     (of_best,) = tmp_path.glob("bench/motion/*best-000001/result.json")

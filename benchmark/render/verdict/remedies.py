@@ -16,8 +16,8 @@ from typing import get_args
 
 from pdmd.errors import UserError
 from pdmd.plan import DEFAULT_SHIFT, Regression
-from pdmd.teachers.sources.model_files import has_student, read_student
-from pdmd.teachers.sources.run_layout import BEST_NAME, CHECKPOINTS, STUDENT
+from pdmd.teachers.sources.model_files import read_student
+from pdmd.teachers.sources.run_layout import CHECKPOINTS, STUDENT, best_students
 
 from ...artefacts.faults import FAULTS
 from ...metrics.common.diagnoses import ALIKE, BURNT, DECAYS, FAR, OFF_PROMPT, STILL, UNFINISHED, UNSTABLE
@@ -177,6 +177,7 @@ def training_of(student: Result) -> Training:
     except UserError:
         return Training()
     weights = recorded_guidance if isinstance(recorded_guidance, list) else [recorded_guidance]
+    better_students = best_students(folder.parent) if folder.name == STUDENT else []
     return Training(
         method=config.method,
         guidance=max((weight for weight in weights if isinstance(weight, int | float)), default=None),
@@ -184,16 +185,5 @@ def training_of(student: Result) -> Training:
         finished_rollouts=config.fake_samples == "finished",
         shift=None if config.grid else config.shift,
         t_shift=config.t_shift,
-        best_student=_best_student_beside(folder),
+        best_student=better_students[0] if better_students else None,
     )
-
-
-def _best_student_beside(student: Path) -> Path | None:
-    """Return the folder best-STEP of a finished run, if `student` is that run's last student and validation has kept
-    such a folder. Validation keeps it only if its samples were clearly closer to the teacher's."""
-    if student.name != STUDENT:
-        return None
-    for folder in sorted(student.parent.iterdir()):
-        if BEST_NAME.fullmatch(folder.name) and has_student(folder):
-            return folder
-    return None

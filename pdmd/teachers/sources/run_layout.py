@@ -4,6 +4,7 @@ Users may name a run's folder wherever a model is expected, so model_source.py m
 
     runs/NAME/config.json                the run's settings
     runs/NAME/checkpoints/step-000100/   a checkpoint, from which training can resume
+    runs/NAME/best-000150/               the best student so far, by validation
     runs/NAME/student/                   the student, once the run is finished
 
 A diffusers model may have a config.json too, so that file alone does not make a folder a run. A pipeline is recognised
@@ -35,6 +36,8 @@ CHECKPOINTS = "checkpoints"  # the folder of a run's checkpoints
 CHECKPOINT_NAME = re.compile(r"step-\d{6,}(\.pt)?")
 #: The name of the folder in which validation keeps the best student so far, such as best-000150.
 BEST_NAME = re.compile(r"best-\d{6,}")
+#: A file in a folder best-STEP, with the gap between the student's validation metrics and the teacher's.
+PROBE_FILE = "probe.json"
 
 
 def names_checkpoint(name: str) -> bool:
@@ -60,6 +63,20 @@ def names_checkpoint(name: str) -> bool:
 def run_of_checkpoint(checkpoint: Path) -> Path:
     """Return the folder of the run that a checkpoint lies in."""
     return Path(os.path.normpath(checkpoint / ".." / ".."))
+
+
+def best_students(run: Path, later_than: int = -1) -> list[Path]:
+    """Return the folders best-STEP that validation has written into a run's folder after the step `later_than`.
+
+    Similar names, such as best-final, are the user's. A finished run has such a folder only if that student's samples
+    were clearly closer to the teacher's than the last student's.
+    """
+    folders = []
+    for path in sorted(run.iterdir()):
+        is_from_validation = BEST_NAME.fullmatch(path.name) and (path / PROBE_FILE).is_file()
+        if is_from_validation and int(path.name.removeprefix("best-")) > later_than:
+            folders.append(path)
+    return folders
 
 
 def model_folder(path: Path) -> Path:
