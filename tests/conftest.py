@@ -30,6 +30,7 @@ def pytest_configure():
     """Hide the machine's GPUs, also from the processes that a test starts, so that all machines run the same code. CUDA
     reads the variable when it is first asked, which a test module's imports may do."""
     os.environ["CUDA_VISIBLE_DEVICES"] = ""
+    os.environ.pop("COLUMNS", None)  # which would narrow the tables that tests read from a pipe
     reuse_freed_memory()  # as the program does
     gc.set_threshold(YOUNG_OBJECTS)
 

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import nullcontext
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any
 
@@ -59,19 +59,22 @@ class SetsReporter(Reporter[SetComparison]):
         """Return the headline, the summary and the table, which has a row for each set and a column for each metric.
         The summary begins with one line for each failed check."""
         comparison = self.comparison
-        rows = []
+        rows, narrow_rows = [], []
         for row in comparison.rows:
             rows.append([row.images.name, *(f"{value} ({interval})" for value, interval in cells(row))])
-        return Findings(
+            narrow_rows.append([row.images.name, *(value for value, _ in cells(row))])
+        full = Findings(
             headline=comparison.title,
             answers=comparison.summary,
             failed_answers=range(len(comparison.failed_checks)),
             head=["", *(SET_METRICS[name].title for name in comparison.rows[0].shown)],
             rows=rows,
-            legend=LEGEND,
+            legend=f"{LEGEND} Ranges are 95 % confidence intervals.",
             notes=comparison.notes,
-            stacked=True,
+            wrapping_columns=(),
         )
+        left_out = "The intervals do not fit here; the page and the JSON have them."
+        return replace(full, narrow=replace(full, rows=narrow_rows, legend=LEGEND, left_out=left_out))
 
     def cases(self) -> Sequence[Check]:
         """Return the single test case for JUnit. Unless it failed, it counts as skipped, because no metric has a

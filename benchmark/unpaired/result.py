@@ -76,8 +76,8 @@ SET_METRICS = {
     "coverage": SetMetricSpec("coverage", coverage, ".2f", share=True, in_one_pass=coverage_replicates),
 }
 LEGEND = (
-    "In DINOv2's embeddings, with 95 % intervals. Lower distances are better. Precision is the share of images that "
-    "resemble the reference; coverage is the share of the reference that they reach."
+    "In DINOv2's embeddings. Lower distances are better. Precision is the share of images that resemble the "
+    "reference; coverage is the share of the reference that they reach."
 )
 
 

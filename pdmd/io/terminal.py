@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+
 from rich.console import Console, RenderableType
 from rich.text import Text
 
@@ -18,6 +20,14 @@ def show(line: str) -> None:
 def log(line: str) -> None:
     """Print a line on standard error, with its control characters made visible."""
     print_for_people(Text(visible(line)), Console(stderr=True))
+
+
+def width_for_tables(console: Console) -> int:
+    """Return how many characters a table may take. A pipe or a file has no limit, unless COLUMNS is set."""
+    if console.is_terminal:
+        return console.width
+    columns = os.environ.get("COLUMNS", "")
+    return int(columns) if columns.isdecimal() and int(columns) > 0 else UNWRAPPED_WIDTH
 
 
 def print_for_people(content: RenderableType, console: Console | None = None) -> None:

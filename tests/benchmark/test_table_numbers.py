@@ -281,7 +281,7 @@ def case(request, tmp_path_factory, users_metrics) -> Case:
 
 def test_every_cell_of_the_main_table_follows_from_the_items(case):
     """People check a verdict against these cells: the means, the change, its interval and what is allowed."""
-    findings = ComparisonReporter(case.comparison).findings(Medium.TERMINAL)
+    findings = ComparisonReporter(case.comparison).findings(Medium.PIPE)
     printed = {cells[0]: cells[1:] for cells in findings.rows}
     for row in case.rows:
         name = title(row.metric) + (f", {row.name}" if row.name else "")
@@ -379,12 +379,11 @@ def test_the_tables_of_prompts_have_the_greatest_losses_and_gains(case):
             assert_printed(line, [prompt, prompt, base[prompt], student[prompt]], digits=4)  # its id and its text first
 
 
-def test_the_legend_has_the_level_and_the_tails_of_the_intervals(case):
-    """The tail on the good side is the one that can fail a gate."""
+def test_the_legend_has_the_level_of_the_intervals(case):
+    """The level is what the two tails leave."""
     below, above = gate_tails(case.require)
-    level, prompts, *tails = numbers_in(tables.about_intervals(case.comparison))
+    level, prompts = numbers_in(tables.about_intervals(case.comparison))
     assert (level, prompts) == (round(100 * (1 - below - above), 1), PROMPTS)
-    assert tails == ([] if below == above else [round(100 * below, 2), round(100 * above)])
 
 
 def test_the_rows_of_speed_are_the_bases_cost_over_the_students(case):
@@ -417,7 +416,7 @@ def test_the_table_of_several_models_has_each_models_means_and_shares(case):
 
     topics = {"motion": FLOW, "diversity": "lpips", "prompt accuracy": "fidelity", "sharpness": "sharpness"}
     row_names = {"typical": "typical", "equal-contrast": "at equal contrast"}
-    assert len(overview.topics) == len(topics)
+    assert len(overview.topics) == len(topics) - ("prompt accuracy" not in overview.key_topics)
     for topic, head in zip(overview.topics, overview.shares_head, strict=True):
         adjective, _, noun = topic.partition(" ") if topic not in topics else ("", "", topic)
         name = row_names.get(adjective, "mean" if noun == "motion" else "")

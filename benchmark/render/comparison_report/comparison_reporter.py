@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Any, ClassVar
 
 from ...judging.artefact_counts import ArtefactCount
-from ...judging.checks import FAILED, NOT_MEASURED, Check
+from ...judging.checks import FAILED, NOT_MEASURED, UNDECIDED, Check
 from ...judging.comparison import Change, Comparison, PromptChange
 from ...judging.gates import Outcome
 from ...metrics.table import title
@@ -27,6 +27,7 @@ from ...samples.speed import SPEED
 from ..formats.findings import Findings, markdown_list, markdown_table
 from ..formats.markdown_text import escape
 from ..formats.reporter import Medium, Reporter
+from ..result_report.summary import counted
 from ..verdict import tables, words
 from ..verdict.headline import Headline, failed_gates, headline_of
 from ..verdict.next_step import next_step
@@ -52,8 +53,8 @@ class ComparisonReporter(Reporter[Comparison]):
     """Reports one comparison.
 
     fail_if_undecided  whether Markdown and JUnit XML say that an undecided verdict fails the job
-    has_page           whether the HTML page is written too. The terminal then omits details that the page shows and
-                       that do not change the answer
+    has_page           whether the HTML page is written too. The printed output then omits details that the page shows
+                       and that do not change the answer
     folder             the folder of the results, if the page is saved there and so may link to large clips. Without a
                        folder, the page is self-contained
     """
@@ -77,36 +78,54 @@ class ComparisonReporter(Reporter[Comparison]):
         return self.comparison.suite
 
     def findings(self, medium: Medium) -> Findings:
-        """Return what people read in this medium: the headline, the answers, the table, the notes and the advice."""
+        """Return what people read in this medium: the headline, the answers, the table, the notes and the advice.
+
+        A terminal only gets the table's key rows (verdict/key_rows.py), and a line that counts what is left out.
+        """
         comparison = self.comparison
-        is_narrow = medium == Medium.NARROW_TERMINAL
-        is_brief = self.has_page and medium in (Medium.TERMINAL, Medium.NARROW_TERMINAL)
+        in_terminal = medium == Medium.TERMINAL
+        is_brief = self.has_page and medium in (Medium.TERMINAL, Medium.PIPE)
         headline = headline_of(comparison)
-        answers = _answers_beside_the_table(comparison, headline, is_brief or medium == Medium.PAGE)
-        table_rows: list[tables.CheckRow | tables.TableRow] = [
-            *tables.check_rows(comparison),
-            *tables.table_rows(comparison),
-            *tables.speed_rows(comparison),
-        ]
-        cells: list[Sequence[str]] = [tables.HEAD, *(row.cells for row in table_rows)]
-        if is_narrow:  # there is no room for the columns "base" and "student"
-            cells = [(row[0], *row[3:]) for row in cells]
-        head, *rows = cells
-        # Markdown has the background notes in a folded section instead.
-        background = [] if is_brief or medium == Medium.MARKDOWN else words.background(comparison)
-        return Findings(
+        answers = _answers_beside_the_table(comparison, headline, medium, is_brief or medium == Medium.PAGE)
+        all_rows = tables.main_rows(comparison)
+        rows = [row for row in all_rows if row.is_key or not in_terminal]
+        notes = words.notes(comparison)
+        # Markdown has the background notes in a folded section instead, and a terminal only counts them.
+        if medium == Medium.PAGE or (medium == Medium.PIPE and not is_brief):
+            notes += words.background(comparison)
+        full = Findings(
             headline=headline.in_full(comparison),
             answers=list(answers),
             failed_answers=[index for index, has_failed in enumerate(answers.values()) if has_failed],
-            head=head,
-            rows=rows,
-            failed_rows=[index for index, row in enumerate(table_rows) if row.status == FAILED],
+            head=tables.HEAD,
+            rows=[row.cells for row in rows],
+            failed_rows=[index for index, row in enumerate(rows) if row.status == FAILED],
             wrapping_columns=(),
-            legend=tables.legend(comparison, has_means=not is_narrow),
-            notes=[*words.notes(comparison), *background],
+            legend=tables.legend(comparison, rows),
+            left_out=self._left_out(all_rows) if in_terminal else "",
+            notes=notes,
             next_step=next_step(comparison),
             folded=_folded_sections(comparison) if medium == Medium.MARKDOWN else (),
         )
+        narrow = replace(
+            full,
+            head=_without_means(full.head),
+            rows=[_without_means(cells) for cells in full.rows],
+            legend=tables.legend(comparison, rows, has_means=False),
+        )
+        return replace(full, narrow=narrow)
+
+    def _left_out(self, all_rows: Sequence[tables.CheckRow | tables.TableRow]) -> str:
+        """Return a line that counts the rows and notes that a terminal does not show, and says where they are."""
+        parts = []
+        if other_rows := [row for row in all_rows if not row.is_key]:
+            parts.append(tables.rows_in_words(other_rows))
+        if background := words.background(self.comparison):
+            parts.append(counted(len(background), "notes"))
+        if not parts:
+            return ""
+        where = "The page has" if self.has_page else "--html FILE shows"
+        return f"{where} {' and '.join(parts)}."
 
     def script_lines(self) -> list[str]:
         """Return the line with the failed gates that scripts look for in piped output, if any gate failed."""
@@ -139,15 +158,24 @@ class ComparisonReporter(Reporter[Comparison]):
         return comparison_page.exhibits(self.comparison, self.folder) | {"headline": headline_of(self.comparison)}
 
 
-def _answers_beside_the_table(comparison: Comparison, headline: Headline, is_brief: bool) -> dict[str, bool]:
+def _without_means(cells: Sequence[str]) -> list[str]:
+    """Return a row of the main table without the columns "base" and "student"."""
+    return [cell for head, cell in zip(tables.HEAD, cells, strict=True) if head not in ("base", "student")]
+
+
+def _answers_beside_the_table(
+    comparison: Comparison, headline: Headline, medium: Medium, is_brief: bool
+) -> dict[str, bool]:
     """Return the lines between the headline and the table, each mapped to whether it reports a failure.
 
     Facts that the headline or the table already shows get no line. Neither does an answer that `is_repeat`: another
-    answer reports the same fault under a better name.
+    answer reports the same fault under a better name. Under a failure, a terminal also omits the undecided answers.
     """
     lines = {remark.text: False for remark in headline.remarks if not remark.is_shown_below}
     in_table = {change.metric for change in comparison.changes if tables.has_row(change)}
     answers = [answer for answer in words.current_answers(comparison) if not answer.is_repeat]
+    if medium == Medium.TERMINAL and comparison.verdict == FAILED:
+        answers = [answer for answer in answers if answer.status != UNDECIDED]
     for answer in words.each_count_once(answers):
         if isinstance(answer.evidence, ArtefactCount):
             line = _line_of_count(answer, answer.evidence, headline, is_brief)

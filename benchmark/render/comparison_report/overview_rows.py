@@ -1,7 +1,7 @@
 """Fills the overview, which is the table of several models that `pdmd bench` and `pdmd report` show.
 
 The first result is the base, with which the other models are compared. Each of them is a student or an undistilled
-baseline, which is a teacher that was sampled with fewer steps, to show what a student has to beat.
+teacher, which is a teacher that was sampled with fewer steps, to show what a student has to beat.
 
 - A model's row shows its "shares": its metrics as fractions of the base's.
 - A gate is a limit on the loss in one metric. A model's Verdict has a `status`, such as passed or failed. The status is
@@ -20,15 +20,24 @@ from dataclasses import replace
 from ...judge import Verdict
 from ...judging.checks import word
 from ...judging.comparison import Comparison
+from ...metrics.table import TABLE_NOUNS
 from ...results.saved import SavedResult
 from ...results.schema import is_undistilled
 from ..result_report.overview import ABSENT, BASE, Answer, ModelRow, Overview
 from ..result_report.summary import EARLY_STOP
 from ..verdict import words
 from ..verdict.headline import failed_gates, headline_of
+from ..verdict.key_rows import key_metrics
 from ..verdict.more_seeds import pace_of
 from ..verdict.sampler_notes import other_sampling
-from ..verdict.shares_kept import beside_the_shares, gained_and_kept, share_columns, shares_kept
+from ..verdict.shares_kept import (
+    ROW_ADJECTIVES,
+    beside_the_shares,
+    by_noun,
+    gained_and_kept,
+    share_columns,
+    shares_kept,
+)
 from ..verdict.tables import about_intervals
 from .artefact_table import artefact_table
 from .base_ids import ids_in_base, with_ids_of_base
@@ -39,7 +48,7 @@ from .overview_notes import advice_for, against_undistilled, differences
 def model_rows(results: Mapping[str, SavedResult], verdicts: Mapping[str, Verdict]) -> list[ModelRow]:
     """Return the row of the base, which is the first result, and a row for each verdict. Both mappings are by label.
 
-    The students get a headline above the table, and decide which columns of shares it has. An undistilled baseline
+    The students get a headline above the table, and decide which columns of shares it has. An undistilled teacher
     counts as a student only if it has the only verdict.
     """
     (base_label, base), *_ = results.items()
@@ -69,7 +78,19 @@ def _row(label: str, base: SavedResult, model: SavedResult, verdict: Verdict, ha
         status=verdict.status,
         has_answer=has_answer,
         evidence={base_ids.get(key, key): reason for key, reason in opening_evidence(comparison).items()},
+        key_metrics=key_metrics(comparison),
+        key_topics=_key_topics(comparison),
     )
+
+
+def _key_topics(comparison: Comparison) -> list[str]:
+    """Return the topics that decide the verdict or answer the suite's question, such as "typical motion"."""
+    metrics = key_metrics(comparison)
+    topics = []
+    for noun, change in by_noun(comparison, TABLE_NOUNS).items():
+        if change.metric in metrics:
+            topics += [ROW_ADJECTIVES.get(row.name, "") + noun for row in change.rows]
+    return topics
 
 
 def _details(base: SavedResult, model: SavedResult, verdict: Verdict, has_answer: bool) -> list[str]:
@@ -87,7 +108,7 @@ def _details(base: SavedResult, model: SavedResult, verdict: Verdict, has_answer
     details += [note for note in aligned.noise_notes if note not in said_by_headline]
     if aligned.results.unpaired_seeds:
         details.append("its shares and its verdict rest on the seeds that both sides have")
-    if not is_undistilled(model.result):  # the name of an undistilled baseline already has its solver
+    if not is_undistilled(model.result):  # the name of an undistilled teacher already has its solver
         details += other_sampling(base.result, model.result)
     if comparison.speedup and comparison.speedup.problem:
         details.append(comparison.speedup.problem)

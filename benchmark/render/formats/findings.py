@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from rich import box
 from rich.cells import cell_len
 from rich.console import Group, RenderableType
+from rich.constrain import Constrain
 from rich.table import Table
 from rich.text import Text
 
@@ -30,18 +31,18 @@ class Findings:
     headline          the first line, with the verdict
     answers           the sentences that are listed below the headline
     head, rows        the column heads and the cells of the table of metrics
-    legend            how to read the table. If it is empty, no table is shown
+    legend            how to read the table
     notes             further remarks, which are listed below the table
     next_step         the advice after "What to do:"
     folded            collapsed sections at the end of the Markdown, each a heading and its Markdown
 
-    The other fields only concern the terminal:
+    The other fields only concern the terminal and pipes:
 
     failed_answers    the indices of the answers that are red
     failed_rows       the indices of the rows that are red
     wrapping_columns  the indices of the columns whose text may wrap
-    stacked           whether a cell such as "0.5 (0.4 to 0.6)" has its interval on a second line. All columns may then
-                      wrap
+    left_out          a line that says what is not shown, and where to find it
+    narrow            the same findings with a narrower table, which replace these if the table does not fit
     """
 
     headline: str
@@ -55,19 +56,24 @@ class Findings:
     failed_answers: Collection[int] = ()
     failed_rows: Collection[int] = ()
     wrapping_columns: Collection[int] = (0,)
-    stacked: bool = False
+    left_out: str = ""
+    narrow: Findings | None = None
 
 
 def terminal(findings: Findings, width: int) -> Group:
-    """Lay out the findings for a terminal of `width` characters: headline, answers, table, notes and next step."""
+    """Lay out the headline, the answers, a table of at most `width` characters, the notes and the next step."""
+    if findings.narrow and _table_width(_column_widths(findings), gap=1) > width:
+        findings = findings.narrow
     answers = []
     for index, answer in enumerate(findings.answers):
         answers.append(_plain(answer, "red" if index in findings.failed_answers else ""))
     parts: list[RenderableType] = [_plain(findings.headline, "bold")]
     if answers:
         parts += [Text(), bullets(answers)]
-    if findings.legend:
-        parts += [Text(), _terminal_table(findings, width), Text(), _plain(findings.legend, "dim")]
+    if findings.rows:
+        parts += [Text(), Constrain(_terminal_table(findings, width), width)]
+    if below_table := [line for line in (findings.legend, findings.left_out) if line]:
+        parts += [Text(), *(_plain(line, "dim") for line in below_table)]
     if findings.notes:
         parts.append(bullets([with_commands(note, wrap=True) for note in findings.notes]))
     if findings.next_step:
@@ -75,35 +81,52 @@ def terminal(findings: Findings, width: int) -> Group:
     return Group(*parts)
 
 
-def _terminal_table(findings: Findings, width: int) -> Table:
-    """Return the table of metrics for a terminal. Its first column has the metrics' titles.
-
-    A table that is too wide usually wraps in its `wrapping_columns`. If it has none, the gaps get narrower, and then
-    the titles are cut short. If that would leave the titles no more than MIN_TITLE_WIDTH, the other columns wrap too.
-    """
+def _column_widths(findings: Findings) -> list[int]:
+    """Return the number of characters that each column of the table needs."""
     widths = []
     for column in zip(findings.head, *findings.rows, strict=True):
         widths.append(max(cell_len(visible(cell)) for cell in column))
-    gap_count = len(widths) - 1
-    may_wrap = findings.stacked or bool(findings.wrapping_columns)
-    fits_with_wide_gaps = sum(widths) + 2 * gap_count <= width
-    gap = 2 if may_wrap or fits_with_wide_gaps else 1
-    room_for_titles = max(MIN_TITLE_WIDTH, width - sum(widths[1:]) - gap * gap_count)
-    is_terminal_too_narrow = room_for_titles == MIN_TITLE_WIDTH
-    all_columns_wrap = findings.stacked or is_terminal_too_narrow
+    return widths
+
+
+def _table_width(column_widths: Sequence[int], gap: int) -> int:
+    return sum(column_widths) + gap * (len(column_widths) - 1)
+
+
+def _terminal_table(findings: Findings, width: int) -> Table:
+    """Return the table of metrics for a terminal. Its first column has the rows' titles.
+
+    A table that is too wide usually wraps in its `wrapping_columns`. If it has none, the gaps get narrower, and then
+    the titles are shortened. If that would leave the titles no more than MIN_TITLE_WIDTH, the other columns wrap too.
+    """
+    widths = _column_widths(findings)
+    may_wrap = bool(findings.wrapping_columns)
+    gap = 2 if may_wrap or _table_width(widths, gap=2) <= width else 1
+    room_for_titles = max(MIN_TITLE_WIDTH, width - _table_width([0, *widths[1:]], gap))
+    all_columns_wrap = room_for_titles == MIN_TITLE_WIDTH
 
     table = Table(box=box.SIMPLE, padding=(0, gap - 1, 0, 0), show_edge=False, pad_edge=False)
     for index, name in enumerate(findings.head):
-        if index == 0 and not may_wrap:
-            table.add_column(name, overflow="ellipsis", no_wrap=True, max_width=room_for_titles)
-        else:
-            wraps = all_columns_wrap or index in findings.wrapping_columns
-            table.add_column(name, overflow="fold", no_wrap=not wraps)
-    before_interval = "\n(" if findings.stacked else " ("
+        wraps = index in findings.wrapping_columns or (all_columns_wrap and index > 0)
+        table.add_column(name, overflow="fold", no_wrap=not wraps)
     for index, (title, *cells) in enumerate(findings.rows):
-        texts = [Text(visible(cell).replace(" (", before_interval)) for cell in cells]
-        table.add_row(_plain(title), *texts, style="red" if index in findings.failed_rows else "")
+        shown_title = visible(title) if may_wrap else shortened(visible(title), room_for_titles)
+        table.add_row(Text(shown_title), *map(_plain, cells), style="red" if index in findings.failed_rows else "")
     return table
+
+
+def shortened(name: str, width: int) -> str:
+    """Return a name in at most `width` characters. An ellipsis replaces its middle, because similar names often differ
+    at their ends, as "wan-lora-step-100" and "wan-lora-step-200" do."""
+    if cell_len(name) <= width:
+        return name
+    start, end = name[: len(name) // 2], name[len(name) // 2 :]
+    while start + end and cell_len(f"{start}…{end}") > width:
+        if cell_len(start) >= cell_len(end):
+            start = start[:-1]
+        else:
+            end = end[1:]
+    return f"{start}…{end}"
 
 
 def _plain(text: str, style: str = "") -> Text:
@@ -141,8 +164,9 @@ def markdown(findings: Findings, alert: str = "") -> str:
     paragraphs.append(markdown_list(findings.answers))
     if findings.next_step:
         paragraphs.append(f"**What to do:** {with_code(findings.next_step)}")
-    if findings.legend:
-        paragraphs += [markdown_table(findings.head, findings.rows), escape(findings.legend)]
+    if findings.rows:
+        paragraphs.append(markdown_table(findings.head, findings.rows))
+    paragraphs.append(escape(findings.legend))
     paragraphs.append(markdown_list(findings.notes))
     for heading, body in findings.folded:
         paragraphs.append(folded(heading, body))

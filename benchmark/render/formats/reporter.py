@@ -20,14 +20,13 @@ from typing import Any, ClassVar, Generic, TypeVar
 from rich.console import Console
 
 from pdmd.errors import visible
-from pdmd.io.terminal import UNWRAPPED_WIDTH, print_for_people
+from pdmd.io.terminal import print_for_people, width_for_tables
 
 from ...judging.checks import FAILED, NOT_MEASURED, UNDECIDED, Check, CheckedResult
 from . import findings, junit, markup
 from .findings import Findings
 
 Result = TypeVar("Result", bound=CheckedResult)
-FULL_WIDTH = 96  # characters of a terminal that has room for all columns
 #: With --fail-if-undecided, this check is added to the Markdown and the JUnit XML, so that they agree with the exit
 #: code.
 UNDECIDED_FAILS = Check("verdict", FAILED, "The verdict is undecided, which fails the job with --fail-if-undecided.")
@@ -36,8 +35,8 @@ UNDECIDED_FAILS = Check("verdict", FAILED, "The verdict is undecided, which fail
 class Medium(Enum):
     """Where people read the findings. A subclass of Reporter fits its text to the room that the medium has."""
 
-    NARROW_TERMINAL = auto()
     TERMINAL = auto()
+    PIPE = auto()  # or a file, such as the log of a CI job
     MARKDOWN = auto()
     PAGE = auto()
 
@@ -80,12 +79,10 @@ class Reporter(ABC, Generic[Result]):
         return []
 
     def show(self, console: Console | None = None) -> None:
-        """Print the findings. Output that goes to a pipe or a file is not wrapped, and ends with the `script_lines`."""
+        """Print the findings. In a pipe or a file, sentences are not wrapped, and the `script_lines` follow."""
         console = console or Console()
-        is_narrow = console.is_terminal and console.width < FULL_WIDTH
-        medium = Medium.NARROW_TERMINAL if is_narrow else Medium.TERMINAL
-        width = console.width if console.is_terminal else UNWRAPPED_WIDTH
-        print_for_people(findings.terminal(self.findings(medium), width), console)
+        medium = Medium.TERMINAL if console.is_terminal else Medium.PIPE
+        print_for_people(findings.terminal(self.findings(medium), width_for_tables(console)), console)
         if not console.is_terminal:
             for line in self.script_lines():
                 print(visible(line), file=console.file)

@@ -6,6 +6,7 @@ tradeoff_plot.py      the page's plots of what each model keeps against what it 
 markdown.py           report.md
 contact_sheet.py      the picture in report.md
 terminal.py           the tables in the terminal
+fitted_table.py       fits the table of several models into the terminal's width
 overview.py           the table of several models, which all three formats show
 summary.py            the first sentence of a single result's report
 visible_artefacts.py  the table of each model's artefacts

@@ -87,7 +87,7 @@ def markdown(saved: SavedResult, picture: Sequence[str]) -> str:
     artefacts = unpaired_table({saved.name: saved})
     lines = [f"# {escape(result.suite)}: {escape(result.model)}", ""]
     lines += [f"**{escape(summary(result))}**", ""]
-    lines += [table([result]), "", _legend_of_intervals(result), ""]
+    lines += [table([result]), "", *_legend_of_intervals([result]), ""]
     lines += _how_to_read(result)
     lines += _paragraphs(artefacts.ruined_lines())
     lines += _folded_artefacts(artefacts)
@@ -130,8 +130,12 @@ def _problems(result: Result) -> list[str]:
     return lines
 
 
-def _legend_of_intervals(result: Result) -> str:
-    return f"Brackets: 95 % confidence intervals over {result.units}."
+def _legend_of_intervals(results: Sequence[Result]) -> list[str]:
+    """Return a sentence on the intervals in `table`, or [] if there are too few samples for any."""
+    for result in results:
+        if any(metric.interval for metric in result.metrics):
+            return [f"Ranges are 95 % confidence intervals over {result.units}."]
+    return []
 
 
 def _how_to_read(result: Result) -> list[str]:
@@ -177,10 +181,11 @@ def joint(saved: Mapping[str, SavedResult], folder: Path, overview: Overview | N
     """
     results = [entry.result for entry in saved.values()]
     lines = [f"# {escape(results[0].suite)}", ""]
-    paragraphs = [table(results, list(saved)), _legend_of_intervals(results[0])]
+    paragraphs = [table(results, list(saved)), *_legend_of_intervals(results)]
     for label, entry in saved.items():
         if speed := entry.result.speed:
-            timing = f"timed {speed.breakdown()}" if overview else speed.in_detail()
+            is_in_overview = overview is not None and not speed.doubt
+            timing = f"timed {speed.breakdown()}" if is_in_overview else speed.in_detail()
             paragraphs.append(escape(f"{label}: {timing}"))
     all_metrics = "\n\n".join(paragraphs)
     if overview:

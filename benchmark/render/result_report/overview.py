@@ -9,19 +9,20 @@ A "head" is the heading of a column. Motion may have two columns: "mean motion" 
 "typical motion" is the geometric mean of the prompts' ratios, in which a slow clip counts as much as a fast one.
 
 `overview_of` in report.py fills an `Overview`. Markdown and the HTML page show all of it. The terminal leaves out the
-legend, and the columns that it has no room for.
+legend, and the columns that it has no room for. It keeps the "key" columns longest: those that decide a verdict, and
+those that answer the suite's question.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import chain
 
 from ...judging.checks import WORST_FIRST, word
 from ...judging.comparison import ShareOfBase
 from ...metrics.sets.jackknife import Estimate
-from ...metrics.table import DIS, TOPICS, title
+from ...metrics.table import DIS, SHARPNESS, TOPICS, title
 from ...results.saved import SavedResult
 from ...results.stored_user_metrics import spec_in, user_metrics_of
 from ...samples.matching.file_names import listed
@@ -33,14 +34,16 @@ from .visible_artefacts import ArtefactTable
 
 BASE = "base"  # in place of the base's verdict
 ABSENT = "–"  # a cell without a value
+UNRELIABLE = "unreliable"  # in place of a time
 STATUS_ORDER = *WORST_FIRST, ""  # a model has the status "" if the gates do not fit its result
 NFE, SECONDS, SPEEDUP = "NFE", "seconds", "speed-up"
+ACCURACY = "prompt accuracy"  # a topic
 #: The table first shows the metrics that the Phased DMD paper reports, and then one metric for each of these topics.
-FURTHER_TOPICS = "text", "camera", "prompt accuracy"
+FURTHER_TOPICS = "factors", "text", "camera", ACCURACY
 #: If a model fails on quality, a higher value in these topics does not count as a gain.
 RAISED_BY_ARTEFACTS = "motion", "diversity", "sharpness"
 FALSE_GAIN_LEGEND = "* Not a gain: the model fails on quality, and artefacts raise this value too."
-TYPICAL_LEGEND = '"Typical" gives each moving prompt the same weight (docs/compare.md).'
+TYPICAL_LEGEND = '"Typical" gives each moving prompt the same weight.'
 DISTANCE = "distance to the base"
 DISTANCE_LEGEND = "0 means that DINOv2 cannot tell the two models apart, and no gate judges it"
 
@@ -74,6 +77,8 @@ class ModelRow:
     to_base           with --same-seed, its PSNR, SSIM and LPIPS to the base's samples: (value, interval) by head
     has_answer        whether an `Answer` above the table gives the reason for its verdict
     evidence          the prompt whose samples best illustrate that answer, as {the prompt's id: the reason to show it}
+    key_metrics       the metrics that decide its verdict, or answer the suite's question
+    key_topics        the topics in `kept` that belong to these metrics
     """
 
     label: str
@@ -89,6 +94,8 @@ class ModelRow:
     to_base: Mapping[str, tuple[str, str]] = field(default_factory=dict)
     has_answer: bool = False
     evidence: Mapping[str, str] = field(default_factory=dict)
+    key_metrics: Collection[str] = ()
+    key_topics: Collection[str] = ()
 
     @property
     def caveats(self) -> list[str]:
@@ -122,19 +129,16 @@ class ModelRow:
             text += interval.format(ends.replace("\xa0%", ""))  # only the mean shows the per cent sign
         return text.replace("\xa0", " ")
 
-    def cost_cells(self) -> list[str]:
-        """Return the cells of the NFE, the seconds and the speed-up. A question mark follows an unreliable figure."""
+    def cost_cells(self) -> dict[str, str]:
+        """Return the cells of the NFE, the seconds and the speed-up, by head. UNRELIABLE replaces a doubtful time."""
+        cells = dict.fromkeys((NFE, SECONDS, SPEEDUP), ABSENT)
         if self.speed is None:
-            return [ABSENT] * 3
-        seconds = rounded(self.speed.seconds)
-        if self.speed.doubt:
-            seconds += "?"
-        speedup = ABSENT
+            return cells
+        cells[NFE] = str(self.speed.network_calls or ABSENT)
+        cells[SECONDS] = UNRELIABLE if self.speed.doubt else rounded(self.speed.seconds)
         if self.speedup and self.speedup.end_to_end is not None:
-            speedup = rounded(self.speedup.end_to_end) + "x"
-            if self.speedup.doubt:
-                speedup += "?"
-        return [str(self.speed.network_calls or ABSENT), seconds, speedup]
+            cells[SPEEDUP] = UNRELIABLE if self.speedup.doubt else f"{rounded(self.speedup.end_to_end)}x"
+        return cells
 
 
 @dataclass(frozen=True)
@@ -152,7 +156,7 @@ class Overview:
     advice        what to do next, below the notes
     gates         the user's file of gates; empty if the verdicts come from the default gates
     script_lines  lines with fixed words that users' scripts search the output for; a terminal does not show them
-    intervals     sentences for the legend, on the confidence level and the tails of the intervals
+    intervals     sentences for the legend, on the confidence level of the intervals
     """
 
     rows: Sequence[ModelRow]
@@ -171,13 +175,27 @@ class Overview:
 
     @property
     def topics(self) -> list[str]:
-        """The topics in which any model has a share of the base."""
-        return _each_once(row.kept for row in self.rows)
+        """The topics that have a column of shares.
+
+        The base's prompt accuracy is usually close to 1, so a share would repeat the column of means. That share only
+        gets a column if it decides a verdict.
+        """
+        topics = _each_once(row.kept for row in self.rows)
+        return [topic for topic in topics if topic != ACCURACY or topic in self.key_topics]
+
+    @property
+    def key_topics(self) -> list[str]:
+        """The topics that decide any model's verdict, or answer the suite's question."""
+        return _each_once(row.key_topics for row in self.rows)
 
     @property
     def cost_head(self) -> list[str]:
-        """The heads of `ModelRow.cost_cells`; none if no model was timed, as with folders of media."""
-        return [NFE, SECONDS, SPEEDUP] if any(row.speed for row in self.rows) else []
+        """The heads of those `ModelRow.cost_cells` in which any model has a number. Folders of media have none."""
+        heads = []
+        for head in NFE, SECONDS, SPEEDUP:
+            if any(row.cost_cells()[head] not in (ABSENT, UNRELIABLE) for row in self.rows):
+                heads.append(head)
+        return heads
 
     @property
     def metrics(self) -> dict[str, str]:
@@ -188,6 +206,7 @@ class Overview:
         1. The metrics of the Phased DMD paper. If the base lacks one, a similar metric from STAND_INS takes its column.
         2. One metric for each of FURTHER_TOPICS, if the base has any.
         3. The user's own metrics.
+        4. Any other metric that decides a verdict. Sharpness is the exception, since only its share means something.
 
         If that gives no column at all, the base's first metric is shown.
         """
@@ -208,6 +227,10 @@ class Overview:
                 heads[metric.name] = title(metric.name)
         for row in self.rows:
             heads |= {name: title(name) for name in user_metrics_of(row.saved.result)}
+        key_metrics = _each_once(row.key_metrics for row in self.rows)
+        for metric in result.metrics:
+            if metric.name in key_metrics and metric.name != SHARPNESS:
+                heads.setdefault(metric.name, title(metric.name))
         return heads or {metric.name: title(metric.name) for metric in result.metrics[:1]}
 
     @property
@@ -243,8 +266,7 @@ class Overview:
         cells = [row.label]
         if self.prompts_head:
             cells.append(str(row.saved.result.expected))
-        if self.cost_head:
-            cells += row.cost_cells()
+        cells += [row.cost_cells()[head] for head in self.cost_head]
         cells += [row.value_cell(name, mean_interval) for name in self.metrics]
         cells += [self._share_cell(row, topic, interval) for topic in self.topics]
         if self.distance_head:
@@ -316,12 +338,16 @@ class Overview:
         return list(dict.fromkeys(row.speed.doubt for row in self.rows if row.speed and row.speed.doubt))
 
     @property
+    def about_times(self) -> str:
+        """A sentence on why the table lacks times that were measured, or "" if it has them all."""
+        return f"Unreliable times are left out: {' and '.join(self.doubts)}." if self.doubts else ""
+
+    @property
     def legend(self) -> list[str]:
         """The paragraphs that explain the table: its footnotes, its columns, and which of its times are unreliable."""
         paragraphs = [*self.footnotes, " ".join(self._column_explanations())]
         if self.doubts:
-            reasons = " and ".join(self.doubts)
-            paragraphs.append(f"? Unsure: {reasons}. Repeat the benchmark on an idle machine to time it again.")
+            paragraphs.append(f"{self.about_times} Repeat the benchmark on an idle machine to time it again.")
         return paragraphs
 
     def _column_explanations(self) -> list[str]:
@@ -344,11 +370,13 @@ class Overview:
             sentences.append(f"{', '.join(self.to_base_head)}: each sample against the base's from the same seed.")
         gates = f"the gates {self.gates}" if self.gates else "the default gates"
         sentences.append(f"Verdicts are those of {gates}.")
+        if SECONDS not in self.cost_head:
+            return sentences
         conditions = {row.speed.conditions for row in self.rows if row.speed}
         if len(conditions) == 1:
             (shared_conditions,) = conditions
             sentences.append(f"Seconds are for one sample, from prompt to pixels, on {shared_conditions}.")
-        elif conditions:
+        else:
             sentences.append("Seconds are for one sample, from prompt to pixels.")
         return sentences
 

@@ -12,27 +12,25 @@ An overview is printed in this order:
 3. the notes, which here means all further lines of facts below the table (`_notes`);
 4. the advice, and the path of the report.
 
-A terminal is narrow and short, so columns and remarks are dropped until the output fits. Output to a pipe or a file,
-such as a CI log, is complete. `visible` escapes the control characters in a text.
+A terminal is short, so remarks are dropped until the output fits. Output to a pipe or a file, such as a CI log, has all
+remarks. fitted_table.py fits the table to the width. `visible` escapes the control characters in a text.
 """
 
 from __future__ import annotations
 
 import math
-import textwrap
-from collections.abc import Iterator, Mapping, Sequence
-from itertools import chain
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from rich import box
-from rich.cells import cell_len
 from rich.console import Console, Group, RenderableType
+from rich.constrain import Constrain
 from rich.segment import Segment
 from rich.table import Table
 from rich.text import Text
 
 from pdmd.errors import visible
-from pdmd.io.terminal import print_for_people, show
+from pdmd.io.terminal import print_for_people, show, width_for_tables
 
 from ...judging.checks import FAILED
 from ...metrics.table import title
@@ -40,17 +38,16 @@ from ...results.saved import with_rows
 from ...results.schema import NOT_AVERAGED, Result, load
 from ..formats.charts import figure
 from ..formats.findings import bullets, with_commands
-from .overview import SECONDS, SPEEDUP, Overview
+from .fitted_table import FittedTable, fitted_table
+from .overview import Overview
 from .paper import how_to_run, not_run
 from .summary import blank_note, counted, summary
 from .visible_artefacts import unpaired_table
 
 MAX_NAMED_SAMPLES = 3  # how many of the samples without a value are listed by name
-MAX_LINES = 14  # the height of the overview of a base and one student, at 80 columns
-COLUMN_GAP = 2  # characters
+MAX_LINES = 18  # the height of the overview of a base and one student, at 80 columns
 MAX_WRAPPED_REMARKS = 2  # below the table; if there are more, each is cut to one line to save height
 ONLY_REPORTS = "This command only reports. To fail a CI job, use pdmd compare."
-VERDICT_STYLES = {"passed": "green", "FAILED": "bold red", "undecided": "yellow"}
 
 
 def show_answers(answers: Sequence[str]) -> None:
@@ -62,14 +59,17 @@ def show_result(result: Result, path: Path) -> None:
     """Print one result's table of metrics, and then its artefacts, left-out samples and speed. `path` is its
     result.json."""
     table = Table(box=box.SIMPLE, padding=(0, 1, 0, 0), title_justify="left")
-    for name in ("metric", "mean", "95 % interval", f"n of {result.planned}"):
+    has_intervals = any(metric.interval for metric in result.metrics)
+    heads = ["metric", "mean", "95 % interval"] if has_intervals else ["metric", "mean"]
+    for name in (*heads, f"n of {result.planned}"):
         table.add_column(name, overflow="fold", justify="left" if name == "metric" else "right")
     for metric in result.metrics:
-        interval = "–"
+        cells = [figure(metric.value, metric.unit)]
         if metric.interval:
-            low, high = (figure(end, metric.unit) for end in (metric.interval.low, metric.interval.high))
-            interval = f"{low} to {high}"
-        table.add_row(Text(visible(title(metric.name))), figure(metric.value, metric.unit), interval, str(metric.n))
+            cells.append(f"{figure(metric.interval.low, metric.unit)} to {figure(metric.interval.high, metric.unit)}")
+        elif has_intervals:
+            cells.append("–")
+        table.add_row(Text(visible(title(metric.name))), *cells, str(metric.n))
         if note := blank_note(metric):
             table.add_row(Text(f"  {visible(note)}", "yellow"))
     artefacts = unpaired_table({result.model: with_rows(path, result)})
@@ -78,7 +78,9 @@ def show_result(result: Result, path: Path) -> None:
     lines += [Text(visible(line)) for line in left_out(result, path)]
     if result.speed:
         lines.append(Text(visible(f"Timed {result.speed.breakdown()}")))
-    print_for_people(Group(Text(f"{result.suite}: {visible(result.model)}", "bold"), table, *lines))
+    console = Console()
+    heading = Text(f"{result.suite}: {visible(result.model)}", "bold")
+    print_for_people(Group(heading, Constrain(table, width_for_tables(console)), *lines), console)
 
 
 def show_results(paths: Sequence[Path], overview: Overview | None, out: Path, advice: str = "") -> None:
@@ -109,14 +111,15 @@ def show_overview(
 ) -> None:
     """Print the verdicts with their remarks, the table of several models, the advice, and the path of the `report`.
 
-    A pipe or a file gets everything. A terminal gets less, in two ways:
+    A pipe or a file gets all sentences. A terminal gets less, in two ways:
 
     - `hints` are advice of less importance. Only the first is shown, and only if the overview has no advice of its own.
-    - The output for one student is cut to MAX_LINES by dropping notes and remarks, provided that a report has them all.
+    - The output for one student is cut to MAX_LINES by dropping notes and remarks, which the report has too.
     """
     console = console or Console()
     verdict_remarks = [list(answer.remarks) for answer in overview.answers]
     notes = _notes(overview)
+    table = fitted_table(overview, width_for_tables(console))
     if console.is_terminal:
         advice = list(overview.advice or hints[:1])
     else:
@@ -129,14 +132,14 @@ def show_overview(
     def screen(dropped: int) -> Group:
         """Lay out the output with the remarks and notes that are left, after `dropped` of them were removed."""
         parts = _verdicts(overview, verdict_remarks)
-        parts += [*_captioned_table(overview, console), *notes, *map(with_commands, advice)]
-        if report:
-            parts.append(_report_line(report, dropped))
+        parts += [*_with_caption(table, overview), *notes, *map(with_commands, advice)]
+        if line := _report_line(report, table.dropped_columns, dropped):
+            parts.append(Text(line, no_wrap=True, overflow="ignore"))
         return Group(*parts)
 
     dropped = 0
     has_one_student = len(overview.rows) == 2
-    if console.is_terminal and report is not None and has_one_student:
+    if console.is_terminal and has_one_student:
         while (notes or verdict_remarks[0]) and _height(screen(dropped), console) > MAX_LINES:
             if notes:  # the notes below the table go first, and then the remarks on the student's verdict
                 notes.pop()
@@ -156,13 +159,13 @@ def _verdicts(overview: Overview, remarks: Sequence[Sequence[str]]) -> list[Rend
     return parts
 
 
-def _report_line(report: Path, dropped: int) -> Text:
-    """Return the line that names the report, and says how many remarks were `dropped` from the screen."""
-    line = f"report: {visible(report)} and report.md"
-    if dropped:
-        noun = "remarks" if dropped > 1 else "remark"
-        line += f", with {dropped} more {noun}"
-    return Text(line, no_wrap=True, overflow="ignore")
+def _report_line(report: Path | None, dropped_columns: int, dropped_remarks: int) -> str:
+    """Return the line that names the `report`, and says what it has that was dropped from the screen. It may be ""."""
+    dropped = {"more columns": dropped_columns, "more remarks": dropped_remarks}
+    more = " and ".join(counted(count, noun) for noun, count in dropped.items() if count)
+    if report is None:  # the caller prints the paths
+        return f"The report has {more}." if more else ""
+    return f"report: {visible(report)} and report.md" + (f", with {more}" if more else "")
 
 
 def _height(screen: Group, console: Console) -> int:
@@ -175,26 +178,21 @@ def _height(screen: Group, console: Console) -> int:
     return sum(math.ceil(Segment.get_line_length(line) / width) or 1 for line in lines)
 
 
-def _captioned_table(overview: Overview, console: Console) -> list[RenderableType]:
-    """Return the table of models between its caption and its footnotes.
-
-    In a cell, ? marks an unreliable time, and * marks a gain that artefacts may have caused. Each mark is only
-    explained if a column that is shown has it.
-    """
+def _with_caption(table: FittedTable, overview: Overview) -> list[RenderableType]:
+    """Return the table of models between its caption and its footnotes, which only explain what the table shows."""
     base = overview.base.saved.result
-    columns = _columns_for(console, overview)
-    cells = list(chain.from_iterable(columns.values()))
-    doubt = " (? marks an unreliable time)" if any(cell.endswith("?") for cell in cells) else ""
-    caption = Text(visible(f"{base.suite}: {counted(base.planned, base.units)}{doubt}"), "dim")
-    footnotes = overview.footnotes if any("%*" in cell for cell in cells) else []
-    return [Text(), caption, _overview_table(columns), *map(Text, footnotes)]
+    caption = f"{base.suite}: {counted(base.planned, base.units)}"
+    if table.has_intervals:
+        caption += ". Ranges are confidence intervals."
+    footnotes = overview.footnotes if table.has_false_gain else []
+    return [Text(), Text(visible(caption), "dim"), table.renderable(), *map(Text, footnotes)]
 
 
 def _notes(overview: Overview) -> list[Text]:
     """Return the lines below the table, the most important first.
 
     These are the `caveats` that make a mean doubtful, a line of details for each model (`overview.remarks`), the
-    samples that are left out of the means, and the overview's other `notes`.
+    samples that are left out of the means, the overview's other `notes`, and why times are missing.
     """
     notes = [Text(visible(line), "yellow") for line in overview.caveats]
     one_line_each = len(overview.remarks) > MAX_WRAPPED_REMARKS
@@ -202,86 +200,10 @@ def _notes(overview: Overview) -> list[Text]:
         notes.append(Text(visible(remark), no_wrap=one_line_each, overflow="ellipsis" if one_line_each else None))
     for row in overview.rows:
         notes += [Text(visible(f"{row.label}: {line}")) for line in left_out(row.saved.result, row.saved.path)]
-    return notes + [Text(visible(note)) for note in overview.notes]
-
-
-def _columns_for(console: Console, overview: Overview) -> dict[str, list[str]]:
-    """Return the table's columns, as lists of cells by head. A narrow terminal first loses the intervals, and then
-    whole columns."""
-    columns = _columns(overview)
-    if console.is_terminal:
-        if _table_width(_widths(columns)) > console.width:
-            columns = _columns(overview, interval="")
-        columns = _columns_that_fit(columns, console.width, _least_needed_first(overview, columns))
-    return columns
-
-
-def _overview_table(columns: Mapping[str, list[str]]) -> Table:
-    table = Table(box=box.SIMPLE_HEAD, padding=(0, 1, 0, 0), pad_edge=False, show_edge=False)
-    for head in columns:
-        table.add_column(Text(head), justify="left" if head in ("model", "verdict") else "right", overflow="fold")
-    for *cells, verdict in zip(*columns.values(), strict=True):
-        table.add_row(*map(Text, cells), Text(verdict, VERDICT_STYLES.get(verdict, "")))
-    return table
-
-
-def _columns(overview: Overview, interval: str = " ({})") -> dict[str, list[str]]:
-    """Return all columns, as lists of cells by head. `interval` is the format string of an interval after its value."""
-    rows = [overview.cells(row, interval) for row in overview.rows]
-    columns = {}
-    for head, *cells in zip(overview.head, *rows, strict=True):
-        columns[visible(head)] = [visible(cell) for cell in cells]
-    return columns
-
-
-def _least_needed_first(overview: Overview, columns: Mapping[str, list[str]]) -> list[str]:
-    """Return the heads of the columns that a narrow terminal may drop, in the order of dropping them.
-
-    Costs go before the topics' shares. The first share column is about the suite's own topic, such as motion, so it
-    outlasts the other shares. The share of sharpness stays longer still, because no other column shows sharpness. The
-    prompt accuracy goes early if all models have the same, and late otherwise.
-
-    A head may be listed twice, or be absent from the table; `_columns_that_fit` skips such entries.
-    """
-    accuracy, sharpness = "prompt accuracy", "sharpness kept"
-    shares = [head for head in overview.shares_head if head != sharpness]
-    main_share, other_shares = shares[:1], shares[1:]
-    heads = [f"{accuracy} kept", SECONDS]
-    all_equally_accurate = len(set(columns.get(accuracy, ()))) == 1
-    if all_equally_accurate:
-        heads.append(accuracy)
-    heads += [SPEEDUP, *overview.distance_head, *reversed(other_shares), accuracy, *main_share, sharpness]
-    # --same-seed adds the columns `to_base_head`, such as PSNR. They matter more than the metrics' means.
-    if overview.to_base_head:
-        heads += reversed(overview.metrics.values())
-    return heads
-
-
-def _widths(columns: Mapping[str, list[str]]) -> dict[str, int]:
-    """Return the width that each column needs if its head is wrapped between words, by head."""
-    return {head: max(map(cell_len, [*head.split(), *cells])) for head, cells in columns.items()}
-
-
-def _table_width(widths: Mapping[str, int]) -> int:
-    return sum(widths.values()) + COLUMN_GAP * (len(widths) - 1)
-
-
-def _columns_that_fit(columns: Mapping[str, list[str]], width: int, optional: Sequence[str]) -> dict[str, list[str]]:
-    """Return the columns that fit into a terminal of this `width`, by their wrapped heads.
-
-    The `optional` columns are dropped in their order until the table fits. If it is still too wide, the models' names
-    are wrapped too.
-    """
-    widths = _widths(columns)
-    excess = _table_width(widths) - width
-    for head in optional:
-        if excess > 0 and head in widths:
-            excess -= widths.pop(head) + COLUMN_GAP
-    fitted = {textwrap.fill(head, column_width): columns[head] for head, column_width in widths.items()}
-    if excess > 0:
-        room = max(len("model"), widths["model"] - excess)
-        fitted["model"] = [textwrap.fill(label, room) for label in columns["model"]]  # at hyphens, if there are any
-    return fitted
+    notes += [Text(visible(note)) for note in overview.notes]
+    if overview.about_times:
+        notes.append(Text(overview.about_times, "dim"))
+    return notes
 
 
 def left_out(result: Result, path: Path) -> Iterator[str]:

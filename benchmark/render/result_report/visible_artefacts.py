@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from itertools import compress
+from itertools import compress, product
 
 from ...artefacts.detectors import Samples
 from ...artefacts.faults import FAULTS, TOTAL_FAILURES, detectors, find_artefacts
@@ -84,31 +84,60 @@ class ArtefactTable:
     def legend(self) -> str:
         if len(self.columns) == 1:
             return "Good models have some artefacts too. Only a comparison with a base judges these counts."
-        return (
-            "Good models have some artefacts too, so only a clear rise over the base fails. "
-            "A comparison only counts the samples that have a partner. "
-            f"{NOT_COUNTED} means not counted: artefacts such as blur are only counted if they rise over the base."
-        )
+        sentences = [
+            "Good models have some artefacts too, so only a clear rise over the base fails.",
+            "A comparison only counts the samples that have a partner.",
+        ]
+        cells = list(product(self.columns, self.artefacts))
+        if any(self._other_count_in_base(label, artefact) is not None for label, artefact in cells):
+            sentences.append(
+                '"Base:" gives the count that this model was judged against. It differs from the base\'s column, '
+                "because it depends on the partners."
+            )
+        if any(self.cell(label, artefact) == NOT_COUNTED for label, artefact in cells):
+            sentences.append(
+                f"{NOT_COUNTED} means not counted: artefacts such as blur are only counted if they rise over the base."
+            )
+        return " ".join(sentences)
 
     def cell(self, label: str, artefact: str) -> str:
-        """Return the text of a cell, such as "31 of 220" or "31 of 220 (base: 4): FAILED".
-
-        The base's own column counts all its samples, each by itself. A student's comparison may find another count for
-        the base, because it has fewer prompts, or detects the artefact relative to a partner. That is the count which
-        the student was judged against, so the cell adds it as "(base: 4)".
-        """
-        count = self.columns[label].get(artefact)
+        """Return the text of a cell, such as "31 of 220" or "31 of 220 (base: 4): FAILED"."""
+        is_base = label == next(iter(self.columns))
+        count = self._base_cell(artefact) if is_base else self.columns[label].get(artefact)
         if count is None:
             return NOT_COUNTED
         text = f"{count.affected} of {count.total}"
         if count.in_pairs:
             text += f" (compared: {count.in_pairs.affected} of {count.in_pairs.total})"
-        base_column = next(iter(self.columns.values()))
-        base_cell = base_column.get(artefact)
-        base_cell_agrees = base_cell is not None and base_cell.affected == count.in_base
-        if count.in_base is not None and not base_cell_agrees:
-            text += f" (base: {count.in_base})"
+        in_base = self._other_count_in_base(label, artefact)
+        if in_base is not None:
+            text += f" (base: {in_base})"
         return f"{text}: FAILED" if count.failed else text
+
+    def _base_cell(self, artefact: str) -> ModelCount | None:
+        """Return the count that the base's column shows, usually the one that the students were judged against.
+
+        That count can differ between students, because a comparison may have fewer prompts, or detect the artefact
+        relative to a partner. The column then counts all the base's samples, each by itself. It also does so for ruined
+        samples, which the report lists by name.
+        """
+        base_column, *student_columns = self.columns.values()
+        alone = base_column.get(artefact)
+        if alone and self.is_ruin(alone):
+            return alone
+        judged = []
+        for column in student_columns:
+            count = column.get(artefact)
+            if count and count.in_base is not None:
+                judged.append(ModelCount(count.name, count.in_base, count.total))
+        return judged[0] if len(set(judged)) == 1 else alone
+
+    def _other_count_in_base(self, label: str, artefact: str) -> int | None:
+        """Return the base's count that a student was judged against, or None if the base's column shows that count."""
+        count, base_cell = self.columns[label].get(artefact), self._base_cell(artefact)
+        if count is None or (base_cell and base_cell.affected == count.in_base):
+            return None
+        return count.in_base
 
     def is_ruin(self, count: ModelCount) -> bool:
         """Return whether this is a count of ruined samples: blank, pure noise or frozen.

@@ -9,6 +9,7 @@ key_numbers.py    words the number that the headline quotes
 words.py          a sentence for each metric, the notes below the table, and the format of numbers
 sampler_notes.py  says whether the two models were sampled with different settings
 shares_kept.py    what a student keeps of its base, such as 93 % of the motion
+key_rows.py       which rows of the main table decide the verdict, or answer the suite's question
 tables.py         the rows and legends of the tables
 next_step.py      the line that says what to do next
 remedies.py       what to change in training after a failure

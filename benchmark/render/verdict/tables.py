@@ -2,7 +2,8 @@
 
 comparison_reporter.py and comparison.html.j2 lay out three tables from them:
 
-- The main table has the columns HEAD. It consists of `check_rows`, `table_rows` and `speed_rows`, and has a `legend`.
+- The main table has the columns HEAD. Its `main_rows` consist of `check_rows`, `table_rows` and `speed_rows`, and it
+  has a `legend`.
 - The table of gates has the columns GATE_HEAD. Its `gate_rows` say how large a loss each gate could have caught.
 - `origins` lists where the two results come from, and how each interval was computed.
 
@@ -23,6 +24,8 @@ interval, which may become a TableRow. Most metrics have one ChangeRow, without 
 
 from __future__ import annotations
 
+from collections import Counter
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from ...judging.artefact_counts import ArtefactCount
@@ -35,7 +38,9 @@ from ...metrics.table import title
 from ...samples.speed import SPEED, rounded
 from ...stats import Interval
 from ..result_report.overview import NFE, TYPICAL_LEGEND
+from ..result_report.summary import counted
 from .key_numbers import is_from_contrast
+from .key_rows import decides, key_metrics
 from .words import (
     DIGITS,
     amount,
@@ -44,6 +49,8 @@ from .words import (
     each_count_once,
     is_open_ended,
     number,
+    tone_changes,
+    tone_words,
     unchanged_words,
     with_gate,
     with_leading_row,
@@ -66,6 +73,7 @@ class TableRow:
     status        such as "passed"; empty without a gate
     counts        whether the status counts for the verdict; False for an undecided gate on a secondary metric
     is_geometric  whether the means are geometric
+    is_key        whether it decides the verdict, answers the suite's question, or shows a large change of tone
     """
 
     title: str
@@ -77,6 +85,7 @@ class TableRow:
     status: str = ""
     counts: bool = True
     is_geometric: bool = False
+    is_key: bool = False
 
     @property
     def is_open_ended(self) -> bool:
@@ -104,24 +113,34 @@ class TableRow:
 
 @dataclass(frozen=True)
 class CheckRow:
-    """A row of the main table without an interval. `cells` has the text for each column of HEAD."""
+    """A row of the main table without an interval. `cells` has the text for each column of HEAD, and `is_key` says
+    whether the row decides the verdict."""
 
     cells: list[str]
     status: str
+    is_key: bool = False
 
 
 # The main table.
 
 
+def main_rows(comparison: Comparison) -> list[CheckRow | TableRow]:
+    """Return all rows of the main table: the checks that block a pass, the metrics, and the speed."""
+    return [*check_rows(comparison), *table_rows(comparison), *speed_rows(comparison)]
+
+
 def table_rows(comparison: Comparison) -> list[TableRow]:
     """Return the rows of the metrics, followed by the rows of tone: contrast, colour and brightness."""
     outcomes = {outcome.metric: outcome for outcome in comparison.outcomes}
+    keys = key_metrics(comparison)
     rows = []
     for change in filter(has_row, comparison.changes):
         outcome = outcomes.get(change.metric)
-        rows += [_table_row(change, row, outcome) for row in _rows_to_show(change, outcome)]
+        for row in _rows_to_show(change, outcome):
+            rows.append(replace(_table_row(change, row, outcome), is_key=change.metric in keys))
+    large_changes = tone_changes(comparison)
     for tone in comparison.tone:
-        rows.append(_tone_row(tone))
+        rows.append(replace(_tone_row(tone), is_key=tone_words(tone) in large_changes))
     return rows
 
 
@@ -216,7 +235,7 @@ def check_rows(comparison: Comparison) -> list[CheckRow]:
             values = ["", "", "see above"]
         if check.since_first:
             name += ", since the first baseline"
-        rows.append(CheckRow([name, *values, "", word(check.status)], check.status))
+        rows.append(CheckRow([name, *values, "", word(check.status)], check.status, decides(check, comparison)))
     return rows
 
 
@@ -240,52 +259,56 @@ def speed_rows(comparison: Comparison) -> list[CheckRow]:
     return rows
 
 
-def legend(comparison: Comparison, has_means: bool = True) -> str:
-    """Explain how to read the main table. `has_means` is False if the table is shown without its columns of means."""
+def rows_in_words(rows: Sequence[CheckRow | TableRow]) -> str:
+    """Count the rows that a report leaves out, as in "5 more rows (3 passed, 2 without a verdict)"."""
+    kinds = []
+    for row in rows:
+        is_secondary = isinstance(row, TableRow) and not row.counts
+        kinds.append("secondary" if is_secondary else row.status or "without a verdict")
+    counts = ", ".join(f"{count} {kind}" for kind, count in sorted(Counter(kinds).items()))
+    return f"{counted(len(rows), 'more rows')} ({counts})"
+
+
+def legend(comparison: Comparison, rows: Sequence[CheckRow | TableRow], has_means: bool = True) -> str:
+    """Explain how to read these rows of the main table. `has_means` is False if their means are not shown."""
+    metric_rows = [row for row in rows if isinstance(row, TableRow)]
     sentences = [about_intervals(comparison)]
-    rows = table_rows(comparison)
-    has_typical_row = any(row.means is None for row in rows)
-    if has_typical_row:
+    if any(row.interval and row.allowed is not None for row in metric_rows):
+        sentences.append(_rule_of_gates(comparison))
+    if any(row.means is None for row in metric_rows):
         sentences.append(TYPICAL_LEGEND)
-    if ungated := [row for row in rows if row.allowed is None]:
-        intervals = [row.interval for row in ungated if row.interval]
-        level = f", and have {100 * intervals[0].level:.3g} % intervals" if intervals else ""
-        sentences.append(f"Rows without a verdict never fail{level}.")
-    if not all(outcome.counts for outcome in comparison.outcomes):
-        sentences.append(f"{NOT_COUNTED} Not counted in the verdict: a secondary metric without a proven loss.")
-    if comparison.speedup and comparison.speedup.doubt:
+    if ungated := [row.interval for row in metric_rows if row.interval and row.allowed is None]:
+        sentences.append(f"Rows without a verdict never fail, and have {100 * ungated[0].level:.3g} % intervals.")
+    if not all(row.counts for row in metric_rows):
+        sentences.append(f"{NOT_COUNTED} This secondary metric shows no clear loss, so it does not affect the verdict.")
+    shows_speed = any(row in rows for row in speed_rows(comparison))
+    if shows_speed and comparison.speedup and comparison.speedup.doubt:
         sentences.append(f"The timing is unreliable: {comparison.speedup.doubt}.")
-    if has_means and any(row.is_geometric for row in rows):
-        sentences.append(f"{GEOMETRIC} Geometric mean; the report of one model has the arithmetic mean.")
+    if has_means and any(row.is_geometric for row in metric_rows):
+        sentences.append(f"{GEOMETRIC} Geometric mean.")
     return " ".join(sentences)
 
 
 def about_intervals(comparison: Comparison) -> str:
-    """Return a sentence on the confidence level of the gates' intervals, and on their tails if these are unequal.
-
-    A 94 % interval misses the truth with a chance of 6 %, and its two tails need not share that equally. There may be
-    a chance of 1 % that the student is better than the interval says (the good tail), and 5 % that it is worse (the bad
-    tail). All gates have the same level, so the sentence takes it from the first gate that has an interval.
-    """
+    """Return a sentence on the confidence level of the gates' intervals, which is the same for all gates."""
     prompt_count = max((change.n for change in comparison.changes), default=0)
     if prompt_count < MIN_PROMPTS:
         return f"An interval needs {MIN_PROMPTS} {comparison.units} or more."
-    intervals = f"confidence intervals over {prompt_count} {comparison.units}"
+    level = comparison.level  # if no gate has an interval
     for outcome in comparison.outcomes:
-        if not outcome.level:  # the gate has no interval
-            continue
-        if interval := outcome.rows[0].interval:
-            # `interval.level` is the confidence of the whole interval, 0.94 in the example. `outcome.level` is that of
-            # the one end that can fail the gate: the pessimistic end if it is non-inferior, else the optimistic end.
-            failing_tail, other_tail = 1 - outcome.level, outcome.level - interval.level
-            if outcome.require == NON_INFERIOR:
-                good_tail, bad_tail = other_tail, failing_tail
-            else:
-                good_tail, bad_tail = failing_tail, other_tail
-            good, bad = f"{100 * good_tail:.2g} %", f"{100 * bad_tail:.2g} %"
-            unequal = f", with unequal tails: {good} on the good side, {bad} on the bad" if good != bad else ""
-            return f"Brackets hold {100 * interval.level:.3g} % {intervals}{unequal}."
-    return f"Brackets hold {100 * comparison.level:g} % {intervals}."  # no gate has an interval
+        if outcome.level and outcome.rows[0].interval:
+            level = outcome.rows[0].interval.level
+            break
+    return f"Ranges are {100 * level:.3g} % confidence intervals over {prompt_count} {comparison.units}."
+
+
+def _rule_of_gates(comparison: Comparison) -> str:
+    """Return a sentence on how a gate's verdict follows from its interval."""
+    is_non_inferior = {outcome.require == NON_INFERIOR for outcome in comparison.outcomes if outcome.level}
+    ordinary = "A gate fails if its whole range is worse than the allowed change."
+    strict = "A non-inferior gate fails if any part of its range is worse than the allowed change."
+    rules = {False: ordinary, True: strict}
+    return " ".join(rules[kind] for kind in sorted(is_non_inferior))
 
 
 # The table of gates.

@@ -222,7 +222,7 @@ def test_a_prompt_that_is_all_black_in_the_base_is_not_judged() -> None:
 
 def test_no_line_below_the_headline_repeats_it() -> None:
     images("base", 0.3)
-    findings = ComparisonReporter(compare()).findings(Medium.TERMINAL)
+    findings = ComparisonReporter(compare()).findings(Medium.PIPE)
     assert FAULTS["bright"].description in findings.headline
     assert not any(FAULTS["bright"].description in line for line in findings.answers)
 

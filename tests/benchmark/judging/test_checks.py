@@ -47,7 +47,7 @@ def compared(change, gates: str = "", **settings: object):
 
 
 def verdicts_of_rows(comparison) -> dict[str, str]:
-    return {row[0]: row[-1] for row in ComparisonReporter(comparison).findings(Medium.NARROW_TERMINAL).rows}
+    return {row[0]: row[-1] for row in ComparisonReporter(comparison).findings(Medium.PIPE).rows}
 
 
 @pytest.mark.integration

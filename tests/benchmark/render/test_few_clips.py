@@ -101,15 +101,14 @@ def test_a_loss_of_mean_flow_opens_with_the_clip_that_lost_most_pixels() -> None
     assert not says(headline, wording.TRY_SEEDS)
 
 
-def test_the_typical_row_has_no_means_and_the_footer_has_both_tails() -> None:
+def test_the_typical_row_has_no_means_and_the_legend_has_the_level() -> None:
     """The means had a floor that depends on the other side, so one base showed other values for each student."""
     comparison = published("sfv-svd", "sfv")
     mean, typical, *_ = tables.table_rows(comparison)
     assert mean.cells[1] == f"{pdmd.results(comparison.results.base.path).optical_flow_dis.mean():.4g}"
     assert typical.cells[:3] == ["optical flow (DIS), typical", "", ""]
     rows = sum(len(outcome.rows) for outcome in comparison.outcomes)
-    assert says(tables.legend(comparison), wording.CONFIDENCE, percent=f"{95 - 5 / rows:.3g}")
-    assert says(tables.legend(comparison), wording.TAILS, good=f"{5 / rows:.2g}", bad=5)
+    assert says(tables.legend(comparison, [mean]), wording.CONFIDENCE, percent=f"{95 - 5 / rows:.3g}")
 
 
 def test_a_base_without_motion_gets_no_ratio() -> None:

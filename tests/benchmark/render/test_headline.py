@@ -130,7 +130,7 @@ def test_real_models_have_short_headlines_on_which_all_formats_agree(real) -> No
 @pytest.mark.integration
 def test_each_row_of_a_table_has_one_line_at_80_columns(real) -> None:
     for name, comparison in real.items():
-        lines, findings = screen(comparison), ComparisonReporter(comparison).findings(Medium.NARROW_TERMINAL)
+        lines, findings = screen(comparison), ComparisonReporter(comparison).findings(Medium.TERMINAL)
         first = next(number for number, line in enumerate(lines) if line.startswith("─")) + 1
         rows = lines[first : lines.index("", first)]
         assert len(rows) == len(findings.rows), name

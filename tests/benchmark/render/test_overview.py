@@ -1,4 +1,4 @@
-"""Several models share one table, with the verdicts of `pdmd compare`. It marks unreliable times."""
+"""Several models share one table, with the verdicts of `pdmd compare`. It leaves out unreliable times."""
 
 from __future__ import annotations
 
@@ -14,7 +14,8 @@ from rich.console import Console
 import pdmd
 from pdmd.benchmark.render.result_report import tradeoff_plot
 from pdmd.benchmark.render.result_report.featured_samples import ORDINARY
-from pdmd.benchmark.render.result_report.terminal import show_overview
+from pdmd.benchmark.render.result_report.overview import UNRELIABLE
+from pdmd.benchmark.render.result_report.terminal import MAX_LINES, show_overview
 from pdmd.benchmark.render.verdict.remedies import remedy
 from pdmd.benchmark.results.schema import load
 from pdmd.benchmark.samples.speed import Speed, Speedup, read_speed, speedup
@@ -127,13 +128,13 @@ def test_five_models_and_their_verdicts_leave_room_on_a_screen_of_80_by_24(resul
     table_and_below = lines[lines.index("") + 1 :]
     assert len(table_and_below) <= 24 - 5
     (row,) = [line.split() for line in lines if line.startswith("sprites-unguided-4-calls  ")]
-    assert row[1:3] == ["4", "20x?"]
+    assert row[1:3] == ["4", UNRELIABLE]
     assert row[-1] == "FAILED"
     assert sum(" FAILED: " in line for line in lines) == 4
 
 
 @pytest.mark.parametrize("motion", [0.5, 0.81, 1.0])
-def test_one_student_takes_at_most_14_lines_and_what_is_left_out_is_counted(results, tmp_path, motion: float) -> None:
+def test_one_student_fits_on_a_screen_and_what_is_left_out_is_counted(results, tmp_path, motion: float) -> None:
     overview = overview_of(results["teacher"], result(tmp_path / "a-student", 4, motion, 0.5, kind="student"))
     (answer,) = overview.answers
     remarks = [*answer.remarks, *(f"remark {number}" for number in range(9))]
@@ -141,20 +142,21 @@ def test_one_student_takes_at_most_14_lines_and_what_is_left_out_is_counted(resu
     crowded = replace(overview, answers=[replace(answer, remarks=remarks)])
     show_overview(crowded, console, ["Add --fetch."], Path("bench/report.html"))
     text = console.file.getvalue()
-    assert len(text.splitlines()) <= 14
+    assert len(text.splitlines()) <= MAX_LINES
     assert text.count(wording.WHAT_TO_DO) + text.count("Add --fetch.") == 1
     assert wording.OTHER_REMEDY in remedy("optical_flow_dis", overview.rows[1].saved.result)
     assert wording.OTHER_REMEDY not in text
-    left_out = len(remarks) + len(overview.remarks) - text.count("\n- ")
+    left_out = len(remarks) + len(overview.remarks) + 1 - text.count("\n- ")  # 1 is the note on its time
     assert text.endswith(wording.MORE_REMARKS.format(count=left_out) + "\n")
 
 
-def test_a_narrow_terminal_drops_columns_and_folds_names_but_cuts_no_value(results) -> None:
+def test_a_narrow_terminal_drops_columns_and_keeps_names_on_one_line_but_cuts_no_value(results) -> None:
     overview = overview_of(results["teacher"], results["euler-16"])
     values = " ".join(overview.rows[1].value_cell(name) for name in overview.metrics)
     wide, narrow = (" ".join(" ".join(screen(overview, width)).split()) for width in (160, 46))
     assert f"sprites-euler-16-calls 16 1.6 5x {values} 95 % (" in wide
-    assert f"sprites- 16 {values.rpartition(' ')[0]} passed euler-16-calls" in narrow  # all are equally accurate
+    assert "sprites-euler-16-calls 16 95 % passed" in narrow
+    assert says(narrow, wording.MORE_COLUMNS, count=5)
 
 
 def test_the_command_prints_the_table_that_its_reports_open_with(results, cli, capfd, tmp_path) -> None:
@@ -188,7 +190,8 @@ def test_models_are_plotted_at_their_time_and_share(results) -> None:
 def test_a_time_from_a_busy_machine_is_called_unreliable(results, tmp_path) -> None:
     """Under load a student with 20 times fewer calls was once said to be 31 times as fast."""
     overview = overview_of(results["teacher"], result(tmp_path / "busy", 4, waiting=0.5))
-    assert overview.cells(overview.rows[1])[2:4] == ["0.4?", "20x?"]
+    assert overview.cost_head == ["NFE", "seconds"]  # the only speed-up is unreliable
+    assert [overview.cells(row)[2] for row in overview.rows] == ["8", UNRELIABLE]
     assert overview.script_lines == [wording.FEWER_CALLS.format(model="busy", base="sprites", factor=20)]
     assert tradeoff_plot.plots(overview_of(results["teacher"], result(tmp_path / "slow", 4, 0.5, waiting=0.5))) == []
     assert says(overview.legend[-1], wording.UNRELIABLE_TIME, doubt=overview.rows[1].speed.doubt)
