@@ -53,8 +53,8 @@ class ComparisonReporter(Reporter[Comparison]):
     """Reports one comparison.
 
     fail_if_undecided  whether Markdown and JUnit XML say that an undecided verdict fails the job
-    has_page           whether the HTML page is written too. The printed output then omits details that the page shows
-                       and that do not change the answer
+    has_page           whether the HTML page is written too. Piped output then omits details that the page shows and
+                       that do not change the answer
     folder             the folder of the results, if the page is saved there and so may link to large clips. Without a
                        folder, the page is self-contained
     """
@@ -84,7 +84,7 @@ class ComparisonReporter(Reporter[Comparison]):
         """
         comparison = self.comparison
         in_terminal = medium == Medium.TERMINAL
-        is_brief = self.has_page and medium in (Medium.TERMINAL, Medium.PIPE)
+        is_brief = in_terminal or (medium == Medium.PIPE and self.has_page)
         headline = headline_of(comparison)
         answers = _answers_beside_the_table(comparison, headline, medium, is_brief or medium == Medium.PAGE)
         all_rows = tables.main_rows(comparison)

@@ -57,11 +57,11 @@ def test_a_terminal_has_the_deciding_rows_and_the_suites_own_and_counts_the_rest
 
 def test_the_legend_states_the_rule_of_the_gates_in_use(tmp_path) -> None:
     folders, gates = sides(tmp_path, {}), tmp_path / "gates.toml"
-    gates.write_text('[[gate]]\nmetric = "sharpness"\nmargin = 0.15\nrequire = "non-inferior"\n')
+    gates.write_text('[gate.sharpness]\nmargin = 0.15\nrequire = "non-inferior"\n')
     for file, rule in (None, wording.GATE_FAILS_IF), (gates, wording.STRICT_GATE_FAILS_IF):
         legend = ComparisonReporter(pdmd.compare(*folders, file)).findings(Medium.PIPE).legend
         assert rule in legend
-        assert legend.count("fails if") == 1
+        assert (wording.STRICT_GATE_FAILS_IF in legend) == (file is not None)
 
 
 @pytest.mark.parametrize("columns", [64, 80, 100])
