@@ -89,91 +89,249 @@ PYTHON_WORDS = {"True": True, "False": False, "None": None}
 
 @dataclass(frozen=True)
 class Config:
-    """Every setting of a run. None means that the method or the teacher decides. docs/settings.md is generated from the
-    comments: a heading on a line of its own, and a description beside each field."""
+    """Every setting of a run. None means that the method or the teacher decides.
 
-    # Start here
-    method: str = DEFAULT_METHOD  # [The methods, and each teacher's default](train.md).
-    teacher: str = "sprites"  # `sprites`, `sprites-i2v`, `pans`, `mixture`, a folder, a checkpoint or a hub id.
-    teacher_lora: str = ""  # LoRAs to merge, as files or `owner/name/FILE`, with commas; two for Wan2.2-A14B.
-    teacher_lora_strength: float = 1.0  # The LoRA scale of these files.
-    start_from: str = ""  # A student, run or checkpoint to [start the student from](train.md#continue-training).
-    seed: Annotated[int, Range(0, 2**62)] = 0  # Seed of the run.
-    # The method
-    steps: Steps = 4  # Sampling steps of the student; `dmd` always has one.
-    phases: Steps | None = None  # Number of phases: two by default for `phased`, one for `trajectory` and `path`.
-    points: Count | None = None  # Teacher evaluations per step (`trajectory`: 2, `path`: 3).
-    boundary: Count | None = None  # Steps of the first network. `phased` splits evenly; others get a second network.
-    shift: Positive = 5.0  # Time shift of the sampling steps; above 1 they move towards noise.
-    grid: tuple[float, ...] = ()  # Set by pdmd if [the teacher's scheduler](pipelines.md#noise-levels) fixes the steps.
-    sgts: bool | None = None  # Stop rollouts at a random step of the phase (`phased` only; on by default).
-    interval: Interval | None = None  # Range of t in a phase that ends at s: `nested` (s, 1) or `disjoint` (s, start).
-    target: Target | None = None  # The critic's target: `exact`, `x0`, or `naive`, which is biased.
-    weight: Weight | None = None  # Weight of the student's gradient: `paper`, or `normalised` as in DMD.
-    t_shift: Positive = 1.0  # Time shift of t in training; 1 is uniform, and recipes for Wan use 5 to 8.
-    t_floor: Share = 0.0  # Clamp t to at least this in early phases whose steps all start above it.
-    fake_samples: FakeSamples | None = None  # The critic learns from `stopped` or from `finished` rollouts.
-    fits: CountOr0 | None = None  # Critic updates per student update.
-    reuse_sample: bool | None = None  # The last critic update reuses the student's samples, which saves a rollout.
-    ema: Share | None = None  # Decay of the student's EMA, which is what gets exported; 0 turns it off.
-    # Networks
-    student: Training = "full"  # `full` fine-tuning of a copy of the teacher, or `lora` adapters.
-    student_rank: Count = 64  # LoRA rank of the student.
-    student_alpha: Positive = 8.0  # LoRA alpha of the student.
-    student_experts: bool = False  # Train a network for each of the teacher's experts; this sets `boundary`.
-    fake: Training = "full"  # `full` or `lora`, for the critic.
-    fake_rank: Count = 64  # LoRA rank of the critic.
-    fake_alpha: Positive = 8.0  # LoRA alpha of the critic.
-    fake_experts: bool = True  # Train a critic for each of the teacher's experts (Wan2.2-A14B has two).
-    # Length and batch
-    generator_steps: Count = 400  # Student updates in total, including the warm start.
-    early_steps: CountOr0 = 0  # Updates in each phase but the last; 0 splits them evenly.
-    phase_steps: tuple[CountOr0, ...] = ()  # The same as a list, with a number for each of these phases.
-    batch: Count = 16  # Samples per update, over all processes.
-    accumulate: Count = 1  # Micro-batches per batch (gradient accumulation).
-    context: Count = 1  # Processes that share the tokens of a sample (context parallelism).
-    # Warm start
-    warm_start: CountOr0 = 0  # Regression updates before a method with a critic: [why](train.md#warm-start).
-    warm_start_method: Regression = "path"  # Their method: `path` or `trajectory`.
-    warm_start_lr: Positive | None = None  # Their learning rate, which decays to zero; by default `lr`.
-    # Speed and memory
-    dtype: Precision = "float32"  # Precision of matrix products and frozen weights; `auto` picks the faster.
-    checkpointing: bool = False  # Gradient checkpointing: less memory, more time.
-    keep_attention: bool = False  # With `checkpointing`, keep attention's output: faster, but more memory.
-    offload: bool = False  # Offload activations to host memory.
-    compile: bool = False  # Compile the transformer's blocks with torch.compile.
-    attention: Literal["torch", "cudnn", "flash3"] = "torch"  # Attention backend: `torch`, `cudnn` or `flash3`.
-    tune: bool = True  # A long run chooses `attention`, `compile` and `keep_attention`, unless you set one.
-    device: str = "cpu"  # The torch device: `cpu`, `cuda`, `cuda:1`.
-    # Optimisers (AdamW)
-    lr: Positive = 1e-4  # The student's learning rate. Switching from `lora` to `full` divides the default by 10.
-    fake_lr: Positive = 1e-4  # The critic's learning rate. The default for `lora` is 10 times that for `full`.
-    lr_width: CountOr0 = 0  # LoRA learning rates are scaled by sqrt(this / the transformer's width); 0: not scaled.
-    fake_lr_width: CountOr0 | None = None  # The same for the critic alone; by default `lr_width`.
-    lr_decay: bool = False  # The student's learning rate warms up, then decays linearly to zero in each phase.
-    beta1: Share = 0.0  # Decay of Adam's first moment.
-    beta2: Share = 0.999  # Decay of Adam's second moment.
-    # The teacher's CFG
-    guidance: NotNegative | None = None  # The scale of classifier-free guidance (CFG); 1 turns it off.
-    guidance_2: NotNegative | None = None  # The same for the low-noise expert of Wan2.2; needs `guidance`.
-    negative_prompt: str | None = None  # What CFG steers away from.
-    # Data
-    sizes: tuple[str, ...] = ()  # [Sizes to train on](train.md#several-sizes), each HEIGHTxWIDTH; else the teacher's.
-    size_shares: tuple[Positive, ...] = ()  # Each size's share of the steps; equal by default.
-    frames: Annotated[int, Range(1, 10**4)] | None = None  # Frames of a clip; 1 trains a video model on images.
-    image_every: CountOr0 = 4  # Train every n-th step on single frames; 0: never.
-    image_fits: CountOr0 | None = None  # Critic updates in such a step; by default `fits`.
-    prompts: str = ""  # A file of prompts: [text, JSON or a table](train.md#prompts).
-    aspect_ratio: NotNegative = 0.0  # Width / height of [edited images](train.md#images); 0: that of the file's images.
-    prompt_count: Annotated[int, Range(1, 10**6)] = 2048  # Number of built-in prompts to use without a file.
-    embeddings: str = ""  # Cache for prompt embeddings; by default `~/.cache/pdmd/embeddings`.
-    pool: Samples = 512  # Cached outputs of earlier phases that a later phase starts from; 0: no cache.
-    pool_refresh: CountOr0 | None = None  # Updates between refills of the pool; 0: never. Default: a batch per update.
-    # Checkpoints and validation
-    checkpoint_every: Count = 50  # Updates between checkpoints.
-    keep: Count = 2  # Number of checkpoints to keep.
-    probe_every: CountOr0 = 30  # Updates between validations; 0: never.
-    stop_if_stuck: bool = True  # A long run stops early if its student [hardly learns](train.md#watch-a-run).
+    docs/settings.md is generated from the comments below. Each section has a heading between `==` and an introduction,
+    and each field has its description above it, after `#:`.
+    """
+
+    # == Start here ==
+    # These settings say what is distilled, and how. `--teacher` and `--method` set the first two.
+
+    #: The training method: `phased`, `sgts`, `few-step`, `stepwise`, `dmd`, `tdm`, `trajectory` or `path`. The [list of
+    #: methods](method.md) describes each.
+    method: str = DEFAULT_METHOD
+    #: The model to distil: a diffusers pipeline as a folder or a hub id, or a checkpoint file of SD 1.5 or SDXL. The
+    #: built-in teachers are `sprites`, `sprites-i2v`, `pans` and `mixture`.
+    teacher: str = "sprites"
+    #: A LoRA to merge into the teacher before training, so that you distil your fine-tune. Give a `.safetensors` file,
+    #: or `owner/name/FILE` on the hub. Separate several files with commas. Wan2.2-A14B takes a file for each of its two
+    #: transformers, with the high-noise file first.
+    teacher_lora: str = ""
+    #: The scale of the LoRAs in `teacher_lora`. For example, 0.5 applies half of their effect.
+    teacher_lora_strength: float = 1.0
+    #: Start the student from earlier weights instead of the teacher's weights. Give a run, a checkpoint or a student,
+    #: such as `runs/wan`. The optimiser and the critic start anew.
+    start_from: str = ""
+    #: The seed of all random numbers in training. Repeat a run with other seeds to see how much its outcome varies.
+    seed: Annotated[int, Range(0, 2**62)] = 0
+
+    # == The method ==
+    # These settings shape the student's steps and the loss. Most people change only `steps`. The other settings serve
+    # experiments with the method, and several apply only to some methods.
+
+    #: The number of steps in which the student makes a sample. The method `dmd` always has one step.
+    steps: Steps = 4
+    #: The number of phases into which the steps are split. Each phase gets an expert. `phased` has two phases by
+    #: default, and `trajectory` and `path` have one.
+    phases: Steps | None = None
+    #: How often a method without a critic evaluates the teacher within each of the student's steps. The default is 2
+    #: for `trajectory` and 3 for `path`.
+    points: Count | None = None
+    #: The number of steps that the first expert takes. For example, 1 splits four steps into one and three. By default,
+    #: `phased` splits the steps evenly. A method with one network, such as `sgts`, gets a second network for the
+    #: remaining steps.
+    boundary: Count | None = None
+    #: The time shift of the student's steps. With 1 the steps are evenly spaced, and a higher value moves them towards
+    #: high noise.
+    shift: Positive = 5.0
+    #: The noise levels of the student's steps. Leave it unset: pdmd fills it in for a teacher whose scheduler fixes the
+    #: levels, such as Stable Diffusion.
+    grid: tuple[float, ...] = ()
+    #: Whether `phased` uses stochastic gradient truncation (SGTS) within a phase, which it does by default. A rollout
+    #: then stops at a random step, and jumps to the end of the phase.
+    sgts: bool | None = None
+    #: The range of t at which a phase is trained. `nested` reaches from the phase's end up to pure noise, and is the
+    #: default of `phased`. `disjoint` reaches only up to the phase's start, and is the default of `tdm`.
+    interval: Interval | None = None
+    #: What the critic learns to predict. `exact` is Phased DMD's target, which is also correct for samples that are
+    #: still noisy. `x0` is the student's estimate of the clean sample, as in `tdm`. `naive` treats a noisy sample as
+    #: clean, which is biased and serves as an ablation.
+    target: Target | None = None
+    #: How the student's gradient is weighted. `normalised` divides each sample's gradient by the sample's distance from
+    #: the teacher's prediction, as in DMD. `paper` is the weight in the Phased DMD paper.
+    weight: Weight | None = None
+    #: The time shift of the noise levels t that are drawn in training. With 1 they are uniform, and a higher value
+    #: draws high noise more often. Public recipes for Wan use 5 to 8.
+    t_shift: Positive = 1.0
+    #: The lowest t for the early phases; 0 sets no limit. It applies to each phase before the last whose steps all
+    #: start above this value. On Wan2.2, it keeps the first phase within the range of the teacher's high-noise network.
+    t_floor: Share = 0.0
+    #: Which of the student's rollouts the critic learns from. `stopped` rollouts end at a random step, as in the
+    #: student's updates with SGTS. `finished` rollouts take all steps, as in sampling. The default is `stopped`.
+    fake_samples: FakeSamples | None = None
+    #: The number of critic updates for each student update. More updates help the critic to keep up with the student,
+    #: and take more time.
+    fits: CountOr0 | None = None
+    #: Whether the last critic update reuses the samples of the student's update, as in DMD2. That saves one rollout for
+    #: each update. It is off by default.
+    reuse_sample: bool | None = None
+    #: The decay of the exponential moving average (EMA) of the student's weights. The finished student has the averaged
+    #: weights. 0 turns the average off.
+    ema: Share | None = None
+
+    # == Networks ==
+    # The student and the critic both start as the teacher. Each can be trained fully or as a LoRA, which needs less
+    # memory. `--student` and `--fake` are short for the settings of the same names.
+
+    #: How the student is trained: `full` fine-tunes all weights, and `lora` trains a LoRA. Only a `lora` student can be
+    #: exported as LoRA files.
+    student: Training = "full"
+    #: The rank of the student's LoRA.
+    student_rank: Count = 64
+    #: The alpha of the student's LoRA. The LoRA's output is scaled by alpha / rank.
+    student_alpha: Positive = 8.0
+    #: For a teacher with several networks, such as Wan2.2-A14B, whether the student gets an expert for each network.
+    #: pdmd then sets `boundary` to the step at which the teacher switches networks.
+    student_experts: bool = False
+    #: How the critic is trained: `full` fine-tunes all weights, and `lora` trains a LoRA.
+    fake: Training = "full"
+    #: The rank of the critic's LoRA.
+    fake_rank: Count = 64
+    #: The alpha of the critic's LoRA.
+    fake_alpha: Positive = 8.0
+    #: For a teacher with several networks, whether each network gets a separate critic. A single critic needs less
+    #: memory.
+    fake_experts: bool = True
+
+    # == Length and batch ==
+    # The time of a run grows with `generator_steps` and `batch`. If a batch does not fit into memory, raise
+    # `accumulate`, which does not change what the student learns.
+
+    #: The length of the run, as the total number of student updates. It includes the warm start and all phases.
+    generator_steps: Count = 400
+    #: The number of updates in each phase before the last. The last phase gets the remaining updates. With 0, all
+    #: phases get an equal share.
+    early_steps: CountOr0 = 0
+    #: The number of updates in each phase before the last, as a list. For example, `[100, 50]` gives the first of three
+    #: phases 100 updates, and the second 50.
+    phase_steps: tuple[CountOr0, ...] = ()
+    #: The number of samples in each update, counted over all GPUs.
+    batch: Count = 16
+    #: The number of micro-batches into which each GPU splits its share of the batch (gradient accumulation). For
+    #: example, `batch=16` with `accumulate=16` processes one sample at a time.
+    accumulate: Count = 1
+    #: The number of GPUs that share the tokens of one sample (context parallelism). Raise it if a single sample does
+    #: not fit on a GPU.
+    context: Count = 1
+
+    # == Warm start ==
+    # A warm start trains the student by regression on the teacher, before a method with a critic begins. The student
+    # then starts close to the teacher, so the critic can follow it more easily.
+
+    #: The number of updates in the warm start; 0 means no warm start. They count towards `generator_steps`.
+    warm_start: CountOr0 = 0
+    #: The method of the warm start: `path` or `trajectory`.
+    warm_start_method: Regression = "path"
+    #: The learning rate of the warm start, which decays to zero. The default is `lr`.
+    warm_start_lr: Positive | None = None
+
+    # == Speed and memory ==
+    # These settings change how the networks are computed, and you can change them when you resume a run. To see their
+    # effect on a large teacher's memory before you train, add `--dry-run`.
+
+    #: The precision of matrix products and frozen weights: `float32`, `bfloat16`, or `auto` for the faster of the two
+    #: on your device. Trained weights stay in float32.
+    dtype: Precision = "float32"
+    #: Whether to recompute activations in the backward pass (gradient checkpointing). That saves memory and costs time.
+    checkpointing: bool = False
+    #: Whether `checkpointing` keeps the output of attention instead of recomputing it. That is faster, and needs more
+    #: memory.
+    keep_attention: bool = False
+    #: Whether to move activations to the host's memory until the backward pass. That saves GPU memory and costs time.
+    offload: bool = False
+    #: Whether to compile the transformer's blocks with `torch.compile`.
+    compile: bool = False
+    #: The implementation of attention: `torch`, `cudnn` or `flash3`. `flash3` downloads its code from the Hugging Face
+    #: hub.
+    attention: Literal["torch", "cudnn", "flash3"] = "torch"
+    #: Whether a run of more than an hour chooses `attention`, `compile` and `keep_attention` for speed. Setting any of
+    #: these three yourself turns `tune` off.
+    tune: bool = True
+    #: Where to train: `cpu`, `cuda`, or a particular GPU such as `cuda:1`. `--device` sets it too.
+    device: str = "cpu"
+
+    # == Optimisers (AdamW) ==
+    # The student and the critic each have an AdamW optimiser. A new run uses a learning rate that you set as it is.
+    # pdmd adapts only the default rates, as the table describes.
+
+    #: The student's learning rate. If you switch the student from `lora` to `full`, the default is divided by 10.
+    lr: Positive = 1e-4
+    #: The critic's learning rate. If you switch the critic from `lora` to `full`, the default is divided by 10. The
+    #: opposite switch multiplies it by 10.
+    fake_lr: Positive = 1e-4
+    #: The width of the transformer that the LoRA learning rates are meant for. pdmd multiplies the rates by
+    #: sqrt(`lr_width` / your transformer's width), so a narrower model gets a higher rate. 0 turns the scaling off.
+    lr_width: CountOr0 = 0
+    #: The same width for the critic's learning rate alone. The default is `lr_width`.
+    fake_lr_width: CountOr0 | None = None
+    #: Whether the student's learning rate warms up and then decays linearly to zero, in each phase. Otherwise the rate
+    #: is constant.
+    lr_decay: bool = False
+    #: AdamW's first beta, the decay of its average of the gradients.
+    beta1: Share = 0.0
+    #: AdamW's second beta, the decay of its average of the squared gradients.
+    beta2: Share = 0.999
+
+    # == The teacher's CFG ==
+    # The student learns to imitate the teacher with classifier-free guidance (CFG), and then needs no CFG itself. So
+    # you choose the guidance before training. By default, pdmd uses the teacher's usual values.
+
+    #: The teacher's CFG scale. 1 turns CFG off.
+    guidance: NotNegative | None = None
+    #: A separate CFG scale for the low-noise network of Wan2.2-A14B. If you set it, set `guidance` too.
+    guidance_2: NotNegative | None = None
+    #: The text that CFG steers away from.
+    negative_prompt: str | None = None
+
+    # == Data ==
+    # Distillation needs prompts, but no target images or clips. By default, pdmd trains on built-in prompts at the
+    # teacher's usual size.
+
+    #: The sizes to train on, each as HEIGHTxWIDTH, such as `["480x832", "832x480"]`. Each update uses one size, and the
+    #: first size becomes the student's default.
+    sizes: tuple[str, ...] = ()
+    #: The share of the updates that each of the `sizes` gets, such as `[0.75, 0.25]`. By default the shares are equal.
+    size_shares: tuple[Positive, ...] = ()
+    #: The length of the clips in training, in frames. With 1, a video model is trained on images. The default is the
+    #: teacher's length.
+    frames: Annotated[int, Range(1, 10**4)] | None = None
+    #: Train a video model on single images in every n-th update, so that its student can make images too. With 0, it
+    #: trains only on clips.
+    image_every: CountOr0 = 4
+    #: The number of critic updates in an update on single images. The default is `fits`.
+    image_fits: CountOr0 | None = None
+    #: A file of your prompts to train on. Give a `.txt` file with one prompt in each line, a `.jsonl` or `.json` file,
+    #: or a table such as a `.csv` file. [Distil a diffusers model](train.md) has examples.
+    prompts: str = ""
+    #: For a model that edits images, the width divided by the height of the samples, such as 1.5. With 0, pdmd takes
+    #: the median of your input images.
+    aspect_ratio: NotNegative = 0.0
+    #: The number of built-in prompts to train on if you give no `prompts`.
+    prompt_count: Annotated[int, Range(1, 10**6)] = 2048
+    #: The folder in which the encoded prompts are cached. The default is `~/.cache/pdmd/embeddings`.
+    embeddings: str = ""
+    #: The size of the pool, a cache of samples that the earlier phases have partly denoised. A later phase starts from
+    #: these samples, which saves running the earlier experts for every batch. 0 turns the pool off.
+    pool: Samples = 512
+    #: The number of updates after which the whole pool is refilled; with 0 it is never refilled. By default, each
+    #: update replaces the pool's oldest batch.
+    pool_refresh: CountOr0 | None = None
+
+    # == Checkpoints and validation ==
+    # A run saves checkpoints, from which you can resume or sample. It also validates the student: it samples a few
+    # prompts, and warns if the samples clearly differ from the teacher's. [Watching a run](train.md) explains both.
+
+    #: The number of updates between checkpoints. A run also saves after 30 minutes without a checkpoint.
+    checkpoint_every: Count = 50
+    #: The number of checkpoints to keep. Older checkpoints are deleted, so raise it if you want to choose among them
+    #: later.
+    keep: Count = 2
+    #: The number of updates between validations. 0 turns validation off.
+    probe_every: CountOr0 = 30
+    #: Whether a long run saves and stops if its student hardly learns in the first 10 updates. The run then prints a
+    #: command with a higher `lr`.
+    stop_if_stuck: bool = True
 
     def __post_init__(self) -> None:
         check_choices(self)

@@ -1,4 +1,4 @@
-"""Print docs/settings.md from the fields of pdmd.config.Config, the comments beside them, and the recipes.
+"""Print docs/settings.md from the fields of pdmd.config.Config, their comments, and the recipes.
 
 python -m tests.scripts.settings_page > docs/settings.md
 """
@@ -15,44 +15,93 @@ from pdmd.recipes.compat import COMPLETE_RECIPE_KEYS
 
 HEAD = """# Settings of `pdmd train`
 
-Set any of these with `--set key=value`, or collect them in a TOML file and pass it with `--recipe FILE`. The tables
-show the defaults for the built-in teacher `sprites` and for a teacher of your own, which are in
-[`pdmd/recipes/`](../pdmd/recipes). A dash means "not set": the method or the teacher decides.
+This page lists every setting of a training run. You rarely need more than a few, because pdmd starts from a recipe, a
+set of defaults that suits your teacher.
+
+## Change a setting
+
+Give `--set key=value` once for each setting, as in `pdmd train --set batch=8 --set generator_steps=720`. In Python, the
+settings are keyword arguments, as in `pdmd.distill("pans", batch=8)`.
+
+To keep several settings together, write them into a TOML file, and pass the file with `--recipe FILE`:
+
+```toml
+batch = 8
+generator_steps = 720
+
+[trajectory]  # applies only to the method trajectory
+points = 3
+```
+
+Your file changes only the settings that it names, and `--set` overrides the file. The other settings come from the
+teacher's recipe. To take them from another built-in recipe, begin the file with a line such as `extends = "paper"`.
 
 {exception}
 
-The **critic** is the fake score network, hence `fake` in names. A **phase** is a run of the student's sampling steps
-with its own network, its **expert**. `phased`, `trajectory` and `path` can have several phases. **t** is a noise level,
-from 0 (clean) to 1 (pure noise). See [How it works](method.md).
+A pipeline that makes images is trained with `trajectory` by default, a method without a critic. If you name no method
+but change a setting of the critic, the phases, the pool or the warm start, pdmd trains with `phased` instead. For
+example, Z-Image with `--set fake_rank=8` trains with `phased`.
 
-Image teachers default to `trajectory`, which has no critic. A setting of the critic, the phases, the pool or the warm
-start selects `phased` instead, unless you name a method. For example, Z-Image with `--set fake_rank=8` trains `phased`.
+## Read the tables
+
+Each table has two columns of defaults. The column `sprites` is for the small built-in teacher of that name. The column
+"your teacher" is for a large diffusers model such as Wan2.1. Other kinds of teachers, such as Stable Diffusion or your
+PyTorch module, have [other recipes](method.md). A dash means that the setting is not set, so the method or the teacher
+decides.
+
+The descriptions use these terms, and [the page on the method](method.md) explains how they fit together:
+
+- A **step** is a step of sampling, and an **update** is one change of the student's weights in training. The names
+  `generator_steps`, `early_steps` and `phase_steps` count updates.
+- A **rollout** is the student's sampling during training.
+- The **critic** is a second network, which learns what the student's samples look like. DMD calls it the fake score
+  network, so the names of its settings begin with `fake`.
+- A **phase** is a group of consecutive steps, and its **expert** is the network that takes these steps. The methods
+  `phased`, `trajectory` and `path` can have several phases, each with an expert.
+- **t** is a noise level, from 0 for a clean sample to 1 for pure noise.
 """
-EXCEPTION = """Your file changes only the settings that it names, so a file with `batch = 4` keeps all other defaults.
-With `extends = "paper"`, it changes that built-in recipe. A table such as `[trajectory]` applies only to that method.
-A file without `extends` that sets all of {} counts as a complete recipe, and takes nothing from the teacher's."""
-FIELD = re.compile(r"    (\w+): .*  # (.+)")
-HEADING = re.compile(r"    # (.+)")
+EXCEPTION = """There is one exception. A file without `extends` counts as a complete recipe if it sets all of {}.
+Such a file takes nothing from the teacher's recipe."""
+HEADING = re.compile(r"    # == (.+) ==")
+INTRODUCTION = re.compile(r"    # (.+)")
+DESCRIPTION = re.compile(r"    #: (.+)")
+FIELD = re.compile(r"    (\w+): .+ = .+")
 
 
 def sections() -> dict[str, dict[str, str]]:
-    """Heading -> setting -> its sentence, as the comments in Config have them."""
+    """Return the description of each setting, grouped by heading, as the comments in Config have them."""
     page: dict[str, dict[str, str]] = {}
-    for line in inspect.getsource(Config).partition("    def ")[0].splitlines():
-        if heading := HEADING.fullmatch(line):
-            page[heading[1]] = {}
-        elif field := FIELD.fullmatch(line):
-            page[list(page)[-1]][field[1]] = field[2]
+    for heading, lines in _lines_by_heading().items():
+        page[heading], description = {}, []
+        for line in lines:
+            if comment := DESCRIPTION.fullmatch(line):
+                description.append(comment[1])
+            elif field := FIELD.fullmatch(line):
+                page[heading][field[1]] = " ".join(description)
+                description = []
     return page
 
 
+def _introduction(heading: str) -> str:
+    """Return the paragraph below a heading."""
+    comments = map(INTRODUCTION.fullmatch, _lines_by_heading()[heading])
+    return "\n".join(comment[1] for comment in comments if comment)
+
+
+def _lines_by_heading() -> dict[str, list[str]]:
+    """Return the lines of Config's source that stand below each heading."""
+    _, *pieces = HEADING.split(inspect.getsource(Config).partition("    def ")[0])
+    return {heading: text.splitlines() for heading, text in zip(pieces[::2], pieces[1::2], strict=True)}
+
+
 def page() -> str:
-    """The whole page as Markdown."""
+    """Return the whole page as Markdown."""
     built_in, others = make_config(), replace(make_config(teacher="wan2.1-14b"), teacher="DIR")
     exception = EXCEPTION.format(", ".join(f"`{key}`" for key in COMPLETE_RECIPE_KEYS))
     text = HEAD.format(exception=textwrap.fill(exception, 120))
     for heading, settings in sections().items():
-        text += f"\n## {heading}\n\n| setting | `sprites` | your teacher | what it does |\n| --- | --- | --- | --- |\n"
+        text += f"\n## {heading}\n\n{_introduction(heading)}\n\n"
+        text += "| setting | `sprites` | your teacher | what it does |\n| --- | --- | --- | --- |\n"
         for key, sentence in settings.items():
             text += f"| `{key}` | {_cell(getattr(built_in, key))} | {_cell(getattr(others, key))} | {sentence} |\n"
     return text
