@@ -58,24 +58,29 @@ COMPARISON_SETTINGS = ("as_sets", "downscale", "needs_pairs", "ballots", "same_s
 def compare(
     base: Folder, student: Folder, gates: Folder | None = None, same_noise: bool = True, **settings: Any
 ) -> Comparison | SetComparison | SameSeedComparison:
-    """Compare two folders of videos or images, or two saved results, and return what the `student` has lost.
+    """Judge whether a student is worse than its base, and return the comparison.
 
-    `base` is the reference, such as the teacher. Printing the comparison shows the answer in words, and its `verdict`
-    is "passed", "undecided" or "failed". The verdict comes from gates, which limit the loss in each metric. `gates` is
-    a TOML file of such limits; by default those of the suite (the set of prompts and metrics) apply.
+    This is `pdmd compare` as a function. The comparison's `verdict` is "passed", "undecided" or "failed", and printing
+    the comparison explains the verdict. For example:
 
-    With `same_noise=False`, the two models may have used different seeds. With `downscale=True`, samples of different
-    sizes are compared at the smaller size.
+        comparison = pdmd.compare("base/", "student/")
+        assert comparison.passed, comparison
 
-    Samples are usually compared in pairs, by prompt. Folders of images whose names have nothing in common cannot be
-    paired, and are compared as whole sets. No gate judges sets, so their verdict is "undecided" unless files are
-    damaged or nearly all images have an artefact.
+    Samples are usually paired by prompt. Two folders of images whose names have nothing in common are compared as whole
+    sets instead. No gate judges sets, so they fail for damaged files or for an artefact in nearly all images, and are
+    undecided otherwise. Two single files are checked as by `assert_same_sample`.
 
-    Two files, or all pairs with `same_seed=True`, are checked as by `assert_same_sample`, with its `tolerance` and
-    `allow`.
+    Args:
+        base: What the student is judged against: a folder of videos or images, or a result of `pdmd.bench`.
+        student: The folder or the result of the model to judge.
+        gates: A TOML file of gates, which limit the loss in each metric. The default is the suite's gates.
+        same_noise: Whether both models must have used the same seeds.
+        **settings: Options of the command, such as `device="cuda"`, `fetch=True` or `out="results/"`. `downscale=True`
+            compares samples of different sizes at the smaller size. `same_seed=True` checks every pair as
+            `assert_same_sample` does, with `tolerance` and `allow`. `metrics=[...]` adds your metrics, each as a
+            function, a MetricSpec or the text "FILE.py:NAME". docs/api.md lists all settings.
 
-    `settings` are fields of `pdmd.benchmark.run.Request`, such as device="cuda", fetch=True or out="results/".
-    `metrics=[...]` adds your own metrics: functions of one sample, MetricSpecs, or texts FILE.py:NAME.
+    Raises UserError if the two sides cannot be compared.
     """
     from .compare.pairs_or_sets import as_pairs_or_sets
     from .judging.comparison import Comparison
@@ -101,18 +106,25 @@ def assert_same_sample(
     batch: bool | None = None,
     picture: str | Path | None = None,
 ) -> None:
-    """Check that an image, a clip or each sample of a batch is still its reference from the same seed, apart from
-    harmless drift. With PDMD_UPDATE_REFERENCES=1, missing references are written and failing ones are replaced.
+    """Assert that a new sample still matches its reference from the same seed, apart from harmless drift. For example:
 
-    `tolerance` multiplies pdmd's limits on all differences. `allow` names causes of a difference that may pass, such as
-    "blur". `min_psnr` (dB) and `min_ssim` are further limits. `batch` says whether several images are a batch or the
-    frames of a clip; by default pdmd guesses.
+        pdmd.assert_same_sample(generate("a rabbit", seed=0), "references/rabbit.mp4")
 
-    Raises AssertionError with what is wrong, and with the paths of two saved files: the new sample, and a PNG that
-    shows the difference. `picture` names that PNG, or a folder for both files. By default they go into the folder that
-    the environment variable PDMD_FAILURES names, or else into a temporary folder.
+    To write missing references and replace failing references, set PDMD_UPDATE_REFERENCES=1 in the environment.
 
-    Raises UserError if a sample cannot be read, or if a reference is missing.
+    Args:
+        new: The image, clip or batch to check: a file, a tensor, an array, PIL images or a pipeline's output.
+        reference: What it should look like, in any of the same forms.
+        tolerance: A factor for all of pdmd's limits. For example, 2 allows twice the difference.
+        allow: The kinds of difference that may pass, such as `["blur"]`.
+        min_psnr: A further limit: the lowest PSNR that passes, in dB.
+        min_ssim: A further limit: the lowest SSIM that passes.
+        batch: Whether several images are a batch, and not the frames of a clip. By default pdmd guesses.
+        picture: Where a failure saves its picture of the difference: a .png file, or a folder. The default is the
+            folder in the environment variable PDMD_FAILURES, or else a temporary folder.
+
+    Raises AssertionError if the samples differ. The message says what is wrong, and names two saved files: the new
+    sample and the picture. Raises UserError if a sample cannot be read, or if a reference is missing.
     """
     __tracebackhide__ = True  # pytest then points at the caller's line
     limits = converted({"tolerance": tolerance, "allow": allow, "min_psnr": min_psnr, "min_ssim": min_ssim})
@@ -126,13 +138,19 @@ def assert_same_sample(
 
 @ordinary_modes()
 def results(folder: Folder, **settings: Any) -> DataFrame:
-    """Return a pandas DataFrame with a row for each sample: its prompt, seed, file and each metric.
+    """Return a pandas DataFrame with a row for each sample: its prompt, seed, file and each metric. For example:
+
+        samples = pdmd.results("bench/motion")
+        print(samples.groupby("result")["sharpness"].mean())
 
     A metric of a whole prompt, such as `lpips`, is repeated in the rows of that prompt's samples.
 
-    `folder` is a result, or a folder with results at any depth; the column `result` then says which result a row is
-    from. A folder of videos or images is measured first, with `settings` such as device="cuda" or fetch=True. Raises
-    UserError if the folder has neither results nor samples.
+    Args:
+        folder: A result, or a folder with results at any depth. The column `result` then says which result a row is
+            from. It can also be a folder of videos or images, which is measured first.
+        **settings: How to measure such a folder, such as `device="cuda"` or `fetch=True`.
+
+    Raises UserError if the folder has neither results nor samples.
     """
     from .results.saved import saved_in
     from .results.values import sample_frame
@@ -181,10 +199,17 @@ def _settings(function: str, settings: dict[str, Any], further: Iterable[str]) -
 
 @ordinary_modes()
 def optical_flow(clip: Clip, device: str = "cpu", weights: Folder | None = None, fetch: bool = False) -> float:
-    """Return the mean length of RAFT's optical flow over a clip, in pixels a frame. Higher means more motion.
+    """Return how much a clip moves, as the mean length of its optical flow in pixels a frame.
 
-    `weights` is a file; by default the cached weights are used, and `fetch` downloads them if they are missing. Raises
-    UserError if there are no weights, or if the clip has a single frame.
+    The network RAFT estimates the flow. For example: `pdmd.optical_flow("clip.mp4", fetch=True)`.
+
+    Args:
+        clip: A video file, a tensor or an array of frames, a list of frames, or a pipeline's output.
+        device: Where the network runs, such as "cuda".
+        weights: The file of RAFT's weights. The default is the cached file.
+        fetch: Whether to download the weights if they are missing.
+
+    Raises UserError if there are no weights, or if the clip has a single frame.
     """
     from .scoring.flow_pass import mean_flow
     from .scoring.python_inputs import measure_clip
@@ -200,8 +225,13 @@ def optical_flow(clip: Clip, device: str = "cpu", weights: Folder | None = None,
 
 @ordinary_modes()
 def optical_flow_dis(clip: Clip) -> float:
-    """Return the mean length of the optical flow by OpenCV's DIS, in pixels a frame. DIS needs no weights, and its
-    values are not comparable with RAFT's."""
+    """Return the mean length of a clip's optical flow in pixels a frame, as OpenCV's DIS estimates it.
+
+    DIS needs no weights, and its values are not comparable with RAFT's. For example: `pdmd.optical_flow_dis("a.mp4")`.
+
+    Args:
+        clip: A video file, a tensor or an array of frames, a list of frames, or a pipeline's output.
+    """
     from .features.dis import Dis
     from .scoring.flow_pass import mean_flow
     from .scoring.python_inputs import measure_clip
@@ -214,9 +244,17 @@ def optical_flow_dis(clip: Clip) -> float:
 def dynamic_degree(
     clip: Clip, fps: float | None = None, device: str = "cpu", weights: Folder | None = None, fetch: bool = False
 ) -> bool:
-    """Return whether a clip is dynamic by VBench's rule. Frames in memory need `fps`.
+    """Return whether a clip clearly moves, by VBench's rule on RAFT's optical flow.
 
-    `weights` is RAFT's file; by default the cached weights are used, and `fetch` downloads them if they are missing.
+    The share of such clips is a model's dynamic degree. For example: `pdmd.dynamic_degree(frames, fps=16)`.
+
+    Args:
+        clip: A video file, a tensor or an array of frames, a list of frames, or a pipeline's output.
+        fps: The frame rate. It is needed for frames in memory, since only a file states its rate.
+        device: Where the network runs, such as "cuda".
+        weights: The file of RAFT's weights. The default is the cached file.
+        fetch: Whether to download the weights if they are missing.
+
     Raises UserError if there are no weights, or if the frame rate is unknown.
     """
     from pdmd.media import as_fraction
@@ -241,11 +279,18 @@ def dynamic_degree(
 def dinov3_similarity(
     images: Iterable[Clip], device: str = "cpu", weights: Folder | None = None, fetch: bool = False
 ) -> float:
-    """Return the mean cosine similarity of DINOv3's embeddings over all pairs of images. Lower means more diverse.
-    Clips are compared by their middle frames.
+    """Return how similar a prompt's samples are in content. A lower value means more diversity.
 
-    `weights` is a file or folder; by default the cached weights are used, and `fetch` downloads them if they are
-    missing. Raises UserError if there are no weights, or if the images differ in size.
+    The value is the mean cosine similarity of DINOv3's embeddings, over all pairs of images. For example:
+    `pdmd.dinov3_similarity(["cat_0.png", "cat_1.png", "cat_2.png"], fetch=True)`.
+
+    Args:
+        images: Two or more samples of one prompt, as a list or a batch. Clips are compared by their middle frames.
+        device: Where the network runs, such as "cuda".
+        weights: The file or folder of DINOv3's weights. The default is the cached weights.
+        fetch: Whether to download the weights if they are missing.
+
+    Raises UserError if there are no weights, or if the images differ in size.
     """
     from .metrics.common.inputs import SeedsView
     from .metrics.dinov3_similarity import dinov3_similarity
@@ -260,11 +305,18 @@ def dinov3_similarity(
 
 @ordinary_modes()
 def lpips(images: Iterable[Clip], device: str = "cpu", weights: Folder | None = None, fetch: bool = False) -> float:
-    """Return the mean LPIPS distance over all pairs of images. Higher means more diverse. Clips are compared by
-    their middle frames.
+    """Return how different a prompt's samples look. A higher value means more diversity.
 
-    `weights` is the file of AlexNet or VGG-16, or the name "timm/vgg16.tv_in1k". By default the cached AlexNet is used.
-    `fetch` downloads missing weights. Raises UserError if there are no weights, or if the images differ in size.
+    The value is the mean LPIPS distance over all pairs of images. For example:
+    `pdmd.lpips(["cat_0.png", "cat_1.png", "cat_2.png"], fetch=True)`.
+
+    Args:
+        images: Two or more samples of one prompt, as a list or a batch. Clips are compared by their middle frames.
+        device: Where the network runs, such as "cuda".
+        weights: The file of AlexNet or VGG-16, or the name "timm/vgg16.tv_in1k". The default is the cached AlexNet.
+        fetch: Whether to download the weights if they are missing.
+
+    Raises UserError if there are no weights, or if the images differ in size.
     """
     from .metrics.common.inputs import SeedsView
     from .metrics.lpips import lpips
@@ -286,10 +338,19 @@ def prompt_match(
     weights: Folder | None = None,
     fetch: bool = False,
 ) -> float:
-    """Return a vision-language model's probability, from 0 to 1, that a clip or image shows the prompt.
+    """Return the probability, from 0 to 1, that a clip or an image shows its prompt.
 
-    `fps` is the frame rate of frames in memory. `weights` is the model's folder; by default the cached model is used,
-    and `fetch` downloads it if it is missing. Raises UserError if there are no weights.
+    A vision-language model judges the sample. For example: `pdmd.prompt_match("a.mp4", "a dog runs", device="cuda")`.
+
+    Args:
+        clip: A clip or an image: a file, a tensor, an array, a list of frames, or a pipeline's output.
+        prompt: The text that the sample should show.
+        fps: The frame rate of frames in memory.
+        device: Where the network runs, such as "cuda".
+        weights: The folder of the vision-language model. The default is the cached model.
+        fetch: Whether to download the weights if they are missing.
+
+    Raises UserError if there are no weights.
     """
     from .scoring.python_inputs import measure_clip
 
@@ -344,7 +405,7 @@ def _measuring(metric: str) -> Iterator[None]:
 
 
 def free_networks() -> None:
-    """Free the memory of the networks, which otherwise stay loaded for the next call."""
+    """Unload the networks that the metric functions keep in memory between calls, for example before you train."""
     _cached_loader.cache_clear()
     if torch := sys.modules.get("torch"):
         torch.cuda.empty_cache()

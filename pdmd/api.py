@@ -39,21 +39,29 @@ def distill(
     trainer: type[Trainer] | str | None = None,
     **settings: Any,
 ) -> Student:
-    """Distil a teacher, and return the student. If `out` holds a run, it is resumed, or extended to a larger
-    `generator_steps`. If that run is finished, its student is returned at once.
+    """Distil a teacher into a student that needs few steps, and return the student.
+
+    This is `pdmd train` as a function. For example:
+
+        student = pdmd.distill("pans", "phased", out="runs/pans-phased")
+        pixels = student.generate(["a pan over dunes on a clear summer evening"], seeds=[0])
+
+    To resume a run, call the function again with the same `out`. A finished run returns its student at once, and a
+    larger `generator_steps` trains it for longer.
 
     Args:
-        teacher: Your own module, or any name that `pdmd train --teacher` takes.
-        method: Such as "phased", "sgts" or "few-step"; by default the recipe's.
-        out: The run's folder; by default a new one in runs/.
+        teacher: The model to distil. Give your PyTorch module as a `FlowModel`, or any name that `pdmd train --teacher`
+            takes, such as a folder or a hub id.
+        method: The training method, such as "phased", "sgts" or "few-step". The default depends on the teacher.
+        out: The run's folder. The default is a new folder in runs/.
         recipe: A TOML file of settings, or the name of a built-in recipe.
-        on_step: Is called after each update with its metrics and its number, as `wandb.log` takes them. If it
-            raises an exception, the run is saved first.
-        quiet: Print only warnings.
-        trainer: Your subclass of `pdmd.trainer.Trainer`, or FILE.py:CLASS. Give it again to resume.
-        **settings: The keys of `pdmd train --set`, such as `generator_steps=300` or `device="cuda"`.
+        on_step: A function that is called as `on_step(metrics, step)` after each update, such as `wandb.log`. If the
+            function raises an exception, pdmd saves the run before it passes the exception on.
+        quiet: Whether to print only warnings.
+        trainer: Your subclass of `pdmd.trainer.Trainer`, or its name as "FILE.py:CLASS". Give it again to resume.
+        **settings: Any settings of docs/settings.md, such as `generator_steps=300` or `device="cuda"`.
 
-    Raises UserError for bad input, and `pdmd.errors.Interrupted` after Ctrl-C, once the state is saved.
+    Raises UserError for bad input. After Ctrl-C, it saves the run and raises `pdmd.errors.Interrupted`.
     """
     from pdmd.commands.job import Job, run_job
     from pdmd.distributed import processes  # loads torch, whose modes are set below
@@ -97,18 +105,20 @@ def distill(
 def load_student(
     run: str | Path, teacher: FlowModel | str | None = None, device: str | torch.device | None = None
 ) -> Student:
-    """Load the student of a run, of a checkpoint, or in a student's folder.
+    """Load a student that pdmd trained, and return it. For example:
 
-    `student.generate(prompts, seeds)` returns its pixels, `student.latents(prompts, seeds)` returns its samples before
-    decoding, and `student.experts` are its networks.
+        student = pdmd.load_student("runs/wan", device="cuda")
+        pixels = student.generate(["a dog runs"], seeds=[0])  # uint8 (n, frames, H, W, 3)
+
+    `student.latents(prompts, seeds)` returns the samples before decoding, and `student.experts` holds the networks.
 
     Args:
-        run: The folder of the run, the checkpoint or the student.
-        teacher: Usually not needed. The student of your own module needs that FlowModel, since no code is stored with
-            it. If any other student's teacher has moved, give the teacher's new folder.
-        device: By default the device of your module, or else the CPU.
+        run: The folder of a run, of a checkpoint or of a student.
+        teacher: Usually not needed. If you distilled your own module, give its `FlowModel`, because a run stores no
+            code. If another teacher has moved since training, give the teacher's new folder.
+        device: Where the student runs. The default is the device of your module, or else the CPU.
 
-    Raises UserError if there is no such student, or if it has another teacher.
+    Raises UserError if there is no such student, or if the student was distilled from another teacher.
     """
     from pdmd.sample import Student, load_source
     from pdmd.teachers import compute_in

@@ -39,25 +39,27 @@ def _time(t: Time, x: Tensor | None = None) -> Tensor:
 
 
 def sigma_ts(s: Time, t: Time) -> Tensor:
-    """Standard deviation of the noise between x_s and x_t, s < t: sigma_ts^2 = sigma_t^2 - alpha_ts^2 sigma_s^2."""
+    """Return the standard deviation of the noise between x_s and x_t, s < t: sigma_ts^2 = sigma_t^2 - alpha_ts^2
+    sigma_s^2."""
     s, t = _time(s), _time(t)
     return (t**2 - alpha_ts(s, t) ** 2 * s**2).clamp(min=0).sqrt()
 
 
 def alpha_ts(s: Time, t: Time) -> Tensor:
-    """The factor by which x_s is scaled in x_t: alpha_ts = alpha_t / alpha_s, s < 1."""
+    """Return the factor by which x_s is scaled in x_t: alpha_ts = alpha_t / alpha_s, s < 1."""
     s, t = _time(s), _time(t)
     return (1 - t) / (1 - s)
 
 
 def renoise(x_s: Tensor, eps: Tensor, s: Time, t: Time) -> Tensor:
-    """x_t = alpha_ts x_s + sigma_ts eps: adds noise from level s to level t >= s. x_s and eps are (n, ...)."""
+    """Add noise from level s to level t >= s: x_t = alpha_ts x_s + sigma_ts eps. x_s and eps are (n, ...)."""
     s, t = _time(s, x_s), _time(t, x_s)
     return alpha_ts(s, t) * x_s.float() + sigma_ts(s, t) * eps.float()
 
 
 def subinterval_target(x_s: Tensor, eps: Tensor, s: Time, t: Time) -> Tensor:
-    """The critic's exact velocity target for t in (s, 1), which needs x_s but not x0 (Phased DMD, for flow matching):
+    """Return the critic's exact velocity target for t in (s, 1), which needs x_s but not x0 (Phased DMD, for flow
+    matching):
 
         (alpha_s^2 sigma_t + alpha_t sigma_s^2) / (alpha_s^2 sigma_ts) eps - x_s / alpha_s
 
@@ -70,18 +72,18 @@ def subinterval_target(x_s: Tensor, eps: Tensor, s: Time, t: Time) -> Tensor:
 
 
 def naive_target(x_s: Tensor, eps: Tensor) -> Tensor:
-    """The obvious target eps - x_s, which is biased for every s > 0. It serves as an ablation."""
+    """Return the obvious target eps - x_s, which is biased for every s > 0. It serves as an ablation."""
     return eps.float() - x_s.float()
 
 
 def subinterval_weight(s: Time, t: Time, clamp: float = 10.0) -> Tensor:
-    """The weight of the critic's loss, min(1 / sigma_ts^2, clamp) sigma_ts^2 (Phased DMD). It is 1 far from s, and
-    smaller near s, where the target grows."""
+    """Return the weight of the critic's loss, min(1 / sigma_ts^2, clamp) sigma_ts^2 (Phased DMD). It is 1 far from s,
+    and smaller near s, where the target grows."""
     return (clamp * sigma_ts(s, t) ** 2).clamp(max=1.0)
 
 
 def student_weight(s: Time, t: Time) -> Tensor:
-    """The weight of the student's gradient, w_ts = alpha_t alpha_ts / (alpha_t sigma_t + sigma_t^2).
+    """Return the weight of the student's gradient, w_ts = alpha_t alpha_ts / (alpha_t sigma_t + sigma_t^2).
 
     For the velocities of the teacher T and the critic F, w_ts (T - F) equals alpha_ts (score_critic - score_teacher).
     That is the gradient of the reverse KL divergence at x_s (Phased DMD).
@@ -91,56 +93,56 @@ def student_weight(s: Time, t: Time) -> Tensor:
 
 
 def snr(t: Time) -> Tensor:
-    """The signal-to-noise ratio (alpha_t / sigma_t)^2."""
+    """Return the signal-to-noise ratio (alpha_t / sigma_t)^2."""
     t = _time(t)
     return ((1 - t) / t.clamp(min=SMALLEST_T)) ** 2
 
 
 def x0_from_velocity(x_t: Tensor, v: Tensor, t: Time) -> Tensor:
-    """x0 = x_t - t v."""
+    """Return the clean sample, x0 = x_t - t v."""
     return x_t.float() - _time(t, x_t) * v.float()
 
 
 def eps_from_velocity(x_t: Tensor, v: Tensor, t: Time) -> Tensor:
-    """eps = x_t + (1 - t) v."""
+    """Return the noise, eps = x_t + (1 - t) v."""
     return x_t.float() + (1 - _time(t, x_t)) * v.float()
 
 
 def velocity_from_x0(x_t: Tensor, x0: Tensor, t: Time) -> Tensor:
-    """v = (x_t - x0) / t."""
+    """Return the velocity, v = (x_t - x0) / t."""
     return (x_t.float() - x0.float()) / _time(t, x_t).clamp(min=SMALLEST_T)
 
 
 def score_from_velocity(x_t: Tensor, v: Tensor, t: Time) -> Tensor:
-    """score = -eps / t."""
+    """Return the score, -eps / t."""
     return -eps_from_velocity(x_t, v, t) / _time(t, x_t).clamp(min=SMALLEST_T)
 
 
 def velocity_from_score(x_t: Tensor, score: Tensor, t: Time) -> Tensor:
-    """v = -(x_t + t score) / (1 - t), t < 1."""
+    """Return the velocity, v = -(x_t + t score) / (1 - t), t < 1."""
     t = _time(t, x_t)
     return -(x_t.float() + t * score.float()) / (1 - t)
 
 
 def euler(x_t: Tensor, v: Tensor, t: Time, s: Time) -> Tensor:
-    """One Euler step from noise level t to s: x_s = x_t + (s - t) v."""
+    """Take one Euler step from noise level t to s: x_s = x_t + (s - t) v."""
     return x_t.float() + (_time(s, x_t) - _time(t, x_t)) * v.float()
 
 
 def guide(v_cond: Tensor, v_uncond: Tensor, w: float) -> Tensor:
-    """Classifier-free guidance: v = v_uncond + w (v_cond - v_uncond). w = 1 turns it off."""
+    """Apply classifier-free guidance: v = v_uncond + w (v_cond - v_uncond). w = 1 turns it off."""
     return v_uncond + w * (v_cond - v_uncond)
 
 
 def shift_time(u: Time, k: float) -> Tensor:
-    """Time shift t = k u / (1 + (k - 1) u) of u in [0, 1]. With k > 1 it moves towards noise."""
+    """Return the time shift t = k u / (1 + (k - 1) u) of u in [0, 1]. With k > 1 it moves towards noise."""
     u = _time(u)
     return k * u / (1 + (k - 1) * u)
 
 
 def time_grid(steps: int, shift: float = 1.0) -> tuple[float, ...]:
-    """The noise levels 1 = t_0 > t_1 > ... > t_N = 0 of N steps, evenly spaced before the time shift. Raises ValueError
-    if there is no step, or if the shift is so large that levels coincide in float32."""
+    """Return the noise levels 1 = t_0 > t_1 > ... > t_N = 0 of N steps, evenly spaced before the time shift. Raises
+    ValueError if there is no step, or if the shift is so large that levels coincide in float32."""
     if steps < 1:
         raise ValueError(f"a grid needs at least one step, got {steps}")
     grid = shift_time(torch.linspace(1, 0, steps + 1, dtype=torch.float32), shift).tolist()
@@ -150,7 +152,8 @@ def time_grid(steps: int, shift: float = 1.0) -> tuple[float, ...]:
 
 
 def shift_of(grid: Sequence[float]) -> float:
-    """The time shift k with which `time_grid` made this grid. It is 1 for a single step, which no shift changes."""
+    """Return the time shift k with which `time_grid` made this grid. It is 1 for a single step, which no shift
+    changes."""
     if len(grid) == 2:
         return 1.0
     u, t = 1 - 1 / (len(grid) - 1), grid[1]

@@ -24,29 +24,37 @@ CHANNELS = (1, 3)
 
 @dataclass(frozen=True, eq=False)
 class FlowModel:
-    """A teacher made of your own module. pdmd works on copies, and leaves the module unchanged.
+    """Describe your PyTorch module, so that pdmd can distil and measure it.
+
+    pdmd trains copies, and leaves the module unchanged. For example, for an unconditional flow model of small images:
+
+        teacher = pdmd.FlowModel(net, (3, 32, 32))
+        student = pdmd.distill(teacher, "phased")
 
     Args:
-        net: `net(x, t, cond)` returns the velocity `eps - x0` at `x = (1 - t) x0 + t eps`, so t = 1 is pure noise.
-            x is float32 (n, *shape), and t is (n,). Without a `condition`, the call is `net(x, t)`.
-        shape: The shape of one sample x.
-        forward: `forward(net, x, t, cond)` replaces that call, for a network with other arguments or another
-            convention. It must call the `net` that it gets, which is a copy. `cond` is None without a `condition`.
-        predicts: "epsilon", "v_prediction" or "sample" for a network that was trained as in DDPM. It then gets DDPM's
-            x, and timesteps from 0 to len(betas) - 1 as floats. A predicted variance is dropped.
-        betas: The noise schedule of such a network.
-        prompts: The prompts to train on, such as the names of classes.
-        condition: Turns a list of n prompts into `cond`: a tensor with n rows, or a tuple or a dict of such tensors.
-        to_pixels: Turns samples x into images (n, C, H, W) or clips (n, C, frames, H, W), with values from 0 to 1 and
-            C = 1 or 3. By default, x itself is such pixels, from -1 to 1. If its shape is not that of pixels,
-            models have only `latents`, and runs have no validation.
-        guidance: The CFG scale; 1 turns CFG off.
-        negative_prompt: The prompt of CFG's unconditional branch.
-        steps: The Euler steps with which the teacher samples.
-        shift: The time shift of the teacher's and the student's steps.
-        frames: The length of a clip. It is needed only if the pixels' shape does not show it.
+        net: The module. `net(x, t, cond)` must return the velocity `eps - x0` at `x = (1 - t) x0 + t eps`, so t = 1 is
+            pure noise. x is float32 (n, *shape), and t is (n,). Without a `condition`, pdmd calls `net(x, t)`.
+        shape: The shape of one sample x, without the batch.
+        forward: A function `forward(net, x, t, cond)` that replaces that call, for a network with other arguments or
+            another convention. It must call the `net` that it is given, which is a copy of your module. Without a
+            `condition`, `cond` is None.
+        predicts: What the network predicts. For a network that was trained as in DDPM, give "epsilon", "v_prediction"
+            or "sample". The network then gets DDPM's x, and timesteps from 0 to len(betas) - 1 as floats. pdmd drops a
+            predicted variance.
+        betas: The noise schedule of a network that was trained as in DDPM, such as `torch.linspace(1e-4, 0.02, 1000)`.
+        prompts: The prompts to train on, such as the names of the classes. They need a `condition`.
+        condition: A function that turns a list of n prompts into `cond`. It returns a tensor with n rows, or a tuple or
+            a dict of such tensors.
+        to_pixels: A function that turns samples x into images (n, C, H, W) or clips (n, C, frames, H, W), with values
+            from 0 to 1 and with 1 or 3 channels. By default, pdmd takes x itself for pixels from -1 to 1. Samples that
+            are not pictures, such as points, are available only through `latents`, and their runs have no validation.
+        guidance: The teacher's scale of classifier-free guidance (CFG). 1 turns CFG off.
+        negative_prompt: The prompt for the unconditional branch of CFG.
+        steps: The number of Euler steps in which the teacher makes a sample.
+        shift: The time shift of the teacher's and the student's steps. A value above 1 moves them towards high noise.
+        frames: The number of frames in a clip. Give it if the shape of the pixels does not show that they are clips.
         fps: The frame rate of clips.
-        name: Its name in tables and folders.
+        name: The teacher's name in tables and in the names of folders.
     """
 
     net: nn.Module = field(repr=False)

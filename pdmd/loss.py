@@ -39,7 +39,8 @@ def _per_sample(values: Tensor, like: Tensor) -> Tensor:
 
 
 def critic_loss(plan: Plan, phase: Phase, v: Tensor, sample: Rollout, eps: Tensor, x_t: Tensor, t: Tensor) -> Tensor:
-    """The critic's loss (n,) for its velocity v (n, ...) at the student's noisy samples x_t, with the plan's target."""
+    """Return the critic's loss (n,) for its velocity v (n, ...) at the student's noisy samples x_t, with the plan's
+    target."""
     return CRITIC_LOSSES[plan.target](phase.end, v, sample, eps, x_t, t)
 
 
@@ -62,7 +63,7 @@ def _x0_loss(s: float, v: Tensor, sample: Rollout, eps: Tensor, x_t: Tensor, t: 
 
 
 def importance_weight(x0: Tensor, eps: Tensor, x_t: Tensor, t: Tensor) -> Tensor:
-    """TDM's importance weight (n,): how much more likely x_t is given the student's x0 than given x_s.
+    """Return TDM's importance weight (n,): how much more likely x_t is given the student's x0 than given x_s.
 
     The noise eps leads from x_s to x_t, and the noise `eps_from_x0` leads from x0 to x_t. Their mean squares replace
     the sums of squares, because in many dimensions the plain ratio of densities is 0 or infinite.
@@ -77,8 +78,8 @@ CRITIC_LOSSES = {"exact": _exact_loss, "naive": _naive_loss, "x0": _x0_loss}
 
 
 def critic_gap(phase: Phase, v: Tensor, sample: Rollout, x_t: Tensor, t: Tensor) -> Tensor:
-    """How far the critic lags behind the student, (n,): the squared error of its velocity v against the velocity that
-    the student's own estimate of x0 implies.
+    """Return how far the critic lags behind the student, (n,): the squared error of its velocity v against the velocity
+    that the student's own estimate of x0 implies.
 
     At s = 0 this equals the critic's loss. For s > 0 it is more informative than the loss, whose target is mostly
     unpredictable noise.
@@ -88,15 +89,16 @@ def critic_gap(phase: Phase, v: Tensor, sample: Rollout, x_t: Tensor, t: Tensor)
 
 
 def normaliser(sample: Rollout, teacher_x0: Tensor) -> Tensor:
-    """The divisor of the normalised gradient, (n,): each sample's mean |x0 - teacher_x0|, at least NORMALISER_FLOOR."""
+    """Return the divisor of the normalised gradient, (n,): each sample's mean |x0 - teacher_x0|, at least
+    NORMALISER_FLOOR."""
     return _sample_means((sample.x0 - teacher_x0).abs()).clamp(min=NORMALISER_FLOOR)
 
 
 def student_gradient(
     plan: Plan, phase: Phase, sample: Rollout, x_t: Tensor, t: Tensor, teacher: Tensor, fake: Tensor
 ) -> Tensor:
-    """The gradient at x_s that the student descends, (n, ...), with the plan's weight. `teacher` and `fake` are the
-    velocities of the guided teacher and of the critic at x_t.
+    """Return the gradient at x_s that the student descends, (n, ...), with the plan's weight. `teacher` and `fake` are
+    the velocities of the guided teacher and of the critic at x_t.
 
     With the target "x0" it is scaled to be the gradient at the student's x0, as in TDM. The phase's last step goes from
     t_k to s, so a change of its velocity moves x0 by t_k / (t_k - s) times as much as it moves x_s.
@@ -128,7 +130,7 @@ WEIGHTED_GRADIENTS = {"paper": _paper_gradient, "normalised": _normalised_gradie
 
 
 def student_loss(x_s: Tensor, sample: Rollout, gradient: Tensor) -> Tensor:
-    """The student's loss, a scalar. x_s carries the graph, and usually has the same values as `sample.x_s`.
+    """Return the student's loss, a scalar. x_s carries the graph, and usually has the same values as `sample.x_s`.
 
     The pull is then zero. It only acts in a phase with `each_step`, where x_s is the result of jumping from one of the
     steps straight to the phase's end. That x_s is pulled towards `sample.x_s`, the result of taking all steps. Without
@@ -139,5 +141,5 @@ def student_loss(x_s: Tensor, sample: Rollout, gradient: Tensor) -> Tensor:
 
 
 def surrogate(x_s: Tensor, gradient: Tensor) -> Tensor:
-    """A scalar whose gradient at x_s is `gradient` divided by the number of elements."""
+    """Return a scalar whose gradient at x_s is `gradient` divided by the number of elements."""
     return 0.5 * (x_s - (x_s - gradient).detach()).pow(2).mean()

@@ -105,7 +105,7 @@ class Phase:
 
 
 def by_expert(phases: Sequence[Phase]) -> list[Phase]:
-    """The phases cut at their boundaries, so that each part is sampled by one expert."""
+    """Return the phases cut at their boundaries, so that each part is sampled by one expert."""
     parts = []
     for phase in phases:
         if phase.boundary is None:
@@ -186,16 +186,16 @@ class Plan:
         return (self.phases,) if self.interleaved else tuple((phase,) for phase in self.phases)
 
     def trained_experts(self, stage: int) -> list[int]:
-        """The indices of the experts that a stage trains."""
+        """Return the indices of the experts that a stage trains."""
         return sorted({part.expert for part in by_expert(self.stages[stage])})
 
     def before(self, phase: Phase) -> tuple[Phase, ...]:
-        """The phases that run before this phase."""
+        """Return the phases that run before this phase."""
         return self.phases[: self.phases.index(phase)]
 
     def rollout_steps(self, phase: Phase, of_fake: bool = False) -> float:
-        """The mean number of network calls in a rollout of the phase: for a student update, or with `of_fake` for a
-        critic update.
+        """Return the mean number of network calls in a rollout of the phase: for a student update, or with `of_fake`
+        for a critic update.
 
         A phase of 4 steps needs 4 calls, or 2.5 if it stops at random. With `each_step` a student update needs 8,
         because it takes every step twice: without gradient, and then with gradient.
@@ -206,13 +206,13 @@ class Plan:
         return (1 + phase.steps) / 2 if random_stop else phase.steps
 
     def reuses_sample(self, phase: Phase) -> bool:
-        """Whether the critic reuses the samples of the student's update in this phase. That is impossible if the critic
-        needs finished rollouts and the student's rollouts may stop early."""
+        """Return whether the critic reuses the samples of the student's update in this phase. That is impossible if the
+        critic needs finished rollouts and the student's rollouts may stop early."""
         same_samples = self.fake_samples == "stopped" or not phase.random_stop
         return self.reuse_sample and self.fits > 0 and same_samples
 
     def level(self, expert: int) -> float:
-        """The noise level that selects the teacher's network from which an expert is initialised.
+        """Return the noise level that selects the teacher's network from which an expert is initialised.
 
         For the expert that takes the first step, the level is 1. For a later expert it is the middle of the expert's
         first phase, such as 0.4 for a phase from 0.8 to 0, but at least that phase's `floor`.
@@ -221,12 +221,13 @@ class Plan:
         return 1.0 if expert == self.experts[0] else max((phase.start + phase.end) / 2, phase.floor)
 
     def fake_level(self, stage: int) -> float:
-        """The noise level that selects the teacher's network from which the critic is initialised: the middle of the
-        range that the critic is trained on in this stage. This is `fake_levels` for a single critic."""
+        """Return the noise level that selects the teacher's network from which the critic is initialised: the middle of
+        the range that the critic is trained on in this stage. This is `fake_levels` for a single critic."""
         return self.fake_levels(stage)[0]
 
     def fake_levels(self, stage: int, bounds: Sequence[float] = ()) -> list[float]:
-        """A noise level for each of the teacher's networks that the critic's range of levels overlaps in this stage.
+        """Return a noise level for each of the teacher's networks that the critic's range of levels overlaps in this
+        stage.
 
         The range is cut at the teacher's `bounds`, given from the highest down, and the middle of each part is
         returned. For example, the range from 0 to 1 with a bound at 0.8 gives [0.9, 0.4].
@@ -285,24 +286,24 @@ def _even_borders(first: int, last: int, parts: int) -> list[int]:
 
 
 def dmd(*, shift: float = DEFAULT_SHIFT) -> Plan:
-    """One step, one phase."""
+    """Return the plan of the original DMD, with one step and one phase."""
     return Plan(split(1, 1, shift))
 
 
 def few_step(*, steps: int = 4, shift: float = DEFAULT_SHIFT) -> Plan:
-    """N steps, one phase, gradient through the whole trajectory."""
+    """Return the plan of DMD with N steps in one phase. The gradient flows through all steps."""
     return Plan(split(steps, 1, shift, full_graph=True))
 
 
 def stepwise(*, steps: int = 4, shift: float = DEFAULT_SHIFT) -> Plan:
-    """N steps, one phase. Every step gets a gradient, which does not flow through later steps, and a pull towards the
-    finished sample (`loss.student_loss`)."""
+    """Return a plan with N steps in one phase. Every step gets a gradient, which does not flow through later steps, and
+    a pull towards the finished sample (`loss.student_loss`)."""
     return Plan(split(steps, 1, shift, each_step=True))
 
 
 def sgts(*, steps: int = 4, shift: float = DEFAULT_SHIFT) -> Plan:
-    """N steps, one phase. A rollout stops after a random number of steps and jumps to the end; only the jump carries
-    gradient."""
+    """Return the plan of DMD with SGTS, with N steps in one phase. A rollout stops after a random number of steps and
+    jumps to the end; only the jump carries gradient."""
     return Plan(split(steps, 1, shift, random_stop=True))
 
 
@@ -315,22 +316,26 @@ def phased(
     random_stop: bool = True,
     boundary: int | None = None,
 ) -> Plan:
-    """N steps in K phases, each with its own expert; phases of several steps use SGTS unless `random_stop` is off."""
+    """Return the plan of Phased DMD: N steps in K phases, with an expert for each phase. With `random_stop`, a phase of
+    several steps uses SGTS. `split` describes the other arguments."""
     return Plan(split(steps, phases, shift, interval=interval, random_stop=random_stop, boundary=boundary))
 
 
 def trajectory(*, steps: int = 4, phases: int = 1, shift: float = DEFAULT_SHIFT, points: int = 2) -> Plan:
-    """N steps without a critic. Each step learns the teacher's mean velocity along the student's own path."""
+    """Return a plan with N steps without a critic. Each step learns the teacher's mean velocity along the student's own
+    path."""
     return Plan(split(steps, phases, shift, each_step=True), fits=0, points=points)
 
 
 def path(*, steps: int = 4, phases: int = 1, shift: float = DEFAULT_SHIFT, points: int = 3) -> Plan:
-    """N steps without a critic. Each step learns where the teacher's small steps lead from the same sample."""
+    """Return a plan with N steps without a critic. Each step learns where the teacher's small steps lead from the same
+    sample."""
     return Plan(split(steps, phases, shift, each_step=True), fits=0, points=points, along="path", unit_gradients=True)
 
 
 def tdm(*, steps: int = 4, shift: float = DEFAULT_SHIFT, interval: Interval = "disjoint") -> Plan:
-    """N phases of one step each. They share one network and are trained together on disjoint intervals."""
+    """Return the plan of TDM: N phases of one step each. The phases share one network and are trained together on
+    disjoint intervals."""
     return Plan(split(steps, steps, shift, interval=interval, shared=True), target="x0", interleaved=True)
 
 
@@ -373,7 +378,7 @@ def training_schedule(plan: Plan, updates: int | Sequence[int]) -> dict[int, ran
 
 
 def stage_at(schedule: dict[int, range], done: int) -> int:
-    """The stage that follows `done` updates. After the end it is the last stage that has any updates."""
+    """Return the stage that follows `done` updates. After the end it is the last stage that has any updates."""
     return max(stage for stage, updates in schedule.items() if updates and updates.start <= done)
 
 
@@ -384,8 +389,8 @@ def expert_at(t: Any, bounds: Sequence[float]) -> Any:
 
 
 def with_two_networks(plan: Plan, boundary: int) -> Plan:
-    """The plan with one expert for its first `boundary` steps, and another for the rest. Its phases stay the same,
-    so both experts train together. Phased DMD's baseline on Wan2.2 is SGTS with two such networks.
+    """Return the plan with one expert for its first `boundary` steps, and another for the rest. Its phases stay the
+    same, so both experts train together. Phased DMD's rival on Wan2.2 is SGTS with two such networks.
 
     Raises ValueError if the plan has several experts already, or if the boundary leaves an expert without a step.
     """
@@ -405,7 +410,7 @@ def with_two_networks(plan: Plan, boundary: int) -> Plan:
 
 
 def with_floor(plan: Plan, floor: float) -> Plan:
-    """The plan with the noise levels t of its early phases clamped to at least `floor`.
+    """Return the plan with the noise levels t of its early phases clamped to at least `floor`.
 
     Phased DMD does this on Wan2.2, so that its first phase only ever asks the teacher's high-noise network. A phase is
     clamped if all its steps start above `floor`. The last phase never is.
@@ -433,7 +438,8 @@ def on_grid(plan: Plan, grid: Sequence[float]) -> Plan:
 
 
 def with_options(plan: Plan, **options: object) -> Plan:
-    """The plan with some fields replaced. None keeps the method's own value. A plan without a critic ignores `fits`."""
+    """Return the plan with some fields replaced. None keeps the method's own value. A plan without a critic ignores
+    `fits`."""
     changed = {name: value for name, value in options.items() if value is not None}
     if not plan.has_fake:
         changed.pop("fits", None)

@@ -34,23 +34,24 @@ class Teacher(Protocol):
 
     @abstractmethod
     def network(self, t: float = 1.0) -> nn.Module:
-        """A trainable copy of the teacher's network. If it has several, the noise level t selects the network."""
+        """Return a trainable copy of the teacher's network. If it has several, the noise level t selects the
+        network."""
 
     @abstractmethod
     def velocity(self, net: nn.Module, x: Tensor, t: Tensor, cond: Any) -> Tensor:
-        """The velocity (n, ...) of such a copy at x (n, ...) and t (n,), without CFG."""
+        """Return the velocity (n, ...) of such a copy at x (n, ...) and t (n,), without CFG."""
 
     @abstractmethod
     def guided(self, x: Tensor, t: Tensor, cond: Any) -> Tensor:
-        """The teacher's own velocity (n, ...) with CFG, without gradient."""
+        """Return the teacher's own velocity (n, ...) with CFG, without gradient."""
 
     @abstractmethod
     def initial_noise(self, n: int, t: float, rng: torch.Generator) -> Tensor:
-        """Random latents (n, ...) at the first noise level t of a sampler, on the teacher's device."""
+        """Return random latents (n, ...) at the first noise level t of a sampler, on the teacher's device."""
 
     @abstractmethod
     def training_conditions(self) -> Cond:
-        """The conditions to train on by default, such as encoded prompts or class labels."""
+        """Return the conditions to train on by default, such as encoded prompts or class labels."""
 
     def write_student(
         self, experts: Sequence[nn.Module], grid: Sequence[float], steps: Sequence[int], folder: str | Path
@@ -67,7 +68,7 @@ class Teacher(Protocol):
     bounds: Sequence[float] = ()
 
     def is_offloaded(self, t: float) -> bool:
-        """Whether its network for noise level t is offloaded."""
+        """Return whether its network for noise level t is offloaded."""
         return False
 
     def hold_at(self, t: float) -> AbstractContextManager[None]:

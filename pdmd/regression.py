@@ -85,7 +85,7 @@ def follow_step(
 
 
 def path_loss(v: Tensor, target: Tensor) -> Tensor:
-    """The student's loss, a scalar: half the mean squared error of a step's velocity v."""
+    """Return the student's loss, a scalar: half the mean squared error of a step's velocity v."""
     return 0.5 * (v.float() - target).pow(2).mean()
 
 
@@ -94,8 +94,8 @@ def path_loss(v: Tensor, target: Tensor) -> Tensor:
 
 @torch.no_grad()
 def along_line(teacher: Teacher, x: Tensor, v: Tensor, cond: Cond, t: float, s: float, points: int) -> Tensor:
-    """The guided teacher's mean velocity (n, ...) on the straight line that the student's velocity v follows from x at
-    noise level t down to s. It uses the midpoint rule with `points` equal intervals."""
+    """Return the guided teacher's mean velocity (n, ...) on the straight line that the student's velocity v follows
+    from x at noise level t down to s. It uses the midpoint rule with `points` equal intervals."""
     total = torch.zeros_like(x)
     for k in range(points):
         u = t + (k + 0.5) / points * (s - t)
@@ -107,8 +107,8 @@ def along_line(teacher: Teacher, x: Tensor, v: Tensor, cond: Cond, t: float, s: 
 def along_path(
     teacher: Teacher, x: Tensor, v: Tensor, cond: Cond, t: float, s: float, points: int, shrink: float = SHRINK
 ) -> Tensor:
-    """The guided teacher's mean velocity (n, ...) on its own path from x at noise level t down to s, in `points` small
-    steps. The student's velocity v is not used. On the way to s = 0 the steps shrink with the power `shrink`."""
+    """Return the guided teacher's mean velocity (n, ...) on its own path from x at noise level t down to s, in `points`
+    small steps. The student's velocity v is not used. On the way to s = 0 the steps shrink with the power `shrink`."""
     power = shrink if s == 0 else 1.0
     levels = [t, *(s + (t - s) * (1 - k / points) ** power for k in range(1, points + 1))]
     return (x - predict_and_correct(teacher, x, cond, levels)) / (t - s)
@@ -118,7 +118,7 @@ def along_path(
 def predict_and_correct(
     teacher: Teacher, x: Tensor, cond: Cond, levels: Sequence[float], euler_last: bool = False
 ) -> Tensor:
-    """The guided teacher's latents (n, ...) at the last of the noise `levels`, from x at the first.
+    """Return the guided teacher's latents (n, ...) at the last of the noise `levels`, from x at the first.
 
     The solver is of second order and calls the teacher once per step. The Adams-Bashforth rule predicts a step. The
     velocity at the predicted point first corrects that step by the trapezoidal rule, and then predicts the next step.
@@ -144,7 +144,8 @@ MEAN_VELOCITY = {"line": along_line, "path": along_path}
 
 
 def warm_start_plan(plan: Plan, bounds: Sequence[float] = ()) -> Plan:
-    """The plan of a warm start, in which one network learns all steps. The plan's experts are then initialised from it.
+    """Return the plan of a warm start, in which one network learns all steps. The plan's experts are then initialised
+    from it.
 
     A teacher may have several networks, with the noise levels between them in `bounds`. Then the experts that start as
     copies of the same teacher network share one phase of the warm start, and the first of them learns all their steps.
@@ -167,7 +168,7 @@ def warm_start_plan(plan: Plan, bounds: Sequence[float] = ()) -> Plan:
 
 
 def share_warm_start(plan: Plan, bounds: Sequence[float], experts: Sequence[nn.Module]) -> None:
-    """After a warm start, give each expert the weights of the network that learned its steps."""
+    """Give each expert the weights of the network that learned its steps in the warm start."""
     learned_by = dict(zip(plan.experts, warm_start_plan(plan, bounds).experts, strict=True))
     for expert, source in learned_by.items():
         for weights, learned in zip(experts[expert].parameters(), experts[source].parameters(), strict=True):

@@ -31,7 +31,7 @@ class Rollout:
     inputs: tuple[Tensor, ...] = ()
 
     def detached(self) -> Rollout:
-        """The samples without their graph and without the inputs of the steps."""
+        """Return the samples without their graph and without the inputs of the steps."""
         return Rollout(self.x_s.detach(), self.x0)
 
 

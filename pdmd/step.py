@@ -41,8 +41,8 @@ StudentGradient = Callable[[Phase, Batch, Rollout, Tensor, Tensor, Tensor], Tens
 
 
 def dmd_loss(phase: Phase, batch: Batch, x_s: Tensor, sample: Rollout, gradient: Tensor) -> Tensor:
-    """The student's default loss on a micro-batch, a scalar. Only the samples x_s (n, ...) carry a graph. They are at
-    the noise level `phase.end`, and `gradient` is that of distribution matching there."""
+    """Return the student's default loss on a micro-batch, a scalar. Only the samples x_s (n, ...) carry a graph. They
+    are at the noise level `phase.end`, and `gradient` is that of distribution matching there."""
     return student_loss(x_s, sample, gradient)
 
 
@@ -56,8 +56,8 @@ def update_student(
     loss: StudentLoss = dmd_loss,
     gradient_of: StudentGradient | None = None,
 ) -> Update:
-    """One update of the student, down the gradient of the reverse KL between its noisy samples and the teacher's.
-    A plan without a critic learns by regression instead, and has no use for `loss` and `gradient_of`."""
+    """Update the student once, down the gradient of the reverse KL between its noisy samples and the teacher's. A plan
+    without a critic learns by regression instead, and has no use for `loss` and `gradient_of`."""
     if not plan.has_fake:
         return follow_teacher(nets, plan, phase, batch, parts, before_part)
     gradients, normalisers, sampled = [], [], []
@@ -86,7 +86,7 @@ def update_student(
 
 
 def sample_student(nets: Nets, phase: Phase, batch: Batch, stop: int) -> Rollout:
-    """The student's samples x_s at the end of the phase, after `stop` steps."""
+    """Return the student's samples x_s at the end of the phase, after `stop` steps."""
     return rollout(nets.teacher.velocity, nets.student.net, phase, batch.start, batch.cond, stop)
 
 
@@ -121,9 +121,9 @@ def score_difference(
 
 
 def with_graph(nets: Nets, phase: Phase, batch: Batch, sample: Rollout) -> Iterable[Tensor]:
-    """The samples x_s through which the gradient reaches the student. If the rollout kept no graph, the steps that need
-    one are recomputed. Usually there is one tensor. With `phase.each_step`, there is one for every step, which jumps
-    from that step's input to the phase's end."""
+    """Return the samples x_s through which the gradient reaches the student. If the rollout kept no graph, the steps
+    that need one are recomputed. Usually there is one tensor. With `phase.each_step`, there is one for every step,
+    which jumps from that step's input to the phase's end."""
     if sample.x_s.requires_grad:
         return [sample.x_s]
     if phase.full_graph:
@@ -135,8 +135,8 @@ def with_graph(nets: Nets, phase: Phase, batch: Batch, sample: Rollout) -> Itera
 
 
 def update_critic(nets: Nets, plan: Plan, phase: Phase, sampled: Iterable[Sampled]) -> Tensor:
-    """One critic update on these samples. Returns the mean `critic_gap`, a scalar that says how far the critic lags
-    behind the student."""
+    """Update the critic once on these samples. Returns the mean `critic_gap`, a scalar that says how far the critic
+    lags behind the student."""
     assert nets.critic
     gaps = []
     nets.critic.clear_gradient()
@@ -153,13 +153,13 @@ def update_critic(nets: Nets, plan: Plan, phase: Phase, sampled: Iterable[Sample
 def fresh_samples(
     nets: Nets, plan: Plan, phase: Phase, batch: Batch, parts: int = 1, before_part: BeforePart = nothing
 ) -> Iterator[Sampled]:
-    """New rollouts of the student for the critic to learn from, one group of micro-batches at a time."""
+    """Yield new rollouts of the student for the critic to learn from, one group of micro-batches at a time."""
     for group in in_groups(nets, batch, parts, before_part):
         yield group, [critic_sample(nets, plan, phase, micro_batch) for micro_batch in group]
 
 
 def reused_samples(update: Update) -> Iterator[Sampled]:
-    """The samples of a student update, for the critic to learn from. The run may be stopped before each group."""
+    """Yield the samples of a student update, for the critic to learn from. The run may be stopped before each group."""
     for group, samples in update.samples:
         group.before_part()
         yield group, samples
@@ -167,7 +167,7 @@ def reused_samples(update: Update) -> Iterator[Sampled]:
 
 @torch.no_grad()
 def critic_sample(nets: Nets, plan: Plan, phase: Phase, batch: Batch) -> Rollout:
-    """A rollout without gradient for the critic. The plan says whether it stops after `batch.stop` steps, as the
+    """Return a rollout without gradient for the critic. The plan says whether it stops after `batch.stop` steps, as the
     student's rollouts do, or takes all steps of the phase."""
     stops = {"stopped": batch.stop, "finished": phase.steps}
     return sample_student(nets, phase, batch, stops[plan.fake_samples])

@@ -36,18 +36,25 @@ def bench(
     clips: bool = False,
     **settings: Any,
 ) -> list[Path]:
-    """Generate a suite's samples with each model, measure them, print the table, and write the results and reports.
-    Returns the path of each model's result.json, which `pdmd.results` and `pdmd.compare` take.
+    """Generate a suite's samples with each model, measure them, and return the path of each model's result.json.
+
+    This is `pdmd bench` as a function, and it also takes models that are in memory. It prints the table, and writes the
+    results and reports. `pdmd.compare` and `pdmd.results` take the paths. For example:
+
+        base, new = pdmd.bench("motion", ["pans", student])
+        print(pdmd.compare(base, new))
 
     Args:
-        suite: Such as "diversity", "motion" or "all"; None for models without prompts.
-        models: Whatever `--model` takes, students, FlowModels, functions and loaded models. The base comes first.
-        out: The folder for the results; by default bench/SUITE.
-        prompts: A list or a file of prompts, in place of the suite's.
-        clips: For the diversity of clips, and not of images.
+        suite: The set of prompts and metrics, such as "motion", "diversity" or "all". Give None for models that take no
+            prompts.
+        models: The models to measure, with the base first. Each is a name that `--model` takes, a student or another
+            loaded model, a FlowModel, or a function `make(prompt, seed)`.
+        out: The folder for the results. The default is bench/SUITE.
+        prompts: A list or a file of prompts, which replace the suite's prompts.
+        clips: Whether the suite "diversity" compares clips instead of images.
         **settings: The options of `pdmd bench`, such as `seeds=4`, `with_teacher=True` or `steps=[4, 8]`, and the
-            fields of `pdmd.benchmark.run.Request`. `teacher` may be a FlowModel. `metrics=[...]` takes what
-            --metric takes, and also functions and MetricSpecs.
+            fields of `pdmd.benchmark.run.Request`. `teacher` may be a FlowModel. `metrics=[...]` adds your metrics,
+            each as a function, a MetricSpec or the text "FILE.py:NAME".
 
     Raises UserError for bad input.
     """

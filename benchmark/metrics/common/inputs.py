@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class SampleView:
-    """One image or clip.
+    """One image or clip, as a metric's function gets it.
 
     prompt   the text that the sample should show
     frames   its frames, each uint8 (H, W, 3). A metric iterates over them once

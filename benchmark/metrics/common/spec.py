@@ -62,7 +62,9 @@ class DefaultVersion(int):
 
 @dataclass(frozen=True)
 class MetricSpec:
-    """Describes a metric: what its numbers mean, what it needs, and how it is measured.
+    """Describe a metric: what its numbers mean, what it needs, and how it is measured. For example:
+
+        exposure = MetricSpec(unit="share of white", direction="higher", of_sample=mean_level, margin=0.1)
 
     These fields say what the values mean.
 
@@ -71,7 +73,8 @@ class MetricSpec:
     better, worse   words for a better and for a worse value, such as "sharper" and "less sharp"
     interval        computes the confidence interval of the mean over prompts; None for a metric of the set as a whole
     scale           how two results are compared: by their difference, by their ratio, or as shares of prompts
-    title           the metric's name for people, if that is not simply its name
+    title           the name of a built-in metric in reports. A user's metric gets a warning for `title` or `ends`,
+                    and is shown under its name
     ends            words for the first and the last prompt in pictures that are sorted by this metric. A result's
                     pictures are sorted by the first of its metrics that has these words
 
