@@ -94,7 +94,7 @@ def shipped_prompt_files(name: str) -> dict[str, str]:
     return {world: f"{world}/{name}" for world in worlds} | {"open": name}
 
 
-#: The solvers for the undistilled baseline, which is the teacher sampled with few steps; unpaired/ladder.py has them.
+#: The solvers for the undistilled teacher, which is the teacher sampled with few steps; unpaired/ladder.py has them.
 EULER, PREDICTOR_CORRECTOR = SOLVERS = ("euler", "pc")
 #: A teacher with CFG is also sampled without it, with twice the Euler steps for the same NFE.
 UNGUIDED = "unguided"

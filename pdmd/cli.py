@@ -34,13 +34,29 @@ PACKAGE = Path(__file__).parent
 #: The manual: in the package, or beside it in a checkout.
 DOCS = PACKAGE / "docs" if (PACKAGE / "docs").exists() else PACKAGE.parent / "docs"
 
+# In both texts, a line with \b keeps typer from rewrapping the paragraph below it.
+HELP = """Distil a diffusion model into a few steps, and measure what it has lost.
+
+pdmd trains a fast model, the student, to imitate a slow image or video model, the teacher. It also measures whether a
+student has lost motion or diversity, or shows artefacts. You can measure models and samples from other tools too.
+
+To see the options and examples of a command, type pdmd COMMAND --help.
+"""
+EPILOG = f"""\b
+To try pdmd on a CPU, distil a built-in teacher and measure its student:
+  pdmd train --teacher pans --out runs/pans-phased
+  pdmd bench --model runs/pans-phased --with-teacher
+
+Documentation: {DOCS}
+"""
+
 app = typer.Typer(
     no_args_is_help=True,
     pretty_exceptions_enable=False,
     rich_markup_mode=None,  # rich takes longer to import than all the rest of --help
     context_settings={"max_content_width": 120, "help_option_names": ["-h", "--help"]},
-    help="Distil image and video diffusion models into few steps, and measure what was kept.",
-    epilog=f"Documentation: {DOCS}",
+    help=HELP,
+    epilog=EPILOG,
 )
 #: The option with which each command takes a LoRA.
 LORA_OPTIONS = {"train": "--set teacher_lora=FILE", "sample": "--lora FILE", "bench": "--lora FILE"}
@@ -82,9 +98,12 @@ def _version(value: bool) -> None:
 @app.callback()
 def options(
     version: Annotated[
-        bool, typer.Option("--version", callback=_version, is_eager=True, help="Print the version.")
+        bool, typer.Option("--version", callback=_version, is_eager=True, help="Print pdmd's version and exit.")
     ] = False,
     debug: Annotated[  # declared only for --help; io/command.py takes it out of the arguments itself
-        bool, typer.Option("--debug", help="Show the traceback and the causes of an error, as PDMD_DEBUG=1 does.")
+        bool,
+        typer.Option(
+            "--debug", help="Show the full traceback of an error, with its causes. Setting PDMD_DEBUG=1 does the same."
+        ),
     ] = False,
 ) -> None: ...

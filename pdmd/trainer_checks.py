@@ -65,7 +65,7 @@ def check_arguments(trainer: Any) -> None:
 def _warn_of_default_shift(teacher: Any, plan: Plan) -> None:
     """Warn if the plan has the default time shift, and the teacher has a very different one.
 
-    The default shift is Wan's. With it, the student of a small model hardly beats the undistilled baseline.
+    The default shift is Wan's. With it, the student of a small model hardly beats the undistilled teacher.
     """
     shift = getattr(teacher, "shift", None)
     # A plan does not store its shift, so `shift_of` computes it from the grid. That needs a second noise level below 1.

@@ -15,7 +15,7 @@ bench_options.py          the options of `pdmd bench`
 bench_checks.py           refuses bad options before anything is loaded
 bench_base.py             chooses the base that the models are judged against, and checks the gates
 models.py                 turns the options into the list of models to measure
-undistilled.py            the undistilled baselines, which are the teacher with fewer steps
+undistilled.py            the undistilled teachers, which are the teacher with fewer steps
 bench_without_prompts.py  `pdmd bench` for unconditional models and for the toy teacher `mixture`
 bench_dry_run.py          prints what a run would cost; dry_run/ makes the estimate
 earlier_answers.py        removes the files of an earlier `pdmd compare`, so that CI cannot publish them

@@ -89,23 +89,27 @@ class Call:
 
 
 def bench(**arguments: Any) -> None:
-    """Measure models side by side, or folders of videos and images.
+    """Measure the motion, diversity and quality of models or samples.
 
-    For a model, pdmd first generates the suite's samples. The suites measure:
+    pdmd generates samples with each --model, or reads them from a folder that you give as --media. It measures them,
+    prints a table, and stores a result with a report for each model. With several models, it also judges each against a
+    base, usually the teacher. That verdict does not change the exit code. To fail a CI job, use pdmd compare.
+
+    A suite is a fixed set of prompts, seeds and metrics (docs/measure.md). Each suite answers one question:
 
     \b
-      motion      how much moves: optical flow and dynamic degree
+      motion      how much do the clips move? 220 prompts, one clip each
       motion-i2v  the same, for clips that start from a given first frame
-      diversity   how much a prompt's samples differ: DINOv3 and LPIPS
-      camera      whether the camera moves as the prompt asks
-      text        how many of the requested words can be read
+      diversity   do a prompt's samples differ? 21 prompts, 8 images each
+      camera      does the camera move as asked? 112 prompts, one clip each
+      text        can the requested words be read? 100 prompts, 2 images each
 
-    Unconditional models, such as google/ddpm-cifar10-32, have no suite. They are compared with their teacher, and with
-    the teacher in fewer steps.
+    Models without prompts need no suite. An unconditional model, such as google/ddpm-cifar10-32, is compared with its
+    teacher at full and at fewer steps. For a student of the teacher mixture, a plot shows how many samples fall into
+    each mode.
 
-    Students of the teacher mixture have no suite either. A plot shows how many samples each puts into each mode.
-
-    Under torchrun (torchrun --nproc-per-node N -m pdmd bench ...) the processes share the sampling and the measuring.
+    If a benchmark is interrupted, repeat the command to continue. To share the work among N GPUs, start it with
+    torchrun (torchrun --nproc-per-node N -m pdmd bench ...).
     """
     run_bench(Options(**arguments))
 
@@ -364,11 +368,11 @@ def _table_name(source: ModelSource) -> str:
 def _models_to_measure(
     options: Options, sources: Sequence[ModelSource], call: Call, is_from_python: bool
 ) -> list[LazyModel]:
-    """Return the models in the order of the result table, with the teacher, sweeps and baselines that the options ask
-    for. Print how each model is sampled."""
+    """Return the models in the order of the result table, with the teacher, sweeps and undistilled teachers that the
+    options ask for. Print how each model is sampled."""
     from pdmd.io.terminal import show
 
-    from .models import SamplingOptions, UndistilledBaselines, plan_models
+    from .models import SamplingOptions, UndistilledTeachers, plan_models
 
     overrides = SamplingOptions(
         compute=_compute(options),
@@ -386,11 +390,11 @@ def _models_to_measure(
         is_program=is_from_python,
         dry_run=options.dry_run,
     )
-    untrained = UndistilledBaselines(options.untrained_calls or (), options.untrained_solver or ())
+    untrained = UndistilledTeachers(options.untrained_calls or (), options.untrained_solver or ())
     models = plan_models(sources, overrides, options.with_teacher, untrained if options.wants_untrained else None)
     for model in models:
-        is_undistilled_baseline = model.identity.get("untrained")  # its name already says how it is sampled
-        if not options.quiet and model.sampling and not is_undistilled_baseline:
+        is_undistilled = model.identity.get("untrained")  # its name already says how it is sampled
+        if not options.quiet and model.sampling and not is_undistilled:
             show(f"{model.name}: {model.sampling}")
     return models
 

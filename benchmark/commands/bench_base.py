@@ -110,7 +110,7 @@ def _default_base(request: Request) -> str:
     """Return the name of the base if --base is not given, which is usually the table's first row.
 
     If that row is a student, the base is the first teacher among the models, if there is one. A teacher that is marked
-    "untrained" is skipped: it is the undistilled baseline, which is sampled with only a few steps.
+    "untrained" is skipped: it is the undistilled teacher, which is sampled with only a few steps.
     """
     begins_with_media = (request.media_first and request.media) or not request.models
     if begins_with_media:

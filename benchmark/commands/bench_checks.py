@@ -3,7 +3,7 @@ once. Each check raises UserError.
 
 `options.action` is the command's optional argument. The only action is prepare-i2v, which makes first frames and
 measures nothing. `options.media` are folders of existing samples, to which the options for sampling do not apply. The
-"untrained" options add baselines, which are the teacher sampled with fewer steps. Gates are the limits on how much a
+"untrained" options add undistilled teachers: the teacher with fewer steps. Gates are the limits on how much a
 metric may get worse.
 """
 
@@ -41,7 +41,9 @@ def _check_action_and_dry_run(options: Options) -> None:
     if options.action and options.with_teacher:
         raise UserError("pdmd bench prepare-i2v makes first frames with one model: leave out --with-teacher")
     if options.action and (options.wants_untrained or options.has_sweep):
-        raise UserError("pdmd bench prepare-i2v makes first frames with one model: leave out sweeps and baselines")
+        raise UserError(
+            "pdmd bench prepare-i2v makes first frames with one model: leave out sweeps and --with-untrained"
+        )
     if options.dry_run and (options.action or options.json):
         raise UserError(
             f"--dry-run prints the cost of a suite, and writes nothing; leave out {options.action or '--json'}"
@@ -53,7 +55,7 @@ def _check_action_and_dry_run(options: Options) -> None:
 
 
 def _check_combinations(options: Options) -> None:
-    """Refuse options about what to measure that do not go together, and an unknown solver for the baselines."""
+    """Refuse options about what to measure that do not go together, and an unknown --untrained-solver."""
     has_only_media = options.media and not options.model
     if options.until_decided and has_only_media:
         raise UserError("--until-decided saves sampling, but --media is already there; use pdmd compare")

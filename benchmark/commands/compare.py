@@ -63,98 +63,198 @@ def compare(
     baseline: Annotated[
         Path,
         typer.Argument(
-            metavar="BASE", help="A video or image, a folder of them, an .npz or .zip of images, or a result."
+            metavar="BASE",
+            help="What the student is judged against, often the teacher's samples. Give a folder of videos or images, "
+            "a result that pdmd bench wrote, or a baseline that you stored with --accept. It can also be one "
+            "video or image, or an .npz or .zip file of images.",
         ),
     ],
-    new: Annotated[Path, typer.Argument(metavar="STUDENT", help="Like BASE, but from the model to judge.")],
+    new: Annotated[
+        Path,
+        typer.Argument(
+            metavar="STUDENT", help="The samples or the result of the model to judge, in any of the same forms."
+        ),
+    ],
     same_seed: Annotated[
         bool,
         typer.Option(
-            "--same-seed", help="Fail unless each sample matches the base's, and report PSNR, SSIM and LPIPS."
+            "--same-seed",
+            help="Check that each of the student's samples still matches the base's sample from the same seed, and "
+            "report PSNR, SSIM and LPIPS. One sample that is missing or clearly differs fails the comparison. "
+            "Use it after a change that should keep the pictures, such as an export or a new kernel "
+            "(docs/same-seed.md).",
         ),
     ] = False,
     tolerance: Annotated[
         float | None,
-        typer.Option(metavar="X", help="Multiply the limits for a pair by X; 2 suits a model with a cache.  [1]"),
+        typer.Option(
+            metavar="X",
+            help="Multiply the limits of that check by X. For example, 2 allows twice the difference, which suits a "
+            "cached or quantised model.  [1]",
+        ),
     ] = None,
     allow: Annotated[
-        list[str] | None, typer.Option(metavar="CAUSE", help="Let one cause of damage pass, such as blur; repeatable.")
+        list[str] | None,
+        typer.Option(
+            metavar="CAUSE",
+            help="Let one kind of difference pass that check. A failure names its cause: size, length, scene, "
+            "geometry, warp, brightness, contrast, shading, colour, blur, noise, pattern, region, freeze, jump, "
+            "speed, order or missing. Repeatable.",
+        ),
     ] = None,
     suite: Annotated[
-        str | None, typer.Option(help=f"{', '.join(SUITES)}.  [motion for videos, diversity for images]")
+        str | None,
+        typer.Option(
+            help=f"The suite that chooses the metrics and the default gates: {', '.join(SUITES)}. pdmd bench --help "
+            "describes the suites.  [motion for videos, diversity for images]"
+        ),
     ] = None,
     as_: Annotated[
         str | None,
         typer.Option(
-            "--as", metavar="pairs|sets", help="Compare file by file, or as sets of images.  [pairs, if names match]"
+            "--as",
+            metavar="pairs|sets",
+            help="How to compare two folders. pairs matches their files by prompt. sets compares two collections of "
+            "images as a whole, and needs the network DINOv2.  [pairs if the names match, or else sets]",
         ),
     ] = None,
     names: shared.Names = None,
-    clips: Annotated[bool, typer.Option("--clips", help="For diversity: the folders have clips, not images.")] = False,
+    clips: Annotated[
+        bool, typer.Option("--clips", help="Tell the suite diversity that the folders hold clips instead of images.")
+    ] = False,
     downscale: Annotated[
-        bool, typer.Option("--downscale", help="If the sizes differ, measure both at the smaller size.")
+        bool,
+        typer.Option(
+            "--downscale",
+            help="Compare samples of different sizes, by measuring both sides at the smaller size. Detail that only "
+            "the larger size can show is then not compared.",
+        ),
     ] = False,
     prompts: Annotated[
         Path | None,
         typer.Option(
-            metavar="FILE", help="The prompts of both sides' samples.  [the suite's, if the files' names match them]"
+            metavar="FILE",
+            help="A file with the prompts that the samples were made from, such as a .txt file with one prompt in "
+            "each line. Metrics such as prompt accuracy need these texts.  [the suite's prompts, if the files "
+            "are named after them]",
         ),
     ] = None,
     out: Annotated[
-        Path | None, typer.Option(metavar="DIR", help="The folder for the measurements.  [bench/SUITE]")
+        Path | None,
+        typer.Option(
+            metavar="DIR",
+            help="The folder in which pdmd stores its measurements of the two sides, and the comparison's "
+            "page.  [bench/SUITE]",
+        ),
     ] = None,
-    device: Annotated[str, typer.Option(help="Where the metrics' networks run: cpu, cuda, cuda:1.")] = "cpu",
+    device: Annotated[
+        str, typer.Option(help="Where the metrics' networks run: cpu, cuda, or a particular GPU such as cuda:1.")
+    ] = "cpu",
     weights: shared.Weights = None,
     fetch: shared.Fetch = False,
     flow: Annotated[
         str | None,
         typer.Option(
-            metavar="NAME", help="Estimate flow by DIS, such as dis-2.  [the base's; else RAFT if you have its weights]"
+            metavar="NAME",
+            help="Estimate optical flow with OpenCV's DIS, which needs no weights, instead of the network RAFT. The "
+            "versions are dis-2 (the usual choice), dis-1 (small objects in small frames) and dis-3 (small "
+            "frames that move as a whole). Values from different estimators are not comparable, so leave this "
+            "option out if the base is a stored result.  [the estimator of a stored base, or the estimator that "
+            "your --gates name; otherwise RAFT if you have its weights, and DIS if you do not]",
         ),
     ] = None,
     metric: shared.Metric = None,
     gates: shared.Gates = None,
     markdown: Annotated[
-        Path | None, typer.Option(metavar="FILE", help="Write a pull-request comment to this file.")
+        Path | None,
+        typer.Option(
+            metavar="FILE", help="Also write the comparison as Markdown, for example for a comment on a pull request."
+        ),
     ] = None,
     html: Annotated[
         Path | None,
         typer.Option(
             metavar="FILE",
-            help="Write a page that contains its samples, so you can send it. Without this option, the page only links "
-            "to large samples.  [compare-BASE-STUDENT.html in --out]",
+            help="Write the comparison's page to this file, with the samples embedded, so that you can send it to "
+            "somebody. The default page only links to large samples.  [compare-BASE-STUDENT.html in --out, if "
+            "pdmd had to measure a folder]",
         ),
     ] = None,
-    blind: Annotated[Path | None, typer.Option(metavar="FILE", help="Write a page for a blind vote.")] = None,
+    blind: Annotated[
+        Path | None,
+        typer.Option(
+            metavar="FILE",
+            help="Write a page for a blind vote. It shows people pairs of samples without naming the models, and "
+            "saves their votes in a file (docs/compare.md).",
+        ),
+    ] = None,
     question: Annotated[
-        str | None, typer.Option(metavar="TEXT", help="The question on that page.  [Which one do you prefer?]")
+        str | None,
+        typer.Option(metavar="TEXT", help="The question that the page of --blind asks.  [Which one do you prefer?]"),
     ] = None,
     votes: Annotated[
-        list[Path] | None, typer.Option(metavar="PATH", help="A file or folder of votes from that page; repeatable.")
+        list[Path] | None,
+        typer.Option(
+            metavar="PATH",
+            help="Report the student's share of the votes. Give a file or a folder of votes from that page. "
+            "Repeatable.",
+        ),
     ] = None,
-    junit: Annotated[Path | None, typer.Option(metavar="FILE", help="Write JUnit XML to this file.")] = None,
+    junit: Annotated[
+        Path | None,
+        typer.Option(
+            metavar="FILE", help="Also write the comparison as JUnit XML, which CI systems show as test results."
+        ),
+    ] = None,
     json: shared.Json = None,
     other_noise: Annotated[
-        bool, typer.Option("--other-noise", help="Allow the two sides to have different seeds.")
+        bool,
+        typer.Option("--other-noise", help="Compare the two sides even though they were sampled with different seeds."),
     ] = False,
     fail_if_undecided: Annotated[
-        bool, typer.Option("--fail-if-undecided", help="Exit with code 1 if the verdict is undecided, too.")
+        bool,
+        typer.Option(
+            "--fail-if-undecided",
+            help="Exit with code 1 for an undecided verdict too. Use it if a model must be shown to be good enough, "
+            "for example before a release.",
+        ),
     ] = False,
     without_fidelity: Annotated[bool, typer.Option("--without-fidelity", hidden=True)] = False,
-    accept: Annotated[bool, typer.Option("--accept", help="Make the new result the baseline. Needs --reason.")] = False,
+    accept: Annotated[
+        bool,
+        typer.Option(
+            "--accept",
+            help="Store the result STUDENT as the baseline in the folder BASE, so that later comparisons are judged "
+            "against it. The folder is created if it does not exist. Needs --reason (docs/compare.md).",
+        ),
+    ] = False,
     reason: Annotated[
-        str | None, typer.Option(metavar="TEXT", help="Why the new result is accepted; saved with the baseline.")
+        str | None,
+        typer.Option(
+            metavar="TEXT",
+            help="Why you accept the result, such as 'first baseline'. pdmd saves the text in the baseline's history.",
+        ),
     ] = None,
-    quiet: Annotated[bool, typer.Option("--quiet", help="Show no progress bars, only the answer.")] = False,
+    quiet: Annotated[bool, typer.Option("--quiet", help="Hide the progress bars, and print only the outcome.")] = False,
 ) -> None:
-    """Did a student lose motion or diversity, compared with its base?
+    """Judge whether a student is worse than its base.
 
-    The two are compared prompt by prompt. Folders of videos or images are measured first. The exit code is 1 if a gate
-    fails, and 2 if the two cannot be compared. Folders of images whose names have nothing in common are compared as
-    sets, which fail only for damaged files, or for an artefact in nearly all of the student's images.
+    The student is the model to judge, and the base is the model that it should match, often its teacher. pdmd measures
+    the samples of both, and compares them prompt by prompt. It counts visible artefacts, and applies gates. A gate
+    limits the loss in one metric, such as motion or diversity. The verdict is one of these:
 
-    Two files are taken as a reference and a new sample from the same seed. The exit code is 1 if the new one is
-    damaged or shows another scene.
+    \b
+      passed     the losses are within their limits (exit code 0)
+      undecided  there are too few prompts to tell (exit code 0)
+      failed     a loss is beyond its limit, or artefacts rose (exit code 1)
+
+    The exit code is 2 if the two sides cannot be compared, for example because their frame rates differ.
+
+    If you give two files, pdmd takes them for a reference and a new sample from the same seed. The new sample fails if
+    it is damaged, has clearly different details, or shows another scene.
+
+    Two folders of images whose names do not match are compared as whole sets. No gate judges sets, so they fail only
+    for damaged files, or for an artefact in nearly all of the student's images.
     """
     from ..compare.pairs_or_sets import as_pairs_or_sets
     from ..compare.same_seed import is_sample

@@ -14,17 +14,30 @@ from .report import check_results_exist
 
 def history(
     results: Annotated[
-        list[Path], typer.Argument(metavar="RESULT", help="Results, baselines, or folders to search for them.")
+        list[Path],
+        typer.Argument(
+            metavar="RESULT",
+            help="The results to plot: folders that pdmd bench wrote, or baselines that you stored with pdmd compare "
+            "--accept. pdmd also searches the subfolders.",
+        ),
     ],
-    out: Annotated[Path, typer.Option(metavar="DIR", help="The folder for history.html and history.png.")] = Path(
+    out: Annotated[Path, typer.Option(metavar="DIR", help="The folder that gets history.html and history.png.")] = Path(
         "history"
     ),
     prompt: Annotated[
         str | None,
-        typer.Option(metavar="ID", help="The prompt whose samples are shown, by its id.  [the one that changed most]"),
+        typer.Option(
+            metavar="ID",
+            help="Show the samples of this prompt from each result. Give the prompt's id, such as m003.  [the prompt "
+            "that changed most]",
+        ),
     ] = None,
 ) -> None:
-    """Show how a model's numbers changed over time, or by checkpoint."""
+    """Plot how a model's metrics changed over time or in training.
+
+    The command reads results that pdmd bench has stored, and draws a curve for each metric. It orders the checkpoints
+    of a run by their updates, and other results by date. The page also shows how the samples of one prompt changed.
+    """
     check_results_exist(results)
 
     from ..render.result_report.history import histories, write

@@ -1,7 +1,7 @@
 """Builds the list of models that `pdmd bench` measures. Start with `plan_models`, which bench.py calls.
 
 The list has the models that the user has named. The options may add their teacher, a sweep over steps or LoRA
-strengths, and undistilled baselines. These baselines are the teacher with fewer steps, and the code calls them
+strengths, and undistilled teachers. These are the teacher with fewer steps, and the code calls them
 "untrained". Each model is first planned as a `Row` of the result table, and then loaded once to check it.
 
 There are several sorts of models:
@@ -140,9 +140,9 @@ class Row:
 
 
 @dataclass(frozen=True)
-class UndistilledBaselines:
-    """The baselines that the user asks for: their NFE (`calls`) and their `solvers`. An empty sequence stands for the
-    defaults."""
+class UndistilledTeachers:
+    """The undistilled teachers that the user asks for: their NFE (`calls`) and their `solvers`. An empty sequence
+    stands for the defaults."""
 
     calls: Sequence[int] = ()
     solvers: Sequence[str] = ()
@@ -152,12 +152,12 @@ def plan_models(
     sources: Sequence[ModelSource],
     overrides: SamplingOptions,
     with_teacher: bool,
-    untrained: UndistilledBaselines | None = None,
+    untrained: UndistilledTeachers | None = None,
 ) -> list[LazyModel]:
     """Return the models in the order of the result table. Only the first model stays in memory. With `with_teacher`,
     the teacher comes first, and the others are judged against it.
 
-    The `untrained` baselines are made from the teacher, and follow it in the table. So asking for them implies
+    The `untrained` rows are made from the teacher, and follow it in the table. So asking for them implies
     `with_teacher` if there are students or LoRAs. If no teacher is added, they are made from the first named model.
 
     Each model is loaded once here, so that none fails after hours of sampling the others. Raises UserError if a model
@@ -166,7 +166,7 @@ def plan_models(
     # Plan the rows. A missing teacher is found out here, before minutes of loading.
     has_students = any(source.student for source in sources)
     has_lora = bool(overrides.lora) or any(source.loras for source in sources)
-    if untrained and (has_students or has_lora):  # the baselines are made from the teacher, so it has to be added
+    if untrained and (has_students or has_lora):  # these rows are made from the teacher, so it has to be added
         with_teacher = True
     rows = _rows_of_named_models(sources, overrides, teacher_takes_overrides=with_teacher and has_students)
     teacher = _teacher_row(rows, overrides) if with_teacher else None
@@ -347,7 +347,7 @@ def _with_euler_steps_if_teacher(teacher: ModelSource, row: Row) -> Row:
 
 
 def _with_euler_steps(row: Row) -> Row:
-    """Return a pipeline's row with the Euler steps that pdmd uses in training and for the undistilled baselines. A row
+    """Return a pipeline's row with the Euler steps that pdmd uses in training and for the undistilled teachers. A row
     that states a scheduler keeps it."""
     if row.source.kind != PIPELINE or row.source.options.get("scheduler"):
         return row
@@ -355,12 +355,12 @@ def _with_euler_steps(row: Row) -> Row:
 
 
 def _load_row_once(
-    row: Row, memory: Memory, overrides: SamplingOptions, untrained: UndistilledBaselines | None
+    row: Row, memory: Memory, overrides: SamplingOptions, untrained: UndistilledTeachers | None
 ) -> list[LazyModel]:
     """Load each model of a row, and return LazyModels that describe the models and can load them again.
 
     A row has several models if it is a sweep. The first model is loaded last, so that it stays in `memory`. The
-    `untrained` baselines follow the first model.
+    `untrained` rows follow the first model.
     """
     # `working_on` blames any error on this name. With --lora it is the row's name, so that the base is not blamed.
     name = row.name if overrides.lora and row.name else row.source.name
@@ -370,8 +370,8 @@ def _load_row_once(
     models: list[LazyModel] = []
     with working_on(name, has_options=overrides.changes_sampling or untrained is not None):
         for variant in reversed(variants):
-            baselines = untrained if variant is variants[0] else None
-            load = partial(load_row, variant, overrides.compute_of(row.source), baselines)
+            undistilled = untrained if variant is variants[0] else None
+            load = partial(load_row, variant, overrides.compute_of(row.source), undistilled)
             models = memory.lazy_models_of(Group(load, runs_user_code)) + models
     return models
 
@@ -389,8 +389,8 @@ def _sweep(row: Row) -> list[Row]:
     ]
 
 
-def _load(row: Row, compute: Compute, untrained: UndistilledBaselines | None) -> list[Model]:
-    """Load a row's model. Return that model, followed by its `untrained` baselines if any are asked for."""
+def _load(row: Row, compute: Compute, untrained: UndistilledTeachers | None) -> list[Model]:
+    """Load a row's model. Return that model, followed by its `untrained` rows if any are asked for."""
     from pdmd.sample import load_model, load_source
 
     source = row.source
@@ -405,7 +405,7 @@ def _load(row: Row, compute: Compute, untrained: UndistilledBaselines | None) ->
         return _with_undistilled(model, untrained) if untrained else [model]
 
 
-def _plan_without_loading(row: Row, compute: Compute, untrained: UndistilledBaselines | None) -> list[Any]:
+def _plan_without_loading(row: Row, compute: Compute, untrained: UndistilledTeachers | None) -> list[Any]:
     """Return what `_load` would return, but as the stand-ins of a dry run, which have no weights."""
     from .dry_run.planned import plan_loaded, plan_model, with_untrained_rows
 
@@ -415,8 +415,8 @@ def _plan_without_loading(row: Row, compute: Compute, untrained: UndistilledBase
     return with_untrained_rows(model, untrained.calls, untrained.solvers) if untrained else [model]
 
 
-def _with_undistilled(teacher: Model, untrained: UndistilledBaselines) -> list[Model]:
-    """Return the teacher, followed by its undistilled baselines. Raises UserError if the model is not a teacher that
+def _with_undistilled(teacher: Model, untrained: UndistilledTeachers) -> list[Model]:
+    """Return the teacher, followed by the undistilled teachers. Raises UserError if the model is not a teacher that
     pdmd's samplers can run."""
     from pdmd.sample import Guided
 
@@ -430,7 +430,7 @@ def _with_undistilled(teacher: Model, untrained: UndistilledBaselines) -> list[M
 
 
 def _teacher_first(teacher_models: Sequence[LazyModel], models: Sequence[LazyModel]) -> list[LazyModel]:
-    """Return the `teacher_models`, which are the teacher with its sweep and baselines, followed by the other models.
+    """Return the `teacher_models`, which are the teacher with its sweep and undistilled rows, and then the others.
 
     If another model makes the same samples as a teacher model, it is dropped, and the teacher model takes its name. If
     another model only has the same name, the teacher model's name gets TEACHER_SUFFIX.

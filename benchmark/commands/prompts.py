@@ -23,18 +23,39 @@ FORMAT_BY_SUFFIX = {".txt": "text", ".csv": "csv", ".jsonl": "jsonl"}
 
 
 def prompts(
-    suite: Annotated[str, typer.Argument(help=f"{', '.join(SUITES)}.")],
+    suite: Annotated[
+        str,
+        typer.Argument(
+            help=f"The suite whose prompts you want: {', '.join(SUITES)}. pdmd bench --help describes the suites."
+        ),
+    ],
     out: Annotated[
-        Path | None, typer.Option(metavar="FILE", help="Write them to this file: .txt, .csv or .jsonl.")
+        Path | None,
+        typer.Option(
+            metavar="FILE",
+            help="Write the prompts to this file, whose name ends in .txt, .csv or .jsonl.  [print them]",
+        ),
     ] = None,
     format: Annotated[
-        str | None, typer.Option(help="text (one per line), csv or jsonl.  [by the extension of --out, else text]")
+        str | None,
+        typer.Option(
+            help="text has one prompt in each line. csv and jsonl also have each prompt's id, after which you can "
+            "name its samples.  [chosen by the ending of --out, or else text]"
+        ),
     ] = None,
-    domain: Annotated[str, typer.Option(help="open for real models; sprites or pans for the built-in ones.")] = "open",
+    domain: Annotated[
+        str,
+        typer.Option(
+            help="Which version of the prompts to use: open for real models, or sprites or pans for the built-in "
+            "teacher of that name."
+        ),
+    ] = "open",
 ) -> None:
-    """Print a suite's prompts, or write them to a file.
+    """Print a suite's prompts, to make samples with another tool.
 
-    Any tool can then make the clips (docs/measure.md).
+    A suite is a fixed set of prompts with the metrics that pdmd measures on them. Generate a sample for each prompt
+    with any tool, and name each file after its prompt's id, such as m003.mp4. Then measure the folder with pdmd bench
+    --media (docs/measure.md).
     """
     check_known(f"no suite {suite!r}", suite, SUITES)
     check_known(f"--format {format}", format, FORMAT_BY_SUFFIX.values())

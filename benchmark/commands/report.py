@@ -16,21 +16,31 @@ if TYPE_CHECKING:
 
 def report(
     results: Annotated[
-        list[Path], typer.Argument(metavar="RESULT", help="result.json files or their folders, all from one suite.")
+        list[Path],
+        typer.Argument(
+            metavar="RESULT",
+            help="The results to show: folders that pdmd bench wrote, or their result.json files. All must come from "
+            "the same suite.",
+        ),
     ],
-    out: Annotated[Path, typer.Option(metavar="DIR", help="The folder for report.md and report.html.")] = Path(
+    out: Annotated[Path, typer.Option(metavar="DIR", help="The folder that gets report.html and report.md.")] = Path(
         "report"
     ),
     base: Annotated[
         str | None,
         typer.Option(
             metavar="NAME",
-            help="The result that the others are judged against: its name or folder.  [the first, or a student's "
-            "teacher]",
+            help="The result that the others are judged against. Give its name in the table, or its folder.  [a "
+            "student's teacher if it is among the results, or else the first result]",
         ),
     ] = None,
 ) -> None:
-    """Put several results into one table and one page."""
+    """Show several stored results in one table and one page.
+
+    Use this command for models that you measured separately with pdmd bench. It judges each result against one of them,
+    the base, and generates no samples. A failed verdict does not change the exit code. To fail a CI job, use pdmd
+    compare.
+    """
     check_results_exist(results)
 
     from ..render.result_report.terminal import show_overview

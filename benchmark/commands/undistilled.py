@@ -1,7 +1,7 @@
-"""Makes the undistilled baselines of `pdmd bench --with-untrained`, which are the teacher sampled with fewer steps.
+"""Makes the undistilled teachers of `pdmd bench --with-untrained`, which are the teacher sampled with fewer steps.
 
 They show what speed is to be had without any training, so a student has gained only what it has beyond them. Each
-baseline is a row of the result table, and the code calls these rows "untrained". `calls` always means the NFE, the
+of them is a row of the result table, and the code calls these rows "untrained". `calls` always means the NFE, the
 number of network evaluations for one sample. A step with CFG takes two.
 
 The solvers are "euler", "pc" (a predictor-corrector), and "unguided", which is Euler without CFG. A `Guided` is a
@@ -26,7 +26,7 @@ from pdmd.teachers.sources.sampling_record import SamplingRecord
 from ..suites import SOLVERS, UNGUIDED, UNTRAINED_SOLVERS
 from ..unpaired.ladder import rung
 
-#: The default NFE of the baselines. Only the values below the teacher's NFE are used.
+#: The default NFE of the undistilled teachers. Only the values below the teacher's NFE are used.
 DEFAULT_CALLS = (4, 8, 16, 32)
 
 
@@ -55,7 +55,7 @@ class Unguided(Guided):
 
 @dataclass(frozen=True)
 class UntrainedRow:
-    """The plan of one baseline: the teacher with `steps` steps of a `solver`. `calls` is the NFE of these steps."""
+    """The plan of one undistilled teacher: `steps` steps of a `solver`. `calls` is the NFE of these steps."""
 
     name: str
     solver: str
@@ -64,9 +64,9 @@ class UntrainedRow:
 
 
 def untrained_rows(teacher: Guided, calls: Sequence[int] = (), solvers: Sequence[str] = ()) -> list[Guided]:
-    """Return a sampler for each baseline that `plan_rows` plans.
+    """Return a sampler for each undistilled teacher that `plan_rows` plans.
 
-    `teacher` is the teacher's usual sampler. All baselines share its networks, which are in `teacher.teacher`.
+    `teacher` is the teacher's usual sampler. All rows share its networks, which are in `teacher.teacher`.
     """
     models = []
     for row in plan_rows(teacher.name, teacher.steps, teacher.teacher.network_calls, calls, solvers):
@@ -83,7 +83,7 @@ def untrained_rows(teacher: Guided, calls: Sequence[int] = (), solvers: Sequence
 def plan_rows(
     name: str, steps: int, nfe_of_steps: Callable[[int], int], calls: Sequence[int], solvers: Sequence[str]
 ) -> list[UntrainedRow]:
-    """Return a baseline for each of the `solvers` at each NFE in `calls`. The teacher is called `name` and usually
+    """Return a row for each of the `solvers` at each NFE in `calls`. The teacher is called `name` and usually
     takes `steps` steps. `nfe_of_steps` returns its NFE for a number of steps.
 
     For example, with CFG an NFE of 8 gives the row NAME-euler-8-calls with 4 steps, and NAME-unguided-8-calls with 8.
@@ -101,7 +101,7 @@ def plan_rows(
         solvers = UNTRAINED_SOLVERS if has_cfg and not calls else SOLVERS
     calls = sorted(set(calls)) or [default for default in DEFAULT_CALLS if default < teacher_nfe]
 
-    # Refuse baselines that the teacher cannot provide.
+    # Refuse rows that the teacher cannot provide.
     if steps == 1 and not calls:
         raise OptionError(f"--with-untrained: {name} takes one step already; leave it out")
     if not calls:

@@ -1,7 +1,7 @@
 """Chooses which of several results is the base, the result that all others are judged against.
 
 `pdmd bench` and the report command call `with_base_first` when they put several models into one table. The natural base
-of a distilled student is its teacher. An undistilled baseline, which is the teacher sampled with few steps, is only the
+of a distilled student is its teacher. An undistilled teacher, which is the teacher sampled with few steps, is only the
 default base if there is nothing else.
 """
 
@@ -21,7 +21,7 @@ def with_base_first(paths: Sequence[Path], name: str | Path | None = None) -> di
     """Load the results at these paths, and return them by label: first the base, then the others in their order.
 
     `name` is the label or the path of the base. By default, the base is a student's teacher. If no teacher is among the
-    results, it is the first result that is not an undistilled baseline.
+    results, it is the first result that is not an undistilled teacher.
 
     Raises UserError if a result is named twice, or if `name` is none of the results.
     """

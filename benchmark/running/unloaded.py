@@ -24,7 +24,7 @@ if TYPE_CHECKING:  # folders of media need no torch
 
 @dataclass(eq=False)
 class Group:
-    """Models that share their networks and so are loaded together, such as a teacher and its undistilled baselines.
+    """Models that share their networks and so are loaded together, such as a teacher and the undistilled teachers.
 
     load            loads the models, and returns them
     runs_user_code  whether `load` runs a user's code, whose output is never hidden

@@ -32,14 +32,17 @@ def doctor(
     fetch: Annotated[
         list[str] | None,
         typer.Option(
-            metavar="NAME", help="Only download the weights of a metric's network, such as dinov2; repeatable."
+            metavar="NAME",
+            help="Download the weights of one network that the metrics use, print their path, and skip the checks. "
+            "NAME is raft, dinov3, lpips_trunk, dinov2, musiq or qwen_vl. Repeatable.",
         ),
     ] = None,
 ) -> None:
-    """Check the installation.
+    """Check that pdmd is installed correctly.
 
-    It shows versions and devices, runs the built-in teacher, writes and reads a video, and says which weights the
-    benchmark has, and which features lack a library.
+    The command prints the versions of the libraries and the devices that it finds. It runs a small built-in model, and
+    writes and reads a video. It then names the features that lack a library, and shows which of the metrics' networks
+    you have downloaded. The exit code is 1 if a check fails.
     """
     # Without the packages of `pdmd compare`, the list of weights cannot be made, so only print the checks.
     if unmet("compare") and not fetch:

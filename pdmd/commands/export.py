@@ -13,22 +13,49 @@ from pdmd.errors import UserError, visible
 
 
 def export(
-    model: Annotated[str, typer.Argument(metavar="RUN", help="A run, a checkpoint, or a student's folder.")],
-    to: Annotated[Path, typer.Argument(metavar="DIR", help="The folder to write.")],
+    model: Annotated[
+        str,
+        typer.Argument(
+            metavar="RUN", help="The student to export: the folder of a run, of a checkpoint or of a student."
+        ),
+    ],
+    to: Annotated[Path, typer.Argument(metavar="DIR", help="The new folder to write.")],
     format: Annotated[
-        str, typer.Option(help="diffusers: a pipeline with merged weights; lora: a file for each expert; onnx: graphs.")
+        str, typer.Option(help="What to write: diffusers, lora or onnx, as described above.")
     ] = "diffusers",
     result: Annotated[
         list[Path] | None,
-        typer.Option(metavar="FILE", help="A result.json of its benchmark, for the model card; repeatable."),
+        typer.Option(
+            metavar="FILE",
+            help="Put the student's measurements into the model card. Give a result.json that pdmd bench wrote for "
+            "this student. Repeat the option for each suite.",
+        ),
     ] = None,
-    device: Annotated[str, typer.Option(help="The torch device that merges the adapters: cpu, cuda.")] = "cpu",
-    dtype: Annotated[str, typer.Option(help="Precision of merged weights: float32 or bfloat16.")] = "float32",
+    device: Annotated[
+        str, typer.Option(help="Where the student's LoRA is merged into the teacher's weights: cpu or cuda.")
+    ] = "cpu",
+    dtype: Annotated[
+        str,
+        typer.Option(
+            help="The precision of the merged weights: float32 or bfloat16. Choose bfloat16 if the model will run in "
+            "bfloat16, because pdmd rounds in a way that preserves the effect of a small LoRA."
+        ),
+    ] = "float32",
     teacher: Annotated[str | None, typer.Option(metavar="FOLDER", help=shared.MOVED_TEACHER)] = None,
 ) -> None:
-    """Write a student for other programs.
+    """Export a student for diffusers, ComfyUI or onnxruntime.
 
-    It becomes a diffusers pipeline, LoRA files, or ONNX graphs for browsers.
+    There are three formats:
+
+    \b
+      diffusers  a whole pipeline, with the student's weights merged in
+      lora       LoRA files to apply to the teacher, in ComfyUI or diffusers
+      onnx       graphs for onnxruntime and browsers, for tiny Wan models
+
+    The format lora needs a student that was trained as a LoRA. It writes files for each of the student's networks.
+
+    A pipeline and LoRA files come with a model card, README.md. Sample with the code in that card, which sets the
+    student's noise levels and networks. Without that code, diffusers makes worse samples (docs/export.md).
     """
     from pdmd.export.formats import check, find_measured
     from pdmd.export.formats import export as export_student

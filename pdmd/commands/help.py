@@ -19,23 +19,30 @@ from pdmd.errors import UserError
 
 #: The column in which descriptions begin. A name that reaches it gets its own line.
 DESCRIPTION_COLUMN = 24
+#: The large teacher in the examples.
+WAN = "Wan-AI/Wan2.1-T2V-1.3B-Diffusers"
 
 
 @dataclass(frozen=True)
 class Layout:
-    """A command's examples, and its `groups` of options. Each group maps a heading to the names of its options,
-    separated by spaces. Options that no group lists come last."""
+    """A command's examples, and its groups of options.
 
-    examples: tuple[str, ...]
+    `examples` maps the purpose of each example to its command line. `groups` maps a heading to the names of its
+    options, separated by spaces. Options that no group lists come last.
+    """
+
+    examples: Mapping[str, str]
     groups: Mapping[str, str] = field(default_factory=dict)
 
 
 LAYOUTS = {
     "train": Layout(
-        (
-            "pdmd train --teacher pans --method phased",
-            "pdmd train --teacher Wan-AI/Wan2.1-T2V-1.3B-Diffusers --dry-run",
-        ),
+        {
+            "Try a small built-in teacher, in a few minutes on a CPU": "pdmd train --teacher pans --method phased",
+            "See what a large model would need, before you rent a GPU": f"pdmd train --teacher {WAN} --dry-run",
+            "Distil that model on a GPU": f"pdmd train --teacher {WAN} --device cuda",
+            "Continue a run that was stopped": "pdmd train --resume --out runs/pans-phased",
+        },
         {
             "Common options": "--teacher --method --out --device --processes --resume",
             "Training settings": "--recipe --set --student --fake --trainer",
@@ -43,29 +50,40 @@ LAYOUTS = {
         },
     ),
     "sample": Layout(
-        (
-            'pdmd sample sprites --prompt "a red circle" --out clip.mp4',
-            'pdmd sample runs/wan --prompt "a dog runs" --device cuda',
-        ),
+        {
+            "Try a built-in teacher on a CPU": 'pdmd sample sprites --prompt "a red circle" --out clip.mp4',
+            "Make a clip with the student of a run": 'pdmd sample runs/wan --prompt "a dog runs" --device cuda',
+            "See two seeds in one picture": 'pdmd sample sprites --prompt "a red circle" --seed 0 --seed 1',
+        },
         {
             "Common options": "--prompt --image --seed --out --device",
             "Size": "--frames --height --width",
             "Sampling": "--steps --guidance --negative-prompt --scheduler --shift --timesteps --lora "
             "--lora-strength --dtype",
-            "Your own module": "--teacher",
+            "Loading a student": "--teacher",
         },
     ),
     "bench": Layout(
-        (
-            "pdmd bench --suite motion --model runs/pans-phased --with-untrained",
-            "pdmd bench --suite diversity --media images/ --fetch",
-            "pdmd bench prepare-i2v --model Qwen/Qwen-Image --out frames --device cuda",
-        ),
+        {
+            "See whether a student has kept its teacher's motion": (
+                "pdmd bench --suite motion --model runs/pans-phased --with-teacher"
+            ),
+            "See whether it beats simply sampling the teacher with fewer steps": (
+                "pdmd bench --suite motion --model runs/pans-phased --with-untrained"
+            ),
+            "Measure the diversity of images that another tool made": (
+                "pdmd bench --suite diversity --media images/ --fetch"
+            ),
+            "Make first frames, to measure an image-to-video model later": (
+                "pdmd bench prepare-i2v --model Qwen/Qwen-Image --out frames --device cuda"
+            ),
+        },
         {
             "Common options": "--suite --model --media --with-teacher --with-untrained --device --fetch --out",
-            "Saving time": "--until-decided --gates --dry-run",
+            "Judging against a base": "--base --gates",
+            "Saving time": "--dry-run --until-decided",
             "Prompts and samples": "--prompts --limit --seeds --clips --first-frames",
-            "Baselines": "--base --teacher --untrained-calls --untrained-solver",
+            "The teacher": "--teacher --untrained-calls --untrained-solver",
             "Sampling": "--steps --guidance --negative-prompt --scheduler --shift --timesteps --lora "
             "--lora-strength --height --width --batch-size --dtype",
             "Reading --media": "--names --domain",
@@ -74,37 +92,60 @@ LAYOUTS = {
         },
     ),
     "compare": Layout(
-        (
-            "pdmd compare base-clips/ student-clips/",
-            "pdmd compare bench/motion/pans bench/motion/pans-phased --junit gates.xml",
-            "pdmd compare references/ new/ --same-seed",
-        ),
+        {
+            "Judge a folder of clips against the base's clips of the same prompts": (
+                "pdmd compare base-clips/ student-clips/"
+            ),
+            "Judge two results of pdmd bench, and write a test report for CI": (
+                "pdmd compare bench/motion/pans bench/motion/pans-phased --junit gates.xml"
+            ),
+            "Check that a change to your code has not altered the samples": "pdmd compare references/ new/ --same-seed",
+            "Store a result as the baseline for later comparisons": (
+                'pdmd compare baseline bench/motion/pans --accept --reason "first baseline"'
+            ),
+        },
         {
             "Common options": "--suite --gates --fail-if-undecided --device --fetch --out",
-            "Two files, or --same-seed": "--same-seed --tolerance --allow",
+            "Checking samples from the same seed": "--same-seed --tolerance --allow",
             "Pairing and measuring": "--as --names --prompts --clips --other-noise --downscale --metric --weights "
             "--flow",
             "Output": "--html --markdown --junit --json --quiet",
-            "Updating the baseline": "--accept --reason",
-            "Blind vote": "--blind --question --votes",
+            "Storing a baseline": "--accept --reason",
+            "Letting people vote": "--blind --question --votes",
         },
     ),
     "reproduce": Layout(
-        (
-            "pdmd reproduce fast-motion",
-            "pdmd reproduce fast-motion --runs runs/again --out reports/again",
-        ),
+        {
+            "In a clone, redraw the main table from the saved measurements": "pdmd reproduce fast-motion",
+            "Train and measure its students again, which takes hours": (
+                "pdmd reproduce fast-motion --runs runs/again --out reports/again"
+            ),
+        },
         {
             "Common options": "--runs --out",
             "Changing the experiment": "--seeds --limit --set --teacher --i2v-teacher",
             "Metrics": "--fetch --weights",
         },
     ),
-    "report": Layout(("pdmd report bench/motion/pans bench/motion/pans-phased",)),
-    "history": Layout(("pdmd history bench/motion",)),
-    "prompts": Layout(("pdmd prompts motion --out prompts.jsonl",)),
-    "export": Layout(("pdmd export runs/wan wan-4-steps", "pdmd export runs/wan wan-lora --format lora")),
-    "doctor": Layout(("pdmd doctor", "pdmd doctor --fetch dinov2")),
+    "report": Layout(
+        {"Show a teacher and its student side by side": "pdmd report bench/motion/pans bench/motion/pans-phased"}
+    ),
+    "history": Layout({"Plot all results in a folder, such as the checkpoints of a run": "pdmd history bench/motion"}),
+    "prompts": Layout(
+        {"Save the prompts of the suite motion, with their ids": "pdmd prompts motion --out prompts.jsonl"}
+    ),
+    "export": Layout(
+        {
+            "Write a whole model for diffusers": "pdmd export runs/wan wan-4-steps",
+            "Write LoRA files, for example for ComfyUI": "pdmd export runs/wan wan-lora --format lora",
+        }
+    ),
+    "doctor": Layout(
+        {
+            "Check a new installation": "pdmd doctor",
+            "Download a metric's network before you go offline": "pdmd doctor --fetch dinov2",
+        }
+    ),
 }
 
 
@@ -140,8 +181,8 @@ class GroupedCommand(TyperCommand):
         """Write the examples, the arguments and the groups of options."""
         layout = LAYOUTS[str(self.name)]
         with formatter.section("Examples"):
-            for example in layout.examples:
-                formatter.write(f"  {example}\n")
+            for purpose, example in layout.examples.items():
+                formatter.write(f"  # {purpose}\n  {example}\n")
 
         arguments, options = [], {}
         for parameter in self.get_params(ctx):

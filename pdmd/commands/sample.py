@@ -39,48 +39,89 @@ SHEET_SAMPLES, SHEET_COLUMNS = 64, 8
 
 def sample(
     model: Annotated[
-        str, typer.Argument(help="A run, a checkpoint, a student, a diffusers pipeline, or FILE.py:FUNCTION.")
+        str,
+        typer.Argument(
+            help="The model to sample. Give the folder of a run, of a checkpoint or of an exported student; a "
+            "diffusers pipeline as a folder or a Hugging Face hub id; or a built-in teacher such as sprites. "
+            "FILE.py:FUNCTION names your function that takes a prompt and a seed, and returns an image or a clip."
+        ),
     ],
     prompt: Annotated[
-        str | None, typer.Option(metavar="TEXT", help="What to show; unconditional models take none.")
+        str | None,
+        typer.Option(
+            metavar="TEXT", help="The text that describes the sample. Leave it out for an unconditional model."
+        ),
     ] = None,
     image: Annotated[
         list[Path] | None,
         typer.Option(
-            metavar="FILE", help="The image to edit, or the first frame of a clip; repeat it for several references."
+            metavar="FILE",
+            help="The input image: the first frame for an image-to-video model, or the image to edit. Repeat the "
+            "option for a model that takes several reference images.",
         ),
     ] = None,
     seed: Annotated[
-        list[int] | None, typer.Option(metavar="N", help="The seed of the noise; repeat it for a contact sheet.  [0]")
+        list[int] | None,
+        typer.Option(
+            metavar="N",
+            help="The seed of the noise. Repeat the option to get a contact sheet, a picture that shows a sample for "
+            "each seed.  [0]",
+        ),
     ] = None,
     out: Annotated[
-        Path | None, typer.Option(metavar="FILE", help="An .mp4 for a clip, or a .png for an image or a contact sheet.")
+        Path | None,
+        typer.Option(
+            metavar="FILE",
+            help="The file to write. Its name must end in .mp4 for a clip, in .png for an image or a contact sheet, "
+            "and in .npy for samples that are not pictures.  [sample.mp4, sample.png or sample.npy]",
+        ),
     ] = None,
-    frames: Annotated[int | None, typer.Option(metavar="N", help="Clip length; 1 is an image.  [the model's]")] = None,
+    frames: Annotated[
+        int | None,
+        typer.Option(
+            metavar="N",
+            help="The length of the clip, in frames. With 1, a video model makes an image.  [the model's length]",
+        ),
+    ] = None,
     height: shared.Height = None,
     width: shared.Width = None,
-    steps: Annotated[int | None, typer.Option(metavar="N", help="A pipeline's sampling steps.")] = None,
+    steps: Annotated[
+        int | None,
+        typer.Option(
+            metavar="N",
+            help="The number of sampling steps of a pipeline. A student of pdmd always takes the steps that it was "
+            "trained for.  [the model's steps]",
+        ),
+    ] = None,
     guidance: shared.Guidance = None,
     negative_prompt: shared.NegativePrompt = None,
     lora: shared.Lora = None,
     lora_strength: Annotated[
-        list[float] | None, typer.Option(metavar="X", help="The scale of all LoRAs; or repeat it for each --lora.  [1]")
+        list[float] | None,
+        typer.Option(
+            metavar="X",
+            help="The scale of the LoRAs, such as 0.5 for half of their effect. Give one value for all LoRAs, or "
+            "repeat the option for each --lora.  [1]",
+        ),
     ] = None,
     scheduler: shared.Scheduler = None,
     shift: shared.Shift = None,
     timesteps: shared.Timesteps = None,
     device: shared.Device = "cpu",
     dtype: Annotated[
-        str | None, typer.Option(help="The precision: float32 or bfloat16.  [bfloat16; on a CPU float32]")
+        str | None,
+        typer.Option(help="The precision of the model: float32 or bfloat16.  [bfloat16 on a GPU, float32 on a CPU]"),
     ] = None,
     teacher: Annotated[
         str | None, typer.Option(metavar="MODEL", help=f"{shared.MOVED_TEACHER} {shared.OWN_TEACHER}")
     ] = None,
 ) -> None:
-    """Make clips or images from a prompt.
+    """Generate a clip or an image with a student or another model.
 
-    Unconditional models, such as google/ddpm-cifar10-32, take no prompt and make a sheet of 64 samples. For the teacher
-    mixture and its students, a picture shows 3,000 samples.
+    Use this command to look at a model's samples before you measure it. It writes one file, and prints the path.
+
+    An unconditional model, such as google/ddpm-cifar10-32, takes no prompt and makes a sheet of 64 images. The teacher
+    mixture and its students make a plot of 3,000 points.
     """
     from pdmd.train.teacher_option import check_is_used, read_teacher_option
     from pdmd.train.trained import find_trained

@@ -27,7 +27,6 @@ from pdmd.io.files import as_json, check_no_checkpoint
 from pdmd.io.function_name import FUNCTION_NAME
 from pdmd.io.outputs import json_output
 from pdmd.io.warning_signals import warnings_as_sigterm
-from pdmd.plan import METHODS
 from pdmd.teachers import MIXTURE, MODULE, PIPELINE, UNCONDITIONAL
 from pdmd.teachers.sources.built_in import BUILT_IN_MODULES
 from pdmd.teachers.sources.model_files import has_student
@@ -44,72 +43,135 @@ if TYPE_CHECKING:
 def train(
     method: Annotated[
         str | None,
-        typer.Option(help=f"{', '.join(METHODS)}. dmd has one step; few-step is the paper's DMD.  [the recipe's]"),
+        typer.Option(
+            help="The training method, from the list above.  [phased; trajectory for a pipeline that makes images; "
+            "path for an unconditional U-Net]"
+        ),
     ] = None,
     teacher: Annotated[
         str | None,
         typer.Option(
             metavar="MODEL",
-            help="sprites, sprites-i2v, pans, mixture, a folder or hub id of a diffusers pipeline, a .safetensors "
-            "checkpoint of SD 1.5 or SDXL, or FILE.py:FUNCTION that returns a pdmd.FlowModel.  [sprites]",
+            help="The model to distil. Usually it is a diffusers pipeline, given as a folder or a Hugging Face hub "
+            "id. It can also be a .safetensors checkpoint of SD 1.5 or SDXL, or FILE.py:FUNCTION, a function "
+            "that returns your PyTorch module as a pdmd.FlowModel. Four small teachers are built in and train on "
+            "a CPU: sprites (clips of moving shapes), sprites-i2v (the same from a first frame), pans (fast "
+            "camera pans) and mixture (points in the plane).  [sprites]",
         ),
     ] = None,
     recipe: Annotated[
         Path | None,
         typer.Option(
-            help="A TOML file of settings, or a built-in recipe. 'paper' has the paper's batch size, networks and "
-            "learning rates, with DMD's normalised gradient; docs/paper.md has its experiments.  [the teacher's]"
+            help="Take the settings from a recipe: your TOML file of settings, or the name of a built-in recipe. For "
+            "example, the recipe paper has the batch size, networks and learning rates of the Phased DMD paper, "
+            "with DMD's normalised gradient (docs/method.md).  [the built-in recipe for the teacher]"
         ),
     ] = None,
     student: Annotated[
         str | None,
-        typer.Option(metavar="full|lora", help="Train all of the student's weights, or a LoRA.  [the recipe's]"),
+        typer.Option(
+            metavar="full|lora",
+            help="How to train the student: full trains all weights, and lora trains a LoRA, which needs less "
+            "memory.  [set by the recipe; lora for large teachers]",
+        ),
     ] = None,
     fake: Annotated[
         str | None,
         typer.Option(
-            metavar="full|lora", help="The same choice for the critic (the fake score network).  [the recipe's]"
+            metavar="full|lora",
+            help="How to train the critic, which DMD calls the fake score network: full trains all weights, and lora "
+            "trains a LoRA.  [set by the recipe; lora for large teachers]",
         ),
     ] = None,
-    device: Annotated[str | None, typer.Option(help="The torch device: cpu, cuda, cuda:1.  [cpu]")] = None,
+    device: Annotated[
+        str | None, typer.Option(help="Where to train: cpu, cuda, or a particular GPU such as cuda:1.  [cpu]")
+    ] = None,
     set_: Annotated[
         list[str] | None,
         typer.Option(
-            "--set", metavar="KEY=VALUE", help="Override a setting of the recipe (docs/settings.md); repeatable."
+            "--set",
+            metavar="KEY=VALUE",
+            help="Change one setting, as in --set batch=8 or --set prompts=mine.txt. This overrides the recipe. "
+            "Repeat the option for each setting; docs/settings.md lists them all.",
         ),
     ] = None,
-    out: Annotated[Path | None, typer.Option(metavar="DIR", help="The run's folder.  [runs/TEACHER-METHOD]")] = None,
+    out: Annotated[
+        Path | None,
+        typer.Option(
+            metavar="DIR",
+            help="The run's folder, which gets the checkpoints, the logs and the finished "
+            "student.  [runs/TEACHER-METHOD]",
+        ),
+    ] = None,
     resume: Annotated[
         bool,
         typer.Option(
             "--resume",
-            help="Resume the run in --out, or start it if there is none yet. To train a finished run longer, add --set "
-            "generator_steps=N. Learning rates and critic updates may change too. If the teacher has moved, add "
-            "--teacher FOLDER, and the run records the new place.",
+            help="Continue the run in --out from its newest checkpoint. If there is no run yet, the other options "
+            "start it, so a requeued job can repeat its command. To train a finished run for longer, add --set "
+            "generator_steps=N with a higher total. You can also change the learning rates and the critic's "
+            "updates. If the teacher has moved, add --teacher FOLDER, and the run records the new place "
+            "(docs/train.md).",
         ),
     ] = False,
     dry_run: Annotated[
-        bool, typer.Option("--dry-run", help="Estimate the run's memory, time and cost without training.")
+        bool,
+        typer.Option(
+            "--dry-run",
+            help="Print the memory, time and cost that the run would need, and do not train. For a pipeline, this "
+            "needs neither the teacher's weights nor a GPU.",
+        ),
     ] = False,
     gpus: Annotated[
-        int, typer.Option(min=1, metavar="N", help="With --dry-run: the number of GPUs to estimate for.")
+        int,
+        typer.Option(
+            min=1,
+            metavar="N",
+            help="The number of GPUs that --dry-run estimates for. To train on several GPUs, use --processes.",
+        ),
     ] = 1,
     processes: Annotated[
-        int, typer.Option(min=1, metavar="N", help="Train in N processes on this machine, each with a GPU of its own.")
+        int,
+        typer.Option(
+            min=1,
+            metavar="N",
+            help="Train on N GPUs of this machine, with one process for each GPU. The processes divide the batch and "
+            "the weights among themselves. For several machines, use torchrun (docs/teachers.md).",
+        ),
     ] = 1,
     json: Annotated[
         Path | None,
         typer.Option(
-            metavar="FILE", help="With --dry-run: write its numbers as JSON to this file; - is standard output."
+            metavar="FILE",
+            help="Also write the estimate of --dry-run as JSON to this file. Give - to write it to standard output.",
         ),
     ] = None,
     trainer: Annotated[
-        str | None, typer.Option(metavar="FILE.py:CLASS", help="Train with your subclass of Trainer (docs/extend.md).")
+        str | None,
+        typer.Option(
+            metavar="FILE.py:CLASS",
+            help="Train with your subclass of pdmd.trainer.Trainer, for example to add a reward to the loss "
+            "(docs/extend.md). Give this option again when you resume.",
+        ),
     ] = None,
 ) -> None:
-    """Distil a teacher into a few-step student.
+    """Distil a slow model into a student that needs few steps.
 
-    With --processes, or under torchrun, the processes share the batch and the weights.
+    The slow model is called the teacher. pdmd chooses settings that suit the teacher, trains the student, and saves it
+    in the run's folder. Press Ctrl-C to save and stop, and use --resume to continue.
+
+    Most methods are forms of distribution matching distillation (DMD). They also train a critic, a second network that
+    learns what the student's samples look like. The methods are:
+
+    \b
+      phased      Phased DMD: split the steps into phases, with a network each
+      sgts        DMD that stops at a random step, and trains only that step
+      few-step    DMD through all steps, which the Phased DMD paper calls DMD
+      stepwise    DMD that trains every step, with no gradient between steps
+      dmd         the original DMD, whose student has a single step
+      tdm         trajectory distribution matching (TDM), with one network
+      trajectory  no critic: learn the teacher's velocity on the student's path
+      path        no critic: learn where the teacher's small steps lead
     """
     if json and not dry_run:
         raise UserError("--json writes the numbers of --dry-run; those of a run are in its metrics.jsonl")

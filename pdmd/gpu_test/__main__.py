@@ -1,11 +1,20 @@
-"""Does pdmd run on this machine's GPU, and how fast? Under 9 minutes on an H100; nothing is downloaded.
+"""Test whether pdmd runs on this machine's GPU, and measure how fast it is.
 
-python -m pdmd.gpu_test [--out reports/gpu] [--part NAME ...]
-python -m pdmd.gpu_test --device cpu --tiny        # try the program itself, without a GPU
+The test compares losses and metrics on the GPU with those on the CPU, and
+runs a whole job from training to a verdict. It also times a training update
+of Wan2.1-1.3B and 14B with random weights, and distils the teacher sprites.
+It downloads nothing, and limits itself to about 9 minutes.
 
-Compares training and the benchmark's networks with the CPU, runs a whole job from training to the gate, times a
-training step of Wan2.1-1.3B and 14B, and distils `sprites`. It writes a page and a JSON file after each part:
-CONTRIBUTING.md says how to send them.
+The report is a Markdown page and a JSON file, which are saved after each
+part. CONTRIBUTING.md says how to send them to us.
+
+examples:
+  # Run the whole test
+  python -m pdmd.gpu_test
+  # Only check that the GPU computes the same losses as the CPU
+  python -m pdmd.gpu_test --part losses
+  # Try the test itself on a machine without a GPU
+  python -m pdmd.gpu_test --device cpu --tiny
 """
 
 # The test consists of the PARTS below. A part is a function that yields the rows of a table. For each part, this
@@ -229,11 +238,24 @@ def cell(value: object) -> str:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--out", type=Path, default=Path("reports/gpu"), help="the folder of the report")
-    parser.add_argument("--part", action="append", help=f"only this part; repeatable: {', '.join(PARTS)}")
-    parser.add_argument("--device", default="cuda", help="a torch device, such as cuda or cpu")
-    parser.add_argument("--tiny", action="store_true", help="tiny sizes, which say nothing about speed")
+    parser = argparse.ArgumentParser(
+        f"python -m {MODULE}", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    parser.add_argument(
+        "--out",
+        type=Path,
+        default=Path("reports/gpu"),
+        metavar="DIR",
+        help="the folder for the report (default: %(default)s)",
+    )
+    parser.add_argument(
+        "--part",
+        action="append",
+        metavar="NAME",
+        help=f"run only this part of the test; repeatable. The parts are {', '.join(PARTS)}",
+    )
+    parser.add_argument("--device", default="cuda", help="the device to test, such as cuda:1 (default: %(default)s)")
+    parser.add_argument("--tiny", action="store_true", help="use tiny models, whose times say nothing about real speed")
     parser.add_argument("--rows-of", help=argparse.SUPPRESS)  # the process of a part
     parser.add_argument("--seconds", type=float, default=0.0, help=argparse.SUPPRESS)
     args = parser.parse_args()

@@ -34,51 +34,103 @@ BY_PROTOCOL = (FAST_MOTION, PAPER_BASELINES, THREE_METHODS)
 BY_PROTOCOL_TEXT = f"{FAST_MOTION}, {PAPER_BASELINES} and {THREE_METHODS}"
 NOT_IN_ALL = tuple(name for name, table in TABLES.items() if not table.in_all)
 KNOWN = (*BY_PROTOCOL, ABLATIONS, *IN_ALL, ALL, *NOT_IN_ALL)
-TABLE_HELP = (
-    f"The main tables are {FAST_MOTION} and {PAPER_BASELINES}. '{ABLATIONS}' adds the paper's two ablations to "
-    f"{FAST_MOTION}. '{ALL}' makes only {', '.join(IN_ALL)}. The others are {', '.join((THREE_METHODS, *NOT_IN_ALL))}."
-)
 
 
 def reproduce(
-    table: Annotated[str, typer.Argument(metavar="TABLE", help=TABLE_HELP)],
+    table: Annotated[str, typer.Argument(metavar="TABLE", help="The experiment to run, from the lists above.")],
     teacher: Annotated[
         str,
         typer.Option(
-            metavar="MODEL", help="sprites, or the folder of another model trained on its synthetic data set."
+            metavar="MODEL",
+            help="The teacher of the experiments on sprites. To try another teacher, give the folder of a model that "
+            "was trained on the same synthetic clips.",
         ),
     ] = "sprites",
-    i2v_teacher: Annotated[str, typer.Option(metavar="MODEL", help="The teacher for image to video.")] = "sprites-i2v",
+    i2v_teacher: Annotated[
+        str, typer.Option(metavar="MODEL", help="The teacher of the experiments on image to video.")
+    ] = "sprites-i2v",
     seeds: Annotated[
-        int | None, typer.Option(metavar="N", help="Training seeds per student.  [the table's own number, mostly 3]")
+        int | None,
+        typer.Option(
+            metavar="N",
+            help="Train each student N times, with different seeds. Fewer seeds are quicker, but give less certain "
+            "verdicts.  [set by the experiment, mostly 3]",
+        ),
     ] = None,
-    limit: Annotated[int | None, typer.Option(metavar="N", help="Use only the first N prompts of a suite.")] = None,
+    limit: Annotated[
+        int | None,
+        typer.Option(metavar="N", help="Measure with only the first N prompts, for a quick trial.  [all prompts]"),
+    ] = None,
     set_: Annotated[
         list[str] | None,
         typer.Option(
             "--set",
             metavar="KEY=VALUE",
-            help="Override a setting of every student; repeatable. Setting lr skips the sweep of learning rates.",
+            help="Change a training setting for every student, as in --set batch=8 (docs/settings.md). If you set lr, "
+            "pdmd skips its search for the best learning rate. Repeatable.",
         ),
     ] = None,
-    runs: Annotated[Path, typer.Option(metavar="DIR", help="The folder of students and samples.")] = Path("runs/paper"),
-    out: Annotated[Path, typer.Option(metavar="DIR", help="The folder of the tables and saved results.")] = Path(
-        "reports/paper"
-    ),
+    runs: Annotated[
+        Path, typer.Option(metavar="DIR", help="The folder for the trained students and their samples.")
+    ] = Path("runs/paper"),
+    out: Annotated[
+        Path,
+        typer.Option(
+            metavar="DIR", help="The folder for the tables, and for the saved measurements that they are drawn from."
+        ),
+    ] = Path("reports/paper"),
     weights: Annotated[
         list[str] | None,
         typer.Option(
             metavar="NAME=PATH",
-            help=f"For {BY_PROTOCOL_TEXT}: weights for raft, lpips_trunk or dinov2; repeatable.  [the cached weights]",
+            help="Load a metric's network from this path. NAME is raft, lpips_trunk or dinov2. Only "
+            f"{BY_PROTOCOL_TEXT} use these networks. Repeatable.  [the caches of torch hub and Hugging Face]",
         ),
     ] = None,
-    fetch: Annotated[bool, typer.Option("--fetch", help=f"For {BY_PROTOCOL_TEXT}: download missing weights.")] = False,
+    fetch: Annotated[
+        bool,
+        typer.Option(
+            "--fetch", help=f"Download the networks that the metrics need. Only {BY_PROTOCOL_TEXT} use these networks."
+        ),
+    ] = False,
 ) -> None:
-    """Test the paper's claims on the built-in models.
+    """Test the claims of the Phased DMD paper on tiny models.
 
-    If --out has saved results, as it does in a clone, the tables are redrawn from them; only figure2 always trains
-    its nine small networks. To train the students again, which takes hours, give new folders for --runs and --out.
-    After an interruption, the same command resumes.
+    Each experiment trains students of a built-in teacher, measures them, and writes a page with a table. To make the
+    paper's tables for your model, use pdmd bench instead (docs/paper.md).
+
+    A clone of pdmd has saved measurements in reports/paper, so the command only redraws the tables there. To train the
+    students again, which takes hours, give new folders for --runs and --out. If the command is interrupted, repeat it
+    to continue.
+
+    The main experiments compare Phased DMD with DMD and with SGTS, which is DMD with stochastic gradient truncation:
+
+    \b
+      fast-motion      whether the students keep the fast motion of pans
+      ablations        fast-motion, with the paper's two ablations added
+      paper-baselines  against the paper's rival methods, on sprites
+      three-methods    against one-step DMD and SGTS, on sprites
+
+    The name all runs these eight experiments, and no others:
+
+    \b
+      figure2          the critic's target; always trains nine small networks
+      modes            how well each method keeps the modes of a mixture
+      table2           diversity between the seeds of a prompt
+      table3           motion of the clips
+      target           the critic's exact target against the naive target
+      intervals        nested against disjoint ranges of noise levels
+      phases           the number of phases, and the boundary between two
+      freeze           a longer second phase after the same first phase
+
+    These experiments take hours more:
+
+    \b
+      longer           twice the training
+      power            Phased DMD against SGTS, with eight training seeds
+      methods          the methods at about equal training compute
+      trajectory       a student that is trained without a critic
+      curves           the methods at three scales of guidance
     """
     check_known(f"there is no table {table!r}", table, KNOWN)
     trains_ablations = table == ABLATIONS

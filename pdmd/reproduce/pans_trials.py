@@ -84,7 +84,7 @@ class PansMethod:
 class Teacher:
     """The teacher of a world, which is `pans` or a variant of it.
 
-    With `steps`, it is the undistilled baseline instead: the same network, sampled in that many steps without CFG.
+    With `steps`, it is the undistilled teacher instead: the same network, sampled in that many steps without CFG.
     """
 
     world: World = PANS

@@ -2,7 +2,7 @@
 
 Both commands compare distillation methods at equal training compute on the built-in teacher `sprites`, as their written
 protocols in reports/paper say. A row is one model of the comparison: a student, the teacher, or an undistilled
-baseline. A replicate is one repetition of the whole experiment, with its own training seed and its own sampling noise.
+teacher. A replicate is one repetition of the whole experiment, with its own training seed and its own sampling noise.
 
 three_methods.py calls `measured_replicates`, which returns the values of all replicates. Each row of each replicate is
 saved as a line in OUT/results/three-methods.jsonl, so a later run continues with the missing rows, on any machine.
@@ -45,10 +45,10 @@ from .students import ReproduceOptions, StudentRun, base_model, train_all
 from .tables import THREE_METHODS, Variant
 
 REPLICATES, FIRST_SEED = 8, 100
-#: The rows that are not students: the teacher, and the undistilled baselines, which sample it in few steps with and
+#: The rows that are not students: the teacher, and the undistilled teachers, which sample it in few steps with and
 #: without CFG.
 TEACHER, UNTRAINED, UNGUIDED = "teacher", "untrained", "unguided"
-#: The steps of the undistilled baselines, with and without CFG. Both have the NFE of a student.
+#: The steps of the undistilled teachers, with and without CFG. Both have the NFE of a student.
 UNTRAINED_STEPS, UNGUIDED_STEPS = 2, 4
 #: Each student's method and settings, by row. `generator_steps`, the number of student updates, is chosen so that each
 #: student takes the training compute of the default run of `phased`.
@@ -95,7 +95,7 @@ class Replicate:
         return students
 
     def teachers(self) -> dict[str, Guided]:
-        """Return the models of the rows that are not students: the teacher and the two undistilled baselines."""
+        """Return the models of the rows that are not students: the teacher and the two undistilled teachers."""
         teacher = base_model(self.options.teacher).teacher
         models = {
             TEACHER: Guided(teacher),

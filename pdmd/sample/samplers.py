@@ -324,7 +324,7 @@ class Sampler(ABC):
 class Guided(Sampler):
     """The teacher, sampled with guidance in Euler steps. By default it takes its own number of steps.
 
-    The benchmark sets `untrained` if it samples the teacher in fewer steps, as the undistilled baseline of a student.
+    The benchmark sets `untrained` if it samples the teacher in fewer steps, as the undistilled teacher of a student.
     """
 
     untrained = False

@@ -2,15 +2,18 @@
 
 import re
 import shlex
+from collections.abc import Iterable
 
 import pytest
 import typer
 from typer.testing import CliRunner
 
+from pdmd.benchmark.features.weights import SOURCES
 from pdmd.benchmark.suites import SUITES
 from pdmd.cli import app
 from pdmd.commands.help import LAYOUTS
-from pdmd.reproduce.command import KNOWN
+from pdmd.plan import METHODS
+from pdmd.reproduce.command import ALL, KNOWN
 
 COMMANDS = typer.main.get_command(app).commands  # type: ignore[attr-defined]
 
@@ -31,13 +34,21 @@ def test_every_option_is_listed_once(name: str) -> None:
 
 @pytest.mark.parametrize("name", COMMANDS)
 def test_the_examples_are_shown_and_parse(name: str) -> None:
-    for example in LAYOUTS[name].examples:
-        assert example in help_of(name)
+    for purpose, example in LAYOUTS[name].examples.items():
+        assert f"  # {purpose}\n  {example}\n" in help_of(name)
         COMMANDS[name].make_context(name, shlex.split(example.removeprefix(f"pdmd {name}")))
 
 
-def test_bench_describes_every_suite() -> None:
-    assert set(SUITES) <= set(re.findall(r"^ +(\S+)  +\w", help_of("bench"), re.MULTILINE))
+@pytest.mark.parametrize(
+    ("name", "choices"), [("bench", SUITES), ("train", METHODS), ("reproduce", set(KNOWN) - {ALL})]
+)
+def test_the_help_describes_every_suite_method_and_experiment(name: str, choices: Iterable[str]) -> None:
+    """These lists are written by hand, so a new choice could be forgotten."""
+    assert set(choices) == set(re.findall(r"^    (\S+)  +\w", help_of(name).partition("Examples:")[0], re.MULTILINE))
+
+
+def test_doctor_names_every_network() -> None:
+    assert set(SOURCES) <= set(re.findall(r"\w+", help_of("doctor")))
 
 
 @pytest.mark.parametrize("name", COMMANDS)
@@ -69,7 +80,3 @@ def test_literal_and_described_defaults_look_alike() -> None:
     text = " ".join(help_of("train").split())
     assert "[default: 1]" in text
     assert "[default: runs/TEACHER-METHOD]" in text
-
-
-def test_reproduce_names_every_table() -> None:
-    assert set(KNOWN) <= set(re.findall(r"[\w-]+", help_of("reproduce")))

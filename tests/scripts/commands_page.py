@@ -12,18 +12,37 @@ import typer
 from typer.testing import CliRunner
 
 from pdmd.cli import app
+from pdmd.commands.help import LAYOUTS
 
 HEAD = """# Commands
 
-This page is generated from `pdmd COMMAND --help`. A repeatable option can be given several times. Other pages list
-[the keys of `--set`](settings.md) and [the environment variables](install.md#environment-variables).
+This page lists every command of pdmd with its options and examples. It has the same text as `pdmd COMMAND --help`.
+
+A typical job uses four commands. `pdmd train` distils a slow model, the teacher, into a fast student. `pdmd bench`
+measures both models, `pdmd compare` judges whether the student has lost too much, and `pdmd export` writes the student
+for other programs.
 
 | command | what it does |
 | --- | --- |
 {commands}
 
-The exit code is 0 if the command is done, 1 if a gate failed, 2 for bad input, 3 for a defect of pdmd, and 130 after an
-interruption.
+A word in capitals, such as `DIR`, stands for a value that you supply. If an option is called repeatable, give the
+option once for each value, as in `--metric mine.py:redness --metric mine.py:exposure`.
+
+Training has more settings than options. You change them with `--set`, and the [list of settings](settings.md) describes
+them. pdmd also reads a few [environment variables](install.md).
+
+Every command ends with one of these exit codes:
+
+| exit code | meaning |
+| --- | --- |
+| 0 | The command has finished. For `pdmd compare`, the verdict is passed or undecided. |
+| 1 | A comparison has failed, or a check of `pdmd doctor` has failed. |
+| 2 | The input is wrong, such as an unknown option or a missing file. The message says what to change. |
+| 3 | pdmd has met an unexpected error, which is a defect in pdmd. |
+| 130 | The command was interrupted, for example by Ctrl-C. |
+
+These options belong to the program itself, as in `pdmd --version`:
 
 {options}
 """
@@ -32,7 +51,12 @@ UNWRAPPED = 10_000
 #: A page of the manual, which becomes a link.
 PAGE = r"docs/(?P<page>[\w-]+\.md)"
 #: Code of several words.
-PHRASE = r"--set \w+=\w+|--suite all|torchrun --[^)]+"
+PHRASE = "|".join(
+    [
+        r"--set \w+=\w+(?:\.\w+)?|--suite (?:all|diversity)|--teacher FOLDER|torchrun --[^)]+",
+        rf"pdmd (?:{'|'.join(LAYOUTS)})\b(?: --[a-z]+)?",
+    ]
+)
 #: What else is set as code: options, paths, file names, endings, patterns and settings.
 CODE = r"--[a-z][\w-]*|(?<![\w.])\.[a-z]\w+|[\w{}-]+(?:[/._:=][\w{}-]*[A-Za-z}][\w{}-]*)+(?:=\w+)?"
 
@@ -73,7 +97,8 @@ def section(command: str) -> str:
         elif block.startswith("  "):
             parts.append(textwrap.fill(markdown(block.strip()), 120, break_on_hyphens=False))
         elif heading == "Examples":
-            parts += ["For example:", "\n".join(f"- `{example.strip()}`" for example in rows.splitlines())]
+            examples = [f"- {markdown(purpose)}: `{line}`" for purpose, line in LAYOUTS[command].examples.items()]
+            parts += ["Examples:", "\n".join(examples)]
         elif rows := re.sub(r"  -h, --help .*", "", rows).strip("\n"):
             parts.append(table(heading, rows))
     return "\n\n".join(parts) + "\n"

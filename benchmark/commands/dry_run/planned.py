@@ -254,7 +254,7 @@ def _defaults_of_call(source: ModelSource, record: SamplingRecord) -> Settings:
 def _sampling_identity(source: ModelSource, record: SamplingRecord, settings: Settings) -> dict[str, Any]:
     """Return the entries of the identity that say how a model is sampled. The model must not be a student.
 
-    "untrained" is set only for the undistilled baselines of `with_untrained_rows`. "noise" is the order in which a
+    "untrained" is set only for the undistilled teachers of `with_untrained_rows`. "noise" is the order in which a
     seed's random numbers fill the latent, and is left out if that is the pipeline's own order.
     """
     _, own_scheduler = source.pipeline.files.parts.get("scheduler", ("", ""))
@@ -268,9 +268,9 @@ def _sampling_identity(source: ModelSource, record: SamplingRecord, settings: Se
 
 
 def with_untrained_rows(teacher: PlannedModel, calls: Sequence[int], solvers: Sequence[str]) -> list[PlannedModel]:
-    """Return the teacher, followed by stand-ins for its undistilled baselines, which are the teacher with fewer steps.
+    """Return the teacher, followed by stand-ins for the undistilled teachers, which take fewer steps.
 
-    There is one baseline for each of the `solvers` at each NFE in `calls`, and each is a row of the benchmark's table.
+    There is a stand-in for each of the `solvers` at each NFE in `calls`, and each is a row of the benchmark's table.
     Raises UserError unless the model is a teacher that takes pdmd's Euler steps, and has a known number of them.
     """
     steps, teacher_nfe = teacher.identity.get("steps"), teacher.network_calls
