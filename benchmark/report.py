@@ -1,7 +1,8 @@
 """Step 6 of the benchmark, report: results and verdicts become files for people and for CI. Nothing is decided here.
 
     write_report         one result: report.md and report.html beside its result.json
-    write_joint_report   several results: the same two files, which open with the verdicts and one table
+    write_joint_report   several results: the same two files, which open with the verdicts and one table, and that table
+                         as table.csv and table.tex
     write_comparison     `pdmd compare`: the terminal, a pull-request comment, JUnit XML and JSON
 
 render/ has the words, tables, plots and templates that all of them share. Of several results, the first is the base,
@@ -16,9 +17,9 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from pdmd.errors import UserError, visible
+from pdmd.errors import UserError, visible, warn
 from pdmd.io.markers import COMPARISON
-from pdmd.io.outputs import write_output
+from pdmd.io.outputs import remove_output, write_output
 
 from .judge import Verdict
 from .render.comparison_report.overview_notes import warn_of_fast_base
@@ -27,9 +28,11 @@ from .render.formats.reporter import Reporter
 from .render.result_report.contact_sheet import write_picture
 from .render.result_report.markdown import joint, markdown
 from .render.result_report.overview import ModelRow, Overview
+from .render.result_report.paper_table import paper_tables
 from .render.result_report.results_page import results_page
 from .results.saved import SavedResult, with_rows
 from .results.schema import Result
+from .results.stale import TABLE_CSV, TABLE_TEX
 from .same_seed.check import Rule
 from .same_seed.pairs import pairs_of_results
 from .same_seed.result import SameSeedComparison
@@ -46,7 +49,8 @@ def write_report(result: Result, out: Path) -> None:
 def write_joint_report(results: Mapping[str, SavedResult], overview: Overview | None, out: Path) -> list[Path]:
     """Write report.md and report.html of several results, keyed by label. Returns the paths of both.
 
-    The `overview`, from `overview_of`, is the table with which the reports open.
+    The `overview`, from `overview_of`, is the table with which the reports open. table.csv and table.tex are written
+    beside the reports.
     """
     reports = {
         out / "report.md": joint(results, out, overview),
@@ -54,7 +58,22 @@ def write_joint_report(results: Mapping[str, SavedResult], overview: Overview | 
     }
     for path, text in reports.items():
         write_output(path, text)
+    _write_tables(paper_tables(results, overview.rows if overview else ()), out)
     return list(reports)
+
+
+def _write_tables(tables: Mapping[str, str], out: Path) -> None:
+    """Write the tables, which are given by file name, and remove an earlier table that gets no successor.
+
+    A table that cannot be written, as when a folder has its name, only gives a warning.
+    """
+    for name in TABLE_CSV, TABLE_TEX:
+        try:
+            remove_output(out / name)
+            if name in tables:
+                write_output(out / name, tables[name], kind="")  # the text has its marker already
+        except UserError as error:
+            warn(str(error))
 
 
 def write_comparison(

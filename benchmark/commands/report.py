@@ -23,9 +23,9 @@ def report(
             "the same suite.",
         ),
     ],
-    out: Annotated[Path, typer.Option(metavar="DIR", help="The folder that gets report.html and report.md.")] = Path(
-        "report"
-    ),
+    out: Annotated[
+        Path, typer.Option(metavar="DIR", help="The folder that gets report.html, report.md, table.csv and table.tex.")
+    ] = Path("report"),
     base: Annotated[
         str | None,
         typer.Option(
@@ -43,12 +43,15 @@ def report(
     """
     check_results_exist(results)
 
+    from ..render.result_report.paper_table import tables_in_words
     from ..render.result_report.terminal import show_overview
 
     paths, overview = report_on(results, out, base)
     if overview:
         show_overview(overview)
-    for path in paths:
+    if tables := tables_in_words(out, full_paths=True):
+        print(f"table: {tables}")
+    for path in paths:  # scripts take the page's path from the last line
         print(visible(path))
 
 

@@ -29,6 +29,8 @@ from .schema import STALE, Result, load, media_folder
 
 #: The attribute of an error that names the model, or the folder of samples, that has failed.
 FAILED_MODEL = "pdmd_failed_model"
+#: The files with the main table, which stand beside the report of several models.
+TABLE_CSV, TABLE_TEX = "table.csv", "table.tex"
 
 
 @contextmanager
@@ -73,8 +75,8 @@ def marking_stale(folders: Sequence[tuple[Path, str]], json: Path | None, is_joi
 
 
 def delete_reports(out: Path) -> None:
-    """Delete report.md and report.html, if pdmd wrote them."""
-    for name in ("report.md", "report.html"):
+    """Delete report.md, report.html and the tables beside them, if pdmd wrote them."""
+    for name in ("report.md", "report.html", TABLE_CSV, TABLE_TEX):
         remove_output(out / name)
 
 
@@ -161,11 +163,10 @@ def _mark(file: Path, error: Exception, json: Path | None, is_joint: bool) -> No
 
 
 def _remove_joint_report(file: Path) -> None:
-    """Delete report.md and report.html of several models, if pdmd wrote them and they link to the result in `file`."""
+    """Delete the reports and tables of several models, if pdmd wrote them and they link to the result in `file`."""
     report, page = file.parents[1] / "report.md", file.parents[1] / "report.html"
     link = f"]({quote(os.fsencode(file.parent.name))}/report.md)"
     written_by_pdmd = ownership_of(page).kind and ownership_of(report).kind
     if written_by_pdmd and link in report.read_text("utf-8", "replace"):
-        remove_output(report)
-        remove_output(page)
+        delete_reports(report.parent)
         warn(f"deleted the earlier {page} and report.md; their results are kept, and pdmd report shows them again")

@@ -31,6 +31,7 @@ from ..render.formats.markdown_text import escape
 from ..render.formats.reporter import Medium, Reporter
 from ..results import provenance
 from ..results.saved import SETS_FILE
+from ..results.stale import delete_reports
 from .result import LEGEND, SCHEMA_VERSION, SET_METRICS, SetComparison, SetScores
 
 #: The side of a tile in a sheet of samples, in pixels.
@@ -134,6 +135,7 @@ def sheet(images: Sequence[np.ndarray], columns: int) -> np.ndarray:
 
 def write(comparison: SetComparison, out: Path) -> None:
     """Write sets.json, report.md with samples.png, and report.html into a folder."""
+    delete_reports(out)  # `pdmd report` may have left tables of earlier results
     reporter = SetsReporter(comparison)
     image_sets = [row.images for row in comparison.rows]
 

@@ -1,12 +1,13 @@
 """Tells the files that pdmd has written from the user's files, so that a command never overwrites the user's work.
 
 `ownership_of(path)` says what a file is, and outputs.py decides from that what may happen to the file. pdmd recognises
-its files in three ways:
+its files in four ways:
 
-- Markdown, HTML and XML end in a marker: a comment with the file's kind, and with the length and the checksum of the
-  text, which show whether somebody has edited it.
+- Markdown, HTML, XML and LaTeX end in a marker: a comment with the file's kind, and with the length and the checksum
+  of the text, which show whether somebody has edited it.
 - Plots and samples have a binary marker with their kind, in a place that image and video readers skip.
-- JSON and CSV have no room for a marker. They are recognised by their keys, which no release may change.
+- A report's table.csv has no comments, so its last column holds the checksum.
+- JSON and other CSV files have no marker. They are recognised by their keys, which no release may change.
 """
 
 from __future__ import annotations
@@ -14,11 +15,13 @@ from __future__ import annotations
 import os
 import re
 import zlib
+from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 from pdmd.io import compat
+from pdmd.io.csv_file import spreadsheet_text
 from pdmd.io.files import is_device, parse_json, write_bytes
 
 #: The kinds of files. COMPARISON is what `pdmd compare` writes, REPORT is any other report or plot, and SAMPLE is a
@@ -27,6 +30,10 @@ COMPARISON, REPORT, SAMPLE, NUMBERS, RESULT = "comparison", "report", "sample", 
 #: Its groups are the kind, and the length in bytes and the CRC-32 of the text before the marker.
 TEXT_MARKER = re.compile(rb"<!-- pdmd-output: (comparison|report) (\d{1,12}) ([0-9a-f]{8}) -->")
 BINARY_MARKER = re.compile(rb"Comment\0pdmd-output: (report|sample)")
+#: The title of a marked CSV file's last column, and a cell of that column. Its group is the CRC-32 of the file's text
+#: without these cells.
+CSV_MARKER_COLUMN = "pdmd-output"
+CSV_MARKER = re.compile(rb"crc32:([0-9a-f]{8})$", re.MULTILINE)
 PNG = b"\x89PNG"  # how a PNG begins
 PNG_END = 12  # the length of a PNG's last chunk, in bytes
 #: A marker is sought in this many bytes at either end of a file. Pages may have many megabytes of clips.
@@ -64,7 +71,27 @@ class Ownership:
 
 def marked_text(text: str, kind: str) -> str:
     """Return Markdown, HTML or XML with the marker as its last line."""
-    text = text.removesuffix("\n") + "\n"
+    return _with_marker(text.removesuffix("\n") + "\n", kind)
+
+
+def marked_latex(text: str) -> str:
+    """Return a report in LaTeX with the marker in a comment, as its last line."""
+    return _with_marker(text.removesuffix("\n") + "\n% ", REPORT)
+
+
+def marked_csv(rows: Sequence[Sequence[object]]) -> str:
+    """Return a report's header and rows as CSV for spreadsheets, with the marker in a further column."""
+    header, *body = rows
+
+    def text_with(marker: str) -> str:
+        marked_rows = [[*row, marker] for row in body]
+        return spreadsheet_text([[*header, CSV_MARKER_COLUMN], *marked_rows])
+
+    checksum = zlib.crc32(text_with("").encode())
+    return text_with(f"crc32:{checksum:08x}")
+
+
+def _with_marker(text: str, kind: str) -> str:
     return f"{text}<!-- pdmd-output: {kind} {len(text.encode())} {zlib.crc32(text.encode()):08x} -->\n"
 
 
@@ -106,6 +133,9 @@ def _read_ownership(path: Path) -> Ownership:
         return _from_text_marker(path.read_bytes(), marker)
     if marker := BINARY_MARKER.search(head_and_tail[-64:]):
         return Ownership(marker[1].decode(), is_marked=True)
+    has_marker_column = head.partition(b"\n")[0].endswith(f",{CSV_MARKER_COLUMN}".encode())
+    if has_marker_column:
+        return _from_csv_marker(path.read_bytes())
     return _from_wording(head)
 
 
@@ -120,6 +150,16 @@ def _from_text_marker(content: bytes, marker: re.Match[bytes]) -> Ownership:
     is_edited = not content.endswith(marker_line) or zlib.crc32(text) != int(written_checksum, 16)
     is_mostly_pdmds = len(content) - len(marker[0]) <= 2 * int(written_length)
     return Ownership(kind.decode(), is_edited, is_marked=is_mostly_pdmds)
+
+
+def _from_csv_marker(content: bytes) -> Ownership:
+    """Compare a CSV file's content with the checksum in its last column.
+
+    The marker has no length, so an edited file never counts as mostly pdmd's work, and no later copy replaces it.
+    """
+    checksum = zlib.crc32(CSV_MARKER.sub(b"", content))
+    is_edited = set(CSV_MARKER.findall(content)) != {b"%08x" % checksum}
+    return Ownership(REPORT, is_edited, is_marked=not is_edited)
 
 
 def _from_wording(head: bytes) -> Ownership:

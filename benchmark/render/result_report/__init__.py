@@ -11,6 +11,7 @@ overview.py           the table of several models, which all three formats show
 summary.py            the first sentence of a single result's report
 visible_artefacts.py  the table of each model's artefacts
 paper.py              the paper's numbers, and the metrics that stand in for the paper's
+paper_table.py        table.csv and table.tex, the main table for a user's own paper
 history.py            results over time, as a page and a plot
 checkpoint_order.py   finds the checkpoints of training runs among the models of a history
 """

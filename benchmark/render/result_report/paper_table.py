@@ -1,0 +1,270 @@
+"""The main table of several results in two forms for a paper: table.csv and table.tex.
+
+Both have a row for each model, the base first, and a column for each of the suite's main metrics. A column's title
+names the network or estimator that has measured it, such as "LPIPS (AlexNet)". The CSV file has unrounded numbers. The
+LaTeX table follows Tables 2 and 3 of the Phased DMD paper: arrows show the better direction, and the best student is
+bold.
+
+pandas lays out the LaTeX table. An installation that only compares may lack pandas, and then gets table.csv alone.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from pdmd.errors import visible
+from pdmd.io.markers import marked_csv, marked_latex, ownership_of
+from pdmd.libraries.requirements import unmet
+
+from ...features.weights import SOURCES
+from ...metrics.table import DIS, PICTURES_ALIKE, SHARPNESS, TOPICS, title
+from ...results.saved import SavedResult
+from ...results.schema import Metric, Result, is_undistilled
+from ...results.stale import TABLE_CSV, TABLE_TEX
+from ...results.stored_user_metrics import code_in, spec_in, user_metrics_of
+from ..formats.charts import figure
+from ..formats.latex_text import escape
+from .overview import ModelRow
+from .paper import STAND_INS
+from .summary import blank_note, counted
+
+BASE, STUDENT, UNDISTILLED = "base", "student", "undistilled teacher"
+#: Noise and artefacts look like motion and diversity to these metrics.
+RAISED_BY_ARTEFACTS = {*STAND_INS, *TOPICS["factors"]}.union(*STAND_INS.values())
+#: The networks that LPIPS can run on, as the stored name of its estimator spells them.
+LPIPS_TRUNKS = "AlexNet", "VGG-16"
+#: The names of the networks that need no download, and so are not in SOURCES.
+BUILT_IN_NETWORKS = {"ocr": "RapidOCR", "sprites": "sprites encoder"}
+
+ARROWS = {"higher": r" $\uparrow$", "lower": r" $\downarrow$", "": ""}
+ABSENT = "--"
+DAGGER = r"\rlap{$^\dagger$}"  # takes no width, so that the digits of a column stay aligned
+# LaTeX's document classes define \section. Without it, the file is being compiled by itself, and needs a preamble.
+OPENING = r"""% To use this table, put \usepackage{booktabs} into your preamble, and \input{table} into your text.
+% The lines around the table only let this file compile by itself: pdflatex table.tex
+\ifdefined\section\else
+\documentclass{article}\usepackage{booktabs}\usepackage[landscape]{geometry}\def\pdmdalone{}\begin{document}
+\fi"""
+CLOSING = r"\ifdefined\pdmdalone\def\pdmdalone{\end{document}}\expandafter\pdmdalone\fi"
+
+
+@dataclass(frozen=True)
+class Column:
+    """One metric, as one network has measured it. Values from another network get another column.
+
+    name       the metric's name in results, such as "optical_flow_dis"
+    network    the network or estimator, such as "DIS"; empty for a user's metric
+    direction  "higher" or "lower"; empty if a user's metric does not say which values are better
+    metrics    the value of each model that has one, by the model's label
+    """
+
+    name: str
+    network: str
+    direction: str
+    metrics: dict[str, Metric] = field(default_factory=dict)
+
+    @property
+    def title(self) -> str:
+        return title(self.name.removesuffix(DIS) if self.network else self.name)
+
+
+def paper_tables(results: Mapping[str, SavedResult], rows: Sequence[ModelRow] = ()) -> dict[str, str]:
+    """Return the text of table.csv and table.tex, by file name. Without pandas, table.tex is left out.
+
+    `results` are by label. `rows` are the rows of their overview, with the verdicts. Without `rows`, no model was
+    judged against a base, and no value is bold.
+    """
+    judged = {row.label: row for row in rows}
+    columns = _columns(results)
+    tables = {TABLE_CSV: marked_csv(_csv_rows(results, judged, columns))}
+    if not unmet("tables"):
+        tables[TABLE_TEX] = marked_latex(f"{OPENING}\n{_latex(results, judged, columns)}{CLOSING}\n")
+    return tables
+
+
+def tables_in_words(folder: Path, full_paths: bool = False) -> str:
+    """Name the tables that pdmd has written into a report's folder, such as "table.csv and table.tex". Return "" if
+    the folder has none."""
+    paths = [folder / name for name in (TABLE_CSV, TABLE_TEX) if ownership_of(folder / name).is_disposable]
+    names = " and ".join(visible(path) if full_paths else path.name for path in paths)
+    return f"{names} ({TABLE_TEX} needs pandas)" if names and unmet("tables") else names
+
+
+# Columns and rows
+
+
+def _columns(results: Mapping[str, SavedResult]) -> list[Column]:
+    """Return a column for each main metric of any result, and for each network that has measured that metric."""
+    names = []
+    for saved in results.values():
+        names += _main_metrics(saved.result)
+    columns: dict[tuple[str, str], Column] = {}
+    for name in dict.fromkeys(names):
+        for label, saved in results.items():
+            if metric := saved.result.metric(name):
+                network = _network(metric, saved.result)
+                code = code_in(saved, name)
+                direction = "" if code and not code.states_direction else metric.direction
+                column = columns.setdefault((name, network), Column(name, network, direction))
+                column.metrics[label] = metric
+    return list(columns.values())
+
+
+def _main_metrics(result: Result) -> list[str]:
+    """Return the paper's metrics or their stand-ins, then one metric for each further topic, and then the user's own.
+
+    Sharpness is left out, because more of it is not always better. A result without prompts gives all its metrics.
+    """
+    choices = [(name, *stand_ins) for name, stand_ins in STAND_INS.items()]
+    choices += TOPICS.values()
+    names = []
+    for choice in choices:
+        metric = result.first_metric(choice)
+        if metric and metric.name != SHARPNESS:
+            names.append(metric.name)
+    names += user_metrics_of(result)
+    return names or [metric.name for metric in result.metrics]
+
+
+def _network(metric: Metric, result: Result) -> str:
+    """Return a short name of what has measured a metric, such as "DIS" or "VGG-16", or "" if that is not known."""
+    spec = spec_in(result, metric.name)
+    if metric.name in user_metrics_of(result):
+        return ""
+    if metric.name.endswith(DIS):
+        return "DIS"
+    if metric.name == PICTURES_ALIKE:
+        return "thumbnails"
+    if spec.needs_reader:
+        return "built-in reader"
+    if spec.network == "lpips_trunk":
+        return next((trunk for trunk in LPIPS_TRUNKS if trunk in metric.estimator), "")
+    if spec.network in SOURCES:
+        return SOURCES[spec.network].name
+    return BUILT_IN_NETWORKS.get(spec.network or "", "")
+
+
+def _role(label: str, judged: Mapping[str, ModelRow]) -> str:
+    """Return BASE, STUDENT or UNDISTILLED, or "" if the models were not compared."""
+    if not judged:
+        return ""
+    if label == next(iter(judged)):
+        return BASE
+    return UNDISTILLED if is_undistilled(judged[label].saved.result) else STUDENT
+
+
+def _nfe(result: Result) -> int | None:
+    return (result.speed.network_calls or None) if result.speed else None
+
+
+# CSV
+
+
+def _csv_rows(
+    results: Mapping[str, SavedResult], judged: Mapping[str, ModelRow], columns: Sequence[Column]
+) -> list[list[object]]:
+    """Return the header and a row for each model. A missing value is None, which gives an empty cell."""
+    titles = [f"{column.title} ({column.network})" if column.network else column.title for column in columns]
+    rows: list[list[object]] = [["model", "role", "n", "NFE", *titles, "verdict", "fails on quality"]]
+    for label, saved in results.items():
+        values = [column.metrics[label].value if label in column.metrics else None for column in columns]
+        row = judged.get(label)
+        verdict = [row.status, row.fails_on_quality] if row and row.status else [None, None]
+        rows.append(
+            [visible(label), _role(label, judged), saved.result.expected, _nfe(saved.result), *values, *verdict]
+        )
+    return rows
+
+
+# LaTeX
+
+
+def _latex(results: Mapping[str, SavedResult], judged: Mapping[str, ModelRow], columns: Sequence[Column]) -> str:
+    """Return the environment `table`. Its head has two lines: the metrics, and below them the networks."""
+    import pandas as pd  # optional, and slow to import
+
+    heads = [("Method", "")]
+    cells = [[escape(label) + (" (base)" if _role(label, judged) == BASE else "") for label in results]]
+    counts = [saved.result.expected for saved in results.values()]
+    if len(set(counts)) > 1:
+        heads.append(("$n$", ""))
+        cells.append([str(count) for count in counts])
+    nfes = [_nfe(saved.result) for saved in results.values()]
+    if any(nfes):
+        heads.append(("NFE", ""))
+        cells.append([str(nfe or ABSENT) for nfe in nfes])
+    for column in columns:
+        name = escape(column.title[:1].upper() + column.title[1:]) + ARROWS[column.direction]
+        heads.append((name, f"({column.network})" if column.network else ""))
+        cells.append([_cell(column, label, judged) for label in results])
+
+    table = pd.DataFrame(cells, index=pd.MultiIndex.from_tuples(heads)).T
+    latex: str = table.style.hide(axis="index").to_latex(
+        column_format="l" + "c" * (len(heads) - 1),
+        position_float="centering",
+        hrules=True,
+        sparse_columns=False,
+        caption=_caption(results, judged, columns),
+    )
+    return latex
+
+
+def _cell(column: Column, label: str, judged: Mapping[str, ModelRow]) -> str:
+    """Return a model's value, in bold if it is the best student's, and with a dagger if artefacts may inflate it."""
+    if label not in column.metrics:
+        return ABSENT
+    text = _rounded(column.metrics[label])
+    if label in _best_students(column, judged):
+        return rf"\textbf{{{text}}}"
+    return text + DAGGER if _may_be_inflated(column, label, judged) else text
+
+
+def _rounded(metric: Metric) -> str:
+    """Return a value as LaTeX. A share of videos is in percent with two decimals, as in the paper."""
+    return escape(figure(metric.value, metric.unit, digits=2)).replace("-", "$-$")
+
+
+def _may_be_inflated(column: Column, label: str, judged: Mapping[str, ModelRow]) -> bool:
+    """Return whether a model's motion or diversity may come from artefacts, or from blank clips."""
+    fails_on_quality = label in judged and judged[label].fails_on_quality
+    return (fails_on_quality and column.name in RAISED_BY_ARTEFACTS) or bool(blank_note(column.metrics[label]))
+
+
+def _best_students(column: Column, judged: Mapping[str, ModelRow]) -> list[str]:
+    """Return the label of the student with the best value, or several labels if their rounded values are equal.
+
+    A value that artefacts may inflate never wins. Nobody wins unless at least two students were measured in the same
+    way: by the same estimator, on the same number of prompts, and without an early stop, which biases a mean.
+    """
+    students = {label: metric for label, metric in column.metrics.items() if _role(label, judged) == STUDENT}
+    results = [judged[label].saved.result for label in students]
+    is_fair = (
+        len({metric.estimator for metric in students.values()}) == 1
+        and len({result.expected for result in results}) == 1
+        and not any(result.stopped_early for result in results)
+    )
+    candidates = {label: metric for label, metric in students.items() if not _may_be_inflated(column, label, judged)}
+    if len(students) < 2 or not (is_fair and candidates and column.direction):
+        return []
+    choose = max if column.direction == "higher" else min
+    best = choose(candidates.values(), key=lambda metric: metric.value)
+    return [label for label, metric in candidates.items() if _rounded(metric) == _rounded(best)]
+
+
+def _caption(results: Mapping[str, SavedResult], judged: Mapping[str, ModelRow], columns: Sequence[Column]) -> str:
+    """Return the caption: the suite, the number of prompts, and what the table's marks mean."""
+    first = next(iter(results.values())).result
+    counts = {saved.result.expected for saved in results.values()}
+    prompts = counted(first.expected, first.units) if len(counts) == 1 else f"$n$ {first.units}"
+    sentences = [rf"Results of the suite \emph{{{escape(first.suite)}}}, on {prompts}."]
+    if any(saved.result.stopped_early for saved in results.values()):
+        sentences.append("The benchmark stopped early, which biases the values.")
+    if any(_best_students(column, judged) for column in columns):
+        sentences.append("The best student is in bold; its lead may be within the noise.")
+    for column in columns:
+        if any(_may_be_inflated(column, label, judged) for label in column.metrics):
+            sentences.append(r"$^\dagger$Not ranked, because artefacts in the samples may inflate this value.")
+            break
+    return " ".join(sentences)

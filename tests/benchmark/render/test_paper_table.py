@@ -1,0 +1,148 @@
+"""table.csv and table.tex go into papers, so a wrong bold value or a lost file of the user's would be costly."""
+
+import shutil
+import subprocess
+from dataclasses import replace
+from pathlib import Path
+
+import numpy as np
+import pandas as pd
+import pytest
+
+from pdmd.benchmark.commands.report import report_on
+from pdmd.benchmark.render.formats.latex_text import escape
+from pdmd.benchmark.render.result_report import paper_table
+from pdmd.benchmark.results.saved import read_saved
+from pdmd.benchmark.results.schema import load
+from pdmd.benchmark.results.stale import delete_reports
+from pdmd.io.markers import marked_csv, ownership_of
+from tests.support.result_folders import flow, write
+
+TABLES = "table.csv", "table.tex"
+ODD_NAMES = "a_b & 50%", "=1+1", '[x] ~^\\{#$}<|>"`--', "*Fréchet ß λ 圆"
+
+
+def model(folder: Path, motion: float = 1.0, accuracy: float = 1.0, **identity: object) -> Path:
+    """Write a result with these multiples of the base's optical flow and prompt accuracy."""
+    values = flow(0)
+    values["optical_flow_dis"] *= motion
+    values["fidelity"] *= accuracy
+    return write(folder, values, change=lambda content: content["generation"]["model"].update(identity))
+
+
+def latex_rows(text: str) -> dict[str, list[str]]:
+    rows = [line.removesuffix(r" \\").split(" & ") for line in text.splitlines() if line.endswith(r"\\")]
+    return {name: cells for name, *cells in rows}
+
+
+@pytest.fixture(scope="module")
+def results(tmp_path_factory) -> list[Path]:
+    folder = tmp_path_factory.mktemp("results")
+    return [
+        model(folder / "teacher"),
+        model(folder / "good", motion=0.9),
+        model(folder / "slow", motion=0.5),
+        model(folder / "noisy", motion=2, accuracy=0.3),
+        model(folder / "few-steps", motion=0.95, untrained=True),
+    ]
+
+
+def test_only_the_best_sound_student_is_bold(results, tmp_path) -> None:
+    """The base, the undistilled teacher and a student that fails on quality all have more optical flow."""
+    report_on(results, tmp_path, base="teacher")
+    rows = latex_rows((tmp_path / "table.tex").read_text())
+    assert rows["Method"] == [f"{title} $\\uparrow$" for title in ("Optical flow", "Dynamic degree", "Prompt accuracy")]
+    assert rows[""][:2] == ["(DIS)", "(DIS)"]
+    assert [name for name, cells in rows.items() if "textbf" in cells[0]] == ["good"]
+    assert [name for name, cells in rows.items() if "textbf" in cells[1]] == ["good", "slow"]  # a tie
+    assert [name for name, cells in rows.items() if "dagger" in cells[0]] == ["noisy"]
+
+    table = pd.read_csv(tmp_path / "table.csv", index_col="model")
+    assert list(table["role"]) == ["base", "student", "student", "student", "undistilled teacher"]
+    assert table.loc["slow", "verdict"] == "failed"
+    stored = [load(folder / "result.json").metric("optical_flow_dis").value for folder in results]
+    assert list(table["optical flow (DIS)"]) == pytest.approx(stored, rel=1e-12)
+
+
+def test_a_single_student_is_not_the_best(results, tmp_path) -> None:
+    report_on(results[:2], tmp_path)
+    assert "textbf" not in (tmp_path / "table.tex").read_text()
+
+
+def test_a_lower_similarity_wins(tmp_path) -> None:
+    levels = {"teacher": 0.5, "varied": 0.6, "alike": 0.9}
+    noise = np.linspace(0, 0.01, 20)
+    folders = [write(tmp_path / name, {"dinov3_similarity": level + noise}) for name, level in levels.items()]
+    report_on(folders, tmp_path, base="teacher")
+    rows = latex_rows((tmp_path / "table.tex").read_text())
+    assert rows["Method"] == [r"DINOv3 similarity $\downarrow$"]
+    assert (rows["varied"], rows["alike"]) == ([r"\textbf{0.605}"], ["0.905"])
+
+
+def test_other_networks_get_other_columns(tmp_path) -> None:
+    saved = {}
+    for trunk in "AlexNet", "VGG-16":
+        result = read_saved(write(tmp_path / trunk, {"lpips": [0.4, 0.5], "optical_flow": [1.0, 2.0]}))
+        metrics = [replace(metric, estimator=f"LPIPS 0.1, {trunk} (ImageNet)") for metric in result.result.metrics]
+        saved[trunk] = replace(result, result=replace(result.result, metrics=tuple(metrics)))
+    header = paper_table.paper_tables(saved)["table.csv"].splitlines()[0]
+    assert ",optical flow (RAFT-large),LPIPS (AlexNet),LPIPS (VGG-16)," in header
+
+
+def test_names_stay_text(results) -> None:
+    tables = paper_table.paper_tables(dict.fromkeys(ODD_NAMES, read_saved(results[0])))
+    assert ",'=1+1," in tables["table.csv"]
+    assert "\n" + r"a\_b \& 50\% & " in tables["table.tex"]
+    assert tables["table.tex"].isascii()
+    assert escape("é圆\n") == r"\'{e}{[}U+5706]{[}U+000A]"
+
+
+@pytest.mark.integration
+@pytest.mark.skipif(not shutil.which("pdflatex"), reason="needs pdflatex")
+def test_the_table_compiles_by_itself_and_in_a_paper(results, tmp_path) -> None:
+    tables = paper_table.paper_tables(dict.fromkeys(ODD_NAMES, read_saved(results[0])))
+    (tmp_path / "table.tex").write_text(tables["table.tex"])
+    paper = r"\documentclass{article}\usepackage{booktabs}\begin{document}\input{table}\typeout{GOES ON}\end{document}"
+    (tmp_path / "paper.tex").write_text(paper)
+    for name in "table", "paper":
+        command = ["pdflatex", "-halt-on-error", "-interaction=nonstopmode", name]
+        assert subprocess.run(command, cwd=tmp_path, capture_output=True).returncode == 0
+        assert (tmp_path / f"{name}.pdf").is_file()
+    assert "GOES ON" in (tmp_path / "paper.log").read_text()
+
+
+@pytest.mark.parametrize("name", TABLES)
+def test_only_the_users_work_is_kept(results, tmp_path, name) -> None:
+    table = tmp_path / name
+    table.write_text("model,mine\n")
+    delete_reports(tmp_path)
+    report_on(results[:2], tmp_path)
+    report_on(results[:3], tmp_path)  # replaces pdmd's own table
+    edited = table.read_text().replace("slow", "ours")
+    table.write_text(edited)
+    report_on(results[:2], tmp_path)
+    assert [path.read_text() for path in sorted(tmp_path.glob("*.earlier*"))] == ["model,mine\n", edited]
+    delete_reports(tmp_path)
+    assert not table.exists()
+
+
+def test_a_table_with_a_byte_order_mark_is_recognised(tmp_path) -> None:
+    (tmp_path / "table.csv").write_text(marked_csv([["model"], ["圆"]]), encoding="utf-8")
+    assert ownership_of(tmp_path / "table.csv").is_disposable
+
+
+def test_without_pandas_no_earlier_latex_survives(results, tmp_path, monkeypatch) -> None:
+    report_on(results[:3], tmp_path)
+    monkeypatch.setattr(paper_table, "unmet", lambda feature: {"pandas": "2.2.2"})
+    report_on(results[:2], tmp_path)
+    assert [path.name for path in tmp_path.glob("table.*")] == ["table.csv"]
+    assert "pandas" in paper_table.tables_in_words(tmp_path)
+
+
+def test_a_folder_may_be_called_table_tex(results, tmp_path, cli, capsys) -> None:
+    """`--out table.tex` has always made a folder, and such a folder must not stop a later report beside it."""
+    assert cli("report", *results[:2], "--out", tmp_path / "table.tex") == 0
+    assert str(tmp_path / "table.tex" / "table.tex") in capsys.readouterr().out
+    assert cli("report", *results[:2], "--out", tmp_path) == 0
+    assert "cannot write" in capsys.readouterr().err
+    assert (tmp_path / "table.tex" / "report.md").is_file()
