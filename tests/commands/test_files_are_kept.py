@@ -101,6 +101,7 @@ EXISTING += ["bench/march/report.html", "mine", "base", "baseline", "baselines",
 #: What pdmd may write again, if it accepts a call.
 REPLACEABLE = ["ci.*", "numbers.json", "*.lock", "bench/*", "sampled/report.*", "sampled/*/*.json*", "sampled/*/*.csv"]
 REPLACEABLE += ["sampled/*/report.*", "sampled/*/seeds.png", "sampled/*/embeddings.npz", "sampled/*/signatures.npz"]
+REPLACEABLE += ["sampled/table.*"]
 #: What a resumed run replaces besides.
 OF_A_RESUMED_RUN = ["runs/killed/config.json", "runs/killed/metrics.jsonl", "runs/killed/checkpoints/*step-??????/*"]
 

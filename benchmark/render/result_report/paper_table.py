@@ -155,6 +155,11 @@ def _role(label: str, judged: Mapping[str, ModelRow]) -> str:
     return UNDISTILLED if is_undistilled(judged[label].saved.result) else STUDENT
 
 
+def _measured(label: str, columns: Sequence[Column]) -> int:
+    """Return the number of prompts behind a model's values: the smallest, if it differs between the columns."""
+    return min((column.metrics[label].n for column in columns if label in column.metrics), default=0)
+
+
 def _nfe(result: Result) -> int | None:
     return (result.speed.network_calls or None) if result.speed else None
 
@@ -173,7 +178,7 @@ def _csv_rows(
         row = judged.get(label)
         verdict = [row.status, row.fails_on_quality] if row and row.status else [None, None]
         rows.append(
-            [visible(label), _role(label, judged), saved.result.expected, _nfe(saved.result), *values, *verdict]
+            [visible(label), _role(label, judged), _measured(label, columns), _nfe(saved.result), *values, *verdict]
         )
     return rows
 
@@ -187,7 +192,7 @@ def _latex(results: Mapping[str, SavedResult], judged: Mapping[str, ModelRow], c
 
     heads = [("Method", "")]
     cells = [[escape(label) + (" (base)" if _role(label, judged) == BASE else "") for label in results]]
-    counts = [saved.result.expected for saved in results.values()]
+    counts = [_measured(label, columns) for label in results]
     if len(set(counts)) > 1:
         heads.append(("$n$", ""))
         cells.append([str(count) for count in counts])
@@ -208,7 +213,7 @@ def _latex(results: Mapping[str, SavedResult], judged: Mapping[str, ModelRow], c
         sparse_columns=False,
         caption=_caption(results, judged, columns),
     )
-    return latex
+    return latex.replace(r"\begin{tabular}", "\\smallskip\\small\n\\begin{tabular}")  # pandas has no option for these
 
 
 def _cell(column: Column, label: str, judged: Mapping[str, ModelRow]) -> str:
@@ -239,11 +244,10 @@ def _best_students(column: Column, judged: Mapping[str, ModelRow]) -> list[str]:
     way: by the same estimator, on the same number of prompts, and without an early stop, which biases a mean.
     """
     students = {label: metric for label, metric in column.metrics.items() if _role(label, judged) == STUDENT}
-    results = [judged[label].saved.result for label in students]
     is_fair = (
         len({metric.estimator for metric in students.values()}) == 1
-        and len({result.expected for result in results}) == 1
-        and not any(result.stopped_early for result in results)
+        and len({metric.n for metric in students.values()}) == 1
+        and not any(judged[label].saved.result.stopped_early for label in students)
     )
     candidates = {label: metric for label, metric in students.items() if not _may_be_inflated(column, label, judged)}
     if len(students) < 2 or not (is_fair and candidates and column.direction):
@@ -256,8 +260,8 @@ def _best_students(column: Column, judged: Mapping[str, ModelRow]) -> list[str]:
 def _caption(results: Mapping[str, SavedResult], judged: Mapping[str, ModelRow], columns: Sequence[Column]) -> str:
     """Return the caption: the suite, the number of prompts, and what the table's marks mean."""
     first = next(iter(results.values())).result
-    counts = {saved.result.expected for saved in results.values()}
-    prompts = counted(first.expected, first.units) if len(counts) == 1 else f"$n$ {first.units}"
+    counts = {_measured(label, columns) for label in results}
+    prompts = counted(min(counts), first.units) if len(counts) == 1 else f"$n$ {first.units}"
     sentences = [rf"Results of the suite \emph{{{escape(first.suite)}}}, on {prompts}."]
     if any(saved.result.stopped_early for saved in results.values()):
         sentences.append("The benchmark stopped early, which biases the values.")

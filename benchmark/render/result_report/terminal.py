@@ -41,6 +41,7 @@ from ..formats.findings import bullets, with_commands
 from .fitted_table import FittedTable, fitted_table
 from .overview import Overview
 from .paper import how_to_run, not_run
+from .paper_table import tables_in_words
 from .summary import blank_note, counted, summary
 from .visible_artefacts import unpaired_table
 
@@ -165,7 +166,10 @@ def _report_line(report: Path | None, dropped_columns: int, dropped_remarks: int
     more = " and ".join(counted(count, noun) for noun, count in dropped.items() if count)
     if report is None:  # the caller prints the paths
         return f"The report has {more}." if more else ""
-    return f"report: {visible(report)} and report.md" + (f", with {more}" if more else "")
+    line = f"report: {visible(report)} and report.md" + (f", with {more}" if more else "")
+    if tables := tables_in_words(report.parent):
+        line += f"\ntable: {tables}" if more else f"; {tables}"  # all of it would not fit into 80 columns
+    return line
 
 
 def _height(screen: Group, console: Console) -> int:

@@ -69,6 +69,18 @@ def test_a_single_student_is_not_the_best(results, tmp_path) -> None:
     assert "textbf" not in (tmp_path / "table.tex").read_text()
 
 
+def test_only_measured_prompts_are_counted(tmp_path) -> None:
+    """A folder of another tool's samples may cover only a part of the suite."""
+
+    def of_220_prompts(content: dict) -> None:
+        content["expected"] = content["generation"]["prompts"]["n"] = 220
+
+    folder = write(tmp_path / "part", flow(0, n=3), change=of_220_prompts)
+    tables = paper_table.paper_tables({"part": read_saved(folder)})
+    assert "\npart,,3," in tables["table.csv"]
+    assert "on 3 prompts" in tables["table.tex"]
+
+
 def test_a_lower_similarity_wins(tmp_path) -> None:
     levels = {"teacher": 0.5, "varied": 0.6, "alike": 0.9}
     noise = np.linspace(0, 0.01, 20)
