@@ -106,19 +106,17 @@ def overview_of(
     command: str = "",
     same_seed: Rule | None = None,
     guessed_base: bool = False,
-    started: float | None = None,
 ) -> Overview:
     """Return the table of several results, with the sentences around it. `verdicts` are by label, like `results`.
 
     command       the command line that has just made the results, for the advice in the sentences
     same_seed     if given, the table also compares each sample with the base's from the same seed, by this rule
     guessed_base  whether pdmd has guessed the base. It then warns if the base looks like the faster model
-    started       the time at which the benchmark began, as from time.time()
     """
     base_row, *rows = model_rows(results, verdicts)
     if same_seed:
         rows = [_with_same_seed_columns(row, base_row, same_seed) for row in rows]
-    overview = overview_with_sentences(base_row, rows, verdicts, command, started)
+    overview = overview_with_sentences(base_row, rows, verdicts, command)
     if guessed_base:
         warn_of_fast_base(overview)
     return overview

@@ -16,7 +16,6 @@ The base is the model that the others are compared with. Gates limit how much a 
 
 from __future__ import annotations
 
-import time
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -44,7 +43,6 @@ def run_benchmark(request: Request) -> tuple[list[Path], Overview | None]:
     """Measure all models of a request, and judge them against the base. Return the path of each result.json, and the
     table of all models. The table is None unless there are several results that can be compared."""
     same_seed = same_seed_rule(request)  # how --same-seed compares pairs of samples; None without that option
-    start = time.time()
     gates = read_gates(request.gates) if request.gates else None
     files = make_results(request, request.match_media(), gates)
     files_to_compare = request.table_rows(files)
@@ -57,7 +55,7 @@ def run_benchmark(request: Request) -> tuple[list[Path], Overview | None]:
             results = with_base_first(files_to_compare, request.base_file)
             verdicts = judge_all(results, gates)
             guessed_base = not request.base_file
-            overview = overview_of(results, verdicts, request.command, same_seed, guessed_base, start)
+            overview = overview_of(results, verdicts, request.command, same_seed, guessed_base)
             write_joint_report(results, overview, request.out)
     except UserError as error:
         log(f"no joint report: {error}")

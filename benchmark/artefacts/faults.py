@@ -127,7 +127,7 @@ _ROWS = (
     Fault("repeat", "look like another seed's", ALIKE, Detector(find.repeats)),
     Fault("still", "stand still", STILL, Detector(find.still, rare=True), cause="freeze"),
     Fault("halted", "stop before the end", STILL, Detector(find.halted), cause="freeze"),
-    Fault("dead", "show a still scene: only the camera moves", STILL, Detector(find.dead)),
+    Fault("dead", "look like a still picture that slides or zooms", STILL, Detector(find.dead)),
     Fault(
         "again", "run backward or start again", UNSTABLE, Detector(below("again", 0.25), needs="again"), cause="order"
     ),
@@ -280,7 +280,7 @@ TITLES = {
     "repeat": "duplicates across seeds",
     "still": "frozen clips",
     "halted": "early freezes",
-    "dead": "camera-only motion",
+    "dead": "sliding stills",
     "again": "reversals or loops",
     "jerky": "repeated frames",
     "cut": "scene cuts",

@@ -18,6 +18,7 @@ record of its weights and settings.
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -38,8 +39,8 @@ from pdmd.teachers.sources.sampling import EULER, SAMPLING_KEYS, Origin, short_n
 from pdmd.train.origin import origin_of, run_of
 
 from ..generating.earlier import TEACHER_SUFFIX
-from ..results.schema import Result, is_teacher
-from ..results.stale import working_on
+from ..results.schema import Result, is_teacher, is_undistilled, load
+from ..results.stale import why_stale, working_on
 from ..running.request import Request
 from ..running.unloaded import Group, LazyModel, Memory
 
@@ -469,10 +470,13 @@ def _make_same_samples(first: Model, second: Model) -> bool:
 
 def how_to_compare(request: Request, sources: Sequence[ModelSource], results: Sequence[Result]) -> str:
     """Return advice for a student that was measured without its teacher: how to add the teacher, and about how long
-    that takes. For any other benchmark, return ""."""
+    that takes, or how to compare with the teacher's result if it exists. For any other benchmark, return ""."""
     if request.media or not sources or any(map(is_teacher, results)) or not sources[0].student:
         return ""
-    advice = "To see what the student gains and keeps against its teacher, add --with-teacher"
+    goal = "To see what the student gains and keeps against its teacher"
+    if teacher_folder := _measured_teacher(request.out, sources[0].student.teacher, results[0]):
+        return f"{goal}: {shlex.join(['pdmd', 'compare', str(teacher_folder), str(request.out / results[0].model)])}"
+    advice = f"{goal}, add --with-teacher"
     speed = results[0].speed
     teacher_calls = sources[0].student.teacher.get("network_calls")
     if speed is None or speed.network_calls is None:
@@ -483,3 +487,23 @@ def how_to_compare(request: Request, sources: Sequence[ModelSource], results: Se
     seconds_per_sample = speed.seconds + speed.denoising_seconds * (teacher_calls / speed.network_calls - 1)
     samples_per_rank = results[0].expected * len(request.suite.seeds) / request.shard.count
     return f"{advice}: its samples take about {duration(samples_per_rank * seconds_per_sample)}."
+
+
+def _measured_teacher(out: Path, teacher: Mapping[str, Any], student: Result) -> Path | None:
+    """Return the folder in `out` with a result of the student's teacher for the same prompts and seeds, or None.
+
+    `teacher` is the record that the student's training made of its teacher.
+    """
+    for file in sorted(out.glob("*/result.json")):
+        try:
+            result = load(file)
+        except UserError:
+            continue
+        if not is_teacher(result) or is_undistilled(result) or why_stale(file):
+            continue
+        model = result.generation["model"]
+        is_its_teacher = all(model.get(key) == teacher.get(key) for key in ("sha256", "fine_tune", "guidance"))
+        has_same_work = all(result.generation.get(key) == student.generation.get(key) for key in ("suite", "prompts"))
+        if is_its_teacher and has_same_work:
+            return file.parent
+    return None

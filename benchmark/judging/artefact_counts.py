@@ -156,7 +156,8 @@ def _joint_count(
     parts = [detected[name] for name in names]
     in_base = np.any([part.base for part in parts], axis=0)
     in_student = np.any([part.student for part in parts], axis=0)
-    titles = [TITLES.get(name, name) for name in names[:NAMED_PARTS]]
+    # The part DRIFTING counts colour casts. "Decay over time" is the title of another count (decaying_clips.py).
+    titles = ["colour casts" if name == DRIFTING else TITLES.get(name, name) for name in names[:NAMED_PARTS]]
     if len(names) > NAMED_PARTS:
         titles.append("other artefacts")
     return ArtefactCount(

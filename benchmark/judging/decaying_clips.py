@@ -117,14 +117,22 @@ def check_artefacts(results: AlignedResults, gates: Gates) -> tuple[Check, ...]:
     decay = decaying(results.student_samples)
     is_decaying = decay.excess > 0 if decay else np.zeros(1, bool)  # a single False broadcasts to all clips
     # `is_decaying` keeps a drift in colour from being counted if only the student's clip has it and does not decay.
-    checks = tuple(count.as_check() for count in count_artefacts(results, gates, is_decaying))
+    counts = count_artefacts(results, gates, is_decaying)
+    checks = tuple(count.as_check() for count in counts)
     decay_check = _check_decay(decay, results, gates) if decay else None
     if decay_check is None:
         return checks
     colour_cast_fails = any(check.name == DRIFTING and check.status == FAILED for check in checks)
     if colour_cast_fails and decay_check.status != FAILED:
         return checks
-    other_checks = [check for check in checks if check.name != DRIFTING]
+    # Other artefacts may owe their status to a joint count with the colour casts. If the decay fails, that count would
+    # report the same fault again with another number, so people are only shown the decay.
+    joint = next((count.joint for count in counts if count.name == DRIFTING), None)
+    other_checks = []
+    for count in counts:
+        if count.name != DRIFTING:
+            repeats_decay = joint is not None and count.joint is joint and decay_check.status == FAILED
+            other_checks.append(replace(count.as_check(), is_repeat=repeats_decay))
     return decay_check, *other_checks
 
 

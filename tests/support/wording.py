@@ -25,7 +25,11 @@ from pdmd.benchmark.artefacts.faults import FAULTS
 SHARE = "{percent} % of the {topic}"
 KEEPS = f"it keeps {SHARE}"
 KEEPS_ONLY = f"it keeps only {SHARE}"
-HAS_MORE = f"it has {SHARE}"
+KEEPS_ABOUT = f"it keeps about {SHARE}"
+HAS_MORE = "it has {percent} % of the base's {topic}"
+UNCERTAIN = "its {topic} is uncertain ({percent} %"
+MAY_BE_INFLATED = "artefacts may inflate its {topic}"
+AS_MEASURED = "{percent} % {direction} as measured"
 MAY_HAVE_LOST = f"it may have lost {SHARE}"
 PROBABLY_LOST = f"it probably lost {SHARE}"
 NO_LOSS = "it shows no loss of {topic} ({percent} % of the base's"
@@ -42,7 +46,7 @@ INFLATED = "{factor} times the base's {metric}"
 TOO_FEW_PROMPTS = "{count} prompts are too few"
 TRY_SEEDS = "(try {seeds} seeds)"
 NOT_PROVEN_NON_INFERIOR = "cannot prove it non-inferior"
-PASSED_BUT = "passed, but {caveats}"
+BUT = ", but {caveats}"
 OTHER_CAVEATS = "among other caveats"
 ALSO_FAILS = "it also fails on {topics}"
 ALSO_UNDECIDED = "also undecided: {metric}"
@@ -85,7 +89,6 @@ MORE_PROMPTS = "compare more prompts (roughly {count})"
 WHOLE_SUITE = "leave out --limit to measure all {count} of the suite"
 OUT_OF_REACH = "No affordable number"
 TOTAL_TIME = "about {time}"
-SAMPLING_TIME = "sampling alone takes {time}"
 TEACHER_TIME = "add --with-teacher: its samples take about {seconds} s."
 
 # Tables, and the lines around them
@@ -102,7 +105,7 @@ UNRELIABLE_TIME = "Unreliable times are left out: {doubt}"
 UNEVEN_BATCHES = "the batches took uneven times"
 FEWER_CALLS = "{model} against {base}: {factor} times fewer calls"
 CHEAPEST_BASELINE = "{model} against {baseline}, the cheapest undistilled"
-NO_BASELINE_AS_GOOD = "No undistilled baseline with up to {nfe} NFE keeps as much as {model}."
+NO_BASELINE_AS_GOOD = "No undistilled teacher with up to {nfe} NFE keeps as much as {model}."
 FAST_BASE = "the base {base} looks like the faster model ({nfe} NFE against {other_nfe})"
 MORE_REMARKS = "{count} more remarks"
 MORE_COLUMNS = "{count} more columns"
@@ -184,7 +187,7 @@ TEACHER_WORKS = "sprites generates {height} x {width} pixels"
 VIDEO_WORKS = "wrote and read H.264: {frames} frames"
 
 #: Every way in which a headline states a share of the base.
-SHARES_KEPT = KEEPS, KEEPS_ONLY, HAS_MORE, NO_LOSS, LOOKS_FINE, BORDERLINE_SHARE
+SHARES_KEPT = KEEPS, KEEPS_ONLY, KEEPS_ABOUT, HAS_MORE, UNCERTAIN, NO_LOSS, LOOKS_FINE, BORDERLINE_SHARE
 SHARES_LOST = MAY_HAVE_LOST, PROBABLY_LOST
 
 

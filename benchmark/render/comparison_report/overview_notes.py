@@ -7,7 +7,7 @@ failed or undecided. NFE is the number of network calls for one sample.
 overview_rows.py and report.py call one function for each kind of line:
 
 advice_for           what to do about the models that did not pass
-against_undistilled  what a student gains over the undistilled baselines, which are its teacher with fewer steps
+against_undistilled  what a student gains over the undistilled teacher, which is its teacher with fewer steps
 differences          the changes in metrics that have no column
 warn_of_fast_base    a warning if the wrong model seems to be the base
 """
@@ -34,23 +34,22 @@ from ..verdict.next_step import advised_seeds, next_step
 from ..verdict.shares_kept import further_changes
 
 NAMED_PROMPTS = 3  # in one line
-#: An undistilled baseline keeps as much as a model if none of its shares is lower by more than this.
+#: An undistilled teacher keeps as much as a model if none of its shares is lower by more than this.
 SHARE_TOLERANCE = 0.03
 #: Without their NFE, one model counts as slower than another if it takes this many times as long.
 CLEARLY_SLOWER = 1.5
 
 
-def advice_for(comparisons: Mapping[str, Comparison], command: str, pace: float) -> list[str]:
+def advice_for(comparisons: Mapping[str, Comparison], command: str) -> list[str]:
     """Return one thing to do about each model that did not pass. Models that get the same advice share a line.
 
-    `comparisons` are by the model's label. `command` is the benchmark that has just made the results, and `pace` is the
-    seconds that it needs for one more sample of every model.
+    `comparisons` are by the model's label. `command` is the benchmark that has just made the results.
     """
     labels_by_advice: dict[str, list[str]] = {}
     neediest = _neediest_of_benchmark(comparisons, command)
     for label in comparisons:
         comparison = comparisons[neediest.get(label, label)]
-        if advice := next_step(comparison, command, pace, max_remedies=1):
+        if advice := next_step(comparison, command, max_remedies=1):
             labels_by_advice.setdefault(advice, []).append(label)
     if len(comparisons) == 1:
         return [f"What to do: {advice}" for advice in labels_by_advice]
@@ -73,42 +72,42 @@ def _neediest_of_benchmark(comparisons: Mapping[str, Comparison], command: str) 
 
 
 def against_undistilled(rows: Sequence[ModelRow]) -> list[str]:
-    """Say what training has gained for each model that has not failed. Returns [] without undistilled baselines.
+    """Say what training has gained for each model that has not failed. Returns [] without undistilled teachers.
 
-    A model gets a sentence with its speed-up over the cheapest undistilled baseline that keeps as much of the base. One
-    last sentence names all models that no baseline matches.
+    A model gets a sentence with its speed-up over the cheapest undistilled teacher that keeps as much of the base. One
+    last sentence names all models that none of them matches.
     """
-    baselines = [row for row in rows if is_undistilled(row.saved.result)]
-    if not baselines:
+    teachers = [row for row in rows if is_undistilled(row.saved.result)]
+    if not teachers:
         return []
     models = [row for row in rows if not is_undistilled(row.saved.result) and row.status != FAILED]
     sentences, unmatched = [], []
     for model in models:
-        as_good = [baseline for baseline in baselines if keeps_as_much(baseline, model)]
+        as_good = [teacher for teacher in teachers if keeps_as_much(teacher, model)]
         if as_good:
             cheapest = min(as_good, key=_nfe)
             gain = speedup(cheapest.speed, model.speed) or "not timed"
-            rival = f"{cheapest.label}, the cheapest undistilled baseline that keeps as much"
+            rival = f"{cheapest.label}, the cheapest undistilled teacher that keeps as much"
             if not any(SHARPNESS in topic for topic in model.kept):
                 rival += " (but sharpness was not measured)"
             sentences.append(f"{model.label} against {rival}: {gain}")
         else:
             unmatched.append(model.label)
     if unmatched:
-        most = max(map(_nfe, baselines))
-        sentences.append(f"No undistilled baseline with up to {most} NFE keeps as much as {' or '.join(unmatched)}.")
+        most = max(map(_nfe, teachers))
+        sentences.append(f"No undistilled teacher with up to {most} NFE keeps as much as {' or '.join(unmatched)}.")
     return sentences
 
 
-def keeps_as_much(baseline: ModelRow, model: ModelRow) -> bool:
-    """Return whether `baseline` has not failed, and keeps as much as `model` in every topic, including sharpness.
+def keeps_as_much(teacher: ModelRow, model: ModelRow) -> bool:
+    """Return whether `teacher` has not failed, and keeps as much as `model` in every topic, including sharpness.
 
     It may keep SHARE_TOLERANCE less. A share of `model` above 100 % counts as 100 %.
     """
-    if baseline.status == FAILED:
+    if teacher.status == FAILED:
         return False
     for topic, kept in model.kept.items():
-        if topic not in baseline.kept or baseline.kept[topic].share < min(kept.share, 1) - SHARE_TOLERANCE:
+        if topic not in teacher.kept or teacher.kept[topic].share < min(kept.share, 1) - SHARE_TOLERANCE:
             return False
     return True
 

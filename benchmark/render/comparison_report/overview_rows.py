@@ -28,7 +28,6 @@ from ..result_report.summary import EARLY_STOP
 from ..verdict import words
 from ..verdict.headline import failed_gates, headline_of
 from ..verdict.key_rows import key_metrics
-from ..verdict.more_seeds import pace_of
 from ..verdict.sampler_notes import other_sampling
 from ..verdict.shares_kept import (
     ROW_ADJECTIVES,
@@ -116,12 +115,11 @@ def _details(base: SavedResult, model: SavedResult, verdict: Verdict, has_answer
 
 
 def overview_with_sentences(
-    base_row: ModelRow, rows: list[ModelRow], verdicts: Mapping[str, Verdict], command: str, started: float | None
+    base_row: ModelRow, rows: list[ModelRow], verdicts: Mapping[str, Verdict], command: str
 ) -> Overview:
     """Return the overview of these rows, with the headlines above the table, and the notes and the advice below it.
 
-    `command` is the benchmark that has just made the results, and `started` is the Unix time at which it began. The
-    advice uses them to say how to add seeds, and how long that takes.
+    `command` is the benchmark that has just made the results. The advice uses it to say how to add seeds.
     """
     base_label, base = base_row.label, base_row.saved
     results = [row.saved for row in (base_row, *rows)]
@@ -143,7 +141,7 @@ def overview_with_sentences(
         artefacts=artefact_table(side_by_side, comparisons),
         side_by_side=side_by_side,
         notes=notes,
-        advice=advice_for(judged, command, pace_of(results, started) if started else 0.0),
+        advice=advice_for(judged, command),
         gates=next((verdict.own_gates for verdict in verdicts.values()), ""),  # all verdicts have the same gates
         script_lines=script_lines,
         intervals=list(dict.fromkeys(map(about_intervals, judged.values()))),

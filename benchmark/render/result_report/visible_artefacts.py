@@ -168,12 +168,16 @@ class ArtefactTable:
         return lines
 
     def in_one_line(self) -> str:
-        """Return the table in one line, such as "Visible artefacts: 2 of 20 clips stand still; 3 flicker".
+        """Return the table in one line, such as "Suspected artefacts: 2 of 20 clips stand still; 3 flicker".
 
-        For several models, the line only names the rises that stand out but do not fail.
+        Without a base, a count is only a suspicion. For several models, the line is about "Visible artefacts", and only
+        names the rises that stand out but do not fail.
         """
-        clauses = self._counts_in_words() if len(self.columns) == 1 else self._rises_in_words()
-        return f"Visible artefacts: {'; '.join(clauses)}" if clauses else "Visible artefacts"
+        if len(self.columns) == 1:
+            heading, clauses = "Suspected artefacts", self._counts_in_words()
+        else:
+            heading, clauses = "Visible artefacts", self._rises_in_words()
+        return f"{heading}: {'; '.join(clauses)}" if clauses else heading
 
     def _counts_in_words(self) -> list[str]:
         """Return a clause for each artefact of a single model. Only the first clause says out of how many samples."""
@@ -222,12 +226,12 @@ def unpaired_table(by_label: Mapping[str, SavedResult]) -> ArtefactTable:
 def is_read_exactly(artefact: str, saved: SavedResult) -> bool:
     """Return whether this artefact need not be counted, because the result has an exact measure of the same thing.
 
-    This concerns two artefacts that guess from thumbnails whether a sample shows its prompt. A "twin" looks like
-    another prompt's sample, and a "stranger" shows what the base shows for another prompt. In a built-in toy domain
-    such as `sprites`, many prompts look alike, which misleads these guesses. But there the result has the metric
-    `fidelity` (prompt accuracy), which reads exactly what each sample shows.
+    Three artefacts are guesses from thumbnails. A "twin" looks like another prompt's sample, a "stranger" shows what
+    the base shows for another prompt, and a "dead" clip moves only as a whole. A built-in toy domain such as `sprites`
+    misleads these guesses: many prompts look alike, and one shape moves over a plain background. But there the result
+    has the metric `fidelity` (prompt accuracy), which reads exactly what each sample shows and how it moves.
     """
-    return artefact in ("twin", "stranger") and saved.result.metric("fidelity") is not None
+    return artefact in ("twin", "stranger", "dead") and saved.result.metric("fidelity") is not None
 
 
 def _unpaired_counts(saved: SavedResult) -> dict[str, ModelCount]:

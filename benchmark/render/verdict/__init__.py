@@ -3,7 +3,8 @@
 A comparison judges a student against its base, which is the model or stored result that the student should match. The
 verdict is "passed", "undecided" or "failed". judge.py has already decided it, and this folder only explains it.
 
-headline.py       the verdict and its main reason, in at most 25 words
+headline.py       the verdict, the suite's answer and the main cause, in at most 35 words
+suite_answer.py   says how much motion or diversity the student has kept
 causes.py         ranks the failures and the undecided gates, to choose what the headline is about
 key_numbers.py    words the number that the headline quotes
 words.py          a sentence for each metric, the notes below the table, and the format of numbers

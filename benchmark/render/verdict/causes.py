@@ -20,12 +20,13 @@ import math
 
 from ...artefacts.faults import MISSING, TOTAL_FAILURES
 from ...judging.align.paired_values import contrast_gain
-from ...judging.artefact_counts import ArtefactCount
+from ...judging.artefact_counts import HEADLINE_RISE, ArtefactCount
 from ...judging.checks import Check
 from ...judging.comparison import Change, Comparison
 from ...judging.gates import AT_EQUAL_CONTRAST, MEAN, Outcome
 from ...metrics.table import DIS, FLOW, SHARPNESS, SIMILARITY, TOPICS, compares_seeds
 from ...suites import DIVERSITY, FIRST_FRAMES, MOTION
+from ..result_report.visible_artefacts import is_read_exactly
 from .key_numbers import Estimate, estimate_of
 from .words import each_count_once, notable_counts
 
@@ -40,10 +41,10 @@ def since_words(check: Check) -> str:
 def ranked_failures(comparison: Comparison) -> list[Check]:
     """Return the failed checks, with the most important first. Failures since the first baseline come last."""
     failures = each_count_once(check for check in comparison.failed_checks if not check.is_repeat)
-    return sorted(failures, key=lambda check: (check.since_first, *_rank(check, comparison.suite)))
+    return sorted(failures, key=lambda check: (check.since_first, *_rank(check, comparison)))
 
 
-def _rank(check: Check, suite: str) -> tuple[int, int]:
+def _rank(check: Check, comparison: Comparison) -> tuple[int, int]:
     """Return the key by which a failure is sorted. Within a rank, the most frequent artefact comes first.
 
     0  samples that are missing, show nothing or stand still, and other faults that bring about further failures
@@ -53,12 +54,15 @@ def _rank(check: Check, suite: str) -> tuple[int, int]:
     4  sharpness
     5  damage that no detector has a better name for (`is_catch_all`)
     6  the other gates
+    7  guesses at something that a metric measures exactly, such as whether a sample shows its prompt
     """
     if not isinstance(check.evidence, ArtefactCount) or check.fault is None:  # a gate
-        if is_main_metric(check.name, suite):
+        if is_main_metric(check.name, comparison.suite):
             return 2, 0
         return (4, 0) if check.name == SHARPNESS else (6, 0)
-    if check.fault.is_root_cause or check.name in TOTAL_FAILURES:
+    if is_read_exactly(check.name, comparison.results.student):
+        rank = 7
+    elif check.fault.is_root_cause or check.name in TOTAL_FAILURES:
         rank = 0
     elif is_in_most_samples(check):
         rank = 1
@@ -135,15 +139,31 @@ def doubtful_prompts(comparison: Comparison) -> tuple[list[str], str]:
     if not estimates:
         return [], ""
     estimate = estimates[0]
-    worst = _worst_prompt(estimate.change, comparison)
-    if not worst:
+    losses = _losses_by_prompt(estimate.change, comparison)
+    # A metric's greatest loss may be chance, such as another scene, so a sample with an artefact is the better witness.
+    if artefact := _most_gained_artefact(comparison):
+        worst = max(artefact.prompts, key=lambda prompt: losses.get(prompt, -math.inf))
+        if losses.get(worst, 0) > 0 or artefact.student >= HEADLINE_RISE * artefact.of:
+            return [worst], f"{comparison.results.what} that {artefact.says}"
+    worst = max(losses, key=lambda prompt: losses[prompt], default="")
+    if not worst or losses[worst] <= 0:
         return [], ""
     qualifier = f" {AT_EQUAL_CONTRAST}" if estimate.change.judged.name == AT_EQUAL_CONTRAST else ""
     return [worst], f"greatest loss of {estimate.topic}{qualifier}"
 
 
-def _worst_prompt(change: Change, comparison: Comparison) -> str:
-    """Return the id of the prompt with the greatest loss, or "" if no prompt has lost anything.
+def _most_gained_artefact(comparison: Comparison) -> ArtefactCount | None:
+    """Return the count that has risen most among those that stand out, or None if no count does."""
+    counts = []
+    for check, count in comparison.with_evidence(ArtefactCount):
+        is_guess = is_read_exactly(count.name, comparison.results.student)
+        if count.stands_out and count.prompts and count.name != MISSING and not (check.is_repeat or is_guess):
+            counts.append(count)
+    return max(counts, key=lambda count: count.student - count.base, default=None)
+
+
+def _losses_by_prompt(change: Change, comparison: Comparison) -> dict[str, float]:
+    """Return each prompt's loss by its id. A gain is negative.
 
     Usually each prompt's own `loss` is used. But two metrics have a second way of being judged, and `change.judged`
     says which way has decided. Flow may be judged by its arithmetic MEAN, and sharpness AT_EQUAL_CONTRAST. The prompts'
@@ -158,8 +178,7 @@ def _worst_prompt(change: Change, comparison: Comparison) -> str:
             # A gain is the student's contrast divided by the base's. Sharpness grows with the square of the contrast,
             # and the losses are logarithms of ratios, so adding 2 log(gain) takes the contrast out.
             losses = {key: losses[key] + 2 * math.log(gain) for key, gain in zip(losses, gains, strict=True)}
-    worst = max(losses, key=lambda key: losses[key], default="")
-    return worst if worst and losses[worst] > 0 else ""
+    return losses
 
 
 def is_in_most_samples(check: Check) -> bool:

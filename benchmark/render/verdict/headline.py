@@ -1,10 +1,11 @@
-"""Writes the headline of a comparison: the verdict, and the one number that decides it.
+"""Writes the headline of a comparison: the verdict, the answer to the suite's question, and the cause of the verdict.
 
-An example is "FAILED: it keeps only 48 % of the motion (39 to 62)". "It" is the student, and the share is relative to
-the base, the model that the student is compared with. All report formats take the headline from `headline_of`.
+An example is "FAILED: 5 of 10 clips stand still, and it keeps only 48 % of the motion (39 to 62)". "It" is the student,
+and the share is relative to the base, the model that the student is compared with. A failure begins with its cause, and
+the other verdicts begin with the answer. All report formats take the headline from `headline_of`.
 
 A headline has at most MAX_WORDS words. Each verdict therefore has a few wordings, and the fullest wording that fits is
-used. Advice such as "try 4 seeds" is dropped first, and the cause last. What does not fit follows as remarks.
+used. Advice such as "try 4 seeds" is dropped first, and the answer never. What does not fit follows as remarks.
 
 Terms:
 
@@ -12,6 +13,7 @@ Terms:
     count           how many samples have an artefact. Its `brief` is a phrase such as "5 of 10 clips flicker", and
                     `student` is the 5. A notable count is worth a remark even if it does not affect the verdict
     check           the finding of a gate or a count. Its `evidence` is an Outcome or an ArtefactCount, respectively
+    answer          how much motion or diversity the student has kept; suite_answer.py words it
     cause           the check that the headline is about; causes.py chooses it
     estimate        the measured loss in a metric whose gate is undecided
     caveat          something that the verdict does not cover, such as missing prompts
@@ -46,9 +48,10 @@ from .causes import (
 )
 from .key_numbers import Concern, Estimate, estimate_of, failure_words, kept_words, plain_title
 from .next_step import advised_seeds
+from .suite_answer import suite_answer
 from .words import with_and
 
-MAX_WORDS = 25
+MAX_WORDS = 35
 OPENING = "motion: student against base: FAILED"  # never shown; `_fits` counts its words as the start of a headline
 NAMED_COUNTS = 3  # so many further failed counts get a remark each; the rest are listed by their titles alone
 LARGE_GAP = 0.1  # if more than this share of the student's frames or prompts is missing, the headline says so
@@ -145,15 +148,19 @@ def failed_gates(comparison: Comparison) -> list[str]:
 def _failed(comparison: Comparison) -> Headline:
     """Name the most important failure, and leave the other failures to the remarks."""
     cause, *others = ranked_failures(comparison)
+    answer = suite_answer(comparison, cause.name)
     after, since = _after_round(comparison), since_words(cause)
-    failure = f": {_describe_failure(cause, comparison)}{since}"
-    cause_is_gate = isinstance(cause.evidence, Outcome)
-    if cause_is_gate:
+    failure = _describe_failure(cause, comparison) + since
+    if isinstance(cause.evidence, Outcome):
         addition = _missing_clause(comparison, "and")
     else:
         addition = _second_artefact(others[0]) if others else ""
-    title_only = f"{after} on {words.check_title(cause)}{since}"
-    reason = _fullest(after + failure + addition, after + failure, failure, title_only)
+    reason = _fullest(
+        f"{after}: {answer.after(failure + addition)}",
+        f"{after}: {answer.after(failure)}",
+        f": {answer.after(failure)}",
+        f"{after} on {answer.after(words.check_title(cause) + since)}",
+    )
     return Headline(FAILED, reason, [*_further_failures(others, cause), *_remarks(comparison)])
 
 
@@ -205,52 +212,39 @@ def _further_failures(failures: Sequence[Check], cause: Check) -> list[Remark]:
 
 
 def _passed(comparison: Comparison) -> Headline:
-    """Say what the student keeps, and add the remarks after a "but".
-
-    The first of these forms that fits is used:
-
-    1. "passed: it keeps 96 % of the motion, but REMARKS"
-    2. "passed, but REMARKS"
-    3. "passed, but SHORT CAVEATS". A remark on tone has no short form, and moves below the headline.
-
-    If the only remark is on tone and form 2 does not fit, the headline says what the student keeps, without a "but".
-    """
-    after, remarks = _after_round(comparison), _remarks(comparison)
-    is_unchanged = comparison.results.is_unchanged  # the samples are the same as in this model's accepted result
-    what_is_kept = words.UNCHANGED if is_unchanged else kept_words(comparison)
-    without_remarks = f"{after}: {what_is_kept}" if what_is_kept else after
+    """Say what the student keeps, and add the remarks after a "but": in full if they fit, and else in short forms."""
+    if comparison.results.is_unchanged:  # the samples are the same as in this model's accepted result
+        what_is_kept = words.UNCHANGED
+    else:
+        answer = suite_answer(comparison)
+        what_is_kept = answer.words + answer.interval or kept_words(comparison)
+    opening = _after_round(comparison) + (f": {what_is_kept}" if what_is_kept else "")
+    remarks = _remarks(comparison)
     if not remarks:
-        return Headline(PASSED, without_remarks, [])
-    all_remarks = with_and([remark.text for remark in remarks])
-    if _fits(f"{without_remarks}, but {all_remarks}"):
-        return Headline(PASSED, f"{without_remarks}, but {all_remarks}", [])
-
-    # `what_is_kept` does not fit beside the remarks. If it says that the student is unchanged, it becomes a remark.
-    unchanged = [Remark(words.UNCHANGED)] if is_unchanged else []
-    if _fits(f"{after}, but {all_remarks}"):
-        return Headline(PASSED, f"{after}, but {all_remarks}", unchanged)
-    if all(remark.is_tone for remark in remarks):
-        return Headline(PASSED, without_remarks, [*remarks, *unchanged])
-    reason, left_over = _short_caveats(after, remarks)
-    return Headline(PASSED, reason, [*left_over, *unchanged])
+        return Headline(PASSED, opening, [])
+    in_full = f"{opening}, but {with_and([remark.text for remark in remarks])}"
+    if _fits(in_full):
+        return Headline(PASSED, in_full, [])
+    if all(remark.is_tone for remark in remarks):  # a remark on tone has no short form, and is no caveat
+        return Headline(PASSED, opening, remarks)
+    return Headline(PASSED, *_short_caveats(opening, remarks))
 
 
-def _short_caveats(after: str, remarks: Sequence[Remark]) -> tuple[str, Sequence[Remark]]:
+def _short_caveats(opening: str, remarks: Sequence[Remark]) -> tuple[str, Sequence[Remark]]:
     """Return a reason with as many caveats as fit in their short forms, and the remarks that must still follow it.
 
-    The reason begins with `after`, the clause from `_after_round`. A caveat that appears in its short form is repeated
-    in full among the remarks.
+    The reason begins with `opening`. A caveat that appears in its short form is repeated in full among the remarks.
     """
     caveats = [remark for remark in remarks if not remark.is_tone]  # they precede the remark on tone
     for included in range(len(caveats), 0, -1):
         short_forms = dict.fromkeys(caveat.short or caveat.text for caveat in caveats[:included])
-        reason = f"{after}, but {with_and(list(short_forms))}"
+        reason = f"{opening}, but {with_and(list(short_forms))}"
         if included < len(caveats):
             reason += ", among other caveats"
         if _fits(reason):
             shortened = [caveat for caveat in caveats[:included] if caveat.short]
             return reason, [*shortened, *remarks[included:]]
-    return f"{after}, but with caveats", remarks
+    return f"{opening}, but with caveats", remarks
 
 
 # The headline of an undecided comparison.
@@ -270,23 +264,25 @@ def _undecided(comparison: Comparison) -> Headline:
 def _undecided_with_estimate(estimates: Sequence[Estimate], comparison: Comparison) -> Headline:
     """Quote the most worrying of the `estimates`, and say that the prompts are too few.
 
-    An estimate has two wordings. Its `words` include a judgement, such as "its motion looks fine", and are the usual
-    choice. Its `neutral_words` never call it fine. They are used if the tone has changed, and the headline then names
-    that change too, provided that this fits.
+    An estimate has two wordings. Its `words` include a judgement, such as "its motion looks fine", and are used if the
+    estimate is all that the headline reports. Its `neutral_words` never call it fine. They follow the suite's answer,
+    and they precede a change of tone, which a viewer sees at once.
     """
     worst = estimates[0]
+    answer = suite_answer(comparison, worst.change.metric)
     other_estimates = _also_undecided(estimates[1:], in_headline=[worst])
     ending_with_but, *short_endings = _too_few_endings(worst.n, comparison)
-    missing = _missing_clause(comparison, "but")
+    missing = _missing_clause(comparison, "and" if answer.words else "but")
     # An estimate that `is_from_contrast` mentions the change of tone already.
     tone = [] if worst.is_from_contrast else words.tone_changes(comparison)
-    if tone:  # a viewer sees a change of tone at once, so the headline must not say that anything "looks fine"
-        seen = f": {worst.neutral_words}, with {tone[0]}{missing}"
-        reason = _fullest(*(seen + ending for ending in short_endings))
+    if tone:
+        seen = answer.before(f"{worst.neutral_words}, with {tone[0]}")
+        reason = _fullest(*(f": {seen}{missing}{ending}" for ending in short_endings[:-1]))
         if _fits(reason):
             return Headline(UNDECIDED, reason, [*_remarks(comparison, tone[1:]), *other_estimates])
-    endings = short_endings if missing else [ending_with_but, *short_endings]  # one "but" is enough
-    reason = _fullest(*(f": {worst.words}{missing}{ending}" for ending in endings))
+    seen = answer.before(worst.neutral_words if answer.words else worst.words)
+    endings = short_endings if missing or answer.words else [ending_with_but, *short_endings]  # one "but" is enough
+    reason = _fullest(*(f": {seen}{missing}{ending}" for ending in endings), f": {seen}")
     return Headline(UNDECIDED, reason, [*_remarks(comparison), *other_estimates])
 
 
@@ -295,28 +291,30 @@ def _undecided_with_count(
 ) -> Headline:
     """Quote the artefact `count` of this `check`, and ask the reader to look at the samples.
 
-    For example: "3 of 10 clips flicker, so look at them; 10 prompts are too few".
+    For example: "it keeps 95 % of the motion, but 3 of 10 clips flicker, so look at them; 10 prompts are too few".
 
     The count may be merely notable, while a gate is what leaves the verdict undecided. If that gate's estimated loss
     exceeds its margin (Concern.POSSIBLE or more), the headline quotes both the count and the loss.
     """
-    seen = count.brief + since_words(check) + _missing_clause(comparison, "and")
+    counted_artefact = count.brief + since_words(check) + _missing_clause(comparison, "and")
     remarks = [remark for remark in _remarks(comparison) if remark.text != count.brief]
     if not check.blocks_pass and estimates and estimates[0].concern >= Concern.POSSIBLE:
         worst = estimates[0]
-        loss = f"{worst.words}; too few {comparison.units}"
-        reason = _fullest(f": {seen}, and {loss}", f": {seen}; {loss}")
+        seen = suite_answer(comparison, worst.change.metric).before(f"{counted_artefact}, and {worst.words}")
+        reason = _fullest(*(f": {seen}{ending}" for ending in _too_few_endings(worst.n, comparison)[1:]))
         if _fits(reason):
             return Headline(UNDECIDED, reason, [*remarks, *_also_undecided(estimates[1:], in_headline=[worst])])
+    answer = suite_answer(comparison, check.name)
     # A fault has its own `advice` if more prompts would not help. `what` is the word for the samples, such as "clips".
     more_prompts_cannot_decide = check.blocks_pass and check.fault and check.fault.advice
     if more_prompts_cannot_decide:
-        endings = [f"; look at the {comparison.results.what}"]
+        endings = [f"; look at the {comparison.results.what}", ""]
     else:
         prompt_count = max((change.n for change in comparison.changes), default=0)
-        _, *short_endings = _too_few_endings(prompt_count, comparison)
-        endings = [f", so look at them{short_endings[0]}", *short_endings]
-    reason = _fullest(*(f": {seen}{ending}" for ending in (*endings, "")))
+        _, *endings = _too_few_endings(prompt_count, comparison)
+        if answer.has_figure:  # the count comes last, so "them" refers to its samples
+            endings.insert(0, f", so look at them{endings[0]}")
+    reason = _fullest(*(f": {answer.before(counted_artefact)}{ending}" for ending in endings))
     return Headline(UNDECIDED, reason, [*remarks, *_also_undecided(estimates)])
 
 
@@ -325,12 +323,13 @@ def _without_estimate(checks: Sequence[Check], comparison: Comparison) -> str:
 
     `checks` are those that keep the comparison from passing.
     """
+    answer = suite_answer(comparison)
     if not checks:
-        return ": no gate has measured anything"
+        return f": {answer.before('no gate has measured anything')}"
     if checks[0].name == SPEED and comparison.speedup and comparison.speedup.doubt:
-        return f": it seems too slow, but {comparison.speedup.doubt}; time it again"
+        return f": {answer.before('it seems too slow')}; {comparison.speedup.doubt}, so time it again"
     titles = with_and([words.check_title(check) for check in checks])
-    return _fullest(f"{_after_round(comparison)}: {checks[0].text}", f" on {titles}")
+    return _fullest(f"{_after_round(comparison)}: {answer.before(checks[0].text)}", f" on {answer.after(titles)}")
 
 
 def _also_undecided(estimates: Sequence[Estimate], in_headline: Sequence[Estimate] = ()) -> list[Remark]:

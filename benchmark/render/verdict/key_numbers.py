@@ -4,17 +4,17 @@ passed     `kept_words`     "it keeps 96 % of the motion (92 to 103)"
 failed     `failure_words`  "it keeps only 48 % of the motion (39 to 62)"
 undecided  `estimate_of`    "it may have lost 30 % of the motion"
 
-headline.py and causes.py call them. Here "it" is the student, and a share is relative to the base, which is the model
-that the student is compared with. A gate is a rule that limits the student's loss in one metric, and its margin is the
-largest loss that it allows. An Outcome is a gate's decision. A Change says how one metric differs between the models.
+Here "it" is the student, and a share is relative to the base, which is the model that the student is compared with. A
+gate is a rule that limits the student's loss in one metric, and its margin is the largest loss that it allows. An
+Outcome is a gate's decision. A Change says how one metric differs between the models.
 
 A Change has one or two "rows". Each is one way of measuring the change, and `Change.judged` is the row to quote. A row
 has an estimate with its interval: `change.judged.change` is student minus base, so that -0.3 means 30 % less motion.
 A "loss" is positive if the student is worse. The "plain" row measures the metric as it is. Two metrics have a second:
 
 - Motion is also measured in the "typical prompt", which gives each moving prompt the same weight.
-- Sharpness grows with contrast, so it is also measured "at equal contrast". If a change of contrast explains a loss of
-  sharpness, the words say so.
+- Sharpness grows with contrast, so it is also measured "at equal contrast". Words about that row also give the
+  sharpness "as measured". If less contrast explains a loss of sharpness, the words say so.
 """
 
 from __future__ import annotations
@@ -48,8 +48,8 @@ class Estimate:
     change            the metric's change, with `judged` set to the row that the words quote
     n                 the number of prompts behind the estimate
     words             the estimate with a judgement, such as "its motion looks fine (95 % kept)"
-    neutral_words     a wording that never calls the estimate fine, such as "it keeps 95 % of the motion"
-    is_from_contrast  whether a change of contrast explains the loss; both wordings then mention the contrast
+    neutral_words     a wording that never calls the estimate fine, such as "its motion is uncertain (95 % kept)"
+    is_from_contrast  whether less contrast explains the loss; both wordings then mention the contrast
     """
 
     change: Change
@@ -62,9 +62,9 @@ class Estimate:
     @property
     def topic(self) -> str:
         """Return what the words call the metric, such as "motion". Several metrics are about "diversity"."""
-        if _is_similarity(self.change):
+        if is_similarity(self.change.metric):
             return "diversity"
-        return _topic_noun(self.change) or plain_title(self.change.metric)
+        return topic_noun(self.change) or plain_title(self.change.metric)
 
 
 def plain_title(metric: str) -> str:
@@ -95,19 +95,19 @@ def failure_words(change: Change, outcome: Outcome, comparison: Comparison) -> s
     A metric without such a share is described by its difference: "its steadiness fell by 0.07 (0.06 to 0.09)".
     """
     change = words.with_leading_row(change)  # quotes the plain row, unless the other row is worse or undecided
-    noun, kept = _topic_noun(change), share_kept(change)
+    noun, kept = topic_noun(change), share_kept(change)
     if noun and kept:
-        loss = f"it keeps only {share_words(noun, change, kept)}"
-        contrast = _contrast_behind(change, outcome, comparison)
+        as_measured = _as_measured(change)
+        figures = f"{kept.interval()}; {as_measured}" if as_measured else kept.interval()
+        loss = f"it keeps only {kept.percent} of the {noun} {_row_words(change)}({figures})"
+        contrast = _lower_contrast_behind(change, outcome, comparison)
         if contrast is None or not words.is_clear(contrast):  # a change is clear if its interval excludes 0
             return loss
-        tone = words.tone_words(contrast)  # such as "20 % less contrast"
-        has_less_contrast = contrast.change < 0
-        return f"it has {tone}, so {loss}" if has_less_contrast else f"with {tone}, {loss}"
+        return f"it has {words.tone_words(contrast)}, so {loss}"
     verb = "fell" if change.direction == "higher" else "rose"
     name, size = plain_title(change.metric), _unsigned_amount(change)
     figure = f"{name} {verb} by {size} {_row_words(change)}({words.loss_range(change)})"
-    return f"it lost diversity: {figure}" if _is_similarity(change) else f"its {figure}"
+    return f"it lost diversity: {figure}" if is_similarity(change.metric) else f"its {figure}"
 
 
 def estimate_of(change: Change, outcome: Outcome, comparison: Comparison, since: str = "") -> Estimate:
@@ -118,16 +118,14 @@ def estimate_of(change: Change, outcome: Outcome, comparison: Comparison, since:
     change = words.with_leading_row(change)  # chooses the row to quote
     loss = next(row.loss for row in outcome.rows if row.name == change.judged.name)
     concern = _concern(loss, outcome.margin, change)
-    contrast = _contrast_behind(change, outcome, comparison)
+    contrast = _lower_contrast_behind(change, outcome, comparison)
     if change.has_still_base:  # the base does not move, so a share of its motion would mean nothing
         text = neutral_text = words.STILL_BASE
-    elif contrast and contrast.change < 0:  # less contrast causes the loss, so the words are about the contrast
+    elif contrast:  # less contrast causes the loss, so the words are about the contrast
         has, lowers = ("has", "lowers") if words.is_clear(contrast) else ("may have", "would lower")
-        text = neutral_text = f"it {has} {words.tone_words(contrast)}, which {lowers} its {_topic_noun(change)}{since}"
+        text = neutral_text = f"it {has} {words.tone_words(contrast)}, which {lowers} its {topic_noun(change)}{since}"
     else:
         text, neutral_text = _wordings(change, since, concern)
-    if contrast and contrast.change > 0:  # more contrast hides the loss: "with 20 % more contrast, it ..."
-        text = neutral_text = f"with {words.tone_words(contrast)}, {neutral_text}"
     # A row of motion skips the prompts that stand still. If 8 of 10 prompts move, the headline still speaks of 10. If
     # only 5 or fewer move, it gives that number.
     row_has_most_prompts = 2 * change.judged.n > change.n
@@ -144,67 +142,73 @@ def _concern(loss: float, margin: float, change: Change) -> Concern:
 
 def _wordings(change: Change, since: str, concern: Concern) -> tuple[str, str]:
     """Return the words and the neutral words of an Estimate, as a share of the base if the metric has a share."""
-    noun, share = _topic_noun(change), _estimated_share(change)
+    noun, share = topic_noun(change), estimated_share(change)
     suffix = f" {_row_words(change)}".rstrip() + since
     if not noun or share is None:
         return _difference_wordings(change, suffix, concern)
     if change.judged.name == TYPICAL:  # "typical motion" is shorter than "motion in the typical prompt"
         return _share_wordings(f"typical {noun}", share, since, concern)
-    return _share_wordings(noun, share, suffix, concern)
+    return _share_wordings(noun, share, suffix, concern, _as_measured(change))
 
 
-def _share_wordings(noun: str, share: float, suffix: str, concern: Concern) -> tuple[str, str]:
-    """Return the words and the neutral words for a share of the base. `suffix` is, for example, the row's qualifier."""
-    percent = f"{100 * share:.0f} %"
+def _share_wordings(noun: str, share: float, suffix: str, concern: Concern, second_figure: str = "") -> tuple[str, str]:
+    """Return the words and the neutral words for a share of the base.
+
+    `suffix` is, for example, the row's qualifier. `second_figure` is the text from `_as_measured`.
+    """
     if concern >= Concern.POSSIBLE:
         lost = "probably lost" if concern == Concern.PROBABLE else "may have lost"
         text = f"it {lost} {100 * (1 - share):.0f} % of the {noun}{suffix}"
+        if second_figure:
+            text += f" ({second_figure})"
         return text, text
-    if share > LARGE_CHANGE:  # the student has so much more than the base that "kept" would be the wrong word
-        text = f"it shows no loss of {noun} ({percent} of the base's{suffix})"
-        return text, f"it has {percent} of the {noun}{suffix}"
+    is_far_more = share > LARGE_CHANGE  # "kept" would be the wrong word
+    relation = "of the base's" if is_far_more else "kept"
+    figures = f"{100 * share:.0f} % {relation}{suffix}" + (f", {second_figure}" if second_figure else "")
+    neutral_text = f"its {noun} is uncertain ({figures})"
+    if is_far_more:
+        return f"it shows no loss of {noun} ({figures})", neutral_text
     judgement = "looks fine" if concern == Concern.FINE else "is borderline"
-    return f"its {noun} {judgement} ({percent} kept{suffix})", f"it keeps {percent} of the {noun}{suffix}"
+    return f"its {noun} {judgement} ({figures})", neutral_text
+
+
+def _as_measured(change: Change) -> str:
+    """Return the plain change of a sharpness that is quoted at equal contrast, such as "9 % more as measured".
+
+    Returns "" for any other row. A crisp student can lose sharpness at equal contrast, so one figure would mislead.
+    """
+    if change.judged.name != AT_EQUAL_CONTRAST:
+        return ""
+    plain_change = change.by_row("").judged.change  # the plain row of sharpness has the name ""
+    percent = round(100 * plain_change)
+    return f"{abs(percent)} % {'more' if percent > 0 else 'less'} as measured" if percent else "no change as measured"
 
 
 def _difference_wordings(change: Change, suffix: str, concern: Concern) -> tuple[str, str]:
     """Return the words and the neutral words for a change that cannot be given as a share of the base."""
     name, size = plain_title(change.metric), _unsigned_amount(change)
     past, participle = ("fell", "fallen") if change.judged.change < 0 else ("rose", "risen")
-    judgement = "looks fine" if concern == Concern.FINE else "is borderline"
     signed = amount(change.judged.change, change.scale, DIGITS, sign="+")
-    neutral_text = f"its {name} {past} by {size}{suffix}"
-    if _is_similarity(change):
-        lost = "probably lost" if concern == Concern.PROBABLE else "may have lost"
-        finding = f"it {lost} diversity" if concern >= Concern.POSSIBLE else f"its diversity {judgement}"
-        return f"{finding} ({name} {signed}{suffix})", neutral_text
-    if concern >= Concern.POSSIBLE:
+    subject, figure = name, f"{signed}{suffix}"
+    if is_similarity(change.metric):
+        subject, figure = "diversity", f"{name} {figure}"
+    if concern < Concern.POSSIBLE:
+        judgement = "looks fine" if concern == Concern.FINE else "is borderline"
+        return f"its {subject} {judgement} ({figure})", f"its {subject} is uncertain ({figure})"
+    if is_similarity(change.metric):
+        text = f"it {'probably lost' if concern == Concern.PROBABLE else 'may have lost'} diversity ({figure})"
+    else:
         verb = f"probably {past}" if concern == Concern.PROBABLE else f"may have {participle}"
         text = f"its {name} {verb} by {size}{suffix}"
-        return text, text
-    return f"its {name} {judgement} ({signed}{suffix})", neutral_text
+    return text, text
 
 
-def _contrast_behind(change: Change, outcome: Outcome, comparison: Comparison) -> ChangeRow | None:
-    """Return the change of contrast if it explains a loss of sharpness, and None otherwise.
-
-    There are two cases:
-
-    - Less contrast causes a loss in the plain row (`is_from_contrast`).
-    - More contrast hides a loss. The plain row loses at most half of the margin, but the row at equal contrast loses
-      more than that. With a margin of 20 %, for example, they may lose 5 % and 25 %.
-    """
+def _lower_contrast_behind(change: Change, outcome: Outcome, comparison: Comparison) -> ChangeRow | None:
+    """Return the fall in contrast if it explains a loss of sharpness, and None otherwise."""
     contrast = next((tone for tone in comparison.tone if tone.name == "contrast"), None)
-    if contrast is None:
+    if contrast is None or contrast.change >= 0:
         return None
-    if contrast.change < 0:
-        return contrast if is_from_contrast(change, outcome) else None
-    if contrast.change > 0 and change.judged.name == AT_EQUAL_CONTRAST:
-        plain_loss = -change.by_row("").judged.change  # the plain row of sharpness has the name ""
-        loss_at_equal_contrast = -change.judged.change
-        if plain_loss <= outcome.margin / 2 < loss_at_equal_contrast:
-            return contrast
-    return None
+    return contrast if is_from_contrast(change, outcome) else None
 
 
 def is_from_contrast(change: Change, outcome: Outcome) -> bool:
@@ -226,19 +230,19 @@ def is_from_contrast(change: Change, outcome: Outcome) -> bool:
     return remaining_loss <= outcome.margin and is_mostly_gone
 
 
-def _is_similarity(change: Change) -> bool:
+def is_similarity(metric: str) -> bool:
     """Return whether the metric says how similar a model's samples are to each other, so that a rise is a loss."""
-    return change.metric in (SIMILARITY, PICTURES_ALIKE, "seeds_alike", "prompts_alike")
+    return metric in (SIMILARITY, PICTURES_ALIKE, "seeds_alike", "prompts_alike")
 
 
-def _topic_noun(change: Change) -> str:
+def topic_noun(change: Change) -> str:
     """Return the word for what a student keeps of this metric, such as "motion", or "" if the metric has no share."""
     if change.direction != "higher":
         return ""
     return next((noun for topic, noun in TABLE_NOUNS.items() if change.metric in TOPICS[topic]), "")
 
 
-def _estimated_share(change: Change) -> float | None:
+def estimated_share(change: Change) -> float | None:
     """Return the judged row's estimate as a share of the base, or None if the base's value is not positive."""
     base = 1.0 if change.scale == Ratio.name else change.base  # a ratio is already relative to the base
     return max(0.0, 1 + change.judged.change / base) if base > 0 else None

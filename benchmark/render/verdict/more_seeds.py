@@ -9,18 +9,21 @@ from __future__ import annotations
 
 import math
 import re
-import time
-from collections.abc import Iterable
+from collections.abc import Mapping
+from datetime import datetime
 from pathlib import Path
 
 import numpy as np
 
+from pdmd.errors import UserError
 from pdmd.memory.machine import duration
 
+from ...generating.earlier import RECORD
 from ...judging.comparison import Comparison
 from ...judging.paired_tests import MIN_PROMPTS
 from ...metrics.sets.pairs import MAX_IMAGES
 from ...results.saved import SavedResult
+from ...results.schema import Result, load
 from ...suites import UNCONDITIONAL
 from . import words
 
@@ -28,6 +31,10 @@ from . import words
 MAX_ADVISED_SEEDS = 16
 #: Nor does it ask for more samples than those seeds make of the 220 prompts of the largest suite.
 MAX_ADVISED_SAMPLES = 220 * MAX_ADVISED_SEEDS
+#: Nor for more prompts than the suite has, unless they are at most this many, or twice as many as were compared.
+MAX_OWN_PROMPTS = 50
+#: A benchmark writes a batch of samples at least every PAUSE seconds plus the time that PAUSE_BATCHES batches take.
+PAUSE, PAUSE_BATCHES = 20, 3
 BENCH_COMMAND = re.compile(r"(python -m )?pdmd(\.exe)? bench\b")
 SEEDS_OPTION = re.compile(r" --seeds[ =]\d+")
 
@@ -66,6 +73,12 @@ def is_out_of_reach(comparison: Comparison) -> bool:
     return comparison.suite != UNCONDITIONAL or words.number_needed(comparison) > MAX_IMAGES
 
 
+def needs_too_many_prompts(comparison: Comparison, in_suite: int) -> bool:
+    """Return whether a verdict would take more prompts than anybody is advised to write. The suite has `in_suite`."""
+    realistic = max(in_suite, MAX_OWN_PROMPTS, 2 * _prompt_count(comparison))
+    return comparison.has_prompts and comparison.prompts_needed > realistic
+
+
 def _prompt_count(comparison: Comparison) -> int:
     """Return the number of prompts whose samples can be read in both results."""
     _, student_samples_by_prompt = comparison.results.readable
@@ -78,22 +91,56 @@ def _seeds_now(comparison: Comparison) -> int:
     return min(map(len, student_samples_by_prompt.values()), default=1)
 
 
-def pace_of(results: Iterable[SavedResult], started: float) -> float:
-    """Estimate a benchmark's pace: the seconds that it needs to generate and measure one more sample of every model.
+def time_for(comparison: Comparison, seeds: int) -> str:
+    """Say how long the benchmark of both models takes to reach `seeds` seeds per prompt, such as "about 4 min".
 
-    The benchmark began at the Unix time `started`, and has just made the `results`. A sample is taken to cost its
-    model's sampling time, plus an equal share of the time that sampling does not explain. Returns 0 if the benchmark
-    made no new sample.
+    The figure comes from the files of the results alone, so every command that advises this benchmark states the same
+    time. Returns "" if the files do not show the benchmark's pace.
     """
-    sampling_seconds, new_samples = [], []  # one entry for each model
-    for saved in results:
-        if saved.result.speed and not saved.result.is_baseline:
-            files = [saved.home / row["file"] for row in saved.items]
-            sampling_seconds.append(saved.result.speed.seconds)
-            new_samples.append(sum(file.is_file() and file.stat().st_mtime >= started for file in files))
-    if not any(new_samples):
+    pace = _pace(_results_of_benchmark(comparison))
+    further_samples = (seeds - _seeds_now(comparison)) * _prompt_count(comparison)
+    return f"about {duration(further_samples * pace)}" if pace else ""
+
+
+def _results_of_benchmark(comparison: Comparison) -> dict[Path, Result]:
+    """Return all timed results of the command that made both compared results, by folder. Without one, return {}."""
+    base, student = comparison.results.base, comparison.results.student
+    if not _are_from_one_run(base, student):
+        return {}
+    results = {}
+    for file in sorted(student.home.resolve().parent.glob("*/result.json")):
+        try:
+            result = load(file)
+        except UserError:  # a damaged result of another model is no reason to withhold the advice
+            continue
+        has_same_command = result.provenance.get("command") == student.result.provenance.get("command")
+        if has_same_command and result.suite == student.result.suite and result.speed and not result.is_baseline:
+            results[file.parent] = result
+    return results if base.home.resolve() in results else {}
+
+
+def _pace(results: Mapping[Path, Result]) -> float:
+    """Estimate the seconds that a benchmark needs to generate and measure one more sample of every model.
+
+    The benchmark has made the `results`, which are by folder. A sample is taken to cost its model's sampling time, plus
+    an equal share of the time that sampling does not explain. Returns 0 if the benchmark made no new sample, or if its
+    files have lost their dates.
+    """
+    sampling_seconds, new_samples, starts, ends = [], [], [], []
+    for folder, result in results.items():
+        assert result.speed
+        try:
+            written = _times_of_new_samples(folder, result.speed.seconds * result.speed.batch_size)
+            ends.append(datetime.fromisoformat(str(result.provenance.get("created"))).timestamp() + 1)  # rounded up
+        except (OSError, ValueError):
+            return 0.0
+        sampling_seconds.append(result.speed.seconds)
+        new_samples.append(len(written))
+        if written:
+            starts.append(min(written) - result.speed.seconds * min(result.speed.batch_size, len(written)))
+    if not starts or min(starts) >= max(ends):  # copies of the files are newer than the results
         return 0.0
-    elapsed = time.time() - started
+    elapsed = max(ends) - min(starts)
     overhead = max(0.0, elapsed - np.dot(new_samples, sampling_seconds)) / sum(new_samples)
     cost_per_sample = np.add(sampling_seconds, overhead)
     total_cost = np.dot(new_samples, cost_per_sample)
@@ -101,19 +148,27 @@ def pace_of(results: Iterable[SavedResult], started: float) -> float:
     return float(elapsed * cost_per_sample.sum() / total_cost)
 
 
-def time_for(comparison: Comparison, seeds: int, pace: float) -> str:
-    """Say how long it takes to reach `seeds` seeds per prompt, such as "about 4 min".
+def _times_of_new_samples(folder: Path, batch_seconds: float) -> list[float]:
+    """Return the Unix times at which the latest benchmark wrote samples into a result's folder.
 
-    `pace` comes from `pace_of`. If it is 0, the text gives the time of sampling alone, and is empty unless both models
-    were timed.
+    A benchmark writes the folder's generation.json when it begins or ends sampling. The new samples follow each other
+    closely up to that time or after it, and a pause separates them from the samples that were reused.
     """
-    further_samples = (seeds - _seeds_now(comparison)) * _prompt_count(comparison)
-    if pace:
-        return f"about {duration(further_samples * pace)}"
-    base, student = comparison.results.base.result.speed, comparison.results.student.result.speed
-    if base and student:
-        return f"sampling alone takes {duration(further_samples * (base.seconds + student.seconds))}"
-    return ""
+    sample_times = sorted((file.stat().st_mtime for file in (folder / "media").iterdir()), reverse=True)
+    later = (folder / RECORD).stat().st_mtime
+    new_times = []
+    for time in sample_times:
+        if later - time > PAUSE + PAUSE_BATCHES * batch_seconds:
+            break
+        new_times.append(time)
+        later = time
+    return new_times
+
+
+def _are_from_one_run(base: SavedResult, student: SavedResult) -> bool:
+    """Return whether one command made both results. The models of one run have different names."""
+    have_same_command = base.result.provenance.get("command") == student.result.provenance.get("command", "")
+    return have_same_command and base.result.model != student.result.model
 
 
 def command_for_both(comparison: Comparison, running: str = "") -> str:
@@ -125,12 +180,11 @@ def command_for_both(comparison: Comparison, running: str = "") -> str:
     command that the results record is returned, provided that it would work from the current folder.
     """
     base, student = comparison.results.base, comparison.results.student
-    recorded = str(student.result.provenance.get("command", ""))
-    have_same_name = base.result.model == student.result.model  # then they are from two runs: one run's names differ
-    if have_same_name or base.result.provenance.get("command") != recorded:
+    if not _are_from_one_run(base, student):
         return ""
     if running:
         return running
+    recorded = str(student.result.provenance.get("command", ""))
     return recorded if _is_found_here(base) and _is_found_here(student) else ""
 
 

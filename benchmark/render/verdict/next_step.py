@@ -16,6 +16,7 @@ is then also compared with the first baseline that was ever accepted; a Check fr
 from __future__ import annotations
 
 import shlex
+from dataclasses import dataclass
 
 from ...artefacts.faults import SAME_SCENES, SAME_SCENES_ADVICE
 from ...judging.checks import FAILED, UNDECIDED, Check
@@ -26,24 +27,31 @@ from ...samples.matching.file_names import listed
 from ...samples.speed import SPEED
 from ...suites import FIRST_FRAMES, SUITES, load_prompts
 from .causes import doubtful_prompts, leading_count, ranked_failures
-from .more_seeds import command_for_both, how_to_add_seeds, is_out_of_reach, next_seeds, time_for
+from .more_seeds import (
+    command_for_both,
+    how_to_add_seeds,
+    is_out_of_reach,
+    needs_too_many_prompts,
+    next_seeds,
+    time_for,
+)
 from .remedies import remedy
 from .sampler_notes import has_other_noise
 from .words import check_title, more_prompts, number_needed
 
 
-def next_step(comparison: Comparison, command: str = "", pace: float = 0.0, max_remedies: int | None = None) -> str:
+def next_step(comparison: Comparison, command: str = "", max_remedies: int | None = None) -> str:
     """Return one line that says what to do next, or "" if the comparison passed.
 
-    If a benchmark has just made the student's result, `command` is its command line, and `pace` is the seconds that it
-    needs for one more sample of every model. `max_remedies` limits the number of things to try after a failure.
+    If a benchmark has just made the student's result, `command` is its command line. `max_remedies` limits the number
+    of things to try after a failure.
     """
     if comparison.is_unfinished:
         return "continue its benchmark with --until-decided, against this base and with these gates"
     if comparison.verdict == FAILED:
         return _after_failure(comparison, max_remedies)
     if comparison.verdict == UNDECIDED:
-        return _advice_on_counts(comparison) or _look_and_decide(comparison, command, pace)
+        return _advice_on_counts(comparison) or _look_and_decide(comparison, command)
     return ""
 
 
@@ -125,12 +133,12 @@ def _advice_on_counts(comparison: Comparison) -> str:
     return ""
 
 
-def _look_and_decide(comparison: Comparison, command: str, pace: float) -> str:
+def _look_and_decide(comparison: Comparison, command: str) -> str:
     """Say which samples to look at, what their artefact would mean, and how to get a verdict.
 
     If more seeds will decide the verdict and no artefact was seen, there is no need to look at samples.
     """
-    how_to_decide = _advice_to_try_first(comparison) or _advice_on_more_samples(comparison, command, pace)
+    how_to_decide = _advice_to_try_first(comparison) or _advice_on_more_samples(comparison, command)
     prompts, reason = doubtful_prompts(comparison)
     artefact = leading_count(comparison)
     if not prompts or (advised_seeds(comparison) and not artefact):
@@ -163,20 +171,24 @@ def _advice_to_try_first(comparison: Comparison) -> str:
     return ""
 
 
-def _advice_on_more_samples(comparison: Comparison, command: str, pace: float) -> str:
+def _advice_on_more_samples(comparison: Comparison, command: str) -> str:
     """Advise more seeds if they will probably decide the verdict, and otherwise more prompts or samples."""
     if seeds := next_seeds(comparison):
         command = command_for_both(comparison, command)
-        cost = time_for(comparison, seeds, pace if command else 0.0)
-        return how_to_add_seeds(seeds, command, cost) + _then_accept(comparison)
-    if is_out_of_reach(comparison):
+        return how_to_add_seeds(seeds, command, time_for(comparison, seeds)) + _then_accept(comparison)
+    shipped = _shipped_prompts(comparison)
+    in_suite = shipped.count if shipped else 0
+    needs_too_many = needs_too_many_prompts(comparison, in_suite)
+    has_prompts_left = shipped is not None and shipped.was_limited  # the rest of the suite is still worth measuring
+    if is_out_of_reach(comparison) or (needs_too_many and not has_prompts_left):
         return "no affordable number of samples is likely to decide it, so judge the samples by eye"
     if not comparison.has_prompts:
         return f"{more_prompts(comparison)} (a larger --limit in the benchmark of both models)"
     results = comparison.results
     noise_differs = results.other_noise or has_other_noise(results.base.result, results.student.result)
     same_noise = ", from the same noise for both models" if noise_differs else ""
-    return f"for a verdict, {more_prompts(comparison)}{same_noise}{_where_prompts_are(comparison)}"
+    advice = "compare more prompts" if needs_too_many else more_prompts(comparison, in_suite)
+    return f"for a verdict, {advice}{same_noise}{_where_prompts_are(comparison, shipped) if shipped else ''}"
 
 
 def _then_accept(comparison: Comparison) -> str:
@@ -188,38 +200,55 @@ def _then_accept(comparison: Comparison) -> str:
     return "; then make the base's new result the baseline with --accept" if is_baseline else ""
 
 
-def _where_prompts_are(comparison: Comparison) -> str:
-    """Return the end of a sentence that says where to get more prompts, or "" if the suite ships none that fit.
+@dataclass(frozen=True)
+class ShippedPrompts:
+    """The file of prompts that pdmd ships for a comparison's suite and domain.
 
-    A suite, such as "motion", ships a file of prompts for each domain. The domain "open" is for real models, and the
-    other domains are pdmd's synthetic test worlds. The advice depends on whether the benchmark used a part of that
-    file, all of it, or other prompts.
+    domain       "open" for real models, or one of pdmd's synthetic test worlds
+    count        the number of prompts in the file
+    was_used     whether the student was sampled with prompts from this file
+    was_limited  whether it was sampled with only a part of them, as with --limit
     """
-    student = comparison.results.student
+
+    suite: str
+    domain: str
+    count: int
+    was_used: bool
+    was_limited: bool
+
+
+def _shipped_prompts(comparison: Comparison) -> ShippedPrompts | None:
+    """Return the shipped prompts that fit a comparison, or None if its suite has none."""
     suite = SUITES.get(_suite_for_prompts(comparison))
     if suite is None:
-        return ""
-    used_prompts = student.result.generation.get("prompts", {})
+        return None
+    used_prompts = comparison.results.student.result.generation.get("prompts", {})
     domain = used_prompts["domain"] if used_prompts.get("domain") in suite.prompt_files else "open"
     if domain not in suite.prompt_files:
-        return ""
-
-    available = len(load_prompts(suite, domain).prompts)
-    suite_is_too_small = number_needed(comparison) > available
+        return None
+    count = len(load_prompts(suite, domain).prompts)
     # A user's file may have the same name as the suite's file, so the version is checked too: a user's is 0.
-    used_suite_prompts = used_prompts.get("file") == suite.prompt_files[domain] and used_prompts.get("version")
-    was_limited = used_suite_prompts and used_prompts.get("n", available) < available
-    if was_limited:
-        addition = ", and add your own with --prompts if these do not decide it" if suite_is_too_small else ""
-        return f": leave out --limit to measure all {available} of the suite{addition}"
-    if used_suite_prompts and len(student.by_prompt) >= available:
-        return f": the suite has only these {available}, so give a longer file of your own with --prompts"
+    was_used = used_prompts.get("file") == suite.prompt_files[domain] and bool(used_prompts.get("version"))
+    return ShippedPrompts(suite.name, domain, count, was_used, was_used and used_prompts.get("n", count) < count)
 
-    command = ["pdmd", "prompts", suite.name]
-    if domain != "open":
-        command += ["--domain", domain]
+
+def _where_prompts_are(comparison: Comparison, shipped: ShippedPrompts) -> str:
+    """Return the end of a sentence that says where to get more prompts.
+
+    The advice depends on whether the benchmark used a part of the `shipped` prompts, all of them, or other prompts.
+    """
+    suite_is_too_small = number_needed(comparison) > shipped.count
+    if shipped.was_limited:
+        addition = ", and add your own with --prompts if these do not decide it" if suite_is_too_small else ""
+        return f": leave out --limit to measure all {shipped.count} of the suite{addition}"
+    if shipped.was_used and len(comparison.results.student.by_prompt) >= shipped.count:
+        return f": the suite has only these {shipped.count}, so give a longer file of your own with --prompts"
+
+    command = ["pdmd", "prompts", shipped.suite]
+    if shipped.domain != "open":
+        command += ["--domain", shipped.domain]
     relation = "starting with" if suite_is_too_small else "which you can pick from"
-    return f", {relation} the suite's {available}: {shlex.join(command)}"
+    return f", {relation} the suite's {shipped.count}: {shlex.join(command)}"
 
 
 def _suite_for_prompts(comparison: Comparison) -> str:

@@ -39,6 +39,7 @@ class Training:
     finished_rollouts  whether the critic learnt from samples that took all steps, instead of stopping at a random step
     shift              the time shift of the student's steps; also None if the teacher's scheduler has fixed the steps
     t_shift            the time shift of the noise levels t in training
+    has_paper_weight   whether the student's gradient had the paper's weight, as with --set weight=paper
     best_student       the earlier student that the run's validation prefers to this one
     """
 
@@ -48,6 +49,7 @@ class Training:
     finished_rollouts: bool = False
     shift: float | None = None
     t_shift: float = 1.0
+    has_paper_weight: bool = False
     best_student: Path | None = None
 
 
@@ -61,7 +63,7 @@ def remedy(name: str, student: Result, most: int | None = None) -> str:
     if not diagnosis:
         return ""
     if is_undistilled(student):
-        return f"{diagnosis}: it is an undistilled baseline, so give it more steps, or distil it"
+        return f"{diagnosis}: it is an undistilled teacher, so give it more steps, or distil it"
     candidates = _remedies_by_diagnosis(student, training_of(student)).get(diagnosis)
     if candidates is None:  # the metric's diagnosis is a sentence that has no list of remedies
         return diagnosis
@@ -95,6 +97,9 @@ def _remedies_by_diagnosis(student: Result, training: Training) -> dict[str, dic
     than_now = "" if training.guidance is None else f" than {training.guidance:g}"
     how_to_set_fits = " (--set fits=N)" if method else ", if it has a critic"
     use_sgts = "use --method sgts" if method else "use --method sgts if you used another"
+    # On images, Phased DMD kept more diversity than SGTS only with that weight (reports/paper/diversity-of-images.md).
+    its_lead = "kept more diverse images in our study only with weight=paper"
+    is_paper_sgts = method == "sgts" and training.has_paper_weight
     return {
         STILL: {
             f"take the earlier student {training.best_student}": is_plain_sgts and training.best_student is not None,
@@ -107,10 +112,11 @@ def _remedies_by_diagnosis(student: Result, training: Training) -> dict[str, dic
             "if you already use one of these two, train with a higher guidance": has_prompts and method is None,
         },
         ALIKE: {
-            "use --method phased in place of sgts": method == "sgts",
+            "use --method phased in place of sgts, which lost more diversity with weight=paper": is_paper_sgts,
             f"train with a lower guidance{than_now}": may_be_guided,
             "give it several steps, with --method phased": has_one_step,
-            "use --method phased if you used sgts": method is None,
+            f"try --method phased in place of sgts, although it {its_lead}": method == "sgts" and not is_paper_sgts,
+            f"if you used sgts, try --method phased, which {its_lead}": method is None,
         },
         OFF_PROMPT: {
             "train on prompts like these": has_prompts,
@@ -185,5 +191,6 @@ def training_of(student: Result) -> Training:
         finished_rollouts=config.fake_samples == "finished",
         shift=None if config.grid else config.shift,
         t_shift=config.t_shift,
+        has_paper_weight=config.weight in (None, "paper"),  # a plan's own weight is the paper's
         best_student=better_students[0] if better_students else None,
     )

@@ -388,17 +388,19 @@ def line_of(check: Check) -> str:
     return check.under(check_title(check)) if isinstance(check.evidence, ArtefactCount) else str(check)
 
 
-def more_prompts(comparison: Comparison) -> str:
+def more_prompts(comparison: Comparison, in_suite: int = 0) -> str:
     """Return advice such as "compare more prompts (roughly 200)".
 
     One prompt more or less can change the estimate severalfold, so it is rounded up to one digit: 137 becomes 200.
+    If the `in_suite` prompts of the suite are enough, it is never rounded beyond them.
     """
     count = number_needed(comparison)
     advice = "compare more prompts" if comparison.has_prompts else "compare more samples"
     if not count:
         return advice
     step = 10 ** max(1, len(str(count)) - 1)
-    return f"{advice} (roughly {math.ceil(count / step) * step})"
+    rounded = math.ceil(count / step) * step
+    return f"{advice} (roughly {min(rounded, in_suite) if count <= in_suite else rounded})"
 
 
 def number_needed(comparison: Comparison) -> int:

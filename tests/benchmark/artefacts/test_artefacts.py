@@ -216,7 +216,7 @@ def test_a_single_folder_reports_all_artefacts_that_need_no_base(tmp_path, cli, 
     write_video(tmp_path / "clips/jerky.mp4", second.repeat(2, axis=0), 16)
     assert cli("bench", "--media", tmp_path / "clips", "--quiet", "--out", tmp_path / "out") == 0
     said = capsys.readouterr().out
-    (line,) = [line for line in said.splitlines() if line.startswith("Visible artefacts: 1 of 2 clips ")]
+    (line,) = [line for line in said.splitlines() if line.startswith("Suspected artefacts: 1 of 2 clips ")]
     assert "repeat frames; 1 jump to another scene" in line
     page = (tmp_path / "out/clips/report.html").read_text(encoding="utf-8")
     for artefact, file in ("jump to another scene", "cut.mp4"), ("repeat frames", "jerky.mp4"):

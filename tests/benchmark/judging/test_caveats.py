@@ -71,7 +71,7 @@ def only_caveat(comparison: Comparison) -> str:
 
 
 def test_without_weights_the_headline_says_what_judged_the_diversity() -> None:
-    assert compare().summary[0].endswith(": " + wording.PASSED_BUT.format(caveats=THUMBNAILS))
+    assert compare().summary[0].endswith(wording.BUT.format(caveats=THUMBNAILS))
 
 
 def test_a_baseline_without_contrast_still_compares_and_says_so() -> None:
@@ -187,7 +187,7 @@ def test_grids_and_copies_are_named_and_left_out() -> None:
     for name, pixels in extras.items():
         write_png(Path("base", name), pixels)
     comparison = compare()
-    assert comparison.summary[0].endswith(": " + wording.PASSED_BUT.format(caveats=THUMBNAILS))
+    assert comparison.summary[0].endswith(wording.BUT.format(caveats=THUMBNAILS))
     assert any("cat_seed1_upscaled.png" in note for note in comparison.notes)
 
     write_png(Path("base", "a power grid.png"), picture(7, 0))

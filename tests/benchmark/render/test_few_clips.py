@@ -85,9 +85,8 @@ def test_a_counted_artefact_opens_the_page_and_gets_its_diagnosis() -> None:
     assert list(opening_evidence(comparison)) == [garish[0]]
     assert FAULTS["garish"].description in opening_evidence(comparison)[garish[0]]
     advice = next_step(comparison)
-    look, to_decide = says(advice, wording.LOOK_AT, prompt=garish[0]), says(advice, wording.MORE_PROMPTS)
+    look, to_decide = says(advice, wording.LOOK_AT, prompt=garish[0]), says(advice, wording.OUT_OF_REACH)
     assert look.start() < advice.index(BURNT) < to_decide.start()
-    assert re.fullmatch(r"\d0+", to_decide["count"])  # rounded to one digit
 
 
 def test_a_loss_of_mean_flow_opens_with_the_clip_that_lost_most_pixels() -> None:
@@ -96,6 +95,7 @@ def test_a_loss_of_mean_flow_opens_with_the_clip_that_lost_most_pixels() -> None
     worst = max(flow.prompts, key=lambda prompt: prompt.base - prompt.student).id
     assert opening_evidence(comparison) == {worst: wording.GREATEST_LOSS.format(topic="motion")}
     assert says(next_step(comparison), wording.LOOK_AT)["prompt"] == worst
+    assert re.fullmatch(r"\d0+", says(next_step(comparison), wording.MORE_PROMPTS)["count"])  # rounded to one digit
     headline = str(headline_of(comparison))
     assert says(headline, wording.TOO_FEW_PROMPTS, count=9)
     assert not says(headline, wording.TRY_SEEDS)
@@ -136,7 +136,8 @@ def test_a_student_with_more_contrast_shows_both_rows_of_sharpness() -> None:
     assert plain.change > 0 > at_equal_contrast.change
     headline, topic = headline_of(comparison), f"sharpness {AT_EQUAL_CONTRAST}"
     assert headline.verdict == "undecided"
-    assert says(headline.reason, wording.MORE_CONTRAST)
+    assert says(str(comparison), wording.MORE_CONTRAST)
+    assert says(headline.reason, wording.AS_MEASURED, percent=round(100 * plain.change), direction="more")
     assert says(headline.reason, wording.MAY_HAVE_LOST, topic=topic)
     assert list(opening_evidence(comparison).values()) == [wording.GREATEST_LOSS.format(topic=topic)]
 

@@ -171,7 +171,7 @@ def test_a_single_model_has_its_counts_in_one_line(results, capsys) -> None:
     path = results / "ruined" / "result.json"
     show_result(load(path), path)
     printed = capsys.readouterr().out
-    assert f"\nVisible artefacts: 1 of 8 clips {BLANK}; 1 {STILL}" in printed
+    assert f"\nSuspected artefacts: 1 of 8 clips {BLANK}; 1 {STILL}" in printed
     assert f"\nClips that {BLANK}: clip7.mp4\n" in printed
     assert 'class="bad"' not in path.with_name("report.html").read_text(encoding="utf-8")
 

@@ -81,9 +81,9 @@ def test_undecided_tells_a_good_model_from_a_probable_loss(tmp_path) -> None:
 @pytest.mark.parametrize(
     ("concern", "share", "percent", "message", "neutral_message"),
     [
-        (Concern.FINE, 1.3, 130, wording.NO_LOSS, wording.HAS_MORE),
-        (Concern.FINE, 0.95, 95, wording.LOOKS_FINE, wording.KEEPS),
-        (Concern.BORDERLINE, 0.85, 85, wording.BORDERLINE_SHARE, wording.KEEPS),
+        (Concern.FINE, 1.3, 130, wording.NO_LOSS, wording.UNCERTAIN),
+        (Concern.FINE, 0.95, 95, wording.LOOKS_FINE, wording.UNCERTAIN),
+        (Concern.BORDERLINE, 0.85, 85, wording.BORDERLINE_SHARE, wording.UNCERTAIN),
         (Concern.POSSIBLE, 0.7, 30, wording.MAY_HAVE_LOST, wording.MAY_HAVE_LOST),
         (Concern.PROBABLE, 0.7, 30, wording.PROBABLY_LOST, wording.PROBABLY_LOST),
     ],

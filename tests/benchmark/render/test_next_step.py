@@ -13,7 +13,6 @@ from rich.console import Console
 import pdmd
 from pdmd.benchmark.render.comparison_report.comparison_reporter import ComparisonReporter
 from pdmd.benchmark.render.verdict import more_seeds, next_step
-from pdmd.benchmark.results.saved import read_saved
 from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.samples.speed import Speed
 from pdmd.benchmark.suites import MOTION, load_prompts
@@ -49,18 +48,24 @@ def test_advice_that_nobody_could_afford_is_not_given(make_renderer, tmp_path):
 
 
 def test_the_time_of_more_seeds_follows_the_pace_of_the_new_samples(make_renderer, tmp_path, monkeypatch):
-    """Measuring takes most of a toy's time, and samples that were reused took none."""
+    """Measuring takes most of a toy's time, and samples that were reused took none. Only the files are read, so the
+    benchmark and a later comparison state the same time."""
     comparison = compared(make_renderer, tmp_path, limit=2, reports=False)
-    base, student = (read_saved(side.path) for side in (comparison.results.base, comparison.results.student))
+    base, student = comparison.results.base, comparison.results.student
     monkeypatch.setattr(type(base.result), "speed", Speed(4, 1.0, 0.0, 0.0, 2, 1, "a CPU", "float32", "today", ""))
-    started = time.time() - 600
-    for file in base.home.glob("media/*"):
-        os.utime(file, (0, 0))
-    pace = more_seeds.pace_of([base, student], started)
+
+    def date(folder: Path, pattern: str, seconds_ago: float) -> None:
+        for file in folder.glob(pattern):
+            os.utime(file, (time.time() - seconds_ago,) * 2)
+
+    date(base.home, "media/*", 10**6)
+    date(student.home, "**/*", 600)
     # 8 samples, where 2 took 10 minutes
-    assert more_seeds.time_for(comparison, 3, pace) == wording.TOTAL_TIME.format(time="40 min")
-    assert more_seeds.pace_of([base], started) == 0
-    assert more_seeds.time_for(comparison, 3, 0) == wording.SAMPLING_TIME.format(time="8 s")
+    assert more_seeds.time_for(comparison, 3) == wording.TOTAL_TIME.format(time="40 min")
+    date(student.home, "media/*", 10**6)
+    assert more_seeds.time_for(comparison, 3) == ""
+    date(student.home, "**/*", -600)  # a copy that was made later
+    assert more_seeds.time_for(comparison, 3) == ""
 
 
 def test_suggested_commands_run_as_they_are_shown(make_renderer, tmp_path, cli, capsys):

@@ -92,7 +92,8 @@ def test_both_tables_and_the_advice_have_the_headline_s_figures(models) -> None:
         for topic, share in stated_shares(headline).items():
             in_table = []
             for row in rows:
-                is_its_row = all((word in row.title) == (word in headline) for word in ("typical", AT_EQUAL_CONTRAST))
+                qualifier = {"motion": "typical", "sharpness": AT_EQUAL_CONTRAST}.get(topic)
+                is_its_row = qualifier is None or (qualifier in row.title) == (qualifier in headline)
                 if is_its_row and row.title.startswith(ROWS[topic]):
                     in_table.append(100 + 100 * row.change / (1 if row.scale == "ratio" else row.means[0]))
             assert pytest.approx(share, abs=0.51) in in_table, headline

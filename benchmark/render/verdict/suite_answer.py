@@ -1,0 +1,146 @@
+"""Answers the question of a comparison's suite: how much of the motion, or of the diversity, has the student kept?
+
+A headline has two parts: this answer, and the cause of the verdict (causes.py). Often they are the same finding, and
+the headline says it once. Otherwise a SuiteAnswer joins the two:
+
+    FAILED: it keeps only 76 % of the sharpness (73 to 80), although it keeps 98 % of the motion
+    undecided: it keeps 102 % of the diversity, but its sharpness is uncertain (94 % kept)
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+
+from ...artefacts.faults import BLANK, INFLATED, NOISY, STATIC
+from ...judging.artefact_counts import ArtefactCount
+from ...judging.checks import FAILED, PASSED, UNDECIDED
+from ...judging.comparison import Change, Comparison
+from ...judging.gates import exceeds_sound_rises
+from ...metrics.table import PICTURES_ALIKE, TABLE_NOUNS, compares_seeds, gate_spec
+from ...suites import DIVERSITY, FIRST_FRAMES, MOTION
+from . import words
+from .key_numbers import Concern, estimate_of, estimated_share, failure_words, is_similarity, plain_title, topic_noun
+from .shares_kept import by_noun, share_kept
+from .words import DIGITS, LARGE_CHANGE, ROW_WORDS, amount
+
+#: The topics (metrics/table.py) that can answer each suite's question. The first one that has a gate is used.
+ASKED_TOPICS = {MOTION.name: ("motion",), FIRST_FRAMES: ("motion",), DIVERSITY.name: ("diversity", "factors")}
+#: The metrics take these artefacts for motion or diversity, so even an ordinary share may consist of them.
+MIMICKING_ARTEFACTS = BLANK, STATIC, NOISY, "flicker", "unsteady", "cut"
+#: A share above this reads as a gain, which a student that fails on quality must not be credited with.
+GAIN = 1.1
+
+
+@dataclass(frozen=True)
+class SuiteAnswer:
+    """What a student keeps of the motion or the diversity.
+
+    words       a clause such as "it keeps 98 % of the motion"; empty if the headline needs no such clause
+    interval    the interval of that share, such as " (92 to 103)", for a headline that has room for it
+    is_bad      whether the clause reports a loss beyond the gate's margin, or calls the answer uncertain
+    has_passed  whether the gate on this metric has passed
+    has_figure  False if the clause says why there is no reliable figure
+    """
+
+    words: str = ""
+    interval: str = ""
+    is_bad: bool = False
+    has_passed: bool = False
+    has_figure: bool = True
+
+    def after(self, cause: str) -> str:
+        """Return the `cause` of a verdict, followed by the answer."""
+        if not self.words:
+            return cause
+        if self.is_bad or not self.has_figure:
+            return f"{cause}, and {self.words}"
+        return f"{cause}, although {self.words}" if self.has_passed else f"{cause}; {self.words}"
+
+    def before(self, cause: str) -> str:
+        """Return the answer, followed by the `cause` of a verdict. An answer without a figure still comes last."""
+        if not self.words or not self.has_figure:
+            return self.after(cause)
+        return f"{self.words}, {'and' if self.is_bad else 'but'} {cause}"
+
+
+def suite_answer(comparison: Comparison, cause: str = "") -> SuiteAnswer:
+    """Return the answer to the suite's question. `cause` is the name of the gate or count that the headline is about.
+
+    The answer is empty if the cause already gives it, if it was not measured, if both models have the same files, and
+    in suites that ask another question.
+    """
+    topics = ASKED_TOPICS.get(comparison.suite, ())
+    changes = list(by_noun(comparison, {topic: TABLE_NOUNS[topic] for topic in topics}).values())
+    if not changes or comparison.same_files or cause in [change.metric for change in changes]:
+        return SuiteAnswer()
+    change = next((change for change in changes if change.judged.status), changes[0])
+    if is_similarity(change.metric) and not _compares_seeds(comparison):
+        return SuiteAnswer()  # a caveat says that the diversity between seeds was not judged
+    if is_similarity(change.metric) and is_similarity(cause):
+        return SuiteAnswer()
+    if change.has_still_base:
+        return SuiteAnswer(words.STILL_BASE, has_figure=False)
+
+    answer = _loss(change, comparison) or _no_loss(change, comparison, TABLE_NOUNS[topics[0]])
+    # Two metrics of diversity may disagree, so the headline then names both.
+    if answer.has_figure and topic_noun(change) == "diversity" and (is_similarity(cause) or compares_seeds(cause)):
+        return replace(answer, words=f"by {plain_title(change.metric)} {answer.words}")
+    return answer
+
+
+def _loss(change: Change, comparison: Comparison) -> SuiteAnswer | None:
+    """Return the answer if the gate's estimated loss exceeds its margin, and None otherwise."""
+    outcome = next((outcome for outcome in comparison.outcomes if outcome.metric == change.metric), None)
+    if outcome is None or not outcome.rows:
+        return None
+    if change.judged.status == FAILED:
+        return SuiteAnswer(failure_words(change, outcome, comparison), is_bad=True)
+    estimate = estimate_of(change, outcome, comparison)
+    return SuiteAnswer(estimate.words, is_bad=True) if estimate.concern >= Concern.POSSIBLE else None
+
+
+def _no_loss(change: Change, comparison: Comparison, noun: str) -> SuiteAnswer:
+    """Return the answer for a metric that has no gate, or whose estimated loss is within the margin."""
+    status = change.judged.status
+    share = estimated_share(change) if topic_noun(change) else None
+    if _may_be_inflated(change, share, comparison):
+        return SuiteAnswer(f"artefacts may inflate its {noun}", has_figure=False)
+    if share is None:  # the metric is a similarity, or the base has nothing to lose
+        return _without_share(change, comparison, noun)
+    if exceeds_sound_rises(gate_spec(change.metric), max(share, 1 + change.of_means.judged.change)):
+        return SuiteAnswer(f"it has far more {noun} than the base", has_passed=status == PASSED)
+
+    about = "about " if status == UNDECIDED else ""
+    row = ROW_WORDS.get(change.judged.name, "")
+    verb, whose = ("has", "the base's") if share > LARGE_CHANGE else ("keeps", "the")
+    text = f"it {verb} {about}{100 * share:.0f} % of {whose} {topic_noun(change)} {row}".rstrip()
+    kept = share_kept(change)
+    interval = f" ({kept.interval()})" if kept else ""
+    return SuiteAnswer(text, interval if status else " (no gate judges this)", has_passed=status == PASSED)
+
+
+def _without_share(change: Change, comparison: Comparison, noun: str) -> SuiteAnswer:
+    """Return the answer as a difference, such as "its diversity is uncertain (DINOv3 similarity +0.02)"."""
+    status = change.judged.status
+    size = amount(change.judged.change, change.scale, DIGITS, sign="+")
+    # Thumbnails miss many a collapse, so their gate must not reassure. A pass has a caveat that says so.
+    if change.metric == PICTURES_ALIKE and status != UNDECIDED and not comparison.passed:
+        return SuiteAnswer(f"only thumbnails judged its {noun} (similarity {size})", has_figure=False)
+    finding = {PASSED: "shows no large loss", UNDECIDED: "is uncertain"}.get(status, "has no gate")
+    text = f"its {noun} {finding} ({plain_title(change.metric)} {size})"
+    return SuiteAnswer(text, is_bad=status == UNDECIDED, has_passed=status == PASSED)
+
+
+def _may_be_inflated(change: Change, share: float | None, comparison: Comparison) -> bool:
+    """Return whether artefacts may have raised this metric. `share` is the student's value as a share of the base's."""
+    counts = {check.name for check, _ in comparison.with_evidence(ArtefactCount) if check.blocks_pass}
+    if not counts.isdisjoint(MIMICKING_ARTEFACTS):
+        return True
+    _, most_loss = change.losses
+    has_risen = most_loss < 0 if share is None else share > GAIN
+    return has_risen and (comparison.fails_on_quality or INFLATED in counts)
+
+
+def _compares_seeds(comparison: Comparison) -> bool:
+    """Return whether any prompt has several samples. Otherwise a similarity compares different prompts."""
+    return any(len(samples) > 1 for samples in comparison.results.student.by_prompt.values())

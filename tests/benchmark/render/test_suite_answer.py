@@ -1,0 +1,93 @@
+"""Whatever decides the verdict, a headline says how much motion or diversity the student has kept."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+
+import numpy as np
+import pytest
+
+import pdmd
+from pdmd.benchmark.artefacts.faults import FAULTS
+from pdmd.benchmark.judging.artefact_counts import ArtefactCount
+from pdmd.benchmark.judging.checks import FAILED, PASSED, UNDECIDED
+from pdmd.benchmark.judging.comparison import Comparison
+from pdmd.benchmark.render.verdict.causes import doubtful_prompts, ranked_failures
+from pdmd.benchmark.render.verdict.headline import MAX_WORDS, headline_of
+from tests.support import wording
+from tests.support.result_folders import write
+from tests.support.wording import says
+
+N = 20
+SIGNS = np.resize([-1.0, 1.0], N)
+#: By suite: the metric that answers its question, and the word for what it measures.
+QUESTIONS = {
+    "motion": ("optical_flow_dis", "motion"),
+    "motion-i2v": ("optical_flow_dis", "motion"),
+    "diversity": ("lpips", "diversity"),
+}
+#: By the status that they give a gate: the student's share of the base's value, and the spread of its logarithm.
+SHARES = {PASSED: (0.98, 0.01), UNDECIDED: (0.86, 0.3), FAILED: (0.4, 0.01)}
+
+
+def compared(folder: Path, suite: str, asked: tuple[float, float], sharpness: tuple[float, float]) -> Comparison:
+    metric, _ = QUESTIONS[suite]
+    base = {metric: np.full(N, 0.5), "sharpness": np.full(N, 100.0), "fidelity": np.ones(N)}
+    student = dict(base)
+    for name, (share, spread) in {metric: asked, "sharpness": sharpness}.items():
+        student[name] = share * base[name] * np.exp(spread * SIGNS)
+    return pdmd.compare(write(folder / "base", base, suite), write(folder / "student", student, suite))
+
+
+def with_count(comparison: Comparison, name: str, status: str, prompts: tuple[str, ...]) -> Comparison:
+    description = FAULTS[name].description
+    count = ArtefactCount(name, "clips", description, N, 0, len(prompts), prompts, 0.01, status != PASSED, status)
+    return replace(comparison, checks=(*comparison.checks, count.as_check()))
+
+
+def percents_kept(headline: str, topic: str) -> list[int]:
+    percents = []
+    for message in wording.SHARES_KEPT + wording.SHARES_LOST:
+        if stated := says(headline.replace("typical ", ""), message, topic=topic):
+            percent = int(stated["percent"])
+            percents.append(100 - percent if message in wording.SHARES_LOST else percent)
+    return percents
+
+
+@pytest.mark.parametrize("suite", QUESTIONS)
+@pytest.mark.parametrize("asked", SHARES)
+@pytest.mark.parametrize("sharpness", SHARES)
+def test_every_headline_answers_its_suite_s_question(tmp_path, suite: str, asked: str, sharpness: str) -> None:
+    metric, topic = QUESTIONS[suite]
+    plain = compared(tmp_path, suite, SHARES[asked], SHARES[sharpness])
+    assert (plain.statuses[metric], plain.statuses["sharpness"]) == (asked, sharpness)
+    burnt = [with_count(plain, "garish", status, ("m001", "m002")) for status in (UNDECIDED, FAILED)]
+    for comparison in plain, *burnt:
+        line = headline_of(comparison).in_full(comparison)
+        assert len(line.split()) <= MAX_WORDS, line
+        assert percents_kept(line, topic) == [pytest.approx(100 * SHARES[asked][0], abs=5)], line
+    if sharpness == plain.verdict != asked:
+        assert "sharpness" in headline_of(plain).reason
+
+
+def test_a_figure_that_artefacts_may_inflate_is_left_out(tmp_path) -> None:
+    sound = compared(tmp_path / "sound", "motion", SHARES[PASSED], SHARES[PASSED])
+    flickering = with_count(sound, "flicker", FAILED, ("m001", "m002"))
+    blurred = compared(tmp_path / "blurred", "motion", (1.5, 0.01), SHARES[FAILED])
+    for comparison in flickering, blurred:
+        reason = headline_of(comparison).reason
+        assert says(reason, wording.MAY_BE_INFLATED, topic="motion")
+        assert not percents_kept(reason, "motion")
+
+
+def test_a_guess_at_the_prompts_does_not_lead_where_they_are_read_exactly(tmp_path) -> None:
+    blurred = compared(tmp_path, "motion", SHARES[PASSED], SHARES[FAILED])
+    failures = ranked_failures(with_count(blurred, "twin", FAILED, ("m001", "m002")))
+    assert [check.name for check in failures] == ["sharpness", "twin"]
+
+
+def test_the_sample_to_look_at_has_the_counted_artefact(tmp_path) -> None:
+    undecided = compared(tmp_path, "motion", SHARES[UNDECIDED], SHARES[PASSED])
+    assert doubtful_prompts(undecided)[0] == ["m000"]
+    assert doubtful_prompts(with_count(undecided, "garish", PASSED, ("m003", "m004")))[0] == ["m004"]
