@@ -338,16 +338,12 @@ class Overview:
         return list(dict.fromkeys(row.speed.doubt for row in self.rows if row.speed and row.speed.doubt))
 
     @property
-    def about_times(self) -> str:
-        """A sentence on why the table lacks times that were measured, or "" if it has them all."""
-        return f"Unreliable times are left out: {' and '.join(self.doubts)}." if self.doubts else ""
-
-    @property
     def legend(self) -> list[str]:
         """The paragraphs that explain the table: its footnotes, its columns, and which of its times are unreliable."""
         paragraphs = [*self.footnotes, " ".join(self._column_explanations())]
         if self.doubts:
-            paragraphs.append(f"{self.about_times} Repeat the benchmark on an idle machine to time it again.")
+            reasons = " and ".join(self.doubts)
+            paragraphs.append(f"Unreliable times are left out: {reasons}. Repeat the benchmark on an idle machine.")
         return paragraphs
 
     def _column_explanations(self) -> list[str]:

@@ -48,6 +48,7 @@ from .visible_artefacts import unpaired_table
 MAX_NAMED_SAMPLES = 3  # how many of the samples without a value are listed by name
 MAX_LINES = 18  # the height of the overview of a base and one student, at 80 columns
 MAX_WRAPPED_REMARKS = 2  # below the table; if there are more, each is cut to one line to save height
+TIMES_LEFT_OUT = "Unreliable times are left out; the report says why."
 ONLY_REPORTS = "This command only reports. To fail a CI job, use pdmd compare."
 
 
@@ -196,7 +197,7 @@ def _notes(overview: Overview) -> list[Text]:
     """Return the lines below the table, the most important first.
 
     These are the `caveats` that make a mean doubtful, a line of details for each model (`overview.remarks`), the
-    samples that are left out of the means, the overview's other `notes`, and why times are missing.
+    samples that are left out of the means, the overview's other `notes`, and whether times are missing.
     """
     notes = [Text(visible(line), "yellow") for line in overview.caveats]
     one_line_each = len(overview.remarks) > MAX_WRAPPED_REMARKS
@@ -205,8 +206,8 @@ def _notes(overview: Overview) -> list[Text]:
     for row in overview.rows:
         notes += [Text(visible(f"{row.label}: {line}")) for line in left_out(row.saved.result, row.saved.path)]
     notes += [Text(visible(note)) for note in overview.notes]
-    if overview.about_times:
-        notes.append(Text(overview.about_times, "dim"))
+    if overview.doubts:
+        notes.append(Text(TIMES_LEFT_OUT, "dim"))
     return notes
 
 

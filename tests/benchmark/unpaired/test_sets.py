@@ -266,3 +266,15 @@ def test_counted_images_of_other_sizes_are_sets(tmp_path, encoder):
     assert "differ in size" in comparison.notes[0]
     with pytest.raises(UserError, match="add --downscale to measure both at the smaller size, or add --as sets"):
         pdmd.compare(tmp_path / "large", tmp_path / "small", out=tmp_path / "out")
+
+
+@pytest.mark.parametrize(("columns", "has_intervals"), [(64, False), (120, True)])
+def test_a_set_has_one_line_that_fits_columns(cli, tmp_path, encoder, monkeypatch, capfd, columns, has_intervals):
+    folder_of(tmp_path / "base", "photo", 60, 1)
+    folder_of(tmp_path / "student", "drawn", 60, 2)
+    monkeypatch.setenv("COLUMNS", str(columns))
+    assert cli("compare", "base", "student", "--as", "sets") == 0
+    _, row, next_row, *_ = capfd.readouterr().out.partition("─")[2].splitlines()
+    assert len(row) <= columns
+    assert (" to " in row) == has_intervals
+    assert next_row.startswith("by chance")
