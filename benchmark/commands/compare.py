@@ -393,7 +393,7 @@ def _report_by_prompt(comparison: Comparison, outputs: Outputs, sides: Sequence[
         blind_pairs(comparison.results)  # only to raise, before any answer is written, if there is nothing to vote on
     folder = None if outputs.html else _folder_of_new_results(comparison, sides)
     has_page = bool(outputs.html or folder)
-    reporter = ComparisonReporter(comparison, outputs.fail_if_undecided, has_page, folder)
+    reporter = ComparisonReporter(comparison, outputs.fail_if_undecided, has_page)
     outputs.write(reporter)
     if outputs.html:
         write_page(reporter, outputs.html)

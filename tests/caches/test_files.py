@@ -12,7 +12,7 @@ import torch
 from safetensors.torch import save_file
 
 from pdmd.benchmark.judging.align import equal_noise
-from pdmd.benchmark.render.formats.embedded_media import PageMedia
+from pdmd.benchmark.render.formats.embedded_media import load_sample
 from pdmd.benchmark.samples.manifest import Sample
 from pdmd.benchmark.samples.preview import preview_of
 from pdmd.benchmark.samples.sample_folder import SampleFolder
@@ -141,7 +141,7 @@ def test_a_page_shows_the_pictures_of_an_empty_cache(tmp_path, monkeypatch):
         shown, estimators = [], [Network(weights) for _ in range(3)]
         for cache, estimator in zip(["cache", "cache", f"empty-{number}"], estimators, strict=True):
             monkeypatch.setenv("PDMD_CACHE", str(tmp_path / cache))
-            shown.append(PageMedia(tmp_path).show(tmp_path, {"file": "clip.mkv", "seed": "7"}, estimator))
+            shown.append(load_sample(tmp_path, {"file": "clip.mkv", "seed": "7"}, estimator))
         assert shown[0] == shown[1] == shown[2]
         assert (shown[1].height, shown[1].width, estimators[1].calls) == (32, 48, 0)
         assert shown[0] not in seen

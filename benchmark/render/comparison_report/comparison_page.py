@@ -25,19 +25,20 @@ from markupsafe import Markup
 
 from pdmd.errors import visible
 
-from ...artefacts.faults import MISSING
+from ...artefacts.faults import DRIFTING, MISSING, MOTION_ARTEFACTS
 from ...judging.artefact_counts import ArtefactCount
 from ...judging.checks import FAILED, UNDECIDED, word
 from ...judging.comparison import Change, Comparison
 from ...judging.paired_tests import Ratio
-from ...metrics.table import title
+from ...metrics.table import TOPICS, title
 from ...results.stored_user_metrics import gate_spec_in, spec_in
-from ..formats.embedded_media import PageMedia, estimator_for_pictures
+from ..formats.embedded_media import load_sample
 from ..formats.flow_plot import flow_plot
 from ..result_report.featured_samples import choose_opening
-from ..result_report.results_page import PromptGroup, each_once, first_samples, gallery, ordinary_prompts
+from ..result_report.gallery import gallery
+from ..result_report.prompt_choice import PromptGroup, each_once, first_samples, ordinary_prompts
 from ..verdict import tables, words
-from ..verdict.causes import doubtful_prompts
+from ..verdict.causes import doubtful_prompts, open_checks, ranked_failures
 from .artefact_table import artefact_table
 from .decay_plot import decay_plot
 
@@ -53,12 +54,9 @@ SHOWN_PROMPTS = 3  # under each heading of the gallery, such as a metric's great
 # The page.
 
 
-def exhibits(comparison: Comparison, folder: Path | None) -> dict[str, Any]:
-    """Return the variables of comparison.html.j2, for a page that is saved in `folder`.
-
-    Without a folder, the page is self-contained and links to no clip.
-    """
-    base, student = f"base: {comparison.base.model}", f"student: {comparison.student.model}"
+def exhibits(comparison: Comparison) -> dict[str, Any]:
+    """Return the variables of comparison.html.j2."""
+    base, student = _label("base", comparison.base.model), _label("student", comparison.student.model)
     means: dict[str, dict[str, dict[str, float]]] = {base: {}, student: {}}  # by model, metric and prompt id
     if comparison.has_prompts:
         for change in comparison.changes:
@@ -67,17 +65,30 @@ def exhibits(comparison: Comparison, folder: Path | None) -> dict[str, Any]:
     results = {base: comparison.results.base, student: comparison.results.student}
     artefacts = artefact_table(results, {student: comparison})
     ordinary = ordinary_prompts(results, means, artefacts)
-    opening = choose_opening(results, ordinary, opening_evidence(comparison), student)  # the samples at the top
+    opening = choose_opening(results, ordinary, artefacts, opening_evidence(comparison), student)
     return {
         "word": word,
         "words": words,
         "tables": tables,
         "forest": forest,
-        "decay": decay_plot(comparison),
+        "has_forest": lambda rows: any(map(forest, rows)),
+        "decay": decay_plot(comparison, base, student),
         "flows": flow_plot(results),
         "artefacts": artefacts,
-        **gallery(results, means, folder, prompts_to_show(comparison), opening),
+        "motion_is_at_fault": is_motion_at_fault(comparison),
+        **gallery(results, means, prompts_to_show(comparison), opening),
     }
+
+
+def _label(side: str, model: str) -> str:
+    """Return the name under which the page shows a model, such as "base: wan", or just "base" if that is its name."""
+    return side if model == side else f"{side}: {model}"
+
+
+def is_motion_at_fault(comparison: Comparison) -> bool:
+    """Return whether a metric or an artefact of motion has failed, or else leaves the verdict undecided."""
+    about_motion = *TOPICS["motion"], *TOPICS["dynamic degree"], *TOPICS["camera"], *MOTION_ARTEFACTS
+    return any(check.name in about_motion and check.status == comparison.verdict for check in open_checks(comparison))
 
 
 def paths_in(folder: Path, comparison: Comparison) -> tuple[Path, Path]:
@@ -103,15 +114,19 @@ def opening_evidence(comparison: Comparison) -> dict[str, str]:
 
     An undecided verdict shows a prompt that leaves it in doubt. A failure shows the first of these that exists:
 
-    1. A failed artefact that only the student has.
-    2. The greatest loss in a failed metric.
-    3. A failed artefact that the base has too. It comes last, since both samples of the pair may show it.
+    1. Decay, if it is the most important failure.
+    2. A failed artefact that only the student has.
+    3. The greatest loss in a failed metric.
+    4. A failed artefact that the base has too. It comes last, since both samples of the pair may show it.
     """
     if comparison.verdict == UNDECIDED:
         prompts, reason = doubtful_prompts(comparison)
         return {prompts[0]: reason[0].upper() + reason[1:]} if prompts else {}
     if not comparison.has_prompts:
         return {}
+    for check in ranked_failures(comparison)[:1]:
+        if check.name == DRIFTING and isinstance(check.evidence, ArtefactCount) and check.evidence.prompts:
+            return {check.evidence.prompts[0]: f"Clips that {check.evidence.says}"}
     greatest_loss = _greatest_failed_loss(comparison)
     for count in sorted(comparison.faults, key=lambda count: count.base):  # artefacts that the base lacks come first
         base_has_it_too = count.base > 0
@@ -123,10 +138,11 @@ def opening_evidence(comparison: Comparison) -> dict[str, str]:
 
 
 def _greatest_failed_loss(comparison: Comparison) -> dict[str, str]:
-    """Return {prompt id: reason} for the greatest loss in the first failed metric that has a loss, or else {}."""
-    for change in comparison.changes:
-        if change.metric in comparison.failed and _has_loss(change):
-            return {change.prompts[0].id: f"Greatest loss of {title(change.metric)}"}
+    """Return {prompt id: reason} for the greatest loss in the most important failed metric, or else {}."""
+    with_loss = {change.metric: change for change in comparison.changes if _has_loss(change)}
+    for check in ranked_failures(comparison):
+        if check.name in with_loss and check.name in comparison.failed:
+            return {with_loss[check.name].prompts[0].id: f"Greatest loss of {title(check.name)}"}
     return {}
 
 
@@ -174,7 +190,7 @@ def _gains_or_rises(change: Change, comparison: Comparison) -> str:
     return "rises" if is_suspicious or any(count.notable for count in comparison.faults) else "gains"
 
 
-def forest(row: tables.TableRow) -> dict[str, float] | None:
+def forest(row: tables.TableRow | tables.CheckRow) -> dict[str, float] | None:
     """Lay out one row of the forest plot, which draws each change with its interval. Returns None without an interval.
 
     All positions are in percent of an axis that has "no change" at 50:
@@ -183,7 +199,7 @@ def forest(row: tables.TableRow) -> dict[str, float] | None:
     low, high   the ends of its interval. A far end on the good side is cut off at 0 or 100
     start, end  the band that the gate allows; absent without a gate
     """
-    if row.interval is None or row.change is None:
+    if isinstance(row, tables.CheckRow) or row.interval is None or row.change is None:
         return None
     allowed = row.allowed or 0.0  # the change at the gate's margin, such as -0.2; 0 without a gate
     # The axis runs from -reach to +reach. It must hold the change, the margin, and the interval's ends on the bad side,
@@ -244,7 +260,7 @@ def worst_pair(comparison: Comparison) -> Markup:
     html = Markup("<p>Greatest loss in {}: {}</p>").format(title(change.metric), visible(worst.prompt or worst.id))
     base, student = comparison.results.base, comparison.results.student
     for saved, file, value in ((base, worst.base_file, worst.base), (student, worst.student_file, worst.student)):
-        sample = PageMedia().show(saved.home, {"seed": "", "file": file}, estimator_for_pictures(saved.result))
+        sample = load_sample(saved.home, {"seed": "", "file": file}, estimator=None)
         if sample.problem:
             return Markup("")
         caption = f"{visible(saved.name)}: {value:.3g} {change.unit}"

@@ -14,7 +14,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import fields, is_dataclass, replace
-from pathlib import Path
 from typing import Any, ClassVar
 
 from ...judging.artefact_counts import ArtefactCount
@@ -55,23 +54,14 @@ class ComparisonReporter(Reporter[Comparison]):
     fail_if_undecided  whether Markdown and JUnit XML say that an undecided verdict fails the job
     has_page           whether the HTML page is written too. Piped output then omits details that the page shows and
                        that do not change the answer
-    folder             the folder of the results, if the page is saved there and so may link to large clips. Without a
-                       folder, the page is self-contained
     """
 
     template = "comparison.html.j2"
     json_layout: ClassVar = {"indent": 2}
 
-    def __init__(
-        self,
-        comparison: Comparison,
-        fail_if_undecided: bool = False,
-        has_page: bool = False,
-        folder: Path | None = None,
-    ) -> None:
+    def __init__(self, comparison: Comparison, fail_if_undecided: bool = False, has_page: bool = False) -> None:
         super().__init__(comparison, fail_if_undecided)
         self.has_page = has_page
-        self.folder = folder
 
     @property
     def suite(self) -> str:
@@ -155,7 +145,7 @@ class ComparisonReporter(Reporter[Comparison]):
 
     def exhibits(self) -> dict[str, Any]:
         """Return the variables that the page's template needs besides the comparison and its findings."""
-        return comparison_page.exhibits(self.comparison, self.folder) | {"headline": headline_of(self.comparison)}
+        return comparison_page.exhibits(self.comparison) | {"headline": headline_of(self.comparison)}
 
 
 def _without_means(cells: Sequence[str]) -> list[str]:

@@ -40,7 +40,7 @@ from ..verdict.shares_kept import (
 from ..verdict.tables import about_intervals
 from .artefact_table import artefact_table
 from .base_ids import ids_in_base, with_ids_of_base
-from .comparison_page import opening_evidence
+from .comparison_page import is_motion_at_fault, opening_evidence
 from .overview_notes import advice_for, against_undistilled, differences
 
 
@@ -79,6 +79,7 @@ def _row(label: str, base: SavedResult, model: SavedResult, verdict: Verdict, ha
         evidence={base_ids.get(key, key): reason for key, reason in opening_evidence(comparison).items()},
         key_metrics=key_metrics(comparison),
         key_topics=_key_topics(comparison),
+        motion_is_at_fault=is_motion_at_fault(comparison),
     )
 
 

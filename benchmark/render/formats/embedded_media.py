@@ -1,7 +1,7 @@
 """Prepares samples for an HTML page: an image, or a clip with a strip of its frames and their motion as colour.
 
-A page calls `page_media` once, to decide whether its samples are embedded as data URLs or linked. It then calls
-`PageMedia.show` for each sample, and hands the resulting `Shown` to its template.
+A page holds all its samples as data URLs, so it can be moved or sent by e-mail. It calls `load_sample` for each sample,
+and asks its `PageMedia` whether there is room for the pictures, and then for the videos.
 
 A clip's "pictures" are its first frame, the strip of frames, and a second strip that shows their motion. That motion is
 optical flow from DIS, OpenCV's fast estimator. The pictures are cached on disk, so a later page with the same file does
@@ -14,8 +14,9 @@ import contextlib
 import json
 import os
 import tempfile
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
+from itertools import chain
 from pathlib import Path
 
 import cv2
@@ -30,27 +31,27 @@ from pdmd.media import (
     Clip,
     Codec,
     Size,
-    frame_files,
     opened_video,
     path_inside,
     read_through,
-    read_video,
     write_video,
 )
 
-from ...features.dis import VERSIONS, Dis, dis_version
+from ...features.dis import VERSIONS, dis_version
 from ...features.estimators import FlowEstimator
 from ...results.schema import Result
 from ...samples import preview as previews
 from ...samples.preview import SMALL, STRIP, ClipPreview, preview_of, shrunk
-from .markup import data_uri, relative_url
+from .markup import data_uri
 
 GAP = 2  # pixels between the frames of a strip
 WHEEL = 64  # pixels of the colour wheel's side
-ZOOM = 3  # the factor by which a page at most enlarges a clip that is up to SMALL pixels high
 FULL_COLOUR = 1 / 32  # the flow per frame that gets full colour, as a share of the frame's short side
-EMBED_LIMIT = 20_000_000  # bytes of all media on a page; above this, the page gets links or small copies
-COPY_SIDE = 240  # pixels: largest short side of a small copy
+EMBED_LIMIT = 20_000_000  # bytes: a page of this size can still be sent by e-mail
+MEDIA_BYTES = 16_000_000  # of all data URLs of a page's samples; the rest of EMBED_LIMIT is for text, tables and plots
+PICTURE_RESERVE = 3_000_000  # bytes that videos leave free, so that further clips can still be shown as frames
+IMAGE_SIDE = 1024  # pixels: largest short side of the copy of an image
+COPY_SIDE = 360  # pixels: largest short side of a clip's small copy
 COPY_CODEC = Codec(crf=28)
 JPEG_QUALITY = 85
 DEFAULT_FPS = 8  # for a clip that states no frame rate
@@ -61,13 +62,16 @@ IMAGE_TYPES = {b"\x89PNG": "image/png", b"\xff\xd8\xff": "image/jpeg", b"RIFF": 
 
 @dataclass(frozen=True)
 class Shown:
-    """What a page shows of one sample. The fields from `picture` to `link` are URLs, which are empty if there is none.
+    """What a page shows of one sample. The fields from `picture` to `flow` are data URLs, or empty if there is none.
 
     picture  the image, or the first frame of a clip
     clip     the playable video
     strip    some frames of the clip, side by side
     flow     the motion in those frames, as colour
-    link     the sample's file, if the page does not embed it
+    file     the name of the sample's file
+    source   the path of a clip, from which `PageMedia.with_videos` reads the video; None for an image
+    is_copy  whether the image or the video is a compressed copy of the file
+    moment   the time in its clip, such as "2 s", if the picture is one frame of several
     read     the text that OCR has found in an image
     problem  the reason, if there is nothing to show
     """
@@ -79,7 +83,10 @@ class Shown:
     clip: str = ""
     strip: str = ""
     flow: str = ""
-    link: str = ""
+    file: str = ""
+    source: Path | None = None
+    is_copy: bool = False
+    moment: str = ""
     read: str = ""
     problem: str = ""
 
@@ -88,67 +95,136 @@ class Shown:
         return 0 < self.height <= SMALL
 
     @property
-    def zoom(self) -> int:
-        return ZOOM if self.small else 1
+    def picture_bytes(self) -> int:
+        return len(self.picture) + len(self.strip) + len(self.flow)
+
+    def without_strips(self) -> Shown:
+        return replace(self, strip="", flow="")
 
 
-@dataclass(frozen=True)
+#: Samples that are shown together, by the label of their model.
+SamplesByModel = Mapping[str, Sequence[Shown]]
+
+
+@dataclass
 class PageMedia:
-    """How a page gets its media. By default, the samples' files are embedded in the page.
+    """The `room` that a page has left for samples, in bytes. A page adds its most important samples first.
 
-    If the files are too large for that, one of the two fields is set:
+    The other fields let the page say how it has saved room:
 
-    folder  the page is saved in this folder, and links to the files instead
-    small   True if downscaled copies are embedded in place of the files
+    has_copies  whether a sample is shown as a compressed copy
+    played      the number of clips that have a video
+    unplayed    the number of clips that only have pictures
     """
 
-    folder: Path | None = None
-    small: bool = False
+    room: int
+    has_copies: bool = False
+    played: int = 0
+    unplayed: int = 0
 
-    def show(self, home: Path, row: Mapping[str, str], estimator: FlowEstimator | None = None) -> Shown:
-        """Return what a page shows of a sample, or the problem if its file cannot be read.
+    def add_pictures(self, samples: SamplesByModel) -> bool:
+        """Take the room for these samples' pictures. Return False, and take nothing, if they do not fit."""
+        all_samples = list(chain.from_iterable(samples.values()))
+        size = sum(sample.picture_bytes for sample in all_samples)
+        if size > self.room:
+            return False
+        self.room -= size
+        self.has_copies |= any(sample.is_copy for sample in all_samples)
+        return True
 
-        `row` is the sample's row of items.csv, the table of all samples in a result. `home` is the folder of the
-        sample's file. The `estimator` computes the flow for a clip's pictures.
+    def with_videos(self, samples: SamplesByModel) -> SamplesByModel:
+        """Return the samples with a video for every clip, or unchanged if these videos do not fit.
+
+        Encoding is slow, so only the first videos of a page are shrunk to make them fit.
         """
-        estimator = estimator or Dis()
+        clips = [sample.source for sample in chain.from_iterable(samples.values()) if sample.source]
+        if not clips:
+            return samples
+        room = self.room - PICTURE_RESERVE
+        videos = _videos_within(clips, room, small=False)
+        are_copies = not videos and not self.played and not self.unplayed
+        if are_copies:
+            videos = _videos_within(clips, room, small=True)
+        if not videos:
+            self.unplayed += len(clips)
+            return samples
+
+        self.room -= sum(len(videos[clip]) for clip in clips)
+        self.played += len(clips)
+        self.has_copies |= are_copies
+        playing = {}
+        for label, of_model in samples.items():
+            playing[label] = [
+                replace(sample, clip=videos[sample.source]) if sample.source else sample for sample in of_model
+            ]
+        return playing
+
+
+def _videos_within(clips: Sequence[Path], room: int, small: bool) -> dict[Path, str]:
+    """Return a data URL that browsers can play for each clip, or {} if they take more than `room` bytes together.
+
+    A clip is re-encoded if browsers cannot play its format, or if it has to be `small`.
+    """
+    videos = {}
+    for clip in clips:
         try:
-            path = path_inside(home, row["file"])
-            link = relative_url(path, self.folder) if self.folder else ""
-            pictures = cached_pictures(path, estimator)
-            if pictures is None:  # an image, which is never cached, or a clip whose pictures are not rendered yet
-                preview = preview_of(path)
-                is_image = preview.length == 1
-                if is_image:
-                    return self._image(path, preview, row, link)
-                pictures = render_media(preview, estimator)
-                with contextlib.suppress(UserError, OSError):  # the page does not need the cache
-                    write_cached(_cache_file(path, estimator), json.dumps(asdict(pictures)))
-            return replace(pictures, seed=row["seed"], clip=self._clip_url(path), link=link)
-        except (UserError, ValueError, cv2.error) as error:
-            return Shown(row["seed"], problem=str(error).replace(f"{home}{os.sep}", ""))
+            mime = "" if small else playable(clip)
+            if room <= 0 or (mime and clip.stat().st_size > room):
+                return {}
+            videos[clip] = data_uri(clip.read_bytes(), mime) if mime else _encoded_uri(clip, small)
+        except (UserError, OSError, ValueError):  # the clip's pictures are still shown
+            videos[clip] = ""
+        room -= len(videos[clip])
+    return videos if room >= 0 else {}
 
-    def _image(self, path: Path, preview: ClipPreview, row: Mapping[str, str], link: str) -> Shown:
-        """Return what a page shows of an image: the whole file, or a thumbnail if the media are too large for that."""
-        exceeds_embed_limit = self.folder is not None or self.small
-        picture = picture_uri(preview.first) if exceeds_embed_limit else image_uri(path)
-        return Shown(row["seed"], preview.width, preview.height, picture, link=link, read=row.get("read", ""))
 
-    def _clip_url(self, path: Path) -> str:
-        """Return a URL from which a browser can play a clip.
+def _encoded_uri(path: Path, small: bool) -> str:
+    with tempfile.TemporaryDirectory() as folder:
+        copy = Path(folder) / "clip.mp4"
+        encode(path, copy, small)
+        return data_uri(copy.read_bytes(), "video/mp4")
 
-        A page with links gets the link, or "" if browsers cannot play the file's format. Any other page gets a data
-        URL, for which the clip is re-encoded if its format is unplayable or if it has to be small.
-        """
-        mime = playable(path)
-        if self.folder:
-            return relative_url(path, self.folder) if mime else ""
-        if mime and not self.small:
-            return data_uri(path.read_bytes(), mime)
-        with tempfile.TemporaryDirectory() as folder:
-            copy = Path(folder) / "clip.mp4"
-            encode(path, copy, self.small)
-            return data_uri(copy.read_bytes(), "video/mp4")
+
+def load_sample(home: Path, row: Mapping[str, str], estimator: FlowEstimator | None, side: int = IMAGE_SIDE) -> Shown:
+    """Return the pictures of a sample, or the problem if its file cannot be read.
+
+    `row` is the sample's row of items.csv, the table of all samples in a result. `home` is the folder of the sample's
+    file. The `estimator` computes the flow for a clip's pictures; None leaves the flow out. A large image is shrunk to
+    a short side of `side` pixels.
+    """
+    try:
+        path = path_inside(home, row["file"])
+        pictures = None if row.get("frames") == "1" else _clip_pictures(path, estimator)
+        shown = replace(pictures, source=path) if pictures else _image(path, side)
+    except (UserError, ValueError, cv2.error) as error:
+        shown = Shown("", problem=str(error).replace(f"{home}{os.sep}", ""))
+    return replace(shown, seed=row["seed"], file=row["file"], read=row.get("read", ""))
+
+
+def _clip_pictures(path: Path, estimator: FlowEstimator | None) -> Shown | None:
+    """Return a clip's pictures, from the cache if possible. Return None if the file turns out to be an image."""
+    if pictures := cached_pictures(path, estimator):
+        return pictures
+    preview = preview_of(path)
+    if preview.length == 1:
+        return None
+    pictures = render_media(preview, estimator)
+    with contextlib.suppress(UserError, OSError):  # the page does not need the cache
+        write_cached(_cache_file(path, estimator), json.dumps(asdict(pictures)))
+    return pictures
+
+
+def _image(path: Path, side: int) -> Shown:
+    """Return what a page shows of an image: its file, or a copy if the file is larger than a JPEG of this `side`."""
+    image = read_through(path, lambda clip: clip.pick([0])[0])
+    height, width = image.shape[:2]
+    jpeg_bytes = side * side // 4  # two bits a pixel
+    if path.is_file() and path.stat().st_size <= jpeg_bytes:
+        content = path.read_bytes()
+        for start, mime in IMAGE_TYPES.items():
+            if content.startswith(start):
+                return Shown("", width, height, data_uri(content, mime))
+    return Shown("", width, height, picture_uri(shrunk(image, side)), is_copy=height >= SMALL)
 
 
 def estimator_for_pictures(result: Result) -> FlowEstimator:
@@ -160,22 +236,6 @@ def estimator_for_pictures(result: Result) -> FlowEstimator:
     name = result.provenance.get("flow", {}).get("name")
     domain = result.generation.get("model", {}).get("domain", "open")
     return dis_version(name if name in VERSIONS else domain_of(domain).flow)
-
-
-def page_media(folder: Path | None, samples: Iterable[tuple[Path, str]]) -> PageMedia:
-    """Decide how a page in `folder` includes its `samples`. Each sample is a folder and the name of a file in it.
-
-    The samples are embedded if they have up to EMBED_LIMIT bytes in all, and linked otherwise. A page without a
-    `folder` is meant to be sent to others, so it gets small copies instead of links.
-    """
-    size = 0
-    for home, file in set(samples):
-        with contextlib.suppress(UserError, OSError):
-            path = path_inside(home, file)
-            size += sum(part.stat().st_size for part in frame_files(path) or [path])
-    if size <= EMBED_LIMIT:
-        return PageMedia()
-    return PageMedia(folder, small=folder is None)
 
 
 def encode(path: Path, copy: Path, small: bool = False, size: Size | None = None) -> None:
@@ -205,35 +265,28 @@ def playable(path: Path) -> str:
     return ""
 
 
-def image_uri(path: Path) -> str:
-    """Return an image file as a data URL. A format that browsers do not show is converted to PNG."""
-    content = path.read_bytes()
-    for start, mime in IMAGE_TYPES.items():
-        if content.startswith(start):
-            return data_uri(content, mime)
-    (image,) = read_video(path).frames
-    return data_uri(cv2.imencode(".png", image[..., ::-1])[1].tobytes(), "image/png")
-
-
-def render_media(preview: ClipPreview, estimator: FlowEstimator) -> Shown:
-    """Render the pictures of a clip: its first frame, a strip of frames, and a strip with the flow from each of these
-    frames to the next. The caller fills in the seed, the video and the link."""
-    # Each of `preview.steps` is a pair of consecutive frames, for which the estimator yields one field of flow.
-    colours = [flow_colour(next(estimator.pairs(step)).flow) for step in preview.steps]
+def render_media(preview: ClipPreview, estimator: FlowEstimator | None) -> Shown:
+    """Render the pictures of a clip: its first frame, a strip of frames, and, with an `estimator`, a strip with the
+    flow from each of these frames to the next. The caller fills in the other fields."""
     strip = picture_uri(side_by_side(list(preview.strip)))
-    flow = picture_uri(side_by_side(colours))
+    flow = ""
+    if estimator:
+        # Each of `preview.steps` is a pair of consecutive frames, for which the estimator yields one field of flow.
+        colours = [flow_colour(next(estimator.pairs(step)).flow) for step in preview.steps]
+        flow = picture_uri(side_by_side(colours))
     return Shown("", preview.width, preview.height, picture_uri(preview.first), strip=strip, flow=flow)
 
 
-def _cache_file(path: Path, estimator: FlowEstimator) -> Path:
+def _cache_file(path: Path, estimator: FlowEstimator | None) -> Path:
     """Return the cache file of a clip's pictures. Its name depends on the clip's bytes, the estimator and the code that
     renders the pictures. Raises OSError if the clip cannot be read."""
-    basis = [digest(path), digest(Path(__file__)), digest(Path(previews.__file__)), estimator.provenance()]
+    flow = estimator.provenance() if estimator else None
+    basis = [digest(path), digest(Path(__file__)), digest(Path(previews.__file__)), flow]
     key = json_sha256(basis)
     return cache_folder("pictures") / key[:2] / f"{key}.json"
 
 
-def cached_pictures(path: Path, estimator: FlowEstimator) -> Shown | None:
+def cached_pictures(path: Path, estimator: FlowEstimator | None) -> Shown | None:
     """Return the pictures that an earlier page has rendered of a clip, or None if they are missing or damaged. An image
     is never cached, so it always gets None."""
     try:

@@ -15,13 +15,13 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from ...judging.paired_tests import MIN_PROMPTS
 from ...metrics.table import TOPICS
 from ...results.saved import SavedResult
 from ...results.schema import is_undistilled
 from ...results.values import without_blank
 from .charts import without_overlap
 
+MIN_PROMPTS = 20  # with fewer, a curve only shows the chance differences of single clips
 MAX_POINTS = 50  # of a curve
 TICK_SHARES = 0, 0.04, 0.15, 0.35, 0.65  # of the highest flow; about evenly spaced on the axes
 
@@ -32,7 +32,7 @@ class FlowCurve:
 
     number       the model's place among the results, which sets its colour. The base has number 1
     points       the points of an SVG polyline
-    is_baseline  whether the model is an undistilled baseline, that is, a teacher sampled with few steps
+    is_baseline  whether the model is an undistilled teacher, that is, a teacher sampled with few steps
     """
 
     number: int

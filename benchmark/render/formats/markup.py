@@ -100,7 +100,7 @@ def render(template: str, linked: bool = False, style: str = "style.css.j2", scr
     """Return the HTML page that a template makes of the variables in `context`.
 
     `template`, `style` and the optional `script` name files in render/templates. The style sheet and the script become
-    part of the page. `linked` says that the page links to its samples instead of embedding them.
+    part of the page. `linked` says that the page links to its samples, as a large page for a blind vote does.
     """
     inline = {"style": _environment().get_template(style).render()}
     if script:

@@ -1,7 +1,9 @@
 """The reports of a benchmark's results: of one model, or of several models side by side. Start at results_page.py.
 
-results_page.py       report.html, and the choice of samples that it shows
-featured_samples.py   the row of samples at the top of a page
+results_page.py       report.html
+prompt_choice.py      chooses the prompts whose samples a page shows
+featured_samples.py   the samples at the top of a page
+gallery.py            loads a page's samples, as many as it has room for
 tradeoff_plot.py      the page's plots of what each model keeps against what it costs
 markdown.py           report.md
 contact_sheet.py      the picture in report.md

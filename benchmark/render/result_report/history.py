@@ -31,7 +31,9 @@ from ...samples.preview import evenly
 from ..formats import markup
 from ..formats.charts import Axis, axis
 from .checkpoint_order import Checkpoint, checkpoints_among, names_finished_student
-from .results_page import Means, PromptGroup, gallery, shown_values
+from .gallery import gallery
+from .prompt_choice import Means, PromptGroup
+from .results_page import shown_values
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -267,16 +269,12 @@ def write(by_suite: Mapping[str, Sequence[Point]], out: Path, prompt: str | None
     The page shows the samples of the prompt with the id `prompt`, by default of the prompt that changed most. Raises
     UserError if no result has that prompt.
     """
-    sections = [(suite, points, curves(points), samples(points, out, prompt)) for suite, points in by_suite.items()]
+    share = 1 / max(len(by_suite), 1)
+    sections = [(suite, points, curves(points), samples(points, share, prompt)) for suite, points in by_suite.items()]
     galleries = [suite_gallery for _, _, _, suite_gallery in sections if suite_gallery]
     if prompt and not galleries:
         raise UserError(f"--prompt {prompt}: no result has it; {suggest(prompt, _prompt_ids(by_suite))}")
-    page = markup.render(
-        "history.html.j2",
-        linked=any(suite_gallery["linked"] for suite_gallery in galleries),
-        title=f"history: {', '.join(by_suite)}",
-        sections=sections,
-    )
+    page = markup.render("history.html.j2", title=f"history: {', '.join(by_suite)}", sections=sections)
     paths = [out / "history.html"]
     write_output(paths[0], page)
     if find_spec("matplotlib"):  # an installation for comparing alone lacks it
@@ -294,8 +292,8 @@ def _prompt_ids(by_suite: Mapping[str, Sequence[Point]]) -> list[str]:
     return list(dict.fromkeys(ids))
 
 
-def samples(points: Sequence[Point], folder: Path, prompt: str | None) -> dict[str, Any] | None:
-    """Return the template's variables that show one prompt's samples through time, for a page in `folder`.
+def samples(points: Sequence[Point], share: float, prompt: str | None) -> dict[str, Any] | None:
+    """Return the template's variables that show one prompt's samples through time, in this `share` of the page's room.
 
     Without a `prompt`, the prompt whose value changed most is shown. Return None if no result has that prompt's samples
     on this machine.
@@ -314,7 +312,7 @@ def samples(points: Sequence[Point], folder: Path, prompt: str | None) -> dict[s
         prompt = max(sorted(shared_ids), key=lambda prompt_id: _change_over_time(means, names, prompt_id), default=None)
     if prompt is None or not any(prompt in saved.by_prompt for saved in results.values()):
         return None
-    return gallery(results, means, folder, [PromptGroup("Samples", [prompt])])
+    return gallery(results, means, [PromptGroup("Samples", [prompt])], share=share)
 
 
 def _results_to_show(points: Sequence[Point]) -> dict[str, SavedResult]:

@@ -79,6 +79,8 @@ class ModelRow:
     evidence          the prompt whose samples best illustrate that answer, as {the prompt's id: the reason to show it}
     key_metrics       the metrics that decide its verdict, or answer the suite's question
     key_topics        the topics in `kept` that belong to these metrics
+
+    `motion_is_at_fault` says whether its motion keeps it from passing.
     """
 
     label: str
@@ -96,6 +98,7 @@ class ModelRow:
     evidence: Mapping[str, str] = field(default_factory=dict)
     key_metrics: Collection[str] = ()
     key_topics: Collection[str] = ()
+    motion_is_at_fault: bool = False
 
     @property
     def caveats(self) -> list[str]:

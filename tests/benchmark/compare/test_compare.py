@@ -316,7 +316,7 @@ def test_markdown_is_inert_and_holds_the_numbers(old, tmp_path) -> None:
 
 
 def test_every_column_of_the_page_has_its_heading(old) -> None:
-    table = ComparisonReporter(compare(old, old), folder=None).page().partition("<table")[2].partition("</table>")[0]
+    table = ComparisonReporter(compare(old, old)).page().partition("<table")[2].partition("</table>")[0]
     head, body = table.split("</thead>")
     assert head.count("<th") - 1 == body.partition("</tr>")[0].count("<td") + 1  # <thead>, and the row's own heading
 

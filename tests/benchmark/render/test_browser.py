@@ -119,7 +119,7 @@ def test_a_page_shows_them_as_text(results, tmp_path, server, kind: str) -> None
     else:
         gates = tmp_path / "gates.toml"
         gates.write_text("[gate.optical_flow_dis]\nmargin = 0.1\n")
-        page.write_text(ComparisonReporter(compare(*results, gates), folder=tmp_path).page(), encoding="utf-8")
+        page.write_text(ComparisonReporter(compare(*results, gates)).page(), encoding="utf-8")
     document = opened(page, server[0], tmp_path)
     assert not ran(document)
     assert "<script" not in document

@@ -19,11 +19,9 @@ from pdmd.benchmark.features.dis import Dis
 from pdmd.benchmark.judging.gates import TYPICAL
 from pdmd.benchmark.metrics.table import spec
 from pdmd.benchmark.render.comparison_report.comparison_reporter import ComparisonReporter
-from pdmd.benchmark.render.formats.embedded_media import Shown
-from pdmd.benchmark.render.result_report.featured_samples import ORDINARY, Opening, opening_scenes
+from pdmd.benchmark.render.result_report.featured_samples import ORDINARY
 from pdmd.benchmark.render.result_report.terminal import show_overview, show_result
 from pdmd.benchmark.render.verdict.words import ROW_WORDS, SAME_FILES
-from pdmd.benchmark.results.saved import read_saved
 from pdmd.benchmark.results.schema import load
 from pdmd.benchmark.samples.sample_folder import read_media
 from pdmd.benchmark.scoring.scorer import Scorer
@@ -82,25 +80,11 @@ def opening_of(page: str) -> str:
 def test_both_pages_open_with_base_and_student_side_by_side(results, tmp_path) -> None:
     sides = results / "teacher", results / "frozen"
     for page in reports(tmp_path, *sides)[0], ComparisonReporter(compare(*sides)).page():
-        failure, ordinary = opening_of(page).split("<figure>")[1:]
+        failure, ordinary = opening_of(page).split("<figure")[1:]
         assert re.findall(r'<video .*aria-label=".*?(\w+)"', failure) == ["teacher", "frozen"]
         assert says(failure, wording.GREATEST_LOSS, topic="optical flow")
         assert "clip0" not in failure  # the teacher's is frozen too
         assert ORDINARY in ordinary
-
-
-@pytest.mark.parametrize(("strip", "expected"), [("frames", ["2"]), ("", ["2", "3", "4"])])
-def test_the_opening_has_the_same_seeds_on_both_sides(results, strip, expected) -> None:
-    """A sample with a strip of frames is a clip. One image beside four would look like a collapse."""
-    seeds = {"teacher": "01234", "sound": "432"}
-    saved = {label: read_saved(results / label) for label in seeds}
-
-    def samples_of(label: str, key: str) -> list[Shown]:
-        return [Shown(seed, 64, 64, strip=strip) for seed in seeds[label]]
-
-    (scene,) = opening_scenes(saved, Opening(list(seeds), {"clip1": "Typical"}), samples_of)
-    for samples in scene.samples.values():
-        assert [sample.seed for sample in samples] == expected
 
 
 def test_a_base_without_its_clips_leaves_the_opening_to_the_student(results, tmp_path) -> None:
@@ -159,12 +143,13 @@ def test_partners_with_other_file_names_stand_side_by_side(results, tmp_path, cl
 def test_many_students_leave_the_first_screen_to_the_one_that_failed(results, tmp_path) -> None:
     sound = [shutil.copytree(results / "sound", tmp_path / name) for name in "abcde"]
     page = reports(tmp_path / "out", results / "teacher", *sound, results / "frozen")[0]
-    (tally,) = re.findall(r'class="answer"><bdi>(.*)</bdi>', page)
+    tally, answer = re.findall(r'class="answer"><bdi>(.*)</bdi>', page)
     first_three = ", ".join(f"sound ({folder})" for folder in sound[:3])
     assert tally == wording.TALLY.format(failed="frozen", passed=first_three, more=2)
     assert says(opening_of(page), wording.IN_MODEL, model="frozen")
     assert 'aria-label="frozen"' in opening_of(page)
-    assert page.index("</table>") < page.index("frozen FAILED: ")
+    assert answer.startswith("frozen FAILED: ")
+    assert page.index("What to do") < page.index('<section class="opening">')
 
 
 def test_a_single_model_has_its_counts_in_one_line(results, capsys) -> None:

@@ -1,4 +1,4 @@
-"""The pages: whole and offline, nobody's text can act up, media embedded or linked, several results on one."""
+"""The pages: whole and offline, nobody's text can act up, media embedded, several results on one."""
 
 from __future__ import annotations
 
@@ -9,7 +9,6 @@ import re
 import shutil
 from dataclasses import replace
 from pathlib import Path
-from urllib.parse import unquote
 
 import cv2
 import numpy as np
@@ -20,6 +19,7 @@ from pdmd.benchmark.commands.report import report_on
 from pdmd.benchmark.features.dis import Dis
 from pdmd.benchmark.metrics.table import spec
 from pdmd.benchmark.render.formats import charts, embedded_media, markup
+from pdmd.benchmark.render.result_report import prompt_choice
 from pdmd.benchmark.render.result_report import results_page as page
 from pdmd.benchmark.render.result_report.featured_samples import ORDINARY
 from pdmd.benchmark.results.saved import labelled, read_saved
@@ -119,22 +119,6 @@ def test_clips_play_in_the_page_beside_frames_and_flow(hostile) -> None:
     assert "file:" not in found.policy()
 
 
-def test_media_over_the_limit_are_linked(hostile, monkeypatch, tmp_path) -> None:
-    size = sum(file.stat().st_size for file in hostile.glob("*.mp4"))
-    side = {"x": read_saved(hostile)}
-    for limit, linked in ((size, False), (size - 1, True)):
-        monkeypatch.setattr(embedded_media, "EMBED_LIMIT", limit)
-        path = tmp_path / f"{linked}.html"
-        path.write_text(page.results_page(side, hostile))
-        found = checked(path)
-        clips = [a["src"] for tag, a in found.tags if tag == "video"]
-        assert all(src.startswith("data:") != linked for src in clips)
-        assert ("linked" in found.text) == linked
-    names = {file.name for file in hostile.glob("*.mp4")}
-    assert {unquote(src) for src in clips} == names
-    assert not [src for src in clips if set(src) & set("<>\"'#?&:")]
-
-
 def test_images_are_sorted_from_least_to_most_diverse(images) -> None:
     found = checked(images / "one" / "report.html")
     order = re.findall(r"\bd\d\d\b", found.text.split(wording.LEAST_DIVERSE_FIRST)[1])[:3]
@@ -144,40 +128,14 @@ def test_images_are_sorted_from_least_to_most_diverse(images) -> None:
     pictures = [a for tag, a in below_the_opening(found) if tag == "img"]
     assert len(pictures) == 3 * 8
     content = base64.b64decode(pictures[0]["src"].removeprefix("data:image/png;base64,"))
-    assert content == (images / "one" / "media" / f"{order[0]}-{pictures[0]['alt'].split()[1]}.png").read_bytes()
-
-
-def test_a_page_with_links_names_the_option_that_gives_a_page_to_send(cli, tmp_path, monkeypatch) -> None:
-    monkeypatch.setattr(embedded_media, "EMBED_LIMIT", 0)
-    for seed in range(3):
-        picture = np.random.default_rng(seed).integers(0, 256, (4, 4, 3), np.uint8).repeat(8, 0).repeat(8, 1)
-        for folder, speed in ("base", 2), ("student", 1):
-            clip = np.stack([np.roll(picture, speed * frame, axis=1) for frame in range(3)])
-            write_video(tmp_path / folder / f"{seed}.mp4", clip, 8)
-    cli("compare", "base", "student", "--out", "out")
-    cli("report", "out/base", "out/student", "--out", "out")
-    cli("history", "out", "--out", "out")
-    cli("compare", "out/base", "out/student", "--html", "out/to-send.html")
-    for name in "compare", "report", "history", "to-send":
-        text = (tmp_path / "out" / f"{name}.html").read_text("utf-8")
-        assert "<video" in text
-        assert ("../base/" in text) == ("--html" in text) == (name != "to-send"), name
-
-
-def test_large_images_that_are_linked_have_thumbnails(tmp_path) -> None:
-    write_png(tmp_path / "a.png", np.zeros((600, 900, 3), np.uint8))
-    shown = embedded_media.PageMedia(tmp_path / "pages").show(tmp_path, {"seed": "0", "file": "a.png"})
-    assert shown.link == "../a.png"
-    assert shown.picture.startswith("data:image/jpeg")
-    embedded = embedded_media.PageMedia().show(tmp_path, {"seed": "0", "file": "a.png"})
-    assert (embedded.link, embedded.width, embedded.height) == ("", 900, 600)
+    assert content == (images / "one" / "media" / f"{order[0]}-{pictures[0]['alt'].split()[-1]}.png").read_bytes()
 
 
 def test_a_file_outside_the_folder_is_not_shown(tmp_path) -> None:
     write_png(tmp_path / "a.png", np.zeros((8, 8, 3), np.uint8))
     (tmp_path / "in").mkdir()
     for file in ("../a.png", str(tmp_path / "a.png")):
-        shown = embedded_media.PageMedia().show(tmp_path / "in", {"seed": "0", "file": file})
+        shown = embedded_media.load_sample(tmp_path / "in", {"seed": "0", "file": file}, None)
         assert shown.problem
         assert not shown.picture
 
@@ -192,21 +150,10 @@ def test_what_no_browser_plays_is_converted(tmp_path) -> None:
             container.mux(stream.encode(av.VideoFrame.from_ndarray(np.full((33, 33, 3), level, np.uint8), "rgb24")))
         container.mux(stream.encode())
     assert embedded_media.playable(tmp_path / "a.mkv") == ""
-    shown = embedded_media.PageMedia().show(tmp_path, {"seed": "0", "file": "a.mkv"})
+    sample = embedded_media.load_sample(tmp_path, {"seed": "0", "file": "a.mkv"}, None)
+    (shown,) = embedded_media.PageMedia(embedded_media.MEDIA_BYTES).with_videos({"model": [sample]})["model"]
     (tmp_path / "b.mp4").write_bytes(base64.b64decode(shown.clip.removeprefix("data:video/mp4;base64,")))
     assert read_video(tmp_path / "b.mp4").frames.shape == (2, 32, 32, 3)
-    linked = embedded_media.PageMedia(tmp_path).show(tmp_path, {"seed": "0", "file": "a.mkv"})
-    assert (linked.clip, linked.link) == ("", "a.mkv")
-
-
-def test_a_page_to_send_has_small_copies_of_large_clips(tmp_path, monkeypatch) -> None:
-    write_video(tmp_path / "a.mp4", np.zeros((3, 500, 900, 3), np.uint8), 8)
-    monkeypatch.setattr(embedded_media, "EMBED_LIMIT", 1)
-    shown = embedded_media.page_media(None, [(tmp_path, "a.mp4")]).show(tmp_path, {"seed": "0", "file": "a.mp4"})
-    (tmp_path / "b.mp4").write_bytes(base64.b64decode(shown.clip.removeprefix("data:video/mp4;base64,")))
-    assert read_video(tmp_path / "b.mp4").frames.shape == (3, 240, 432, 3)
-    assert shown.link == ""
-    assert embedded_media.page_media(tmp_path, [(tmp_path, "a.mp4")]).folder
 
 
 def test_flow_is_coloured_by_direction_and_length() -> None:
@@ -224,7 +171,7 @@ def test_the_clips_worth_a_look_come_once_each() -> None:
     flow = {key: i / 10 for i, key in enumerate(keys)}
     right = dict.fromkeys(keys, 1.0) | {"100": 0.0, "101": 0.5, "102": 0.5, "103": 0.5}
     values = {"x": {"fidelity": right, "optical_flow": flow | {"still": 99.0}}}
-    groups = {g.title: g.ids for g in page.by_motion(values, {}, {"stand still": ["still"]})}
+    groups = {g.title: g.ids for g in prompt_choice.by_motion(values, {}, {"stand still": ["still"]})}
     assert next(iter(groups)) == ORDINARY
     assert groups.pop(wording.CLIPS_WITH_ARTEFACT.format(artefact="stand still")) == ["still"]
     assert groups[wording.MOST_MOTION] == ["219", "218", "217", "216"]
@@ -233,14 +180,16 @@ def test_the_clips_worth_a_look_come_once_each() -> None:
     assert groups[least_accurate] == ["100", "101", "102", "103"]
     assert all("055" <= key <= "165" for key in groups[ORDINARY])
     every = [key for ids in groups.values() for key in ids]
-    assert len(every) == len(set(every)) == 4 * page.CLIPS_PER_HEADING
+    assert len(every) == len(set(every)) == 4 * prompt_choice.CLIPS_PER_HEADING
 
 
 def test_ordinary_pairs_have_the_median_ratio_and_not_a_medium_speed() -> None:
     base = {"still": 0.0, "slow": 0.1, "a": 1.0, "b": 2.0, "c": 3.0, "d": 8.0, "e": 9.0}
     ratios = {"still": 1, "slow": 0.8, "a": 0.5, "b": 4, "c": 0.1, "d": 0.8, "e": 0.9}
     student = {key: flow * ratios[key] for key, flow in base.items()}
-    ranked = page.nearest_to_median({"base": {"optical_flow": base}, "x": {"optical_flow": student}}, "optical_flow")
+    ranked = prompt_choice.nearest_to_median(
+        {"base": {"optical_flow": base}, "x": {"optical_flow": student}}, "optical_flow"
+    )
     assert (ranked[:2], set(ranked[-2:])) == (["d", "e"], {"still", "slow"})
 
 

@@ -147,7 +147,9 @@ def test_a_model_of_other_scenes_fails_if_its_clips_decay(change, words: str) ->
     assert "drifting" in comparison.failed
     assert re.search(f"FAILED: . of 4 clips {words}", comparison.summary[0])
     assert "rollouts" in next_step(comparison)
-    assert ComparisonReporter(comparison).page().count('class="below-plot"') == 2
+    first_figure = ComparisonReporter(comparison).page().partition("<figure")[2].partition("</figure>")[0]
+    assert first_figure.startswith(' class="over-time"')
+    assert first_figure.count("<img") == 2 * 6  # a strip of frames for each model
     Path("gates.toml").write_text('allow = ["drifting"]\n[gate.sharpness]\nmargin = 0.99')
     assert "drifting" not in compared("results/base", "results/student", gates="gates.toml").failed
 
