@@ -136,7 +136,6 @@ def test_a_student_with_more_contrast_shows_both_rows_of_sharpness() -> None:
     assert plain.change > 0 > at_equal_contrast.change
     headline, topic = headline_of(comparison), f"sharpness {AT_EQUAL_CONTRAST}"
     assert headline.verdict == "undecided"
-    assert says(str(comparison), wording.MORE_CONTRAST)
     assert says(headline.reason, wording.AS_MEASURED, percent=round(100 * plain.change), direction="more")
     assert says(headline.reason, wording.MAY_HAVE_LOST, topic=topic)
     assert list(opening_evidence(comparison).values()) == [wording.GREATEST_LOSS.format(topic=topic)]

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
 
 import pdmd
 from pdmd.benchmark.artefacts.faults import FAULTS
+from pdmd.benchmark.judging import decaying_clips
 from pdmd.benchmark.judging.artefact_counts import ArtefactCount
 from pdmd.benchmark.judging.checks import FAILED, PASSED, UNDECIDED
 from pdmd.benchmark.judging.comparison import Comparison
@@ -91,3 +93,22 @@ def test_the_sample_to_look_at_has_the_counted_artefact(tmp_path) -> None:
     undecided = compared(tmp_path, "motion", SHARES[UNDECIDED], SHARES[PASSED])
     assert doubtful_prompts(undecided)[0] == ["m000"]
     assert doubtful_prompts(with_count(undecided, "garish", PASSED, ("m003", "m004")))[0] == ["m004"]
+
+
+def test_a_failed_decay_is_not_counted_again_with_other_artefacts(monkeypatch) -> None:
+    """Colour casts and cuts fail together in 3 of 5 clips, and the check of decay finds 4 of 5."""
+
+    def count(name: str, affected: int, joint: ArtefactCount | None = None) -> ArtefactCount:
+        return ArtefactCount(name, "clips", FAULTS[name].description, 5, 0, affected, (), 0.01, True, FAILED, joint)
+
+    joint = count("drifting", 3)
+    parts = count("drifting", 2, joint), count("cut", 1, joint)
+    monkeypatch.setattr(decaying_clips, "has_decay_curves", lambda _: True)
+    monkeypatch.setattr(decaying_clips, "decaying", lambda _: SimpleNamespace(excess=np.array([2, 2, 2, 2, 0])))
+    monkeypatch.setattr(decaying_clips, "count_artefacts", lambda *_: parts)
+    monkeypatch.setattr(decaying_clips, "_check_decay", lambda *_: count("drifting", 4).as_check())
+    checks = decaying_clips.check_artefacts(SimpleNamespace(student_samples=None), None)
+    assert [(check.name, check.status, check.is_repeat) for check in checks] == [
+        ("drifting", FAILED, False),
+        ("cut", FAILED, True),
+    ]
