@@ -181,7 +181,7 @@ def _shared_seeds_first(models: Mapping[str, SavedResult], prompt_id: str) -> di
         rows[label] = [row for row in entry.by_prompt.get(prompt_id, []) if row["file"] and row["frames"] != "0"]
     models_by_seed = Counter(row["seed"] for row in chain.from_iterable(rows.values()))
     for of_model in rows.values():
-        of_model.sort(key=lambda row: (-models_by_seed[row["seed"]], row["seed"]))
+        of_model.sort(key=lambda row: (-models_by_seed[row["seed"]], len(row["seed"]), row["seed"]))  # 9 before 10
     return rows
 
 
