@@ -289,7 +289,7 @@ def _find_models(
     some_model_is_derived = options.lora or any(source.student or source.alias_of or source.loras for source in sources)
     if options.with_teacher and not some_model_is_derived:
         raise UserError(
-            "--with-teacher needs a student, or a base with a LoRA; for any other model, name its teacher first: "
+            "--with-teacher needs a student, or a model with a LoRA; for any other model, name its teacher first: "
             "--model TEACHER --model FAST"
         )
     return sources

@@ -43,7 +43,7 @@ def as_lora(source: ModelSource) -> Export:
     for index, change in zip(base_indices, changes, strict=True):
         teacher.merged[index] = replace(change, factors={})
     if obstacle := obstacle_in_diffusers(teacher, student, base_indices):
-        warn(f"diffusers cannot use these files, because {obstacle}; --format diffusers merges them into the base")
+        warn(f"diffusers cannot use these files, because {obstacle}; --format diffusers merges them into the model")
     if teacher.in_lightx2v and not one_expert_each(teacher, base_indices):
         warn(f"{NO_LIGHTX2V}; the model card names the programs that can")
 

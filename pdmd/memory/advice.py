@@ -222,7 +222,7 @@ def published_student_advice(config: Config) -> str | None:
     student = student_of(HUB_IDS.get(config.teacher, config.teacher))
     if not student or config.teacher_lora or config.start_from:
         return None
-    advice = f"Before you pay for a run, try this base's free student: {student.as_options}"
+    advice = f"Before you pay for a run, try this model's free student: {student.as_options}"
     return f"{advice} (in its makers' program: {student.obstacle})" if student.obstacle else advice
 
 

@@ -310,7 +310,7 @@ def _warn_of_base_schedule(source: ModelSource, record: SamplingRecord) -> None:
         advice = "--shift or --timesteps"
     if not states_spacing:
         lora = short_name((few_step_names or source.loras)[0])
-        warn(f"{lora} seems to be a few-step LoRA, but gets the timesteps of its base; give its own {advice}")
+        warn(f"{lora} seems to be a few-step LoRA, but gets the teacher's timesteps; give the LoRA's {advice}")
 
 
 def _as_trained(grid: Sequence[float], origin: str) -> Layer:

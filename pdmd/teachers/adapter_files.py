@@ -143,7 +143,7 @@ def _read_config(file: Path, metadata: Mapping[str, str]) -> dict[str, Any]:
     config = parse_json(beside.read_bytes()) if beside else json.loads(metadata.get(DIFFUSERS_CONFIG, "{}"))
     for name, value in config.items():
         if name.endswith("init_lora_weights") and CHANGES_BASE.match(str(value)):
-            raise ValueError(f"it fits only the base that {value} has changed, until PEFT converts it to a plain LoRA")
+            raise ValueError(f"it fits only the model that {value} has changed, until PEFT converts it to a plain LoRA")
     return {re.sub(r"^(transformer|unet)\.", "", name): value for name, value in config.items()}
 
 

@@ -98,8 +98,11 @@ def _remedies_by_diagnosis(student: Result, training: Training) -> dict[str, dic
     how_to_set_fits = " (--set fits=N)" if method else ", if it has a critic"
     use_sgts = "use --method sgts" if method else "use --method sgts if you used another"
     # On images, Phased DMD kept more diversity than SGTS only with that weight (reports/paper/diversity-of-images.md).
+    # On clips it led with either weight, because SGTS had lost the fast clips (reports/paper/diversity.md).
     its_lead = "kept more diverse images in our study only with weight=paper"
+    has_clips = student.generation.get("media", {}).get("frames") != 1
     is_paper_sgts = method == "sgts" and training.has_paper_weight
+    is_other_sgts = method == "sgts" and not training.has_paper_weight
     return {
         STILL: {
             f"take the earlier student {training.best_student}": is_plain_sgts and training.best_student is not None,
@@ -113,9 +116,10 @@ def _remedies_by_diagnosis(student: Result, training: Training) -> dict[str, dic
         },
         ALIKE: {
             "use --method phased in place of sgts, which lost more diversity with weight=paper": is_paper_sgts,
+            "if it has lost motion too, use --method phased in place of sgts": is_other_sgts and has_clips,
             f"train with a lower guidance{than_now}": may_be_guided,
             "give it several steps, with --method phased": has_one_step,
-            f"try --method phased in place of sgts, although it {its_lead}": method == "sgts" and not is_paper_sgts,
+            f"try --method phased in place of sgts, although it {its_lead}": is_other_sgts and not has_clips,
             f"if you used sgts, try --method phased, which {its_lead}": method is None,
         },
         OFF_PROMPT: {
