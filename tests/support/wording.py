@@ -87,7 +87,7 @@ LOOK_AT = "look at {prompt}"
 LOOK_AT_WORST = "look at the samples whose {metric} changed most for the worse: {prompt}"
 MORE_PROMPTS = "compare more prompts (roughly {count})"
 WHOLE_SUITE = "leave out --limit to measure all {count} of the suite"
-OUT_OF_REACH = "No affordable number"
+OUT_OF_REACH = "judge the samples by eye"
 TOTAL_TIME = "about {time}"
 TEACHER_TIME = "add --with-teacher: its samples take about {seconds} s."
 

@@ -75,8 +75,12 @@ def is_out_of_reach(comparison: Comparison) -> bool:
 
 def needs_too_many_prompts(comparison: Comparison, in_suite: int) -> bool:
     """Return whether a verdict would take more prompts than anybody is advised to write. The suite has `in_suite`."""
-    realistic = max(in_suite, MAX_OWN_PROMPTS, 2 * _prompt_count(comparison))
-    return comparison.has_prompts and comparison.prompts_needed > realistic
+    return comparison.has_prompts and comparison.prompts_needed > realistic_prompts(comparison, in_suite)
+
+
+def realistic_prompts(comparison: Comparison, in_suite: int) -> int:
+    """Return the largest number of prompts that pdmd advises. The suite has `in_suite`."""
+    return max(in_suite, MAX_OWN_PROMPTS, 2 * _prompt_count(comparison))
 
 
 def _prompt_count(comparison: Comparison) -> int:

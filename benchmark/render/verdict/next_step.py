@@ -33,11 +33,14 @@ from .more_seeds import (
     is_out_of_reach,
     needs_too_many_prompts,
     next_seeds,
+    realistic_prompts,
     time_for,
 )
 from .remedies import remedy
 from .sampler_notes import has_other_noise
 from .words import check_title, more_prompts, number_needed
+
+JUDGE_BY_EYE = "so judge the samples by eye"
 
 
 def next_step(comparison: Comparison, command: str = "", max_remedies: int | None = None) -> str:
@@ -180,8 +183,11 @@ def _advice_on_more_samples(comparison: Comparison, command: str) -> str:
     in_suite = shipped.count if shipped else 0
     needs_too_many = needs_too_many_prompts(comparison, in_suite)
     has_prompts_left = shipped is not None and shipped.was_limited  # the rest of the suite is still worth measuring
-    if is_out_of_reach(comparison) or (needs_too_many and not has_prompts_left):
-        return "no affordable number of samples is likely to decide it, so judge the samples by eye"
+    if is_out_of_reach(comparison):
+        return f"no affordable number of samples is likely to decide it, {JUDGE_BY_EYE}"
+    if needs_too_many and not has_prompts_left:
+        most = realistic_prompts(comparison, in_suite)
+        return f"a verdict would probably take more than {most} prompts, {JUDGE_BY_EYE}"
     if not comparison.has_prompts:
         return f"{more_prompts(comparison)} (a larger --limit in the benchmark of both models)"
     results = comparison.results
