@@ -163,7 +163,8 @@ def test_a_blurred_baseline_does_not_keep_as_much_and_its_motion_is_no_merit(tmp
     assert [row.verdict for row in overview.rows] == ["base", "passed", "FAILED", "passed"]
     assert says(overview.notes[-1], wording.NO_BASELINE_AS_GOOD, model="student")
     assert "120 %*" in "".join(screen(overview))
-    assert "*" not in "".join(screen(overview, 36))  # the footnote goes with its column
+    assert "120 %*" in "".join(screen(overview, 36))  # the answer to the suite's question is the last column to go
+    assert "*" not in "".join(screen(overview, 20))  # the footnote goes with its column
 
 
 def test_a_narrow_table_keeps_the_share_of_the_motion_longer_than_the_prompt_accuracy(tmp_path) -> None:
