@@ -19,7 +19,7 @@ from typing import Any
 from ..artefacts.same_sample import Damage
 from ..judging.checks import FAILED, NOT_MEASURED, Check, word
 from ..metrics.quality.to_base import LPIPS_TO_BASE, PAIR_METRICS
-from ..render.formats.embedded_media import picture_uri
+from ..render.formats.embedded_media import MEDIA_BYTES, picture_uri
 from ..render.formats.findings import Findings
 from ..render.formats.reporter import Medium, Reporter
 from ..render.formats.time_plot import time_plot
@@ -30,7 +30,7 @@ from .result import SameSeedComparison
 SCHEMA_VERSION = 1
 SUITE = "same-seed"
 #: The terminal and Markdown list the worst LISTED_PAIRS pairs. The page lists all pairs, and has pictures of the worst
-#: SHOWN_PAIRS.
+#: SHOWN_PAIRS, or of fewer if they exceed MEDIA_BYTES.
 LISTED_PAIRS, SHOWN_PAIRS = 10, 12
 #: The plot of a clip's difference spans at least this many grey levels, so that a small difference also looks small.
 MIN_PLOTTED = 10
@@ -124,9 +124,13 @@ class SameSeedReporter(Reporter[SameSeedComparison]):
         time, which is None for an image. The pictures are data URIs, so that the page needs no other files.
         """
         exhibits = []
+        room = MEDIA_BYTES
         readable = [(check, pair) for check, pair in self.comparison.with_evidence(CheckedPair) if pair.distances]
         for check, checked in readable[:SHOWN_PAIRS]:
             pictures = dict(zip(CAPTIONS, map(picture_uri, pictures_of(checked)), strict=True))
+            room -= sum(map(len, pictures.values()))
+            if room < 0 and exhibits:  # the worst pair is always shown
+                break
             curves = {"": (range(len(checked.distances)), checked.distances)}
             plot = time_plot(curves, MIN_PLOTTED, checked.worst_frame) if len(checked.distances) > 1 else None
             exhibits.append((check, checked, pictures, plot))

@@ -316,3 +316,13 @@ def test_the_manual_s_example_runs_without_torch() -> None:
     for change, expected in (unchanged, "1 passed"), (swapped, "AssertionError: damaged: wrong colours"):
         np.save("frames.npy", changed(0, change))
         assert expected in subprocess.run([sys.executable, "-c", run], capture_output=True, text=True).stdout
+
+
+def test_a_page_shows_fewer_pairs_if_their_pictures_would_make_it_too_large(cli, monkeypatch) -> None:
+    """Twelve pairs of noisy frames at 720p would take over 20 MB."""
+    monkeypatch.setattr("pdmd.benchmark.same_seed.formats.MEDIA_BYTES", 1)
+    for number in range(3):
+        write_video(Path("reference", f"{number}.mp4"), film(number), 8)
+        write_video(Path("new", f"{number}.mp4"), film(number) // 2, 8)
+    assert cli("compare", "reference", "new", "--same-seed") == 1
+    assert {page.read_text().count("<img") for page in Path("bench").rglob("*.html")} == {3}
