@@ -135,8 +135,10 @@ def show_overview(
         """Lay out the output with the remarks and notes that are left, after `dropped` of them were removed."""
         parts = _verdicts(overview, verdict_remarks)
         parts += [*_with_caption(table, overview), *notes, *map(with_commands, advice)]
-        if line := _report_line(report, table.dropped_columns, dropped):
-            parts.append(Text(line, no_wrap=True, overflow="ignore"))
+        if more := _more_in_report(table.dropped_columns, dropped):
+            parts.append(Text(more, "dim"))
+        if report:  # otherwise the caller prints the paths
+            parts.append(Text(_report_line(report), no_wrap=True, overflow="ignore"))
         return Group(*parts)
 
     dropped = 0
@@ -161,16 +163,17 @@ def _verdicts(overview: Overview, remarks: Sequence[Sequence[str]]) -> list[Rend
     return parts
 
 
-def _report_line(report: Path | None, dropped_columns: int, dropped_remarks: int) -> str:
-    """Return the line that names the `report`, and says what it has that was dropped from the screen. It may be ""."""
+def _more_in_report(dropped_columns: int, dropped_remarks: int) -> str:
+    """Return a sentence on what was dropped from the screen, or "" if nothing was."""
     dropped = {"more columns": dropped_columns, "more remarks": dropped_remarks}
     more = " and ".join(counted(count, noun) for noun, count in dropped.items() if count)
-    if report is None:  # the caller prints the paths
-        return f"The report has {more}." if more else ""
-    line = f"report: {visible(report)} and report.md" + (f", with {more}" if more else "")
-    if tables := tables_in_words(report.parent):
-        line += f"\ntable: {tables}" if more else f"; {tables}"  # all of it would not fit into 80 columns
-    return line
+    return f"The report has {more} than this screen." if more else ""
+
+
+def _report_line(report: Path) -> str:
+    """Return the last line, which names the `report` and the files beside it."""
+    tables = tables_in_words(report.parent)
+    return f"report: {visible(report)} and report.md" + (f", with {tables}" if tables else "")
 
 
 def _height(screen: Group, console: Console) -> int:

@@ -147,7 +147,9 @@ def test_one_student_fits_on_a_screen_and_what_is_left_out_is_counted(results, t
     assert wording.OTHER_REMEDY in remedy("optical_flow_dis", overview.rows[1].saved.result)
     assert wording.OTHER_REMEDY not in text
     left_out = len(remarks) + len(overview.remarks) + 1 - text.count("\n- ")  # 1 is the note on its time
-    assert text.endswith(wording.MORE_REMARKS.format(count=left_out) + "\n")
+    *_, more, report = text.splitlines()
+    assert says(more, wording.MORE_REMARKS, count=left_out)
+    assert report.startswith(f"report: {Path('bench/report.html')}")
 
 
 def test_a_narrow_terminal_drops_columns_and_keeps_names_on_one_line_but_cuts_no_value(results) -> None:
