@@ -188,6 +188,8 @@ def _extreme_clips(
 
     These are the clips on which the models' flow differs most, the worst clips by each metric of quality, and the clips
     with the most and the least motion. The last two leave out the prompts `with_artefacts`.
+
+    A heading only gets prompts of which it is true. For example, if all clips are equally accurate, none is the lowest.
     """
     candidates: list[tuple[str, Sequence[str]]] = []
     flow = mean_over_models(by_label, flow_metric) if flow_metric else {}
@@ -195,15 +197,25 @@ def _extreme_clips(
         spread = {}
         for prompt_id in flow:
             spread[prompt_id] = np.ptp([by_metric[flow_metric][prompt_id] for by_metric in by_label.values()])
-        candidates.append(("Where the models differ most", sorted(flow, key=lambda prompt_id: -spread[prompt_id])))
+        candidates.append(("Where the models differ most", _highest(spread)))
     for name in names:
         meaning = spec(name).when_low  # what a low value says about a sample; only metrics of quality have it
         scores = mean_over_models(by_label, name) if meaning else {}
         if scores:
-            candidates.append((f"Lowest {title(name)}: {meaning}", sorted(scores, key=scores.__getitem__)))
-    without_artefacts = [prompt_id for prompt_id in flow if prompt_id not in with_artefacts]
-    fastest_first = sorted(without_artefacts, key=lambda prompt_id: -flow[prompt_id])
-    return [*candidates, ("Most motion", fastest_first), ("Least motion", fastest_first[::-1])]
+            candidates.append((f"Lowest {title(name)} (low if {meaning})", _lowest(scores)))
+    sound_flow = {prompt_id: value for prompt_id, value in flow.items() if prompt_id not in with_artefacts}
+    return [*candidates, ("Most motion", _highest(sound_flow)), ("Least motion", _lowest(sound_flow))]
+
+
+def _lowest(values: Mapping[str, float]) -> list[str]:
+    """Return the ids of the lower half of the values, the lowest first. Values that equal the highest are left out."""
+    ranked = sorted(values, key=values.__getitem__)
+    return [prompt_id for prompt_id in ranked[: len(ranked) // 2] if values[prompt_id] < values[ranked[-1]]]
+
+
+def _highest(values: Mapping[str, float]) -> list[str]:
+    """Return the ids of the upper half of the values, the highest first. Values that equal the lowest are left out."""
+    return _lowest({prompt_id: -value for prompt_id, value in values.items()})
 
 
 def each_once(

@@ -183,6 +183,16 @@ def test_the_clips_worth_a_look_come_once_each() -> None:
     assert len(every) == len(set(every)) == 4 * prompt_choice.CLIPS_PER_HEADING
 
 
+@pytest.mark.parametrize("wrong", [[], ["007"]])
+def test_a_clip_that_is_right_is_never_shown_among_the_least_accurate(wrong: list[str]) -> None:
+    flow = {f"{i:03}": i / 10 for i in range(40)}
+    model = {"fidelity": dict.fromkeys(flow, 1.0) | dict.fromkeys(wrong, 0.5), "optical_flow": flow}
+    groups = {group.title: group.ids for group in prompt_choice.by_motion({"base": model, "x": model}, {}, {})}
+    least_accurate = wording.LOWEST.format(metric="prompt accuracy", meaning=spec("fidelity").when_low)
+    assert groups.pop(least_accurate, []) == wrong
+    assert list(groups) == [ORDINARY, wording.MOST_MOTION, wording.LEAST_MOTION]  # and the models differ nowhere
+
+
 def test_ordinary_pairs_have_the_median_ratio_and_not_a_medium_speed() -> None:
     base = {"still": 0.0, "slow": 0.1, "a": 1.0, "b": 2.0, "c": 3.0, "d": 8.0, "e": 9.0}
     ratios = {"still": 1, "slow": 0.8, "a": 0.5, "b": 4, "c": 0.1, "d": 0.8, "e": 0.9}
