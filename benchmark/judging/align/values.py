@@ -128,7 +128,7 @@ def _notes_on_odd_files(results: AlignedResults) -> Iterator[str]:
             yield f"{len(left_out)} of the {side}'s files are left out as grids or copies: {listed(left_out)}"
         black = [row["file"] for row in saved.items if is_black_image(row)]
         if black:
-            yield f"{len(black)} of the {side}'s images are black: {listed(black)}"
+            yield f"{len(black)} of the {side}'s images {'is' if len(black) == 1 else 'are'} black: {listed(black)}"
 
 
 def _notes_on_left_out_values(all_values: Sequence[PairedValues]) -> Iterator[str]:

@@ -25,9 +25,9 @@ from markupsafe import Markup
 
 from pdmd.errors import visible
 
-from ...artefacts.faults import DRIFTING, MISSING, MOTION_ARTEFACTS
+from ...artefacts.faults import MISSING, MOTION_ARTEFACTS
 from ...judging.artefact_counts import ArtefactCount
-from ...judging.checks import FAILED, UNDECIDED, word
+from ...judging.checks import UNDECIDED, Check, word
 from ...judging.comparison import Change, Comparison
 from ...judging.paired_tests import Ratio
 from ...metrics.table import TOPICS, title
@@ -38,7 +38,7 @@ from ..result_report.featured_samples import choose_opening
 from ..result_report.gallery import gallery
 from ..result_report.prompt_choice import PromptGroup, each_once, first_samples, ordinary_prompts
 from ..verdict import tables, words
-from ..verdict.causes import doubtful_prompts, open_checks, ranked_failures
+from ..verdict.causes import doubtful_prompts, greatest_loss, open_checks, ranked_failures
 from .artefact_table import artefact_table
 from .decay_plot import decay_plot
 
@@ -112,37 +112,31 @@ def opening_evidence(comparison: Comparison) -> dict[str, str]:
 
     Returns {prompt id: reason}, with a reason such as "Clips that stand still", or {} if no sample shows the finding.
 
-    An undecided verdict shows a prompt that leaves it in doubt. A failure shows the first of these that exists:
-
-    1. Decay, if it is the most important failure.
-    2. A failed artefact that only the student has.
-    3. The greatest loss in a failed metric.
-    4. A failed artefact that the base has too. It comes last, since both samples of the pair may show it.
+    An undecided verdict shows a prompt that leaves it in doubt. A failure shows the cause that its headline names. If
+    no sample can show that cause, as with missing samples or speed, the next failure is shown.
     """
     if comparison.verdict == UNDECIDED:
         prompts, reason = doubtful_prompts(comparison)
         return {prompts[0]: reason[0].upper() + reason[1:]} if prompts else {}
     if not comparison.has_prompts:
         return {}
-    for check in ranked_failures(comparison)[:1]:
-        if check.name == DRIFTING and isinstance(check.evidence, ArtefactCount) and check.evidence.prompts:
-            return {check.evidence.prompts[0]: f"Clips that {check.evidence.says}"}
-    greatest_loss = _greatest_failed_loss(comparison)
-    for count in sorted(comparison.faults, key=lambda count: count.base):  # artefacts that the base lacks come first
-        base_has_it_too = count.base > 0
-        if base_has_it_too and greatest_loss:
-            break
-        if count.status == FAILED and count.name != MISSING and count.prompts:  # a missing sample cannot be shown
-            return {count.prompts[0]: f"{count.what.capitalize()} that {count.says}"}
-    return greatest_loss
-
-
-def _greatest_failed_loss(comparison: Comparison) -> dict[str, str]:
-    """Return {prompt id: reason} for the greatest loss in the most important failed metric, or else {}."""
-    with_loss = {change.metric: change for change in comparison.changes if _has_loss(change)}
     for check in ranked_failures(comparison):
-        if check.name in with_loss and check.name in comparison.failed:
-            return {with_loss[check.name].prompts[0].id: f"Greatest loss of {title(check.name)}"}
+        if evidence := _evidence_of_failure(check, comparison):
+            return evidence
+    return {}
+
+
+def _evidence_of_failure(check: Check, comparison: Comparison) -> dict[str, str]:
+    """Return {prompt id: reason} for the prompt that best shows a failed check, or {} if no prompt shows it."""
+    count = check.evidence
+    if isinstance(count, ArtefactCount):
+        if count.name == MISSING or not count.prompts:
+            return {}
+        return {count.prompts[0]: f"{count.what.capitalize()} that {count.says}"}
+    for change in comparison.changes:
+        if change.metric == check.name and (worst := greatest_loss(change, comparison)):
+            is_lower_better = spec_in(comparison.results.student.result, change.metric).direction == "lower"
+            return {worst: f"Greatest {'rise' if is_lower_better else 'loss'} of {title(change.metric)}"}
     return {}
 
 
@@ -169,7 +163,7 @@ def prompts_to_show(comparison: Comparison) -> list[PromptGroup]:
         meaning = spec_in(comparison.results.student.result, change.metric).when_low
         losses = tuple(prompt.id for prompt in change.prompts if prompt.loss > 0)
         gains = tuple(prompt.id for prompt in reversed(change.prompts) if prompt.loss < 0)
-        groups.append((change.metric, f"Greatest losses: {name}" + (f" ({meaning})" if meaning else ""), losses))
+        groups.append((change.metric, f"Greatest losses: {name}" + (f" (low if {meaning})" if meaning else ""), losses))
         groups.append((change.metric, f"Greatest {_gains_or_rises(change, comparison)}: {name}", gains))
     groups.sort(key=lambda group: group[0] not in comparison.failed)
     return each_once([(heading, prompts) for _, heading, prompts in groups], SHOWN_PROMPTS)

@@ -145,11 +145,18 @@ def doubtful_prompts(comparison: Comparison) -> tuple[list[str], str]:
         worst = max(artefact.prompts, key=lambda prompt: losses.get(prompt, -math.inf))
         if losses.get(worst, 0) > 0 or artefact.student >= HEADLINE_RISE * artefact.of:
             return [worst], f"{comparison.results.what} that {artefact.says}"
-    worst = max(losses, key=lambda prompt: losses[prompt], default="")
-    if not worst or losses[worst] <= 0:
+    worst = greatest_loss(estimate.change, comparison)
+    if not worst:
         return [], ""
     qualifier = f" {AT_EQUAL_CONTRAST}" if estimate.change.judged.name == AT_EQUAL_CONTRAST else ""
     return [worst], f"greatest loss of {estimate.topic}{qualifier}"
+
+
+def greatest_loss(change: Change, comparison: Comparison) -> str:
+    """Return the id of the prompt that has lost most in a metric, as its gate judges it, or "" if none has lost."""
+    losses = _losses_by_prompt(change, comparison)
+    worst = max(losses, key=lambda prompt: losses[prompt], default="")
+    return worst if worst and losses[worst] > 0 else ""
 
 
 def _most_gained_artefact(comparison: Comparison) -> ArtefactCount | None:

@@ -315,7 +315,9 @@ def _undecided_with_count(
         if answer.has_figure:  # the count comes last, so "them" refers to its samples
             endings.insert(0, f", so look at them{endings[0]}")
     reason = _fullest(*(f": {answer.before(counted_artefact)}{ending}" for ending in endings))
-    return Headline(UNDECIDED, reason, [*remarks, *_also_undecided(estimates)])
+    in_answer = [estimate for estimate in estimates if estimate.words in answer.words]
+    others = [estimate for estimate in estimates if estimate.words not in answer.words]
+    return Headline(UNDECIDED, reason, [*remarks, *_also_undecided(others, in_headline=in_answer)])
 
 
 def _without_estimate(checks: Sequence[Check], comparison: Comparison) -> str:
