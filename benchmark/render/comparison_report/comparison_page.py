@@ -25,7 +25,7 @@ from markupsafe import Markup
 
 from pdmd.errors import visible
 
-from ...artefacts.faults import MISSING, MOTION_ARTEFACTS
+from ...artefacts.faults import MISSING, MOTION_ARTEFACTS, find_artefacts
 from ...judging.artefact_counts import ArtefactCount
 from ...judging.checks import UNDECIDED, Check, word
 from ...judging.comparison import Change, Comparison
@@ -132,12 +132,22 @@ def _evidence_of_failure(check: Check, comparison: Comparison) -> dict[str, str]
     if isinstance(count, ArtefactCount):
         if count.name == MISSING or not count.prompts:
             return {}
-        return {count.prompts[0]: f"{count.what.capitalize()} that {count.says}"}
+        return {_gained_in(count, comparison): f"{count.what.capitalize()} that {count.says}"}
     for change in comparison.changes:
         if change.metric == check.name and (worst := greatest_loss(change, comparison)):
             is_lower_better = spec_in(comparison.results.student.result, change.metric).direction == "lower"
             return {worst: f"Greatest {'rise' if is_lower_better else 'loss'} of {title(change.metric)}"}
     return {}
+
+
+def _gained_in(count: ArtefactCount, comparison: Comparison) -> str:
+    """Return the id of a prompt with the artefact. If possible, the base does not have it there."""
+    if not count.base:
+        return count.prompts[0]
+    base, _ = comparison.results.samples
+    has_artefact = find_artefacts(base, student=False).get(count.name)
+    in_base = set() if has_artefact is None else set(base.prompts[has_artefact].tolist())
+    return next((prompt for prompt in count.prompts if prompt not in in_base), count.prompts[0])
 
 
 def _has_loss(change: Change) -> bool:

@@ -82,7 +82,7 @@ def test_both_pages_open_with_base_and_student_side_by_side(results, tmp_path) -
     for page in reports(tmp_path, *sides)[0], ComparisonReporter(compare(*sides)).page():
         failure, ordinary = opening_of(page).split("<figure")[1:]
         assert re.findall(r'<video .*aria-label=".*?(\w+)"', failure) == ["teacher", "frozen"]
-        assert says(failure, wording.GREATEST_LOSS, topic="optical flow")
+        assert says(failure, wording.CLIPS_WITH_ARTEFACT, artefact="stand still")  # as the headline says
         assert "clip0" not in failure  # the teacher's is frozen too
         assert ORDINARY in ordinary
 
