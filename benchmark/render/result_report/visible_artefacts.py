@@ -255,6 +255,8 @@ def _unpaired_counts(saved: SavedResult) -> dict[str, ModelCount]:
             continue
         if name in saved.inapplicable_artefacts or is_read_exactly(name, saved):
             continue
+        if name == "blocky" and saved.result.metric("fidelity") is not None:
+            continue  # a toy domain's regular textures, such as the asphalt of `sprites`, pass for a grid
         affected = list(compress(rows, has_artefact))
         prompts = [row["id"] for row in affected]
         files = [row["file"] for row in affected]

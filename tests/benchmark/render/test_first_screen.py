@@ -6,6 +6,7 @@ import io
 import json
 import re
 import shutil
+from dataclasses import replace
 from pathlib import Path
 
 import numpy as np
@@ -21,7 +22,9 @@ from pdmd.benchmark.metrics.table import spec
 from pdmd.benchmark.render.comparison_report.comparison_reporter import ComparisonReporter
 from pdmd.benchmark.render.result_report.featured_samples import ORDINARY
 from pdmd.benchmark.render.result_report.terminal import show_overview, show_result
+from pdmd.benchmark.render.result_report.visible_artefacts import unpaired_table
 from pdmd.benchmark.render.verdict.words import ROW_WORDS, SAME_FILES
+from pdmd.benchmark.results.saved import read_saved
 from pdmd.benchmark.results.schema import load
 from pdmd.benchmark.samples.sample_folder import read_media
 from pdmd.benchmark.scoring.scorer import Scorer
@@ -183,3 +186,13 @@ def test_an_answer_about_the_typical_prompt_has_its_column(tmp_path) -> None:
     stated = says(answer.headline, wording.KEEPS_ONLY, topic=f"motion {ROW_WORDS[TYPICAL]}")
     assert f"{stated['percent']} %" == overview.rows[1].kept["typical motion"].percent
     assert wording.SHARE_COLUMN.format(topic="typical motion") in overview.head
+
+
+def test_the_textures_of_a_toy_domain_are_not_suspected_to_be_blocks(results) -> None:
+    """The asphalt of `sprites` is a regular pattern. Only a toy domain has the metric `fidelity`."""
+    saved = read_saved(results / "sound")
+    patterned = replace(saved, items=[{**row, "grid": "3"} for row in saved.items])
+    assert FAULTS["blocky"].description in unpaired_table({"x": patterned}).artefacts
+    metrics = [*saved.result.metrics, replace(saved.result.metrics[0], name="fidelity")]
+    toy = replace(patterned, result=replace(saved.result, metrics=metrics))
+    assert FAULTS["blocky"].description not in unpaired_table({"x": toy}).artefacts
