@@ -79,7 +79,7 @@ class AlignedResults:
         for side, rows, compared in zip(("base", "student"), self.rows, self.in_both(*self.rows), strict=True):
             unpaired = [prompt for prompt, _ in rows.keys() - compared.keys() if prompt in shared_prompts]
             if unpaired:
-                phrases.append(f"{len(unpaired)} samples of the {side}")
+                phrases.append(f"{len(unpaired)} {'sample' if len(unpaired) == 1 else 'samples'} of the {side}")
         return phrases
 
     @property

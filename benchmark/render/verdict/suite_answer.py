@@ -136,6 +136,10 @@ def _may_be_inflated(change: Change, share: float | None, comparison: Comparison
     counts = {check.name for check, _ in comparison.with_evidence(ArtefactCount) if check.blocks_pass}
     if not counts.isdisjoint(MIMICKING_ARTEFACTS):
         return True
+    # The flow has two rows. If artefacts have raised either, the other cannot be trusted.
+    shares = [estimated_share(change.by_row(row.name)) or 0.0 for row in change.rows]
+    if comparison.fails_on_quality and share is not None and max(shares, default=0.0) > GAIN:
+        return True
     _, most_loss = change.losses
     has_risen = most_loss < 0 if share is None else share > GAIN
     return has_risen and (comparison.fails_on_quality or INFLATED in counts)

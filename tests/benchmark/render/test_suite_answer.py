@@ -129,3 +129,12 @@ def test_no_remark_repeats_a_loss_that_the_headline_states(tmp_path) -> None:
     headline = headline_of(with_count(slower, "garish", UNDECIDED, ("m003", "m004")))
     assert percents_kept(headline.reason, "motion")
     assert not [remark for remark in headline.remarks if percents_kept(remark.text, "motion")]
+
+
+def test_a_blurred_model_is_not_credited_with_its_mean_motion_if_its_typical_motion_is_inflated(tmp_path) -> None:
+    """The headline said that 90 % of the motion was kept, above a table in which 129 % was marked as an artefact."""
+    flow = np.resize([0.5, 0.5, 0.5, 10.0], N)
+    base = write(tmp_path / "base", {"optical_flow_dis": flow, "sharpness": np.full(N, 100.0)})
+    blurred = {"optical_flow_dis": np.where(flow < 1, 1.0, 8.5), "sharpness": 30 + SIGNS}
+    reason = headline_of(pdmd.compare(base, write(tmp_path / "student", blurred))).reason
+    assert says(reason, wording.MAY_BE_INFLATED, topic="motion")
