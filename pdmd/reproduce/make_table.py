@@ -120,8 +120,10 @@ def _write_sweep_page(options: ReproduceOptions, lines: Sequence[list[str]], div
     seed = SWEEP_SEED
     text = f"""# Learning rates
 
-Each method gets the learning rate with the smallest `{FRECHET}`, the distance of its clips from the teacher's.
-The critic's learning rate is twice the student's.
+Which learning rate does each method get in the studies on the toy `sprites`? It gets the rate that is marked "chosen"
+below, which gave the smallest `{FRECHET}`, the distance of the student's clips from the teacher's. `fidelity` is
+prompt accuracy, and the last two metrics measure diversity. The critic, which learns what the student's samples look
+like, trains at twice the student's learning rate.
 
 {table}
 

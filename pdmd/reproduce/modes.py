@@ -113,7 +113,12 @@ Results = Mapping[str, Sequence[Modes]]
 PAIRS = {title: pairs_of(claims, ROWS) for title, claims in CLAIMS.items()}
 OTHER_MIXTURE_ROWS = ("sgts", "sgts, both", "phased, both", "stepwise")  # also trained on the other mixtures
 PLOTTED = (BASE, "dmd", "sgts", "phased", "stepwise", "sgts, 4 x", "phased, 4 x", "stepwise, 4 x")
-NOTE = f"""This page shows the tests of the paper's claims, and [modes.csv](modes.csv) has the others.
+NOTE = f"""Does a student draw each kind of sample as often as its teacher does? Here the kinds are the modes, or
+clusters, of a Gaussian mixture. In the results that come with pdmd, Phased DMD keeps the modes' weights better than
+SGTS (stochastic gradient truncation) under the paper's settings. SGTS catches up with two changes, which the rows
+"both" have. [How distillation works](../../docs/method.md) explains the methods.
+
+This page shows the tests of the paper's claims, and [modes.csv](modes.csv) has the others.
 
 The teacher is a Gaussian mixture in the plane, so its score is exact. The students are small MLPs.
 TV is the total variation between the modes' shares of the samples and the modes' weights: 0 if they agree, and at

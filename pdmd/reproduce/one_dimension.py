@@ -171,7 +171,12 @@ def write_page(
     path: Path, rows: Sequence[Sequence[str]], seeds: Sequence[int], judged: Sequence[Ordering], made_by: str
 ) -> Path:
     """Write the page with the verdicts and the `rows` of distances. Returns its path."""
-    note = f"""This is Figure 2 of Phased DMD (arXiv 2510.27684). The data are {{-1, 0, 1, 2}} in equal parts,
+    note = f"""Can the critic learn from samples that are still noisy? The critic is the network that learns what the
+student's samples look like, and an early phase of Phased DMD gives it only samples x_s at the noise level s. The paper
+derives an exact training target for that case, and says that the naive target, which treats x_s as clean, is biased.
+The results that come with pdmd confirm this.
+
+This is Figure 2 of Phased DMD (arXiv 2510.27684). The data are {{-1, 0, 1, 2}} in equal parts,
 and s = {S}. The naive target should end further from the exact flow than the exact target does, and further than the
 network trained on x0 (`full`)."""
     text = f"""{grid(("the critic's target", "from the exact flow", "from the network trained on x0"), rows)}

@@ -166,12 +166,14 @@ def learning_rates_text(results: Sequence[PartResult], options: ReproduceOptions
 def publish(path: Path, title: str, note: str, sections: Sequence[Section], made_by: str) -> Path:
     """Write a table's page and CSV file, and update its row in README.md. Returns the page's path.
 
-    The page opens with the verdict, followed by the `note`. `made_by` names the command and the commit.
+    The page opens with the first paragraph of the `note`, which states the question. The verdict and the rest of the
+    note follow. `made_by` names the command and the commit.
     """
     csv_path = path.with_suffix(".csv")
     orderings = [ordering for page_section in sections for ordering in page_section.orderings]
     links = f"[Legend](README.md#how-to-read-the-pages), [all tests]({csv_path.name})."
-    blocks = [f"# {title}", verdict_text(orderings), note]
+    question, *details = note.split("\n\n")
+    blocks = [f"# {title}", question, verdict_text(orderings), *details]
     blocks += [page_section.markdown() for page_section in sections if not page_section.csv_only]
     write_output(path, "\n\n".join([*blocks, f"{made_by} {links}"]) + "\n")
     write_output(csv_path, tests_csv(sections), kind="")
@@ -188,7 +190,7 @@ def count_verdicts(orderings: Sequence[Ordering]) -> tuple[int, int, int, int]:
 
 
 def verdict_text(orderings: Sequence[Ordering]) -> str:
-    """Return the first sentence of a page, which counts its verdicts."""
+    """Return the sentence that counts a page's verdicts."""
     held, reversed_, undecided, unequal = count_verdicts(orderings)
     counts = {"in favour (bold)": held, "against (struck through)": reversed_, "undecided": undecided}
     listed = ", ".join(f"{count} {verdict}" for verdict, count in counts.items() if count)

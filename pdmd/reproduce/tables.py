@@ -266,7 +266,10 @@ TABLES = {
     "freeze": Table(
         "A longer second phase after the same first phase",
         (Part("Clips", "motion", LONGER_PHASE, MOTION, with_readings=True),),
-        "The paper's claim: after a fixed first expert, a longer second phase changes detail, not composition.",
+        "Does a longer second phase change only the details of a clip, as the paper claims? Phased DMD trains one "
+        "network, or expert, for the first steps, freezes it, and then trains a second expert for the last steps. The "
+        "rows `1 x` and `4 x` are students whose second phase has the usual length and four times that length. In the "
+        "results that come with pdmd, the composition stays the same, but a gain in detail is not shown.",
     ),
     "longer": Table(
         "Twice the training",

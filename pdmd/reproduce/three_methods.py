@@ -58,9 +58,13 @@ LABELS = {
 
 @dataclass(frozen=True)
 class Protocol:
-    """What the `file` in reports/paper fixes: a page's rows, and the pairs of rows that it tests."""
+    """What the `file` in reports/paper fixes: a page's rows, and the pairs of rows that it tests.
+
+    `question` opens the page.
+    """
 
     title: str
+    question: str
     file: str
     rows: tuple[str, ...]
     comparisons: tuple[tuple[str, str], ...]
@@ -69,12 +73,17 @@ class Protocol:
 PROTOCOLS = {
     THREE_METHODS: Protocol(
         "One-step DMD, SGTS and Phased DMD at equal training compute",
+        "Does Phased DMD beat SGTS with one network, in motion, diversity or closeness to the teacher?\n"
+        "In the results that come with pdmd, no lead is established.",
         "protocol.md",
         (TEACHER, UNTRAINED, "dmd", "sgts", "phased"),
         (("phased", "sgts"),),
     ),
     PAPER_BASELINES: Protocol(
-        "Phased DMD against the paper's own baselines",
+        "Phased DMD against the paper's other methods",
+        "Does Phased DMD beat the methods that its paper compares it with, and do four phases beat two?\n"
+        "In the results that come with pdmd, no test shows a difference in motion, diversity or closeness to the "
+        "teacher.",
         "protocol-baselines.md",
         tuple(LABELS),
         (("phased", "few-step"), ("phased", "sgts-2-networks"), ("phased-4-phases", "phased")),
@@ -155,6 +164,10 @@ def make(name: str, options: ReproduceOptions) -> Path:
     plot(replicates, protocol.rows, page.with_suffix(".png"))
     seeds = f"{FIRST_SEED} to {FIRST_SEED + len(replicates) - 1}" if len(replicates) > 1 else FIRST_SEED
     text = f"""# {protocol.title}
+
+{protocol.question}
+The teacher is the toy `sprites`, which makes clips of slow shapes. SGTS (stochastic gradient truncation) is the usual
+way to train DMD in several steps, and [How distillation works](../../docs/method.md) explains it and the other terms.
 
 {verdicts(replicates, protocol.comparisons)}
 

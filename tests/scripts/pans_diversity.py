@@ -76,8 +76,13 @@ def make(options: ReproduceOptions) -> Path:
     page = options.out / f"{PANS_DIVERSITY}.md"
     text = f"""# Diversity on `pans`
 
-This is the diversity of camera paths, since a prompt fixes the landscape. [The protocol](protocol-diversity.md) fixed
-these tests in advance, and defines the measures. [Table 2](README.md#table-2-diversity) says what follows from them.
+Do different seeds of one prompt still give different clips after distillation? On the toy `pans`, a prompt fixes the
+landscape, so clips differ only in the camera's path. In the results that come with pdmd, Phased DMD keeps more of this
+diversity than SGTS (stochastic gradient truncation), the usual way to train DMD in several steps. That lead follows
+from SGTS's loss of motion, because slow clips stay near their start.
+
+[The protocol](protocol-diversity.md) fixed these tests in advance, and defines the measures.
+[Table 2](README.md#table-2-diversity) says what follows from them.
 
 A value is a mean over training seeds, with its 95 % interval. A student's percentage is of the teacher's value.
 Spreads are in cells, and speeds in cells a frame.
