@@ -11,7 +11,7 @@ from typing import Any
 from mkdocs.structure.files import File, Files
 
 ROOT = Path(__file__).resolve().parents[2]
-LIVE = "export.md#the-live-page"  # README's link to it leads to the page itself with `nox -s site`
+LIVE = "demo.md#the-browser-demo"  # README's link to it leads to the page itself with `nox -s site`
 PICTURES = (".png", ".webp")
 LINK = re.compile(r'(\]\(|src=")(?!https?:|#)([^)"\s#]+)')
 

@@ -78,7 +78,7 @@ class Reader:
             "tiny-sprites": lambda model: tiny_pipelines.wan(model, height=64, width=64),
             "models/my-wan": lambda model: shutil.copytree(self.stand_in(WAN), model),
             "mine.py": stand_ins.write_function,
-            "my_metrics.py": lambda file: file.write_text(documented_code("docs/extend.md", "def redness")),
+            "my_metrics.py": lambda file: file.write_text(documented_code("docs/own-metric.md", "def redness")),
             "my_teacher.py": lambda file: file.write_text(f"{OWN_MODULES.read_text()}\nmake = images\n"),
             "edits.jsonl": stand_ins.write_prompts_with_images,
             "other-edits.jsonl": stand_ins.write_prompts_with_images,
