@@ -114,15 +114,15 @@ def test_the_examples_of_digits_from_an_installed_wheel(installed, tmp_path):
 
 
 @pytest.mark.long
-def test_the_ten_lines_of_the_manual(tmp_path, monkeypatch):
-    """They run on an untrained network, shortened, and with random weights for LPIPS."""
+def test_the_manuals_example_of_a_module(tmp_path, monkeypatch):
+    """Its blocks run in their order, on an untrained network, shortened, and with random weights for LPIPS."""
     blocks = re.findall(r"```python\n(.*?)```", (EXAMPLES.parent / "docs/python.md").read_text(), re.DOTALL)
-    lines, loading = blocks[0], next(block for block in blocks if "load_student" in block)
+    lines = "".join(block for block in blocks if "Trainer" not in block)
     monkeypatch.chdir(tmp_path)
     torch.save(alexnet().state_dict(), "alexnet.pth")
     lines = lines.replace("=200", "=4").replace("fetch=True", "limit=2, weights={'lpips_trunk': 'alexnet.pth'}")
     names = {"net": runpy.run_path(str(EXAMPLES / "digits.py"))["Net"]()}
-    exec(lines + loading, names)
+    exec(lines, names)
     assert names["pixels"].shape == (2, 1, 64, 64, 3)
     assert (pdmd.results("bench/diversity").groupby("result").lpips.mean() > 0).to_dict() == {
         "digits": True,

@@ -1,4 +1,4 @@
-"""docs/teachers.md says how the published models are sampled and how much memory they need."""
+"""docs/teachers.md says how much memory the published models need."""
 
 import json
 import re
@@ -10,7 +10,7 @@ import pytest
 from pdmd.config import make_config
 from pdmd.memory import estimate, sizes
 from pdmd.memory.machine import MARGIN
-from pdmd.teachers.sources.published import PUBLISHED, WAN_NEGATIVE, Published
+from pdmd.teachers.sources.published import PUBLISHED
 from tests.support.simulation.run import CARDS, simulate
 
 find_size = cache(sizes.find_size)
@@ -21,13 +21,12 @@ SIMULATED = Path(__file__).with_name("simulated.json")
 
 
 @pytest.mark.integration
-def test_the_page_says_how_pdmd_samples_and_how_much_host_memory_a_run_needs():
-    rows = re.findall(r"^\| `(\S+)` \|(.*)\|$", (DOCS / "teachers.md").read_text(encoding="utf-8"), re.MULTILINE)
-    cells = {(name, row.count("|")): [cell.strip() for cell in row.split("|")] for name, row in rows}
-    for name, model in PUBLISHED.items():
-        assert cells[name, 7] == constants(model)
+def test_the_page_says_how_much_host_memory_a_run_needs():
+    text = (DOCS / "teachers.md").read_text(encoding="utf-8")
+    host_memory = dict(re.findall(r"^\| `(\S+)` \|.*\| (\d+) \|$", text, re.MULTILINE))
+    for name in PUBLISHED:
         config = make_config(teacher=name, overrides=["device=cuda"])
-        assert cells[name, 5][-1] == f"{estimate.needs(find_size(name), config)['cpu'] / 1e9:.0f}"
+        assert host_memory[name] == f"{estimate.needs(find_size(name), config)['cpu'] / 1e9:.0f}"
 
 
 def test_the_manual_says_what_every_published_model_takes_of_which_gpu():
@@ -42,24 +41,6 @@ def test_the_manual_says_what_every_published_model_takes_of_which_gpu():
 def test_the_estimate_is_near_the_simulation(name):
     """At every moment of a run, for every family."""
     assert taken(name) == pytest.approx(json.loads(SIMULATED.read_text())[name], rel=0.2)
-
-
-def constants(model: Published) -> list[str]:
-    """The cells of a model's row: its size, frames, frames a second, steps, shift, guidance, boundary, and negative
-    prompt."""
-    own, boundary = model.settings, model.blueprint.boundary
-    shift = own.shift or model.blueprint.scheduler.get("shift")
-    weights = own.guidance if isinstance(own.guidance, tuple) else (own.guidance,)
-    return [
-        f"{own.height} x {own.width}",
-        str(own.frames),
-        str(own.fps) if own.frames > 1 else "",
-        str(own.steps),
-        f"{shift:g}" if shift else "by size",
-        ", ".join(f"{w:g}" for w in weights),
-        f"{boundary:g}" if boundary else "",
-        {"": "empty", " ": "a blank", WAN_NEGATIVE: "Wan's"}[own.negative_prompt],
-    ]
 
 
 @cache

@@ -427,7 +427,7 @@ def test_the_lines_in_the_docs_run_graphs_that_make_pdmds_own_latents_and_pixels
     docs = Path(__file__).parents[2] / "docs" / "export.md"
     (lines,) = re.findall(r"```python\n(import json.*?)```", docs.read_text(), re.S)
     got: dict = {}
-    exec(lines.replace("DIR", str(tmp_path / "graphs")), got)
+    exec(lines.replace('"graphs"', repr(str(tmp_path / "graphs"))), got)
     model = load_model(teacher, scheduler="euler")  # its own is UniPC, which the graphs do not have
     start = np.random.default_rng(0).standard_normal([1, *got["model"]["latent"]], np.float32)
     x = model.flow(torch.tensor(start), model.teacher.encode(["a red circle"]))
