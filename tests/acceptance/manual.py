@@ -27,6 +27,11 @@ NOT_RUN = {
     "pip install --force-reinstall -c constraints.txt torch==2.13.0+cu126 torchvision==0.28.0+cu126 "
     "--extra-index-url https://download.pytorch.org/whl/cu126": NEEDS_INDEX,
     "pip install -c constraints.txt -e .": f"{NEEDS_INDEX}; every session of nox runs it",
+    "pip list --format=freeze --exclude pdmd > mine.txt": "it only prepares the next command, which installs",
+    'pip install -c mine.txt "./light[all]"': NEEDS_INDEX,
+    "pip install -c constraints.txt -r compare-only.txt": NEEDS_INDEX,
+    "pip install --no-deps -e .": "it would replace the installation that is being tested",
+    "pdmd export sprites graphs --format onnx": "it takes a minute; `nox -s slow` runs the page's graphs and code",
     "pip install --no-deps vbench==0.1.5 decord==0.6.0 easydict==1.14": f"{NEEDS_INDEX}; `nox -s tests` runs it",
 }
 
@@ -37,7 +42,7 @@ REPLACED = {
     "--processes 8": "--processes 2",
     "--nproc-per-node 8": "--standalone --nproc-per-node 2",
     "pip install nox && nox": "nox --no-venv --no-install",
-    "generator_steps=720": "generator_steps=6",
+    "generator_steps=1200": "generator_steps=6",
     "--out runs/paper-": "--set 'sizes=[32x32]' --set frames=5 --out runs/paper-",
     "warm_start=40": "warm_start=1",
     "phase_steps=[100]": "phase_steps=[1]",

@@ -61,6 +61,9 @@ def train(shown: Shown, folder: Path) -> None:
         config = json.loads((folder / moved[1] / "config.json").read_text(encoding="utf-8"))["config"]
         assert Path(config["teacher"]).name == moved[2], shown
         return
+    if resumed := re.fullmatch(r"pdmd train --resume --out (\S+)", shown.command):  # a shortened run ends at once
+        assert f"{resumed[1]} is finished" in shown.prose, shown
+        return
     assert shown.had_row(TRAINING_BAR), shown
     assert shown.had_row(LOSSES), shown
     assert re.search(r"step +━+ (\d+)/\1 +0:00:00", shown.text), shown

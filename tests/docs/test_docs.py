@@ -121,7 +121,7 @@ def test_commands_and_their_options_exist():
             wrong += [f"{path.name}: pdmd {name}"] * (name not in commands)
             seen.add(name)
     assert wrong == []
-    assert seen == set(commands) - {"doctor"}
+    assert seen == set(commands)
 
 
 def test_modules_that_are_run_exist():
