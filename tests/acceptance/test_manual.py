@@ -207,7 +207,7 @@ def test_the_commands_of_a_page(page: str, terminal, stand_in) -> None:
 
 def job_of_the_manual() -> dict[str, Any]:
     """The job of the manual's workflow for GitHub."""
-    page = (ROOT / "docs/compare.md").read_text(encoding="utf-8")
+    page = (ROOT / "docs/ci.md").read_text(encoding="utf-8")
     (workflow,) = re.findall(r"^    on: .*\n(?:    .*\n)+", page, re.MULTILINE)
     return dict(yaml.safe_load(textwrap.dedent(workflow))["jobs"]["motion"])
 

@@ -197,7 +197,8 @@ def test_a_student_of_two_experts_against_its_teacher(machine) -> None:
 def test_the_recipe_for_ci_judges_the_speed(machine) -> None:
     """Two commands time the base and the student, and each model takes another sampler."""
     machine.train_sample_and_export(WAN)
-    for line in [command.line for command in commands_of("docs/compare.md") if command.heading == "Compare in CI"]:
+    headings = "Store a baseline", "Judge each new model", "Watch the metrics over time"
+    for line in [command.line for command in commands_of("docs/ci.md") if command.heading in headings]:
         if "--junit" in line:
             machine.check_gate(line)
         else:

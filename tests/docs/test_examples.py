@@ -62,7 +62,8 @@ def test_a_notebooks_links_lead_to_files(path):
 @pytest.mark.long
 def test_the_clips_that_the_manual_compares(tmp_path):
     comparison = pdmd.compare(EXAMPLES / "base", EXAMPLES / "student", out=tmp_path, quiet=True)
-    assert f"`{comparison.summary[0]}`" in (EXAMPLES.parent / "docs" / "compare.md").read_text(encoding="utf-8")
+    page = (EXAMPLES.parent / "docs" / "compare.md").read_text(encoding="utf-8")
+    assert comparison.summary[0] in " ".join(page.split())  # the page shows it wrapped, as a terminal does
 
 
 @pytest.mark.long

@@ -118,7 +118,7 @@ def test_a_comment_names_its_commit(act, api) -> None:
 
 def test_the_manuals_workflow_comments_after_a_crash_and_has_a_time_limit() -> None:
     """GitHub skips a step after a failure unless its condition says otherwise, and ends a job after six hours."""
-    manual = (ACTION.parents[2] / "docs" / "compare.md").read_text(encoding="utf-8")
+    manual = (ACTION.parents[2] / "docs" / "ci.md").read_text(encoding="utf-8")
     block = manual[manual.index("    on: pull_request") :].partition("\n\n")[0]
     job = yaml.safe_load(textwrap.dedent(block))["jobs"]["motion"]
     assert job["steps"][-1]["if"] == "${{ !cancelled() }}"
