@@ -272,7 +272,7 @@ def _judged_both_ways(outcome: Outcome, gates: Gates, aligned: Aligned) -> Outco
     line = f'{name} = MetricSpec(unit="no unit", direction=..., of_sample={name})'
     question = f'{name} may have risen, so its gate needs the better direction, "higher" or "lower"; write {line}'
     if status == FAILED:
-        raise UserError(f"gates {gates.source}: {question} below the function (docs/extend.md)")
+        raise UserError(f"gates {gates.source}: {question} below the function (docs/own-metric.md)")
     warn_once(question)
     return Outcome(name, outcome.margin, outcome.require, status, question)
 

@@ -99,7 +99,7 @@ class Config:
     # These settings say what is distilled, and how. `--teacher` and `--method` set the first two.
 
     #: The training method: `phased`, `sgts`, `few-step`, `stepwise`, `dmd`, `tdm`, `trajectory` or `path`. The [list of
-    #: methods](method.md) describes each.
+    #: methods](methods.md) describes each.
     method: str = DEFAULT_METHOD
     #: The model to distil: a diffusers pipeline as a folder or a hub id, or a checkpoint file of SD 1.5 or SDXL. The
     #: built-in teachers are `sprites`, `sprites-i2v`, `pans` and `mixture`.
@@ -320,7 +320,7 @@ class Config:
 
     # == Checkpoints and validation ==
     # A run saves checkpoints, from which you can resume or sample. It also validates the student: it samples a few
-    # prompts, and warns if the samples clearly differ from the teacher's. [Watching a run](train.md) explains both.
+    # prompts, and warns if the samples clearly differ from the teacher's. [Watching a run](monitor.md) explains both.
 
     #: The number of updates between checkpoints. A run also saves after 30 minutes without a checkpoint.
     checkpoint_every: Count = 50

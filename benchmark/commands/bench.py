@@ -95,7 +95,7 @@ def bench(**arguments: Any) -> None:
     prints a table, and stores a result with a report for each model. With several models, it also judges each against a
     base, usually the teacher. That verdict does not change the exit code. To fail a CI job, use pdmd compare.
 
-    A suite is a fixed set of prompts, seeds and metrics (docs/measure.md). Each suite answers one question:
+    A suite is a fixed set of prompts, seeds and metrics (docs/suites.md). Each suite answers one question:
 
     \b
       motion      how much do the clips move? 220 prompts, one clip each

@@ -185,7 +185,7 @@ def compare(
         typer.Option(
             metavar="FILE",
             help="Write a page for a blind vote. It shows people pairs of samples without naming the models, and "
-            "saves their votes in a file (docs/compare.md).",
+            "saves their votes in a file (docs/vote.md).",
         ),
     ] = None,
     question: Annotated[
@@ -225,7 +225,7 @@ def compare(
         typer.Option(
             "--accept",
             help="Store the result STUDENT as the baseline in the folder BASE, so that later comparisons are judged "
-            "against it. The folder is created if it does not exist. Needs --reason (docs/compare.md).",
+            "against it. The folder is created if it does not exist. Needs --reason (docs/ci.md).",
         ),
     ] = False,
     reason: Annotated[

@@ -15,5 +15,5 @@ diversity/            do different prompts or seeds give the same picture?
 world/                metrics of the built-in test worlds, which need no download
 sets/                 how close are two sets of images that have no prompts?
 
-table.py lists all metrics by name, and common/ has what their files share. docs/extend.md shows how to add a metric.
+table.py lists all metrics by name, and common/ has what their files share. To add a metric, see docs/own-metric.md.
 """

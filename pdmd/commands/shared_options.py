@@ -62,7 +62,7 @@ NAMES = (
 )
 METRIC = (
     "Also measure a metric that you wrote, such as my_metrics.py:redness. NAME is a function of one sample, or a "
-    "MetricSpec, which can also set a limit on the loss (docs/extend.md). Repeatable."
+    "MetricSpec, which can also set a limit on the loss (docs/own-metric.md). Repeatable."
 )
 WEIGHTS = (
     "Load a metric's network from this path, as in raft=raft.pth. NAME is raft (optical flow), dinov3 or lpips_trunk "
@@ -71,7 +71,7 @@ WEIGHTS = (
 )
 GATES = (
     "Judge by the gates in this TOML file. A gate limits how much worse than the base a model may be in one metric. "
-    "The file replaces the suite's default gates (docs/compare.md)."
+    "The file replaces the suite's default gates (docs/gates.md)."
 )
 FETCH = (
     "Download the networks that the metrics need, into the caches of torch hub and Hugging Face. The main networks "

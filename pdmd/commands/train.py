@@ -64,7 +64,7 @@ def train(
         typer.Option(
             help="Take the settings from a recipe: your TOML file of settings, or the name of a built-in recipe. For "
             "example, the recipe paper has the batch size, networks and learning rates of the Phased DMD paper, "
-            "with DMD's normalised gradient (docs/method.md).  [the built-in recipe for the teacher]"
+            "with DMD's normalised gradient (docs/methods.md).  [the built-in recipe for the teacher]"
         ),
     ] = None,
     student: Annotated[
@@ -111,7 +111,7 @@ def train(
             "start it, so a requeued job can repeat its command. To train a finished run for longer, add --set "
             "generator_steps=N with a higher total. You can also change the learning rates and the critic's "
             "updates. If the teacher has moved, add --teacher FOLDER, and the run records the new place "
-            "(docs/train.md).",
+            "(docs/resume.md).",
         ),
     ] = False,
     dry_run: Annotated[

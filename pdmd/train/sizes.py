@@ -78,7 +78,7 @@ def size_settings(config: Config, source: ModelSource) -> list[dict[str, int]]:
         setting = "sizes" if sizes else "frames"
         raise UserError(
             f"teacher {source.name} takes no {setting}, which is for the families with their "
-            f"own code (docs/train.md); {advice}"
+            f"own code (docs/supported-models.md); {advice}"
         )
     return sizes or [length]
 

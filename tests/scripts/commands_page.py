@@ -30,7 +30,7 @@ A word in capitals, such as `DIR`, stands for a value that you supply. If an opt
 option once for each value, as in `--metric mine.py:redness --metric mine.py:exposure`.
 
 Training has more settings than options. You change them with `--set`, and the [list of settings](settings.md) describes
-them. pdmd also reads a few [environment variables](install.md).
+them. pdmd also reads a few [environment variables](environment.md).
 
 Every command ends with one of these exit codes:
 

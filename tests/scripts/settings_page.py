@@ -46,7 +46,7 @@ example, Z-Image with `--set fake_rank=8` trains with `phased`.
 
 Each table has two columns of defaults. The column `sprites` is for the small built-in teacher of that name. The column
 "your teacher" is for a large diffusers model such as Wan2.1. Other kinds of teachers, such as Stable Diffusion or your
-PyTorch module, have [other recipes](method.md). A dash means that the setting is not set, so the method or the teacher
+PyTorch module, have [other recipes](methods.md). A dash means that the setting is not set, so the method or the teacher
 decides.
 
 The descriptions use these terms, and [the page on the method](method.md) explains how they fit together:

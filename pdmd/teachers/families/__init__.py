@@ -1,6 +1,6 @@
 """The model families. A family is the code that makes one kind of model work as a `Teacher` (../interface.py).
 
-Open wan.py first for a typical family, and then its base class in pipeline.py. docs/extend.md shows how to add one.
+Open wan.py first for a typical family, and then its base class in pipeline.py. To add one, see docs/own-family.md.
 
 pipeline.py            the base class of the teachers that are diffusers pipelines with prompts
 images.py              the base class of the text-to-image families

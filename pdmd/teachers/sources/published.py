@@ -4,7 +4,7 @@ Each entry has a `Blueprint`, which is the model's architecture. With it, a dry 
 any download. Each entry also has the makers' official sampling settings, which are pdmd's defaults for every model of
 that architecture. A file pdmd.json in a model's folder can override them.
 
-docs/teachers.md gives the sources of the settings, and says where pdmd differs.
+docs/supported-models.md gives the sources of the settings, and says where pdmd differs.
 """
 
 from __future__ import annotations

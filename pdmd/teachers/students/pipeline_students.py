@@ -6,7 +6,7 @@ saved as a whole pipeline folder (`save_pipeline`). After LoRA training, it is s
 
 In both cases, student.json (`StudentFile`) has the noise levels (the "grid") and the expert of each step. For LoRA
 files, it also names the base. A base may have several transformers, so the list `on` says which of them each file
-applies to. For example, [0, 0, 1] puts two experts on the first transformer, and one on the second. docs/export.md
+applies to. For example, [0, 0, 1] puts two experts on the first transformer, and one on the second. docs/files.md
 describes the formats.
 
 The teacher is usually the base itself. But the user may have merged a LoRA into the base to make the teacher. A LoRA
