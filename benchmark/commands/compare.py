@@ -176,8 +176,7 @@ def compare(
         typer.Option(
             metavar="FILE",
             help="Write the comparison's page to this file, with the samples embedded, so that you can send it to "
-            "somebody. The default page only links to large samples.  [compare-BASE-STUDENT.html in --out, if "
-            "pdmd had to measure a folder]",
+            "somebody.  [compare-BASE-STUDENT.html in --out, if pdmd had to measure a folder]",
         ),
     ] = None,
     blind: Annotated[

@@ -38,7 +38,7 @@ Every command ends with one of these exit codes:
 | --- | --- |
 | 0 | The command has finished. For `pdmd compare`, the verdict is passed or undecided. |
 | 1 | A comparison has failed, or a check of `pdmd doctor` has failed. |
-| 2 | The input is wrong, such as an unknown option or a missing file. The message says what to change. |
+| 2 | The input is wrong, a download has failed, or memory has run out. The message says what to change. |
 | 3 | pdmd has met an unexpected error, which is a defect in pdmd. |
 | 130 | The command was interrupted, for example by Ctrl-C. |
 
