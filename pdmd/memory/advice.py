@@ -35,7 +35,6 @@ from pdmd.config import ADAPTER_RATE, ON_RESUME, Config
 from pdmd.domains import captions
 from pdmd.errors import UserError, visible
 from pdmd.io import hub
-from pdmd.io.files import relative_path
 from pdmd.memory import estimate
 from pdmd.memory.machine import (
     GB,
@@ -494,9 +493,8 @@ def _gpu_table(config: Config, gpus: list[GPU], utilisation: float, needed: Mapp
         hours = on_gpu["gpu_hours"]
         cost = "-" if on_gpu["dollars"] is None else f"{on_gpu['dollars']:,.0f}"
         lines.append(f"{gpu.name:9}{enough_memory:>15}{step_time:>10}{run_time:>14}{hours:>12,.0f}{cost:>10}")
-    source = relative_path(GPUS)
     lines.append(
-        f"This assumes {100 * utilisation:.0f} % of each GPU's peak speed. To edit speeds and prices: {source}"
+        f"This assumes {100 * utilisation:.0f} % of each GPU's peak speed. To edit speeds and prices: {GPUS}"
     )
     return lines
 

@@ -16,10 +16,8 @@ from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
 from fractions import Fraction
-from pathlib import Path
 from typing import cast
 
-from pdmd.io.files import relative_path
 from pdmd.memory.machine import GB, GPU, GPUS, HOUR, duration, read_gpus, typical_gpu
 from pdmd.memory.sampling import sample_flops
 
@@ -225,7 +223,7 @@ def _table_of_gpus(suites: Sequence[SuiteWork], dtype: str) -> list[str]:
         *lines,
         f"This is the denoising of the missing samples, at {100 * utilisation:.0f} % of each GPU's peak speed. "
         "Loading, text encoders, decoding and metrics come on top, and decoding is most of a video student's time. "
-        f"To edit speeds and prices: {relative_path(GPUS) if GPUS.is_relative_to(Path.cwd()) else GPUS}",
+        f"To edit speeds and prices: {GPUS}",
     ]
 
 

@@ -161,7 +161,7 @@ def _plan_module(model: PlannedModel) -> PlannedModel:
         identity=model.identity | {"sampler": EULER, "steps": steps, "guidance": guidance},
         domain=source.settings.get("domain", model.domain),
         network_calls=network_calls(steps, guidance),
-        unknown="the size of a module is not counted",
+        unknown="pdmd cannot count the operations of a plain PyTorch module",
     )
 
 
