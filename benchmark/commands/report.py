@@ -49,8 +49,8 @@ def report(
     paths, overview = report_on(results, out, base)
     if overview:
         show_overview(overview)
-    if tables := tables_in_words(out, full_paths=True):
-        print(f"table: {tables}")
+        if tables := tables_in_words(out, full_paths=True):  # for one result, scripts expect only the paths below
+            print(f"table: {tables}")
     for path in paths:  # scripts take the page's path from the last line
         print(visible(path))
 

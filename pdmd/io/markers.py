@@ -142,14 +142,16 @@ def _read_ownership(path: Path) -> Ownership:
 def _from_text_marker(content: bytes, marker: re.Match[bytes]) -> Ownership:
     """Compare a file's content with the length and the checksum that its marker has recorded.
 
-    The file counts as mostly pdmd's work if its text is at most twice as long as the text that pdmd wrote.
+    The file counts as mostly pdmd's work if its text is at most twice as long as the text that pdmd wrote. A LaTeX
+    table is meant to be edited, so after any edit it counts as the user's work, and no later copy replaces it.
     """
     kind, written_length, written_checksum = marker.groups()
     marker_line = marker[0] + b"\n"
     text = content.removesuffix(marker_line)
     is_edited = not content.endswith(marker_line) or zlib.crc32(text) != int(written_checksum, 16)
     is_mostly_pdmds = len(content) - len(marker[0]) <= 2 * int(written_length)
-    return Ownership(kind.decode(), is_edited, is_marked=is_mostly_pdmds)
+    is_edited_latex = is_edited and b"\n% " + marker[0] in content
+    return Ownership(kind.decode(), is_edited, is_marked=is_mostly_pdmds and not is_edited_latex)
 
 
 def _from_csv_marker(content: bytes) -> Ownership:

@@ -10,6 +10,8 @@ from rich.text import Text
 from pdmd.errors import visible
 
 UNWRAPPED_WIDTH = 1_000_000  # characters
+#: In a pipe, a smaller COLUMNS would leave no room for the cells.
+MIN_TABLE_WIDTH = 40
 
 
 def show(line: str) -> None:
@@ -27,7 +29,7 @@ def width_for_tables(console: Console) -> int:
     if console.is_terminal:
         return console.width
     columns = os.environ.get("COLUMNS", "")
-    return int(columns) if columns.isdecimal() and int(columns) > 0 else UNWRAPPED_WIDTH
+    return max(int(columns), MIN_TABLE_WIDTH) if columns.isdecimal() and int(columns) > 0 else UNWRAPPED_WIDTH
 
 
 def print_for_people(content: RenderableType, console: Console | None = None) -> None:

@@ -493,9 +493,7 @@ def _gpu_table(config: Config, gpus: list[GPU], utilisation: float, needed: Mapp
         hours = on_gpu["gpu_hours"]
         cost = "-" if on_gpu["dollars"] is None else f"{on_gpu['dollars']:,.0f}"
         lines.append(f"{gpu.name:9}{enough_memory:>15}{step_time:>10}{run_time:>14}{hours:>12,.0f}{cost:>10}")
-    lines.append(
-        f"This assumes {100 * utilisation:.0f} % of each GPU's peak speed. To edit speeds and prices: {GPUS}"
-    )
+    lines.append(f"This assumes {100 * utilisation:.0f} % of each GPU's peak speed. To edit speeds and prices: {GPUS}")
     return lines
 
 

@@ -269,6 +269,6 @@ def _caption(results: Mapping[str, SavedResult], judged: Mapping[str, ModelRow],
         sentences.append("The best student is in bold; its lead may be within the noise.")
     for column in columns:
         if any(_may_be_inflated(column, label, judged) for label in column.metrics):
-            sentences.append(r"$^\dagger$Not ranked, because artefacts in the samples may inflate this value.")
+            sentences.append(r"$^\dagger$Not ranked, because artefacts in the samples may distort this value.")
             break
     return " ".join(sentences)

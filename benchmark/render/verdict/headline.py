@@ -159,7 +159,7 @@ def _failed(comparison: Comparison) -> Headline:
         f"{after}: {answer.after(failure + addition)}",
         f"{after}: {answer.after(failure)}",
         f": {answer.after(failure)}",
-        f"{after} on {answer.after(words.check_title(cause) + since)}",
+        f"{after}: it fails on {answer.after(words.check_title(cause) + since)}",
     )
     return Headline(FAILED, reason, [*_further_failures(others, cause), *_remarks(comparison)])
 
@@ -331,7 +331,8 @@ def _without_estimate(checks: Sequence[Check], comparison: Comparison) -> str:
     if checks[0].name == SPEED and comparison.speedup and comparison.speedup.doubt:
         return f": {answer.before('it seems too slow')}; {comparison.speedup.doubt}, so time it again"
     titles = with_and([words.check_title(check) for check in checks])
-    return _fullest(f"{_after_round(comparison)}: {answer.before(checks[0].text)}", f" on {answer.after(titles)}")
+    in_full = f"{_after_round(comparison)}: {answer.before(checks[0].text)}"
+    return _fullest(in_full, f": {answer.before(f'it is uncertain in {titles}')}")
 
 
 def _also_undecided(estimates: Sequence[Estimate], in_headline: Sequence[Estimate] = ()) -> list[Remark]:

@@ -15,13 +15,13 @@ from ...artefacts.faults import BLANK, INFLATED, NOISY, STATIC
 from ...judging.artefact_counts import ArtefactCount
 from ...judging.checks import FAILED, PASSED, UNDECIDED
 from ...judging.comparison import Change, Comparison
-from ...judging.gates import exceeds_sound_rises
+from ...judging.gates import TYPICAL, exceeds_sound_rises
 from ...metrics.table import PICTURES_ALIKE, TABLE_NOUNS, compares_seeds, gate_spec
 from ...suites import DIVERSITY, FIRST_FRAMES, MOTION
 from . import words
 from .key_numbers import Concern, estimate_of, estimated_share, failure_words, is_similarity, plain_title, topic_noun
 from .shares_kept import by_noun, share_kept
-from .words import DIGITS, LARGE_CHANGE, ROW_WORDS, amount
+from .words import DIGITS, LARGE_CHANGE, amount
 
 #: The topics (metrics/table.py) that can answer each suite's question. The first one that has a gate is used.
 ASKED_TOPICS = {MOTION.name: ("motion",), FIRST_FRAMES: ("motion",), DIVERSITY.name: ("diversity", "factors")}
@@ -78,6 +78,8 @@ def suite_answer(comparison: Comparison, cause: str = "") -> SuiteAnswer:
         return SuiteAnswer()  # a caveat says that the diversity between seeds was not judged
     if is_similarity(change.metric) and is_similarity(cause):
         return SuiteAnswer()
+    if cause == BLANK:
+        return SuiteAnswer()  # samples that show nothing have neither motion nor diversity to speak of
     if change.has_still_base:
         return SuiteAnswer(words.STILL_BASE, has_figure=False)
 
@@ -111,9 +113,9 @@ def _no_loss(change: Change, comparison: Comparison, noun: str) -> SuiteAnswer:
         return SuiteAnswer(f"it has far more {noun} than the base", has_passed=status == PASSED)
 
     about = "about " if status == UNDECIDED else ""
-    row = ROW_WORDS.get(change.judged.name, "")
+    topic = f"typical {topic_noun(change)}" if change.judged.name == TYPICAL else topic_noun(change)
     verb, whose = ("has", "the base's") if share > LARGE_CHANGE else ("keeps", "the")
-    text = f"it {verb} {about}{100 * share:.0f} % of {whose} {topic_noun(change)} {row}".rstrip()
+    text = f"it {verb} {about}{100 * share:.0f} % of {whose} {topic}"
     kept = share_kept(change)
     interval = f" ({kept.interval()})" if kept else ""
     return SuiteAnswer(text, interval if status else " (no gate judges this)", has_passed=status == PASSED)

@@ -138,6 +138,18 @@ def test_only_the_users_work_is_kept(results, tmp_path, name) -> None:
     assert not table.exists()
 
 
+def test_every_edited_version_of_the_latex_table_is_kept(results, tmp_path) -> None:
+    """Of an edited report, pdmd keeps only the last copy. But people edit this file on purpose."""
+    table = tmp_path / "table.tex"
+    report_on(results[:2], tmp_path)
+    edits = []
+    for word in "First", "Second":
+        edits.append(table.read_text().replace("Results of", f"{word} results of"))
+        table.write_text(edits[-1])
+        report_on(results[:2], tmp_path)
+    assert sorted(path.read_text() for path in tmp_path.glob("table.tex.earlier*")) == sorted(edits)
+
+
 def test_a_table_with_a_byte_order_mark_is_recognised(tmp_path) -> None:
     (tmp_path / "table.csv").write_text(marked_csv([["model"], ["圆"]]), encoding="utf-8")
     assert ownership_of(tmp_path / "table.csv").is_disposable
