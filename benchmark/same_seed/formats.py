@@ -123,7 +123,7 @@ class SameSeedReporter(Reporter[SameSeedComparison]):
         Each exhibit is a tuple: the check, the checked pair, the pictures by caption, and a plot of the difference over
         time, which is None for an image. The pictures are data URIs, so that the page needs no other files.
         """
-        exhibits = []
+        exhibits: list[tuple[Any, ...]] = []
         room = MEDIA_BYTES
         readable = [(check, pair) for check, pair in self.comparison.with_evidence(CheckedPair) if pair.distances]
         for check, checked in readable[:SHOWN_PAIRS]:

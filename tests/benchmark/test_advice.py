@@ -73,7 +73,7 @@ def test_remedies_follow_the_students_run(cli, refused, wan_folder, tmp_path):
     assert cli(*ONE_CLIP, best) == 0
     (of_best,) = tmp_path.glob("bench/motion/*best-000001/result.json")
     assert "best-000001" not in remedy("optical_flow_dis", load(of_best))
-    assert "if it has lost motion too, use --method phased" in remedy("lpips", student, most=1)
+    assert "use --method phased, since sgts" in remedy("lpips", student, most=1)
     of_images = replace(student, generation=student.generation | {"media": {"frames": 1}})
     assert re.search("--method phased in place of sgts, .* only with weight=paper", remedy("lpips", of_images))
     assert "sgts" not in remedy("fidelity", student)

@@ -116,7 +116,7 @@ def _remedies_by_diagnosis(student: Result, training: Training) -> dict[str, dic
         },
         ALIKE: {
             "use --method phased in place of sgts, which lost more diversity with weight=paper": is_paper_sgts,
-            "if it has lost motion too, use --method phased in place of sgts": is_other_sgts and has_clips,
+            "use --method phased, since sgts tends to lose the fast clips": is_other_sgts and has_clips,
             f"train with a lower guidance{than_now}": may_be_guided,
             "give it several steps, with --method phased": has_one_step,
             f"try --method phased in place of sgts, although it {its_lead}": is_other_sgts and not has_clips,
