@@ -1,7 +1,6 @@
-"""docs/teachers.md says how much memory the published models need."""
+"""docs/teachers.md says how much memory, time, money and disk space the published models need."""
 
 import json
-import re
 from functools import cache
 from pathlib import Path
 
@@ -9,6 +8,7 @@ import pytest
 
 from pdmd.config import make_config
 from pdmd.memory import estimate, sizes
+from pdmd.memory.advice import requirements
 from pdmd.memory.machine import MARGIN
 from pdmd.teachers.sources.published import PUBLISHED
 from tests.support.simulation.run import CARDS, simulate
@@ -20,21 +20,11 @@ DOCS = Path(__file__).resolve().parents[2] / "docs"
 SIMULATED = Path(__file__).with_name("simulated.json")
 
 
-@pytest.mark.integration
-def test_the_page_says_how_much_host_memory_a_run_needs():
-    text = (DOCS / "teachers.md").read_text(encoding="utf-8")
-    host_memory = dict(re.findall(r"^\| `(\S+)` \|.*\| (\d+) \|$", text, re.MULTILINE))
-    for name in PUBLISHED:
-        config = make_config(teacher=name, overrides=["device=cuda"])
-        assert host_memory[name] == f"{estimate.needs(find_size(name), config)['cpu'] / 1e9:.0f}"
-
-
-def test_the_manual_says_what_every_published_model_takes_of_which_gpu():
-    text = (DOCS / "teachers.md").read_text(encoding="utf-8")
-    rows = re.findall(r"^\| `(\S+)` \| (\d+) GB \| (\d+) \| \d+ \| (\d+) \|", text, re.MULTILINE)
-    assert {name: tuple(map(int, figures)) for name, *figures in rows} == {
-        name: (card(name), round(max(taken(name).values())), round(shared(name))) for name in PUBLISHED
-    }
+@pytest.mark.parametrize("name", PUBLISHED)
+def test_the_page_has_the_dry_runs_figures(name):
+    """People rent a machine by these rows."""
+    lines = (DOCS / "teachers.md").read_text(encoding="utf-8").splitlines()
+    assert [line for line in lines if line.startswith(f"| `{name}` |")] == [default_row(name), paper_row(name)]
 
 
 @pytest.mark.parametrize("name", PUBLISHED)
@@ -51,14 +41,28 @@ def taken(name: str) -> dict[str, float]:
 
 
 def card(name: str) -> int:
-    """The smallest card that is enough."""
+    """The smallest card that is enough, also for `phased`."""
     return next(sold for sold, there in CARDS.items() if max(taken(name).values()) <= there * (1 - MARGIN))
 
 
-def shared(name: str) -> float:
-    """GB of each of 8 GPUs by the paper's recipe."""
-    config = make_config("phased", name, Path("paper"), ["device=cuda"])
-    return estimate.peak(find_size(name), config, 8) / 1e9
+def costs(needs: dict) -> str:
+    """Return the cells that both tables have: peak GB, GPU hours and dollars on H100s, and GB of disk."""
+    h100 = needs["on"]["H100"]
+    disk = needs["download_bytes"] + needs["disk_bytes"] + needs["embedding_bytes"]
+    figures = needs["memory_bytes"] / estimate.GB, h100["gpu_hours"], h100["dollars"], disk / estimate.GB
+    return " | ".join(f"{figure:,.0f}" for figure in figures)
+
+
+def default_row(name: str) -> str:
+    """Return the teacher's row for its default method and recipe, on one GPU."""
+    needs = requirements(find_size(name), make_config(None, name), 1)
+    return f"| `{name}` | {card(name)} GB | {costs(needs)} | {needs['host_memory_bytes'] / estimate.GB:.0f} |"
+
+
+def paper_row(name: str) -> str:
+    """Return the teacher's row for the paper's recipe, on 8 GPUs."""
+    needs = requirements(find_size(name), make_config("phased", name, Path("paper")), 8)
+    return f"| `{name}` | {costs(needs)} |"
 
 
 def simulated(name: str) -> dict[str, float]:
