@@ -154,8 +154,9 @@ class Config:
     #: The time shift of the noise levels t that are drawn in training. With 1 they are uniform, and a higher value
     #: draws high noise more often. Public recipes for Wan use 5 to 8.
     t_shift: Positive = 1.0
-    #: The lowest t for the early phases; 0 sets no limit. It applies to each phase before the last whose steps all
-    #: start above this value. On Wan2.2, it keeps the first phase within the range of the teacher's high-noise network.
+    #: The lowest noise level t at which an early phase is trained; 0 sets no limit. For example, with 0.875 the first
+    #: of two phases is trained only from t = 0.875 up, which on Wan2.2 is the range of the high-noise network. The last
+    #: phase is never limited, and neither is a phase with a step that starts at or below this value.
     t_floor: Share = 0.0
     #: Which of the student's rollouts the critic learns from. `stopped` rollouts end at a random step, as in the
     #: student's updates with SGTS. `finished` rollouts take all steps, as in sampling. The default is `stopped`.
@@ -163,8 +164,8 @@ class Config:
     #: The number of critic updates for each student update. More updates help the critic to keep up with the student,
     #: and take more time.
     fits: CountOr0 | None = None
-    #: Whether the last critic update reuses the samples of the student's update, as in DMD2. That saves one rollout for
-    #: each update. It is off by default.
+    #: Whether the last critic update reuses the samples of the student's update, as in the published DMD2. That saves
+    #: one rollout for each update. It is off by default.
     reuse_sample: bool | None = None
     #: The decay of the exponential moving average (EMA) of the student's weights. The finished student has the averaged
     #: weights. 0 turns the average off.
@@ -182,7 +183,8 @@ class Config:
     #: The alpha of the student's LoRA. The LoRA's output is scaled by alpha / rank.
     student_alpha: Positive = 8.0
     #: For a teacher with several networks, such as Wan2.2-A14B, whether the student gets an expert for each network.
-    #: pdmd then sets `boundary` to the step at which the teacher switches networks.
+    #: pdmd then sets `boundary` to the step at which the teacher switches networks. The default run of `phased`
+    #: switches there already, and does not need this setting.
     student_experts: bool = False
     #: How the critic is trained: `full` fine-tunes all weights, and `lora` trains a LoRA.
     fake: Training = "full"
@@ -248,12 +250,13 @@ class Config:
     #: Whether a run of more than an hour chooses `attention`, `compile` and `keep_attention` for speed. Setting any of
     #: these three yourself turns `tune` off.
     tune: bool = True
-    #: Where to train: `cpu`, `cuda`, or a particular GPU such as `cuda:1`. `--device` sets it too.
+    #: Where to train: `cpu`, `cuda`, or a particular GPU such as `cuda:1`. `mps` and `xpu` are accepted too, but
+    #: untested. `--device` sets this setting too.
     device: str = "cpu"
 
     # == Optimisers (AdamW) ==
-    # The student and the critic each have an AdamW optimiser. A new run uses a learning rate that you set as it is.
-    # pdmd adapts only the default rates, as the table describes.
+    # The student and the critic each have an AdamW optimiser. Begin with the default learning rates, which pdmd
+    # adapts to your teacher as the table describes. If you give a new run a rate, pdmd uses exactly that rate.
 
     #: The student's learning rate. If you switch the student from `lora` to `full`, the default is divided by 10.
     lr: Positive = 1e-4

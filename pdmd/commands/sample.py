@@ -118,7 +118,8 @@ def sample(
 ) -> None:
     """Generate a clip or an image with a student or another model.
 
-    Use this command to look at a model's samples before you measure it. It writes one file, and prints the path.
+    Use this command to look at a model's samples before you measure it. It writes one file, and prints the path. To
+    sample a whole file of prompts, use pdmd bench --prompts.
 
     An unconditional model, such as google/ddpm-cifar10-32, takes no prompt and makes a sheet of 64 images. The teacher
     mixture and its students make a plot of 3,000 points.

@@ -60,8 +60,8 @@ The descriptions use these terms, and [the page on the method](method.md) explai
   `phased`, `trajectory` and `path` can have several phases, each with an expert.
 - **t** is a noise level, from 0 for a clean sample to 1 for pure noise.
 """
-EXCEPTION = """There is one exception. A file without `extends` counts as a complete recipe if it sets all of {}.
-Such a file takes nothing from the teacher's recipe."""
+EXCEPTION = """A file can also replace the teacher's recipe altogether, and take nothing from it. For that, leave out
+`extends`, and set all of these keys: {}."""
 HEADING = re.compile(r"    # == (.+) ==")
 INTRODUCTION = re.compile(r"    # (.+)")
 DESCRIPTION = re.compile(r"    #: (.+)")

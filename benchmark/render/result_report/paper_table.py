@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from importlib import import_module
 from pathlib import Path
 
 from pdmd.errors import visible
@@ -79,7 +80,7 @@ def paper_tables(results: Mapping[str, SavedResult], rows: Sequence[ModelRow] = 
     judged = {row.label: row for row in rows}
     columns = _columns(results)
     tables = {TABLE_CSV: marked_csv(_csv_rows(results, judged, columns))}
-    if not unmet("tables"):
+    if _has_pandas():
         tables[TABLE_TEX] = marked_latex(f"{OPENING}\n{_latex(results, judged, columns)}{CLOSING}\n")
     return tables
 
@@ -89,7 +90,18 @@ def tables_in_words(folder: Path, full_paths: bool = False) -> str:
     the folder has none."""
     paths = [folder / name for name in (TABLE_CSV, TABLE_TEX) if ownership_of(folder / name).is_disposable]
     names = " and ".join(visible(path) if full_paths else path.name for path in paths)
-    return f"{names} ({TABLE_TEX} needs pandas)" if names and unmet("tables") else names
+    return f"{names} ({TABLE_TEX} needs pandas)" if names and not _has_pandas() else names
+
+
+def _has_pandas() -> bool:
+    """Return whether pandas is new enough and can be imported. A broken pandas must not cost the rest of a report."""
+    if unmet("tables"):
+        return False
+    try:
+        import_module("pandas")
+    except (ImportError, ValueError):  # a pandas that was built for another numpy raises ValueError
+        return False
+    return True
 
 
 # Columns and rows
