@@ -158,7 +158,6 @@ def _failed(comparison: Comparison) -> Headline:
     reason = _fullest(
         f"{after}: {answer.after(failure + addition)}",
         f"{after}: {answer.after(failure)}",
-        f": {answer.after(failure)}",
         f"{after}: it fails on {answer.after(words.check_title(cause) + since)}",
     )
     return Headline(FAILED, reason, [*_further_failures(others, cause), *_remarks(comparison)])
