@@ -7,6 +7,7 @@ import pytest
 import torch
 from PIL import Image
 
+from pdmd.benchmark.results.schema import load as load_result
 from pdmd.benchmark.run import run_suite
 from pdmd.benchmark.running.request import Request
 from pdmd.benchmark.suites import DIVERSITY
@@ -98,7 +99,9 @@ def test_it_shares_a_table_with_its_base(cli, tmp_path, capfd):
     assert cli("bench", "--model", base, "--model=mine.py:make", "--limit=2", "--out=out") == 0
     rows = [line.split() for line in capfd.readouterr().out.splitlines()]
     assert next(row for row in rows if row[:2] == ["base", "4"])[-1] == "base"
-    assert next(row for row in rows if row[:2] == ["mine-make", "–"])[3].rstrip("?").endswith("x")
+    assert ["mine-make", "–"] in [row[:2] for row in rows]  # a function has no NFE
+    # The table leaves out the times of a busy machine, so only the result shows reliably that the function was timed.
+    assert load_result(tmp_path / "out/mine-make/result.json").speed is not None
 
 
 def test_a_program_hands_in_the_function_itself(tmp_path):
