@@ -182,7 +182,7 @@ def test_an_adapter_for_a_changed_base_is_refused(tmp_path):
     header = {
         "lora_adapter_metadata": json.dumps({"unet.r": 1, "unet.lora_alpha": 1, "unet.init_lora_weights": "pissa"})
     }
-    with pytest.raises(UserError, match="the base that pissa has changed"):
+    with pytest.raises(UserError, match="the model that pissa has changed"):
         merged(built("sd15"), tmp_path, {"unet.conv_in.diff_b": torch.ones(8)}, metadata=header)
 
 
