@@ -346,7 +346,8 @@ class Overview:
         paragraphs = [*self.footnotes, " ".join(self._column_explanations())]
         if self.doubts:
             reasons = " and ".join(self.doubts)
-            paragraphs.append(f"Unreliable times are left out: {reasons}. Repeat the benchmark on an idle machine.")
+            remedy = "For the seconds and the speed-up, repeat the benchmark on an idle machine."
+            paragraphs.append(f"Unreliable times are left out: {reasons}. {remedy}")
         return paragraphs
 
     def _column_explanations(self) -> list[str]:
