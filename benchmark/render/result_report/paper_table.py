@@ -94,11 +94,11 @@ def tables_in_words(folder: Path, full_paths: bool = False) -> str:
 
 
 def _has_pandas() -> bool:
-    """Return whether pandas is new enough and can be imported. A broken pandas must not cost the rest of a report."""
+    """Return whether pandas can write LaTeX here. An old or broken pandas must not cost the rest of a report."""
     if unmet("tables"):
         return False
     try:
-        import_module("pandas")
+        import_module("pandas.io.formats.style")  # pandas' writer of LaTeX, which needs jinja2 3.1.2
     except (ImportError, ValueError):  # a pandas that was built for another numpy raises ValueError
         return False
     return True
