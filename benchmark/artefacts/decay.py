@@ -76,7 +76,7 @@ class Decay:
 #: a decaying model reaches 1.5 times the limit.
 COLOUR = Decay("colour_decay", "change colour", "distance from the first frame's colours", start=0.8, limit=8.0)
 FADING = Decay(
-    "detail_decay", "lose their detail", "how often the first frame's detail has halved", start=0.3, limit=0.5
+    "detail_decay", "lose their detail", "loss of detail (a value of 1 means half is gone)", start=0.3, limit=0.5
 )
 DECAYS = COLOUR, FADING
 #: The words for a fall and for a rise of brightness, contrast and saturation, in the order of `_aspects`.

@@ -190,17 +190,7 @@ class Options:
             "vbench. VBench's code is slower, and you have to install it.",
         ),
     ] = "pdmd"
-    flow: Annotated[
-        str | None,
-        typer.Option(
-            metavar="NAME",
-            help="Estimate optical flow with OpenCV's DIS, which needs no weights, instead of the network RAFT. The "
-            "versions are dis-2 (the usual choice), dis-1 (small objects in small frames) and dis-3 (small "
-            "frames that move as a whole). Values from different estimators are not comparable, so leave this "
-            "option out if the base is a stored result.  [the estimator of a stored base, or the estimator that "
-            "your --gates name; otherwise RAFT if you have its weights, and DIS if you do not]",
-        ),
-    ] = None
+    flow: shared.Flow = None
     steps: Annotated[
         list[int] | None,
         typer.Option(

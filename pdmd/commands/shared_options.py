@@ -78,10 +78,18 @@ FETCH = (
     "take 1.5 GB, and a large GPU also gets a 17 GB model for prompt accuracy. Without this option, pdmd measures "
     "with the networks that you have, which pdmd doctor lists."
 )
+FLOW = (
+    "Estimate optical flow with OpenCV's DIS, which needs no weights, instead of the network RAFT. The versions are "
+    "dis-2 (the usual choice), dis-1 (small objects in small frames) and dis-3 (small frames that move as a whole). "
+    "Values from different estimators are not comparable, so leave this option out if the base is a stored result.  "
+    "[the estimator of a stored base, or the estimator that your --gates name; otherwise RAFT if you have its weights, "
+    "and DIS if you do not]"
+)
 JSON = "Also write the outcome as JSON to this file. Give - to write it to standard output."
 Names = Annotated[list[str] | None, Option(metavar="PATTERN", help=NAMES)]
 Metric = Annotated[list[str] | None, Option(metavar="FILE.py:NAME", help=METRIC)]
 Weights = Annotated[list[str] | None, Option(metavar="NAME=PATH", help=WEIGHTS)]
 Gates = Annotated[Path | None, Option(metavar="FILE", help=GATES)]
 Fetch = Annotated[bool, Option("--fetch", help=FETCH)]
+Flow = Annotated[str | None, Option(metavar="NAME", help=FLOW)]
 Json = Annotated[Path | None, Option(metavar="FILE", help=JSON)]

@@ -108,7 +108,8 @@ class ComparisonReporter(Reporter[Comparison]):
     def _left_out(self, all_rows: Sequence[tables.CheckRow | tables.TableRow]) -> str:
         """Return a line that counts the rows and notes that a terminal does not show, and says where they are."""
         parts = []
-        if other_rows := [row for row in all_rows if not row.is_key]:
+        other_rows = [row for row in all_rows if not row.is_key]
+        if other_rows:
             parts.append(tables.rows_in_words(other_rows))
         if background := words.background(self.comparison):
             parts.append(counted(len(background), "notes"))

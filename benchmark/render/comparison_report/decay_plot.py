@@ -1,6 +1,6 @@
-"""Prepares the section "Decay" of a comparison's page.
+"""Prepares the plot "decay over time" of a comparison's page.
 
-A clip decays if it burns, discolours or melts as it goes on (artefacts/decay.py). The section plots the decay over time
+A clip decays if it burns, discolours or melts as it goes on (artefacts/decay.py). The plot shows the decay over time
 for the base and the student. The frames of the worst pair of clips are at the top of the page (featured_samples.py).
 """
 
@@ -50,4 +50,5 @@ def decay_plot(comparison: Comparison, base_label: str, student_label: str) -> D
     # The y axis reaches at least twice the allowed decay, and a vertical line marks where the decay typically sets in.
     # `length` and `time_unit` come from the loop's last pass, so they are those of the student's worst clip.
     plot = time_plot(curves, 2 * decay.kind.limit, mark=decay.onset * length)
-    return DecayPlot(plot, f"{decay.kind.unit} in the median clip, by {time_unit}")
+    about_mark = "The dashed line marks when the decay typically becomes too large."
+    return DecayPlot(plot, f"{decay.kind.unit} in the median clip, by {time_unit}. {about_mark}")

@@ -72,7 +72,8 @@ def terminal(findings: Findings, width: int) -> Group:
         parts += [Text(), bullets(answers)]
     if findings.rows:
         parts += [Text(), Constrain(_terminal_table(findings, width), width)]
-    if below_table := [line for line in (findings.legend, findings.left_out) if line]:
+    below_table = [line for line in (findings.legend, findings.left_out) if line]
+    if below_table:
         parts += [Text(), *(_plain(line, "dim") for line in below_table)]
     if findings.notes:
         parts.append(bullets([with_commands(note, wrap=True) for note in findings.notes]))

@@ -86,7 +86,8 @@ def gallery(
 
     shown_groups = []
     for group in groups:
-        if of_group := [blocks[prompt_id] for prompt_id in group.ids if prompt_id in blocks]:
+        of_group = [blocks[prompt_id] for prompt_id in group.ids if prompt_id in blocks]
+        if of_group:
             shown_groups.append((group.title, of_group))
     has_flow = any(sample.flow for sample in chain.from_iterable(map(_all_samples, blocks.values())))
     return {

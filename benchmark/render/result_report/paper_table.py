@@ -80,7 +80,7 @@ def paper_tables(results: Mapping[str, SavedResult], rows: Sequence[ModelRow] = 
     judged = {row.label: row for row in rows}
     columns = _columns(results)
     tables = {TABLE_CSV: marked_csv(_csv_rows(results, judged, columns))}
-    if _has_pandas():
+    if _can_write_latex():
         tables[TABLE_TEX] = marked_latex(f"{OPENING}\n{_latex(results, judged, columns)}{CLOSING}\n")
     return tables
 
@@ -90,10 +90,12 @@ def tables_in_words(folder: Path, full_paths: bool = False) -> str:
     the folder has none."""
     paths = [folder / name for name in (TABLE_CSV, TABLE_TEX) if ownership_of(folder / name).is_disposable]
     names = " and ".join(visible(path) if full_paths else path.name for path in paths)
-    return f"{names} ({TABLE_TEX} needs pandas)" if names and not _has_pandas() else names
+    if names and not _can_write_latex():
+        return f"{names} ({TABLE_TEX} needs pandas, with jinja2 3.1.2 or newer)"
+    return names
 
 
-def _has_pandas() -> bool:
+def _can_write_latex() -> bool:
     """Return whether pandas can write LaTeX here. An old or broken pandas must not cost the rest of a report."""
     if unmet("tables"):
         return False

@@ -142,9 +142,8 @@ def _remedies_by_diagnosis(student: Result, training: Training) -> dict[str, dic
             f"with more critic updates{how_to_set_fits}": method not in get_args(Regression),
         },
         DECAYS: {
-            "if it generates chunk by chunk, train on its own rollouts of this length": not is_by_pdmd,
-            "keep the first frames in its context (an attention sink)": not is_by_pdmd,
-            "make clips no longer than those that it was trained on": True,
+            "first generate shorter clips, and compare again": True,
+            "train the student on clips of this length": not is_by_pdmd,
             "take an earlier checkpoint": is_by_pdmd and may_have_checkpoints,
         },
         FAR: {"train longer": True, "take another checkpoint": may_have_checkpoints},

@@ -43,7 +43,8 @@ def by_noun(comparison: Comparison, nouns: Mapping[str, str]) -> dict[str, Chang
     changes = {change.metric: change for change in comparison.changes if change.n and not change.problem}
     change_by_noun = {}
     for topic, noun in nouns.items():
-        if compared := [changes[name] for name in TOPICS[topic] if name in changes]:
+        compared = [changes[name] for name in TOPICS[topic] if name in changes]
+        if compared:
             change_by_noun[noun] = words.with_leading_row(compared[0])
     return change_by_noun
 

@@ -52,7 +52,7 @@ class SuiteAnswer:
         """Return the `cause` of a verdict, followed by the answer."""
         if not self.words:
             return cause
-        if self.is_bad or not self.has_figure:
+        if self.is_bad:
             return f"{cause}, and {self.words}"
         return f"{cause}, although {self.words}" if self.has_passed else f"{cause}; {self.words}"
 
@@ -106,7 +106,7 @@ def _no_loss(change: Change, comparison: Comparison, noun: str) -> SuiteAnswer:
     status = change.judged.status
     share = estimated_share(change) if topic_noun(change) else None
     if _may_be_inflated(change, share, comparison):
-        return SuiteAnswer(f"artefacts may inflate its {noun}", has_figure=False)
+        return SuiteAnswer(f"artefacts make its {noun} impossible to judge", has_figure=False)
     if share is None:  # the metric is a similarity, or the base has nothing to lose
         return _without_share(change, comparison, noun)
     if exceeds_sound_rises(gate_spec(change.metric), max(share, 1 + change.of_means.judged.change)):

@@ -277,7 +277,8 @@ def legend(comparison: Comparison, rows: Sequence[CheckRow | TableRow], has_mean
         sentences.append(_rule_of_gates(comparison))
     if any(row.means is None for row in metric_rows):
         sentences.append(TYPICAL_LEGEND)
-    if ungated := [row.interval for row in metric_rows if row.interval and row.allowed is None]:
+    ungated = [row.interval for row in metric_rows if row.interval and row.allowed is None]
+    if ungated:
         sentences.append(f"Rows without a verdict never fail, and have {100 * ungated[0].level:.3g} % intervals.")
     if not all(row.counts for row in metric_rows):
         sentences.append(f"{NOT_COUNTED} This secondary metric shows no clear loss, so it does not affect the verdict.")

@@ -266,7 +266,8 @@ def _notes_on_absent_metrics(comparison: Comparison, measured: Set[str]) -> Iter
     # These are not worth listing. Fidelity is covered by the note UNGUARDED, "factor_diversity" exists only for pdmd's
     # synthetic domains, and "seeds_alike" needs several seeds for each prompt.
     often_absent = *PROMPT_FIDELITY_METRICS, "factor_diversity", "seeds_alike"
-    if others := [metric for metric in absent if metric not in often_absent and metric not in fetchable]:
+    others = [metric for metric in absent if metric not in often_absent and metric not in fetchable]
+    if others:
         yield f"not in both results, so not judged: {', '.join(map(title, others))}"
     if fetchable:
         yield _fetch_note(fetchable)
