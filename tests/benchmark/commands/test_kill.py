@@ -65,8 +65,15 @@ def loads(folder: Path) -> None:
 
 
 def trained(folder: Path):
+    """The student's bytes, the names of the run's files, and the rows of its log.
+
+    Each restart adds a file of TensorBoard's events. A run that stopped before its first checkpoint also keeps a copy
+    of its log, as if it had lost its checkpoints. Neither kind of file counts.
+    """
     rows = [json.loads(line) for line in (folder / "metrics.jsonl").read_text().splitlines()]
-    names = sorted(p.relative_to(folder) for p in folder.rglob("*") if p.is_file() and "events" not in p.name)
+    files = [path for path in folder.rglob("*") if path.is_file()]
+    added_by_restarts = ("events.", "metrics.jsonl.earlier")
+    names = sorted(path.relative_to(folder) for path in files if not path.name.startswith(added_by_restarts))
     weights = {path.name: path.read_bytes() for path in sorted((folder / "student").iterdir())}
     return weights, names, [{k: v for k, v in row.items() if k != "seconds"} for row in rows]
 
