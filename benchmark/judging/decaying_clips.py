@@ -174,10 +174,9 @@ def _check_decay(decay: Decaying, results: AlignedResults, gates: Gates) -> Chec
 def _onset_in_words(decay: Decaying, student: Samples) -> str:
     """Return the typical onset as a time in the worst clip, such as "2 seconds", "0.3 seconds" or "12 frames"."""
     length, unit = duration_of(student.rows[int(decay.excess.argmax())])
-    time: float = round(decay.onset * length)
-    if time == 0:
-        time = max(round(decay.onset * length, 1), 0.1)
-    return f"{time} {unit}" if time == 1 else f"{time} {unit}s"
+    onset = decay.onset * length
+    time = round(onset) if onset >= 1 else max(round(onset, 1), 0.1)
+    return f"1 {unit}" if time == 1 else f"{time} {unit}s"
 
 
 def duration_of(row: ItemRow) -> tuple[float, str]:

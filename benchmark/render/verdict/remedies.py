@@ -142,8 +142,9 @@ def _remedies_by_diagnosis(student: Result, training: Training) -> dict[str, dic
             f"with more critic updates{how_to_set_fits}": method not in get_args(Regression),
         },
         DECAYS: {
-            "first generate shorter clips, and compare again": True,
-            "train the student on clips of this length": not is_by_pdmd,
+            "to mend that, train the student on full-length clips": not is_by_pdmd,
+            "use it only for shorter clips, if you cannot train it": not is_by_pdmd,
+            "make clips no longer than those that it was trained on": is_by_pdmd,
             "take an earlier checkpoint": is_by_pdmd and may_have_checkpoints,
         },
         FAR: {"train longer": True, "take another checkpoint": may_have_checkpoints},

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
-from ...artefacts.faults import BLANK, INFLATED, NOISY, STATIC
+from ...artefacts.faults import BLANK, INFLATED, MISSING, NOISY, STATIC
 from ...judging.artefact_counts import ArtefactCount
 from ...judging.checks import FAILED, PASSED, UNDECIDED
 from ...judging.comparison import Change, Comparison
@@ -106,7 +106,9 @@ def _no_loss(change: Change, comparison: Comparison, noun: str) -> SuiteAnswer:
     status = change.judged.status
     share = estimated_share(change) if topic_noun(change) else None
     if _may_be_inflated(change, share, comparison):
-        return SuiteAnswer(f"artefacts make its {noun} impossible to judge", has_figure=False)
+        if _blocking_counts(comparison) - {MISSING, INFLATED}:  # artefacts were found, and are not only suspected
+            return SuiteAnswer(f"artefacts make its {noun} impossible to judge", has_figure=False)
+        return SuiteAnswer(f"its {noun} cannot be judged, as artefacts may inflate the metric", has_figure=False)
     if share is None:  # the metric is a similarity, or the base has nothing to lose
         return _without_share(change, comparison, noun)
     if exceeds_sound_rises(gate_spec(change.metric), max(share, 1 + change.of_means.judged.change)):
@@ -135,7 +137,7 @@ def _without_share(change: Change, comparison: Comparison, noun: str) -> SuiteAn
 
 def _may_be_inflated(change: Change, share: float | None, comparison: Comparison) -> bool:
     """Return whether artefacts may have raised this metric. `share` is the student's value as a share of the base's."""
-    counts = {check.name for check, _ in comparison.with_evidence(ArtefactCount) if check.blocks_pass}
+    counts = _blocking_counts(comparison)
     if not counts.isdisjoint(MIMICKING_ARTEFACTS):
         return True
     # The flow has two rows. If artefacts have raised either, the other cannot be trusted.
@@ -145,6 +147,11 @@ def _may_be_inflated(change: Change, share: float | None, comparison: Comparison
     _, most_loss = change.losses
     has_risen = most_loss < 0 if share is None else share > GAIN
     return has_risen and (comparison.fails_on_quality or INFLATED in counts)
+
+
+def _blocking_counts(comparison: Comparison) -> set[str]:
+    """Return the names of the artefact counts that keep the comparison from passing."""
+    return {check.name for check, _ in comparison.with_evidence(ArtefactCount) if check.blocks_pass}
 
 
 def _compares_seeds(comparison: Comparison) -> bool:

@@ -78,9 +78,10 @@ def test_a_figure_that_artefacts_may_inflate_is_left_out(tmp_path) -> None:
     sound = compared(tmp_path / "sound", "motion", SHARES[PASSED], SHARES[PASSED])
     flickering = with_count(sound, "flicker", FAILED, ("m001", "m002"))
     blurred = compared(tmp_path / "blurred", "motion", (1.5, 0.01), SHARES[FAILED])
-    for comparison in flickering, blurred:
+    # Only the flicker was counted as an artefact. The blurred model has merely failed the gate on sharpness.
+    for comparison, answer in (flickering, wording.SPOILT_BY_ARTEFACTS), (blurred, wording.MAY_BE_INFLATED):
         reason = headline_of(comparison).reason
-        assert says(reason, wording.MAY_BE_INFLATED, topic="motion")
+        assert says(reason, answer, topic="motion")
         assert not percents_kept(reason, "motion")
 
 

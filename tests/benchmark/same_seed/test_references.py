@@ -146,7 +146,7 @@ def test_a_model_of_other_scenes_fails_if_its_clips_decay(change, words: str) ->
     comparison = compared(folder("base"), folder("student", change, first=4))
     assert "drifting" in comparison.failed
     assert re.search(f"FAILED: . of 4 clips {words}", comparison.summary[0])
-    assert "rollouts" in next_step(comparison)
+    assert "full-length clips" in next_step(comparison)
     first_figure = ComparisonReporter(comparison).page().partition("<figure")[2].partition("</figure>")[0]
     assert first_figure.startswith(' class="over-time"')
     assert first_figure.count("<img") == 2 * 6  # a strip of frames for each model
