@@ -93,7 +93,7 @@ def bench(shown: Shown, folder: Path) -> None:
         assert shown.had_row(r"^\S.*" + BAR), shown
     if "--with-teacher" in shown.command:
         assert re.search(r"against \S+: .*calls|model NFE|as good as|worse than", shown.prose), shown
-    reports = re.findall(r"(bench/.*?\.(?:md|html|png))\b", shown.text)
+    reports = re.findall(r"(bench[\w-]*/.*?\.(?:md|html|png))\b", shown.text)
     assert reports, shown
     assert all((folder / report).is_file() for report in reports), shown
 
