@@ -239,9 +239,13 @@ def test_the_best_student_is_chosen_by_more_prompts_than_the_validation_set_has(
     teacher.settings, teacher.frames = replace(teacher.settings, frames=1), 1
     probe = ValidationSet(teacher, teacher.training_prompts(64, 0, True), RowSplit(), TEACHER)
     x = guided_flow(teacher, probe.z, probe.cond, teacher.grid(8))
-    monkeypatch.setattr(probe, "_run", lambda phases, trainer, z, cond: guided_flow(teacher, z, cond, teacher.grid(8)))
+
+    def sample_like_the_teacher(phases, trainer, z, cond):
+        return guided_flow(teacher, z, cond, teacher.grid(8))
+
+    monkeypatch.setattr(probe, "_sample_with_student", sample_like_the_teacher)
     sound = replace(TEACHER, following=probe.wide_following(x, SimpleNamespace(plan=plan)))
-    monkeypatch.setattr(probe, "_run", lambda phases, trainer, z, cond: x[: len(z)])
+    monkeypatch.setattr(probe, "_sample_with_student", lambda phases, trainer, z, cond: x[: len(z)])
     narrow = replace(TEACHER, following=probe.wide_following(x, SimpleNamespace(plan=plan)))
     reference = replace(TEACHER, following=probe.following(x))
     assert len(probe.extra_texts) == EXTRA_PROMPTS
