@@ -30,6 +30,8 @@ COMMAND = "python -m tests.released.record"
 RECORD, ARCHIVE = (Path(__file__).with_name(f"{__version__}.{ending}") for ending in ("txt", "tar.gz"))
 #: The archives of all releases, the oldest first.
 ARCHIVES = sorted(ARCHIVE.parent.glob("*.tar.gz"), key=lambda path: version_numbers(path.name))
+#: A version such as 0.15.0.dev0 is still changing. It gets no record, because every archive stays in git's history.
+IN_DEVELOPMENT = ".dev" in __version__
 #: The keys whose values are the numbers of formats.
 FORMAT_KEYS = ("version", "schema_version", "format")
 #: The keys whose content depends on the installation: `git` is null outside a checkout.
@@ -109,7 +111,10 @@ def today(folder: Path) -> set[str]:
 def main() -> None:
     parser = argparse.ArgumentParser(COMMAND, description="Record the release of this version.")
     parser.add_argument("--again", action="store_true", help="replace the record of a version that is not released yet")
-    if not parser.parse_args().again and ARCHIVE.exists():
+    arguments = parser.parse_args()
+    if IN_DEVELOPMENT:
+        parser.error(f"{__version__} is in development; after the last change to the source, remove its .dev")
+    if not arguments.again and ARCHIVE.exists():
         parser.error(f"{__version__} is recorded already; raise the version, or add --again if it is not released yet")
     with TemporaryDirectory() as folder, TemporaryDirectory() as caches:
         # As in the tests, the weights that this machine has must not add metrics.

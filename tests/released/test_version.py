@@ -3,15 +3,15 @@ say which release wrote it."""
 
 import json
 import re
+from pathlib import Path
 
 from pdmd.benchmark.results.compat import has_unescaped_cells
-from pdmd.version import __version__
+from pdmd.version import __version__, version_numbers
 from tests.released import record
 from tests.support.added_metrics import added_since
 
 ADVICE = f"""pdmd offers or stores something else than version {__version__} did. Raise the version in pdmd/version.py,
-then run: {record.COMMAND}
-If {__version__} is not released yet, run instead: {record.COMMAND} --again"""
+and end it in .dev0 until it is released (CONTRIBUTING.md)."""
 
 
 def differences(then: set[str], now: set[str], added_metrics: set[str]) -> list[str]:
@@ -27,8 +27,21 @@ def differences(then: set[str], now: set[str], added_metrics: set[str]) -> list[
     return [f"new: {line}" for line in sorted(compared - then)] + [f"gone: {line}" for line in sorted(then - compared)]
 
 
+def check_that_nothing_stored_is_gone(folder: Path) -> None:
+    """A version in development may add files and keys to those of the last release, but it has to keep them all."""
+    release = record.ARCHIVES[-1].name.removesuffix(".tar.gz")
+    assert version_numbers(__version__) > version_numbers(release)
+    lines = record.RECORD.with_name(f"{release}.txt").read_text(encoding="utf-8").splitlines()
+    stored = {line.replace(release, __version__) for line in lines if line.startswith("stores ")}
+    changed = differences(stored, record.today(folder), added_since(release))
+    assert not [line for line in changed if line.startswith("gone: ")]
+
+
 def test_this_version_offers_and_stores_what_its_release_did(tmp_path):
     """It is not marked `long`, because every change has to pass it."""
+    if record.IN_DEVELOPMENT:
+        check_that_nothing_stored_is_gone(tmp_path)
+        return
     assert record.RECORD.is_file(), f"run: {record.COMMAND}"
     assert record.ARCHIVE.is_file(), f"run: {record.COMMAND}"
     then, now = set(record.RECORD.read_text(encoding="utf-8").splitlines()), record.today(tmp_path)
