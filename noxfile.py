@@ -47,6 +47,7 @@ from nox.command import CommandFailed
 nox.needs_version = ">=2025.2"
 nox.options.sessions = ["tests"]
 nox.options.reuse_venv = "yes"
+os.environ.setdefault("ORT_DISABLE_TELEMETRY", "1")  # for every session, also where pdmd is not imported first
 
 #: No test downloads weights; one that tries is a defect and fails at once instead of hanging.
 ENV = {"HF_HUB_OFFLINE": "1"}

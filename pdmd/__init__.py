@@ -18,10 +18,11 @@ Experiments:                   reproduce/ (the paper's claims), gpu_test/ (the f
 The benchmark:                 pdmd.benchmark, which is the folder benchmark/ of a checkout
 
 The modules `compat`, `_imports` and `_benchmark_compat` are imported for their side effect: each installs import hooks.
+So is `_telemetry`, which sets an environment variable.
 """
 
 from pdmd._compat import compat
-from pdmd._startup import _imports
+from pdmd._startup import _imports, _telemetry
 from pdmd.api import distill, load_student
 from pdmd.benchmark import compat as _benchmark_compat
 from pdmd.benchmark.api import (

@@ -1,4 +1,5 @@
-"""Fixtures for all tests. Imports pdmd first, because torchvision needs it."""
+"""Fixtures for all tests. Imports pdmd first, because torchvision needs it. That import also turns off ONNX Runtime's
+telemetry, here and in the processes that a test starts."""
 
 import functools
 import gc

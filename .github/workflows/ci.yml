@@ -8,6 +8,9 @@ concurrency:
   group: ${{ github.workflow }}-${{ github.ref }}
   cancel-in-progress: true
 
+env:
+  ORT_DISABLE_TELEMETRY: "1"
+
 jobs:
   tests:
     runs-on: ubuntu-latest

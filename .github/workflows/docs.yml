@@ -16,6 +16,9 @@ concurrency:
   group: docs
   cancel-in-progress: false  # the first run trains for 20 minutes
 
+env:
+  ORT_DISABLE_TELEMETRY: "1"
+
 jobs:
   docs:
     if: github.event.repository.has_pages || github.event_name == 'workflow_dispatch'

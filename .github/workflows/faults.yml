@@ -37,6 +37,9 @@ concurrency:
   group: ${{ github.workflow }}-${{ github.ref }}
   cancel-in-progress: true
 
+env:
+  ORT_DISABLE_TELEMETRY: "1"
+
 jobs:
   faults:
     runs-on: ubuntu-latest

@@ -17,6 +17,9 @@ concurrency:
   group: ${{ github.workflow }}-${{ github.ref }}
   cancel-in-progress: true
 
+env:
+  ORT_DISABLE_TELEMETRY: "1"
+
 jobs:
   regression:
     runs-on: ubuntu-latest

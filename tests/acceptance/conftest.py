@@ -68,6 +68,7 @@ def environment(programs: Path, hub: Hub, tmp_path_factory) -> dict[str, str]:
         "LANG": "C.UTF-8",
         "HF_ENDPOINT": hub.address,
         "HF_HUB_DISABLE_TELEMETRY": "1",
+        "ORT_DISABLE_TELEMETRY": "1",  # some of the manual's programs import onnxruntime without pdmd
         "OMP_NUM_THREADS": "1",
         "CUDA_VISIBLE_DEVICES": "",
     }

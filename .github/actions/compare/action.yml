@@ -36,7 +36,7 @@ runs:
         STUDENT: ${{ inputs.student }}
         OPTIONS: ${{ inputs.options }}
         NAME: ${{ inputs.name }}
-      run: python3 "$GITHUB_ACTION_PATH/compare.py"
+      run: ORT_DISABLE_TELEMETRY="${ORT_DISABLE_TELEMETRY-1}" python3 "$GITHUB_ACTION_PATH/compare.py"
     - id: page
       continue-on-error: true  # a failed upload must not hide the verdict
       uses: actions/upload-artifact@v7
