@@ -14,6 +14,7 @@ The run:
     run_trainer.py         gives the Trainer a run's networks and batches
     run.py                 writes a run's folder
     run_config.py          reads a run's config.json, and finds the settings that a command changes
+    earlier_places.py      keeps the earlier places of a run's teacher, and falls back on them
     reporter.py            holds the callbacks for progress and warnings
     advice.py              says what to change after a NaN or a lack of memory
     tuner.py               chooses the fastest attention backend, and whether to compile

@@ -38,8 +38,9 @@ from pdmd.teachers.sources.model_files import STUDENT_FILE, StudentFile, recorde
 from pdmd.teachers.sources.model_source import SIZE_KEYS, ModelSource, find_teacher, of_module
 from pdmd.teachers.sources.moved_files import relocated
 from pdmd.teachers.sources.public_students import recognise_public_student
+from pdmd.teachers.sources.recorded_loras import RecordedLoras
 from pdmd.teachers.sources.run_layout import run_of_checkpoint
-from pdmd.teachers.sources.sampling import EULER, Layer, Origin
+from pdmd.teachers.sources.sampling import EULER, Layer, Origin, Strength
 from pdmd.train.run_config import check_fine_tune_is_there, read_config
 
 #: The settings that a base shares with a model that is built on it, so that their samples can be compared.
@@ -51,7 +52,7 @@ class _TrainingSetup(NamedTuple):
 
     name: str
     loras: list[str]
-    lora_strength: float
+    lora_strength: Strength
     guidance: Guidance | None
     negative_prompt: object
 
@@ -98,6 +99,7 @@ def _teacher_of(source: ModelSource, student: StudentFile) -> ModelSource:
     lora_settings = {"lora": setup.loras, "lora_strength": setup.lora_strength} if setup.loras else {}
     merged_loras = Layer(Origin.TRAINING, lora_settings)
     teacher = replace(teacher, overrides=overrides, layers=(merged_loras,), teacher_of=source)
+    teacher = replace(teacher, recorded_loras=RecordedLoras.of(student.teacher))
 
     negative_prompt = None if setup.negative_prompt is None else str(setup.negative_prompt)
     return teacher.with_options(
@@ -123,10 +125,11 @@ def _setup_from_student(source: ModelSource, student: StudentFile) -> _TrainingS
     recorded = student.teacher
     fine_tune = recorded.get("fine_tune") or {}
     loras = [_find_lora(file, checksum, source) for file, checksum in fine_tune.get("files", {}).items()]
+    strength = fine_tune.get("strength", 1.0)
     return _TrainingSetup(
         name=_name_of_teacher(source, student),
         loras=loras,
-        lora_strength=float(fine_tune.get("strength", 1.0)),
+        lora_strength=list(map(float, strength)) if isinstance(strength, list) else float(strength),
         guidance=_read_guidance(recorded.get("guidance")),
         negative_prompt=recorded.get("negative_prompt"),
     )

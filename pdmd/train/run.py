@@ -51,6 +51,7 @@ from pdmd.media import contact_sheet, write_png
 from pdmd.teachers.interface import CONFIGURATION
 from pdmd.teachers.sources.model_files import STUDENT_FILE, SettingChange, has_student, pin_record
 from pdmd.teachers.sources.run_layout import CHECKPOINTS, PROBE_FILE, RUNS, STUDENT, best_students
+from pdmd.train.earlier_places import remember_place
 from pdmd.train.run_config import VERSION, TrainerRecord, read_config, recorded_changes, recorded_trainer, trains_module
 from pdmd.version import __version__
 
@@ -261,6 +262,7 @@ class Run:
             if self._is_writer and self.student.exists():
                 self.student.rename(self.folder / f"{STUDENT}-{last_checkpoint:06d}")
 
+        remember_place(self.content, self.config, config)
         self.config = config
         self.content |= {"config": dataclasses.asdict(config), "started_in": str(Path.cwd())}
         if self._is_writer:

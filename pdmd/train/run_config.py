@@ -35,9 +35,10 @@ from pdmd.recipes.compat import with_missing_settings
 from pdmd.teachers import MODULE
 from pdmd.teachers.compat import earlier_settings
 from pdmd.teachers.sources.model_files import PIN, SettingChange, StudentFile, has_student, pin_record
-from pdmd.teachers.sources.moved_files import path_from_here
+from pdmd.teachers.sources.moved_files import earlier_places, path_from_here
 from pdmd.teachers.sources.run_layout import STUDENT, names_checkpoint
-from pdmd.teachers.sources.sampling import is_on_disk
+from pdmd.teachers.sources.sampling import is_on_disk, lora_paths
+from pdmd.train.earlier_places import place_of_loras, place_of_teacher
 from pdmd.version import is_newer
 
 #: The version of run folders; it rises when their layout or meaning changes.
@@ -92,12 +93,15 @@ def _with_resolved_paths(folder: Path, config: Config, content: Mapping[str, Any
     loras = []
     for file in map(resolve, config.lora_files):
         loras.append(file if os.path.exists(file) else _copy_of_lora(file, folder, content))
+    earlier_loras = [list(map(resolve, lora_paths(place))) for place in earlier_places(content, "teacher_lora")]
+    teachers = [resolve(place) for place in (config.teacher, *earlier_places(content, "teacher"))]
+    recorded = recorded_teacher(content)
     return dataclasses.replace(
         config,
-        teacher=resolve(config.teacher),
+        teacher=teachers[0] if trains_module(content) else place_of_teacher(teachers, recorded),
         prompts=resolve(config.prompts),
         start_from=resolve(config.start_from),
-        teacher_lora=",".join(loras),
+        teacher_lora=",".join(place_of_loras([loras, *earlier_loras], recorded)),
     )
 
 

@@ -61,11 +61,12 @@ from pdmd.teachers.sources.model_files import (
     read_student,
     recorded_overrides,
 )
-from pdmd.teachers.sources.moved_files import relocated, teacher_in_run
+from pdmd.teachers.sources.moved_files import relocated, teacher_places_in_run
 from pdmd.teachers.sources.name_checks import check_name, check_sampled
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder, read_table
 from pdmd.teachers.sources.public_students import lora_by_hub_id, needs_few_steps
 from pdmd.teachers.sources.published import HUB_IDS, PUBLISHED, Blueprint
+from pdmd.teachers.sources.recorded_loras import RecordedLoras
 from pdmd.teachers.sources.run_layout import (
     model_folder,
     names_checkpoint,
@@ -143,6 +144,7 @@ class ModelSource:
                    if it has the recorded checksum
     checkpoint     for the student in a training checkpoint: that checkpoint. The `files` are then temporary
     teacher_of     for a student's teacher: that student. The teacher must agree with what the student has recorded
+    recorded_loras for the teacher of a run or a student: how its LoRA files were merged in training
     needed_by      for a LoRA student's base: the `spec` of each student through which it was reached. This stops an
                    endless chain of bases, in which a damaged student names itself
     alias_of       for an alias: the model that its pdmd.json names as `base`. An alias always counts as a teacher
@@ -166,6 +168,7 @@ class ModelSource:
     checkpoint: Path | None = None
     module: FlowModel | None = None
     moved_teacher: MovedTeacher | None = None
+    recorded_loras: RecordedLoras | None = None
 
     @property
     def short_name(self) -> str:
@@ -206,13 +209,10 @@ class ModelSource:
         may still record /old. So both places are tried, the student's first, and the one with the right weights wins.
         """
         assert self.student
-        place_in_run = teacher_in_run(self.folder.parent)
-        if not place_in_run:
+        places_in_run = teacher_places_in_run(self.folder.parent)
+        if all(recorded in (hub.split(place)[0], os.path.realpath(place)) for place in places_in_run):  # id or path
             return recorded
-        is_same_place = recorded in (hub.split(place_in_run)[0], os.path.realpath(place_in_run))  # as hub id or path
-        if is_same_place:
-            return recorded
-        for name in recorded, place_in_run:
+        for name in recorded, *places_in_run:
             if model := _local_model_with_weights(self.student.teacher, name):
                 return model.name
         return recorded

@@ -7,11 +7,16 @@ work when the run is resumed or the student is loaded: from another directory, o
 from __future__ import annotations
 
 import os
+from collections.abc import Mapping
 from pathlib import Path
+from typing import Any
 
 from pdmd.io.files import parse_json
 from pdmd.io.hub import HUB_ID
 from pdmd.teachers.interface import EMBEDDED
+
+#: The key of a run's config.json that lists where its teacher was before (train/earlier_places.py).
+EARLIER_PLACES = "earlier_places"
 
 
 def relocated(path: str, near: Path) -> str:
@@ -52,10 +57,19 @@ def path_from_here(typed: str, started_in: Path, run: Path) -> str:
     return candidate if os.path.exists(candidate) else typed
 
 
-def teacher_in_run(run: Path) -> str:
-    """Return the teacher that a run's config.json names now, or an empty string if the folder is not a readable run."""
+def earlier_places(content: Mapping[str, Any], setting: str) -> list[str]:
+    """Return the earlier values of "teacher" or "teacher_lora" in the content of a run's config.json, newest first."""
+    places = content.get(EARLIER_PLACES)
+    if not isinstance(places, list):
+        return []
+    return [str(place[setting]) for place in places if isinstance(place, dict) and setting in place]
+
+
+def teacher_places_in_run(run: Path) -> list[str]:
+    """Return the places of the teacher that a run has recorded, newest first; empty if the folder is not a run."""
     try:
         content = parse_json((run / "config.json").read_bytes())
-        return path_from_here(content["config"]["teacher"], Path(content.get("started_in", "")), run)
+        places = [content["config"]["teacher"], *earlier_places(content, "teacher")]
+        return [path_from_here(place, Path(content.get("started_in", "")), run) for place in places]
     except (OSError, ValueError, KeyError, TypeError, AttributeError):
-        return ""
+        return []

@@ -1,0 +1,74 @@
+"""A run and its student find their teacher and its LoRA files again, and merge them as the training did."""
+
+import json
+import shutil
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+import torch
+from safetensors.torch import save_file
+
+from pdmd.config import Config
+from pdmd.io.checksums import sha256
+from pdmd.recipes.compat import teacher_as_begun
+from pdmd.sample.load import load_source
+from pdmd.teachers import load_teacher
+from pdmd.teachers.sources.model_source import find_model
+from pdmd.teachers.sources.recorded_loras import RecordedLoras
+from pdmd.train.origin import origin_of
+from pdmd.train.run import Run, is_same_teacher
+from pdmd.train.run_config import read_config
+from tests.support.random_students import student_of
+
+
+def write_lora(name: str, header: dict[str, str] | None = None) -> str:
+    """Write a LoRA of rank 2 for the tiny Wan. Its factors depend on its name."""
+    rng = torch.Generator().manual_seed(sum(name.encode()))
+    shapes = {"lora_A": (2, 24), "lora_B": (24, 2)}
+    layer = "transformer.blocks.0.attn1.to_q"
+    save_file(
+        {f"{layer}.{role}.weight": torch.randn(shape, generator=rng) for role, shape in shapes.items()}, name, header
+    )
+    return name
+
+
+@pytest.fixture
+def loras(tmp_path, monkeypatch) -> list[str]:
+    monkeypatch.chdir(tmp_path)
+    return [write_lora("style.safetensors"), write_lora("detail.safetensors")]
+
+
+def test_a_run_falls_back_on_the_earlier_place_of_a_copy_that_is_gone(wan_folder, loras):
+    config = Config(teacher=str(wan_folder), teacher_lora=loras[0])
+    run = Run.create(Path("run"), config)
+    run.note_or_compare(load_teacher(str(wan_folder), lora=loras[:1], check_parity=False).identity(), "")
+    shutil.copytree(wan_folder, "scratch/copy")
+    shutil.copy(loras[0], "scratch/copy.safetensors")
+    run.adopt(replace(config, teacher="scratch/copy", teacher_lora="scratch/copy.safetensors"), 0)
+    run.close()
+    assert read_config(run.folder)[0] == run.config
+    for file in Path("scratch").rglob("*.safetensors"):  # clusters clear old files, and leave the folders
+        file.unlink()
+    assert read_config(run.folder)[0] == replace(config, teacher_lora=str(Path(loras[0]).absolute()))
+
+
+def test_loras_in_another_order_are_the_same_teacher(wan_folder, loras, capsys):
+    begun = json.loads(json.dumps(load_teacher(str(wan_folder), lora=loras, check_parity=False).identity()))
+    del begun["path"]
+    source = teacher_as_begun(find_model(str(wan_folder)), begun)
+    resumed = load_teacher(source, lora=loras[::-1], check_parity=False)
+    assert is_same_teacher({"teacher": begun, "with_configuration": True}, resumed.identity(), ())
+    assert "warning" not in capsys.readouterr().err
+
+
+def test_an_order_that_chooses_other_transformers_is_named_and_not_followed(loras, capsys):
+    recorded = RecordedLoras([sha256(Path(file)) for file in loras])
+    assert recorded.in_order(loras[::-1], [0.5, 1.0], denoisers=2) == (loras, [1.0, 0.5])
+    assert ",".join(loras) in capsys.readouterr().err
+
+
+def test_a_students_teacher_may_have_a_strength_for_each_file(wan_folder, loras):
+    teacher = load_teacher(str(wan_folder), lora=loras, strength=[1.0, 0.5], check_parity=False)
+    student = find_model(str(student_of(teacher, Path("student"))))
+    assert load_source(origin_of(student)).teacher.fine_tune == teacher.fine_tune
