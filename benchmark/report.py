@@ -19,7 +19,7 @@ from typing import Any
 
 from pdmd.errors import UserError, visible, warn
 from pdmd.io.markers import COMPARISON
-from pdmd.io.outputs import remove_output, write_output
+from pdmd.io.outputs import write_output
 
 from .judge import Verdict
 from .render.comparison_report.overview_notes import warn_of_fast_base
@@ -32,7 +32,7 @@ from .render.result_report.paper_table import paper_tables
 from .render.result_report.results_page import results_page
 from .results.saved import SavedResult, with_rows
 from .results.schema import Result
-from .results.stale import TABLE_CSV, TABLE_TEX
+from .results.table_files import TABLES, remove_table, table_file
 from .same_seed.check import Rule
 from .same_seed.pairs import pairs_of_results
 from .same_seed.result import SameSeedComparison
@@ -67,11 +67,14 @@ def _write_tables(tables: Mapping[str, str], out: Path) -> None:
 
     A table that cannot be written, as when a folder has its name, only gives a warning.
     """
-    for name in TABLE_CSV, TABLE_TEX:
+    for name in TABLES:
         try:
-            remove_output(out / name)
+            remove_table(out, name)
             if name in tables:
-                write_output(out / name, tables[name], kind="")  # the text has its marker already
+                file = table_file(out, name)
+                write_output(file, tables[name], kind="")  # the text has its marker already
+                if file.name != name:
+                    warn(f"{out / name} has your own content, so it stays, and pdmd's table is {file}")
         except UserError as error:
             warn(str(error))
 

@@ -26,11 +26,10 @@ from pdmd.teachers.sources.run_layout import CHECKPOINTS, STUDENT
 from .provenance import without_folders
 from .saved import read_saved
 from .schema import STALE, Result, load, media_folder
+from .table_files import TABLES, remove_table
 
 #: The attribute of an error that names the model, or the folder of samples, that has failed.
 FAILED_MODEL = "pdmd_failed_model"
-#: The files with the main table, which stand beside the report of several models.
-TABLE_CSV, TABLE_TEX = "table.csv", "table.tex"
 
 
 @contextmanager
@@ -76,8 +75,10 @@ def marking_stale(folders: Sequence[tuple[Path, str]], json: Path | None, is_joi
 
 def delete_reports(out: Path) -> None:
     """Delete report.md, report.html and the tables beside them, if pdmd wrote them."""
-    for name in ("report.md", "report.html", TABLE_CSV, TABLE_TEX):
+    for name in "report.md", "report.html":
         remove_output(out / name)
+    for name in TABLES:
+        remove_table(out, name)
 
 
 def why_stale(file: Path) -> str:

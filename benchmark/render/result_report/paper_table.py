@@ -23,7 +23,7 @@ from ...features.weights import SOURCES
 from ...metrics.table import DIS, PICTURES_ALIKE, SHARPNESS, TOPICS, title
 from ...results.saved import SavedResult
 from ...results.schema import Metric, Result, is_undistilled
-from ...results.stale import TABLE_CSV, TABLE_TEX
+from ...results.table_files import TABLE_CSV, TABLE_TEX, TABLES, table_file
 from ...results.stored_user_metrics import code_in, spec_in, user_metrics_of
 from ..formats.charts import figure
 from ..formats.latex_text import escape
@@ -88,7 +88,8 @@ def paper_tables(results: Mapping[str, SavedResult], rows: Sequence[ModelRow] = 
 def tables_in_words(folder: Path, full_paths: bool = False) -> str:
     """Name the tables that pdmd has written into a report's folder, such as "table.csv and table.tex". Return "" if
     the folder has none."""
-    paths = [folder / name for name in (TABLE_CSV, TABLE_TEX) if ownership_of(folder / name).is_disposable]
+    files = [table_file(folder, name) for name in TABLES]
+    paths = [file for file in files if ownership_of(file).is_disposable]
     names = " and ".join(visible(path) if full_paths else path.name for path in paths)
     if names and not _can_write_latex():
         return f"{names} ({TABLE_TEX} needs pandas, with jinja2 3.1.2 or newer)"

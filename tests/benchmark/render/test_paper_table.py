@@ -124,16 +124,32 @@ def test_the_table_compiles_by_itself_and_in_a_paper(results, tmp_path) -> None:
 
 
 @pytest.mark.parametrize("name", TABLES)
+@pytest.mark.parametrize("begun_by_pdmd", [False, True])
+def test_a_users_own_table_stays_where_it_is(results, tmp_path, name, begun_by_pdmd) -> None:
+    """A nightly job may append its own lines to a file of this name."""
+    if begun_by_pdmd:
+        report_on(results[:2], tmp_path)
+    table = tmp_path / name
+    with table.open("a") as file:
+        file.write("monday,passed\n")
+    content = table.read_text()
+    delete_reports(tmp_path)
+    report_on(results[:2], tmp_path)
+    assert f"pdmd-{name}" in paper_table.tables_in_words(tmp_path)
+    delete_reports(tmp_path)
+    assert list(tmp_path.glob("*table*")) == [table]
+    assert table.read_text() == content
+
+
+@pytest.mark.parametrize("name", TABLES)
 def test_only_the_users_work_is_kept(results, tmp_path, name) -> None:
     table = tmp_path / name
-    table.write_text("model,mine\n")
-    delete_reports(tmp_path)
     report_on(results[:2], tmp_path)
     report_on(results[:3], tmp_path)  # replaces pdmd's own table
     edited = table.read_text().replace("slow", "ours")
     table.write_text(edited)
     report_on(results[:2], tmp_path)
-    assert [path.read_text() for path in sorted(tmp_path.glob("*.earlier*"))] == ["model,mine\n", edited]
+    assert [path.read_text() for path in sorted(tmp_path.glob("*.earlier*"))] == [edited]
     delete_reports(tmp_path)
     assert not table.exists()
 
