@@ -105,7 +105,7 @@ def judge(aligned: Aligned, gates: Gates | None = None, ballots: Ballots | None 
     Raises UserError if the gates do not fit the results, or if no vote is about their clips.
     """
     if gates is not NO_GATES:
-        gates = with_user_gates(gates or gates_for(aligned.results), aligned.results)
+        gates = with_user_gates(gates_for(aligned.results, gates), aligned.results)
     overall_level = gates.level  # the confidence of all rounds together
     round = aligned.results.student.result.round
     if round:

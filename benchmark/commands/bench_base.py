@@ -27,7 +27,8 @@ from pdmd.teachers.sources.model_source import FUNCTION
 
 from ..generating.generation import Generation
 from ..judging.align.comparable import check_planned
-from ..judging.gate_files import check_suite, default_gates, read_gates, required_metrics
+from ..judging.extended_gates import extended
+from ..judging.gate_files import default_gates, read_gates, required_metrics
 from ..judging.gate_fit import check_planned_gates
 from ..results.saved import SavedResult, is_result, locate, read_saved
 from ..running.request import Request, suite_in
@@ -174,6 +175,5 @@ def _with_gated_metrics(request: Request, file: Path) -> Request:
     metrics cannot be measured."""
     if len(request.names) < 2 and request.base_file is None:
         raise UserError(f"--gates {file} needs a base; add --base BASELINE, --with-teacher or a second --model")
-    gates = read_gates(file)
-    check_suite(gates, request.suite.name)
+    gates = extended(read_gates(file), request.suite.name, request.suite.metrics)
     return replace(request, needed=[*request.needed, *required_metrics(gates)])

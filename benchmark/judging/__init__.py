@@ -6,6 +6,7 @@ student may lose in one metric. Read judge.py first, and then gates.py, which li
 align/              lines up the values of two results, prompt by prompt
 base.py             chooses which of several results is the base
 gate_files.py       reads the gates from a TOML file
+extended_gates.py   completes a file that extends the default gates
 gate_fit.py         checks that the gates fit the results
 gates.py            holds the rules by which losses and counts become statuses
 paired_tests.py     computes a loss and its confidence interval

@@ -3,9 +3,10 @@
 A gate is the limit for one metric, and its margin is the loss that it allows. Each suite has a default file in
 benchmark/gates/, and --gates names a user's file. For example:
 
+    extends = "default"   # change only what follows (extended_gates.py); without it, the file replaces the defaults
     allow = ["flicker"]   # this artefact may pass
     [gate.optical_flow]
-    margin = 0.2          # the student may lose 20 % of the flow
+    margin = 0.1          # the student may lose 10 % of the flow
 
 Apart from the gates, a comparison counts the samples that have each artefact, such as flicker. A "count" that has risen
 can fail the student too, unless the file allows that artefact. With --same-seed, samples are also compared pair by
@@ -21,7 +22,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from importlib.resources import files
 from pathlib import Path
-from typing import Annotated, Final, Literal
+from typing import Annotated, Any, Final, Literal
 
 from pdmd.errors import UserError, check_known, first_line, visible
 from pdmd.io.files import parse_toml
@@ -78,10 +79,11 @@ class Gates:
                      with the base, and with the first result that the user has ever accepted as a baseline
     allow, forbid    the counts of faulty samples that may pass, and those that may not; see `allows`
     min_speedup      if given, the student must denoise this many times as fast as the base
-    is_default       whether these are the gates that come with pdmd
+    is_default       whether these are the gates that come with pdmd, or extend them
     pair_limits      the limits for each pair of samples under --same-seed, by metric
     has_suite_gates  False if the file has nothing but `pair_limits`
     is_early         --until-decided adds prompts in rounds, and judges after each; True for all rounds but the last
+    content          what a user's file says, as parsed TOML; empty for the default gates
     """
 
     source: str
@@ -96,6 +98,17 @@ class Gates:
     pair_limits: Mapping[str, float] = field(default_factory=dict, hash=False)
     has_suite_gates: bool = True
     is_early: bool = False
+    content: Mapping[str, Any] = field(default_factory=dict, compare=False)
+
+    @property
+    def extends_default(self) -> bool:
+        return "extends" in self.content
+
+    @property
+    def tables(self) -> Mapping[str, Mapping[str, Any]]:
+        """The keys that a user's file sets under each [gate.METRIC], by metric."""
+        tables: Mapping[str, Mapping[str, Any]] = self.content.get("gate", {})
+        return tables
 
     def allows(self, count: str) -> bool:
         """Return whether the count of faulty samples with this name, such as "flicker", passes whatever it finds.
@@ -142,14 +155,14 @@ def default_gates(suite: str) -> Gates:
     if suite not in names:
         raise UserError(f"no default gates for the suite {suite!r} (only for {', '.join(names)}); use --gates FILE")
     gates = parse_gates(folder.joinpath(f"{suite}.toml").read_bytes(), f"default ({suite}.toml)")
-    return replace(gates, is_default=True)
+    return replace(gates, is_default=True, content={})
 
 
 @dataclass(frozen=True)
 class _GateTable:
-    """The schema of a table [gate.METRIC] in a gates file."""
+    """The schema of a table [gate.METRIC] in a gates file. Only a file that extends the default may omit `margin`."""
 
-    margin: float
+    margin: float | None = None
     require: Literal["not-worse", "non-inferior"] = NOT_WORSE
     optional: bool = False
     small_frames_margin: Annotated[float, Range(0, 1, without=(0, 1))] | None = None
@@ -160,6 +173,7 @@ class _GateTable:
 class _GatesFile:
     """The schema of a gates file. The last three keys are the limits for --same-seed."""
 
+    extends: Literal["default"] | None = None
     gate: Mapping[str, _GateTable] = field(default_factory=dict)
     level: Annotated[float, Range(0.5, 1, without=(0.5, 1))] = stats.LEVEL
     suite: str | None = None
@@ -175,38 +189,47 @@ class _GatesFile:
 def parse_gates(text: str | bytes, where: str) -> Gates:
     """Parse the text of a gates file, which messages call `where`. Raises UserError if the text is invalid.
 
-    The default gates on fidelity to the prompt are added, unless the text has its own.
+    The default gates on fidelity to the prompt are added, unless the text has its own. A text that extends the default
+    has no gates yet, since these depend on the suite (extended_gates.py).
     """
     try:
-        file = read(_GatesFile, parse_toml(text), f"gates {where}")
+        content = parse_toml(text)
+        file = read(_GatesFile, content, f"gates {where}")
     except ValueError as error:
         raise UserError(f"gates {where}: not TOML ({first_line(error)})") from error
     if file.without_fidelity is not None:
         print(f"gates {visible(where)}: without_fidelity {UNNEEDED}", file=sys.stderr)
     pair_limits = _pair_limits(file)
-    if not file.gate and file.min_speedup is None and not pair_limits:
+    if not (file.extends or file.gate or file.min_speedup or pair_limits):
         advice = "write [gate.METRIC] and a margin, or for two files and --same-seed a limit such as min_psnr = 25"
         raise UserError(f"gates {where}: there is no gate; {advice}")
     _check_gate_tables(file, where)
     count_names = names_of_counts()  # maps synonyms, such as "blur", to the name of their count
     _check_count_names(file, count_names, where)
 
+    return Gates(
+        where,
+        () if file.extends else _gates_in(file),
+        file.level,
+        file.suite,
+        allow=None if file.allow is None else tuple(count_names[name] for name in file.allow),
+        min_speedup=file.min_speedup,
+        is_default=file.extends is not None,
+        forbid=tuple(count_names[name] for name in file.forbid),
+        pair_limits=pair_limits,
+        has_suite_gates=bool(file.gate or file.min_speedup or file.allow or file.forbid),
+        content=content,
+    )
+
+
+def _gates_in(file: _GatesFile) -> tuple[Gate, ...]:
+    """Return the gates of a file that replaces the default gates."""
     gates = []
     for metric in PROMPT_FIDELITY_METRICS:
         if metric not in file.gate:
             gates.append(Gate(metric, COMPANION_MARGIN, optional=metric != "fidelity"))
     gates += [Gate(metric, **vars(table)) for metric, table in file.gate.items()]
-    return Gates(
-        where,
-        tuple(gates),
-        file.level,
-        file.suite,
-        allow=None if file.allow is None else tuple(count_names[name] for name in file.allow),
-        min_speedup=file.min_speedup,
-        forbid=tuple(count_names[name] for name in file.forbid),
-        pair_limits=pair_limits,
-        has_suite_gates=bool(file.gate or file.min_speedup or file.allow or file.forbid),
-    )
+    return tuple(gates)
 
 
 def _pair_limits(file: _GatesFile) -> dict[str, float]:
@@ -216,10 +239,14 @@ def _pair_limits(file: _GatesFile) -> dict[str, float]:
 
 
 def _check_gate_tables(file: _GatesFile, where: str) -> None:
-    """Raise UserError for a gate on a metric that no gate can judge, and for a margin that is out of range."""
+    """Raise UserError for a gate on a metric that no gate can judge, and for a missing or bad margin."""
     for name, table in file.gate.items():
         if not spec(name).by_prompt:
             raise UserError(f"gates {where}: {name} is not a mean over prompts, and a gate can only judge such means")
+        if table.margin is None:
+            if file.extends:
+                continue
+            raise UserError(f"gates {where}, gate.{name}: margin is missing")
         # Only the results can say how large the margin of a user's metric may be, but no margin may be 0 or less.
         is_built_in = spec(name) is not UNKNOWN_METRIC
         if is_built_in or table.margin <= 0:

@@ -28,18 +28,24 @@ from ..results.stored_user_metrics import MetricCode, advice_to_measure_again, c
 from .align.aligned_results import AlignedResults
 from .align.paired_values import can_compare, why_incomparable
 from .caveats import why_one_sided
-from .gate_files import Gate, Gates, check_margin, check_suite, default_gates
+from .extended_gates import extended
+from .gate_files import Gate, Gates, check_margin, default_gates
 
 
-def gates_for(results: AlignedResults) -> Gates:
-    """Return the default gates of the results' suite.
+def gates_for(results: AlignedResults, gates: Gates | None = None) -> Gates:
+    """Return the gates that judge these results: the user's `gates`, the suite's default gates, or both in one.
 
-    A gate is dropped if a user's metric has taken the name of its built-in metric, since the margin was not chosen for
-    the user's metric.
+    A default gate is dropped if a user's metric has taken the name of its built-in metric, since the margin was not
+    chosen for the user's metric. Raises UserError if the `gates` do not fit the suite.
     """
     base, student = results.base.result, results.student.result
-    gates = default_gates(base.suite)
-    fitting = [gate for gate in gates.gates if not (is_custom(base, gate.metric) or is_custom(student, gate.metric))]
+    gates = extended(gates or default_gates(base.suite), base.suite, [metric.name for metric in base.metrics])
+    if not gates.is_default:
+        return gates
+    fitting = []
+    for gate in gates.gates:
+        if gate.metric in gates.tables or not (is_custom(base, gate.metric) or is_custom(student, gate.metric)):
+            fitting.append(gate)
     return replace(gates, gates=tuple(fitting))
 
 
@@ -66,11 +72,10 @@ def with_user_gates(gates: Gates, results: AlignedResults) -> Gates:
 def check_gates(gates: Gates, results: AlignedResults) -> None:
     """Raise UserError if the gates do not fit the results.
 
-    They do not fit if they are for another suite, if neither result has the metric of a required gate, if a margin is
-    out of range, or if there is nothing to compare.
+    They do not fit if neither result has the metric of a required gate, if a margin is out of range, or if there is
+    nothing to compare.
     """
     base, student = results.base.result, results.student.result
-    check_suite(gates, base.suite)
     available = {metric.name for metric in (*base.metrics, *student.metrics)}
     available |= {name for name in MISSING_REASON_FROM if can_compare(results.base, name)}  # computed from embeddings
     # pdmd adds the gates on fidelity to the prompt to every gates file, whether the results have their metrics or not.
@@ -140,7 +145,7 @@ def check_planned_gates(
     will measure it with other code. `codes` identifies the code of each user's metric that the student will have, and
     `gated` names those of them that state a margin.
     """
-    in_gates_file = {gate.metric for gate in gates.gates} if gates else set()
+    in_gates_file = gates.tables if gates else {}
     lacking = []
     for metric, metric_spec in user_metrics_of(base.result).items():
         name = metric.removesuffix(DIS)  # a result adds this suffix if DIS estimated the metric's optical flow

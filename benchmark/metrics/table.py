@@ -108,6 +108,12 @@ def gate_spec(name: str) -> MetricSpec:
     return BUILT_IN.get(name.removesuffix(DIS)) or spec(name)
 
 
+def for_each_estimator(name: str) -> tuple[str, ...]:
+    """Return a metric's names with RAFT and with DIS, or only this name if the metric does not use optical flow."""
+    with_raft = name.removesuffix(DIS)
+    return (with_raft, with_raft + DIS) if spec(name).of_flow else (name,)
+
+
 def title(name: str) -> str:
     """Return a metric's name for people, such as "optical flow (DIS)" for "optical_flow_dis"."""
     words = spec(name).title or name.removesuffix(DIS).replace("_", " ")

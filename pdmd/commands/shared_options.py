@@ -71,7 +71,7 @@ WEIGHTS = (
 )
 GATES = (
     "Judge by the gates in this TOML file. A gate limits how much worse than the base a model may be in one metric. "
-    "The file replaces the suite's default gates (docs/gates.md)."
+    'Begin the file with extends = "default", so that it changes only the gates that it names (docs/gates.md).'
 )
 FETCH = (
     "Download the networks that the metrics need, into the caches of torch hub and Hugging Face. The main networks "

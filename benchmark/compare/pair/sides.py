@@ -30,7 +30,8 @@ from ...features.weights import SOURCES
 from ...judge import NO_GATES
 from ...judging.align.estimators import flow_of, networks_behind, networks_to_match, weights_of
 from ...judging.align.values import first_of
-from ...judging.gate_files import Gates, check_suite, required_metrics
+from ...judging.extended_gates import extended
+from ...judging.gate_files import Gates, required_metrics
 from ...metrics.table import DIS, MISSING_REASON_FROM, PROMPT_FIDELITY_METRICS
 from ...results import schema
 from ...results.saved import SavedResult, is_result, locate, read_saved, saved_in
@@ -129,7 +130,7 @@ def pair(
     # Decide how to measure. From here on, the samples of an outdated result stand for that result.
     chosen_suite = _choose_suite(paths, inputs, suite, clips, downscale)
     if gates:
-        check_suite(gates, chosen_suite.name)
+        gates = extended(gates, chosen_suite.name, chosen_suite.metrics)
     paths, saved = _without_outdated(paths, inputs)
 
     from ...running.request import Request  # slow to import, and a comparison of results does not need it

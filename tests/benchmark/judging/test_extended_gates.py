@@ -1,0 +1,74 @@
+"""A gates file that extends the default changes only what it names."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import numpy as np
+import pytest
+
+from pdmd.benchmark.judge import judge
+from pdmd.benchmark.judging.align.values import align
+from pdmd.benchmark.judging.comparison import Comparison
+from pdmd.benchmark.judging.extended_gates import extended
+from pdmd.benchmark.judging.gate_files import Gates, default_gates, parse_gates, required_metrics
+from pdmd.benchmark.suites import MIXTURE, SUITES, UNCONDITIONAL
+from pdmd.errors import UserError
+from tests.support.result_folders import write
+
+EXTENDS = 'extends = "default"\n'
+
+
+def judged(folder: Path, text: str, suite: str = "motion", **kept: float) -> Comparison:
+    """Judge a student that keeps these shares of its base's metrics, by a gates file with this text."""
+    values = np.linspace(0.5, 0.9, 20)
+    base = write(folder / "base", dict.fromkeys(kept, values), suite)
+    student = write(folder / "student", {name: share * values for name, share in kept.items()}, suite)
+    return judge(align(base, student), parse_gates(text, "mine.toml"))
+
+
+def for_suite(text: str, suite: str = "motion") -> Gates:
+    return extended(parse_gates(EXTENDS + text, "mine.toml"), suite, SUITES[suite].metrics if suite in SUITES else ())
+
+
+@pytest.mark.parametrize("suite", [*SUITES, UNCONDITIONAL, MIXTURE])
+def test_a_file_that_names_nothing_has_the_default_gates(suite: str) -> None:
+    gates, default = for_suite("", suite), default_gates(suite)
+    for key in "gates", "allow", "forbid", "level":
+        assert getattr(gates, key) == getattr(default, key)
+
+
+@pytest.mark.parametrize("named", ["optical_flow", "optical_flow_dis"])
+@pytest.mark.parametrize("measured", ["optical_flow", "optical_flow_dis"])
+def test_a_margin_holds_for_either_estimator_and_the_other_gates_stay(tmp_path, named: str, measured: str) -> None:
+    comparison = judged(tmp_path, f"{EXTENDS}[gate.{named}]\nmargin = 0.1", sharpness=0.5, **{measured: 0.86})
+    assert set(comparison.failed) == {measured, "sharpness"}
+
+
+def test_a_new_gate_holds_for_either_estimator_but_needs_one(tmp_path) -> None:
+    text = "[gate.camera_followed]\nmargin = 0.05"
+    comparison = judged(tmp_path / "camera", EXTENDS + text, "camera", camera_followed_dis=0.5, sharpness=1.0)
+    assert comparison.failed == ["camera_followed_dis"]
+    assert required_metrics(for_suite(text, "camera")) == []
+    assert required_metrics(for_suite(text, "diversity")) == ["camera_followed"]
+    with pytest.raises(UserError, match="neither result has 'camera_followed'"):
+        judged(tmp_path / "motion", EXTENDS + text, sharpness=1.0)
+
+
+def test_only_a_default_gate_may_omit_its_margin() -> None:
+    gates = for_suite('[gate.steadiness]\nrequire = "non-inferior"').gates
+    assert {(gate.metric, gate.margin) for gate in gates if gate.require == "non-inferior"} == {
+        ("steadiness", 0.05),
+        ("steadiness_dis", 0.05),
+    }
+    with pytest.raises(UserError, match="margin is missing"):
+        for_suite("[gate.lpips]\noptional = true")
+
+
+def test_a_tightened_margin_holds_for_small_frames_too(tmp_path) -> None:
+    assert judged(tmp_path, f"{EXTENDS}[gate.sharpness]\nmargin = 0.05", sharpness=0.9).failed == ["sharpness"]
+
+
+def test_allow_lifts_what_the_default_forbids_and_nothing_else() -> None:
+    gates = for_suite('allow = ["damaged", "blur"]')
+    assert [name for name in ("damaged", "soft", "bright", "flicker") if gates.allows(name)] == ["damaged", "soft"]
