@@ -13,10 +13,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
+from typing import Any
 
 from pdmd.config import Config
 from pdmd.errors import UserError
-from pdmd.plan import Plan
+from pdmd.plan import DEFAULT_SHIFT, Plan
 from pdmd.teachers import expert_at
 
 
@@ -28,13 +29,13 @@ def on_teachers_experts(config: Config, bounds: Sequence[float]) -> Config:
     Raises UserError if the method cannot follow the teacher's experts, or if the user has set a `boundary` that does
     not follow them.
     """
-    if not config.student_experts or _follows_experts(config.plan(), bounds):
+    if not config.student_experts or not _misplaced_steps(config.plan(), bounds):
         return config
     experts = _teacher_expert_of_each_step(config.plan(), bounds)
     steps_on_first_expert = experts.count(experts[0])
     matched = replace(config, boundary=config.boundary or steps_on_first_expert)
     with suppress(UserError):  # the method may take no such boundary
-        if _follows_experts(matched.plan(), bounds):
+        if not _misplaced_steps(matched.plan(), bounds):
             return matched
     advice = "leave out boundary" if config.boundary else "set student_experts=false"
     raise UserError(
@@ -44,18 +45,40 @@ def on_teachers_experts(config: Config, bounds: Sequence[float]) -> Config:
 
 
 def experts_warning(config: Config, bounds: Sequence[float]) -> str:
-    """Return a warning if `student_experts` has no effect, or if a student with one network leaves out an expert of the
-    teacher. Otherwise return an empty string."""
+    """Return a warning if `student_experts` has no effect, or if a step is trained on another of the teacher's experts
+    than the teacher uses for it. Otherwise return an empty string."""
     plan = config.plan()
     if config.student_experts and not bounds:
         return f"student_experts has no effect, because teacher {config.teacher} has one network"
-    has_several_networks = max(plan.experts) > 0
-    if has_several_networks or _follows_experts(plan, bounds):
+    misplaced = _misplaced_steps(plan, bounds)
+    if not misplaced:
         return ""
+    steps = ("steps " if len(misplaced) > 1 else "step ") + ", ".join(str(step) for step in misplaced)
+    levels = ", ".join(f"{bound:.3g}" for bound in bounds)
     return (
-        f"{config.method} puts all {len(plan.experts)} steps on the teacher's high-noise expert; for a network on each "
-        "expert, start a run with --set student_experts=true"
+        f"{config.method} trains {steps} of {len(plan.experts)} on the wrong transformer of the teacher, which "
+        f"switches at the noise level {levels}; {_advice(config, bounds)}"
     )
+
+
+def _advice(config: Config, bounds: Sequence[float]) -> str:
+    """Return the options for the smallest change of the settings with which the steps follow the teacher's experts."""
+    experts = _teacher_expert_of_each_step(config.plan(), bounds)
+    boundary = experts.count(experts[0])
+    candidates: list[dict[str, Any]] = [
+        {},
+        {"boundary": boundary},
+        {"phases": 2},
+        {"phases": 2, "boundary": boundary},
+        {"shift": DEFAULT_SHIFT},  # if all steps belong to one expert, the student's second network has none
+        {"phases": 1},
+    ]
+    for changes in candidates:
+        with suppress(UserError):  # the method refuses these settings, or still cannot follow the teacher
+            on_teachers_experts(replace(config, student_experts=True, **changes), bounds)
+            options = "".join(f" --set {name}={value:g}" for name, value in changes.items())
+            return f"start a run with --set student_experts=true{options}"
+    return "start a run with other values for steps, shift, phases or boundary"
 
 
 def _teacher_expert_of_each_step(plan: Plan, bounds: Sequence[float]) -> list[int]:
@@ -63,8 +86,9 @@ def _teacher_expert_of_each_step(plan: Plan, bounds: Sequence[float]) -> list[in
     return [expert_at(t, bounds) for t in plan.grid[:-1]]
 
 
-def _follows_experts(plan: Plan, bounds: Sequence[float]) -> bool:
-    """Return whether the network of every step is initialised from the teacher's expert for that step."""
+def _misplaced_steps(plan: Plan, bounds: Sequence[float]) -> list[int]:
+    """Return the steps, counted from 1, whose network is not initialised from the teacher's expert for that step."""
     # `plan.level` is the noise level whose expert a network of the student starts from.
     initialised_from = [expert_at(plan.level(network), bounds) for network in plan.experts]
-    return initialised_from == _teacher_expert_of_each_step(plan, bounds)
+    teachers_experts = _teacher_expert_of_each_step(plan, bounds)
+    return [step + 1 for step, expert in enumerate(teachers_experts) if initialised_from[step] != expert]

@@ -1,6 +1,7 @@
 """A student with two networks that train together, as the paper's baseline on Wan2.2 has."""
 
 import json
+import re
 
 import pytest
 import torch
@@ -89,6 +90,34 @@ def test_student_experts_takes_the_teachers_boundary(method, settings, experts):
     assert matched.plan().experts == experts
     assert on_teachers_experts(matched, [0.875]) == matched  # as a resumed run has it
     assert not experts_warning(matched, [0.875])
+
+
+@pytest.mark.parametrize(
+    ("method", "settings", "bound", "steps"),
+    [
+        ("phased", ["shift=12"], 0.875, "step 3 of 4"),
+        ("phased", ["shift=1"], 0.875, "step 2 of 4"),
+        ("phased", ["steps=8"], 0.9, "step 4 of 8"),
+        ("phased", ["steps=8", "shift=12"], 0.875, "steps 5, 6 of 8"),
+        ("phased", ["steps=2", "shift=12"], 0.875, "step 2 of 2"),
+        ("phased", ["phases=4"], 0.9, "step 2 of 4"),
+        ("phased", ["boundary=1"], 0.875, "step 2 of 4"),
+        ("sgts", [], 0.875, "steps 3, 4 of 4"),
+        ("trajectory", ["boundary=3"], 0.875, "step 3 of 4"),
+        ("phased", [], 0.875, ""),
+        ("phased", [], 0.9, ""),
+        ("dmd", [], 0.875, ""),
+    ],
+)
+def test_a_step_on_the_wrong_transformer_is_named_with_options_that_work(method, settings, bound, steps):
+    config = make_config(method, "wan2.2-t2v-a14b", None, settings)
+    warning = experts_warning(config, [bound])
+    assert steps in warning
+    assert bool(warning) == bool(steps)
+    if warning:
+        advised = dict(setting.split("=") for setting in (*settings, *re.findall(r"--set (\S+)", warning)))
+        followed = make_config(method, "wan2.2-t2v-a14b", None, [f"{key}={x}" for key, x in advised.items()])
+        assert not experts_warning(on_teachers_experts(followed, [bound]), [bound])
 
 
 def test_student_experts_is_not_dropped_in_silence():
