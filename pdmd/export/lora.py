@@ -7,15 +7,12 @@ parameters, and changes to a text encoder.
 
 from __future__ import annotations
 
-from dataclasses import replace
 from pathlib import Path
 
-from pdmd.errors import warn
-from pdmd.export.stored import Export, base_of, read_change
-from pdmd.teachers.runtime.lora import FineTune
+from pdmd.export.caveats import announce_lora
+from pdmd.export.stored import Export, base_of, read_changes
 from pdmd.teachers.sources.model_files import read_student
 from pdmd.teachers.sources.model_source import ModelSource
-from pdmd.teachers.students.other_programs import NO_LIGHTX2V, obstacle_in_diffusers, one_expert_each
 from pdmd.teachers.students.pipeline_students import save_lora
 
 #: Each LoRA file is written up to this many times, with the layer names of different programs.
@@ -35,17 +32,8 @@ def as_lora(source: ModelSource) -> Export:
     teacher = base_of(source, download_weights=source.moved_teacher is not None)
     base_indices = student.lora.on  # for each file, the transformer of the base that it changes
     files = [source.folder / file for file in student.lora.files]
-    changes = [read_change(file, teacher.experts[0].state_dict()) for file in files]
-
-    # Whether other programs can load the files depends on their dense differences and their changes to text encoders.
-    # `obstacle_in_diffusers` looks for these in `teacher.merged`, so put them there, without the low-rank factors.
-    teacher.merged = [FineTune({}, {}) for _ in teacher.experts]
-    for index, change in zip(base_indices, changes, strict=True):
-        teacher.merged[index] = replace(change, factors={})
-    if obstacle := obstacle_in_diffusers(teacher, student, base_indices):
-        warn(f"diffusers cannot use these files, because {obstacle}; --format diffusers merges them into the model")
-    if teacher.in_lightx2v and not one_expert_each(teacher, base_indices):
-        warn(f"{NO_LIGHTX2V}; the model card names the programs that can")
+    changes = read_changes(source, teacher)
+    announce_lora(teacher, student)
 
     def write(to: Path) -> None:
         save_lora(teacher, changes, base_indices, student, to)

@@ -25,7 +25,8 @@ from safetensors.torch import save_file
 from torch import Tensor
 
 from pdmd.errors import UserError, first_line, out_of_memory
-from pdmd.export.stored import READ_ERRORS, Export, base_of, read_change, without_weights
+from pdmd.export.caveats import announce_pipeline, announce_unet
+from pdmd.export.stored import READ_ERRORS, Export, base_of, read_change, read_changes, without_weights
 from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.interface import Compute
 from pdmd.teachers.load_empty import empty_network
@@ -56,6 +57,7 @@ def as_pipeline(source: ModelSource, compute: Compute) -> Export:
     # its base model, and otherwise it is the student's own pipeline.
     teacher = base_of(source) if student.lora else without_weights(source)
     teacher.restore_from_student(student, source.folder)
+    teacher.fine_tune = student.teacher.get("fine_tune")  # for the model card
     pipeline_folder = teacher.pipeline_files.path
     # `save_pipeline` gets these networks without weights as placeholders. `save_expert` writes the real weights.
     empty_experts = [teacher.experts[0]] * student.expert_count
@@ -68,8 +70,10 @@ def as_pipeline(source: ModelSource, compute: Compute) -> Export:
     expert_bytes = sum(on_disk for _, on_disk in expert_sizes)
     other_bytes = sum(_folder_bytes(pipeline_folder / part) for part in ("vae", *teacher.encoders))
 
-    if student.lora:  # record in student.json that the new weights have a LoRA merged in
-        student = replace(student, teacher=student.teacher | {MERGED: True})
+    if student.lora:
+        read_changes(source, teacher)  # they decide whether LoRA files would work where a pipeline does not
+        student = replace(student, teacher=student.teacher | {MERGED: True})  # the new weights have a LoRA merged in
+    announce_pipeline(teacher, student, compute.dtype)
 
     def save_expert(k: int, to: Path) -> None:
         experts[k].save(compute, to)
@@ -86,6 +90,8 @@ def _folder_bytes(folder: Path) -> int:
 
 def as_copy(source: ModelSource) -> Export:
     """Prepare the export of an unconditional U-Net's student. Its folder is a pipeline already, so it is copied."""
+    assert source.student
+    announce_unet(source.student)
     folder = source.folder
     files_of_parts = folder.glob("[!.]*/[!.]*")  # whatever is in a subfolder, unless it is hidden
     files = [folder / "model_index.json", folder / STUDENT_FILE, *folder.glob(CARD), *files_of_parts]

@@ -8,7 +8,7 @@ student is the model that its adapters apply to.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
@@ -78,6 +78,22 @@ def without_weights(
     if student:  # one empty network stands in for each of the student's experts
         teacher.set_experts([teacher.experts[0]] * student.expert_count, student.bounds)
     return teacher
+
+
+def read_changes(source: ModelSource, base: PipelineTeacher) -> list[FineTune]:
+    """Return what each file of a LoRA student changes in its `base`.
+
+    The dense differences and the changes to text encoders are also put into `base.merged`, as in training. They decide
+    whether other programs can load the files.
+    """
+    assert source.student
+    lora = source.student.lora
+    assert lora
+    changes = [read_change(source.folder / file, base.experts[0].state_dict()) for file in lora.files]
+    base.merged = [FineTune({}, {}) for _ in base.experts]
+    for transformer, change in zip(lora.on, changes, strict=True):
+        base.merged[transformer] = replace(change, factors={})
+    return changes
 
 
 def read_change(file: Path, parameters: Mapping[str, Tensor]) -> FineTune:

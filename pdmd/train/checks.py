@@ -20,7 +20,7 @@ from pdmd.config import Config
 from pdmd.distributed.sharding import check_heads
 from pdmd.errors import UserError
 from pdmd.prompt_files.prompt_file import Log
-from pdmd.teachers import Teacher
+from pdmd.teachers import PIPELINE, Teacher
 from pdmd.teachers.load import check_sampling_keys
 from pdmd.teachers.sources.model_source import ModelSource, find_model
 from pdmd.teachers.sources.name_checks import check_name
@@ -86,6 +86,19 @@ def check_tokens(teacher: Teacher, config: Config, lengths: Iterable[int]) -> No
             raise UserError(f"context = {config.context} does not divide the {tokens} tokens of a sample")
 
 
+def unchecked_family_warning(teacher: Teacher) -> str:
+    """Return a warning if the teacher's family was never compared with its pipeline, or else an empty string."""
+    if teacher.kind != PIPELINE or teacher.proof:
+        return ""
+    family = type(teacher)
+    if vars(family).get("matches_pipeline"):  # not inherited, since a subclass may compute another velocity
+        return ""
+    return (
+        f"the family {family.__name__} is not checked against its pipeline, so pdmd may distil another model than your "
+        "teacher; compare their latents, then set matches_pipeline = True in the class (docs/own-family.md)"
+    )
+
+
 def check_without_weights(source: ModelSource, config: Config, has_begun: bool, warn: Log) -> None:
     """Raise UserError for what training would refuse, as far as the pipeline's configuration files show it.
 
@@ -102,6 +115,8 @@ def check_without_weights(source: ModelSource, config: Config, has_begun: bool, 
     if has_own_code(source):  # pdmd has dedicated code for this family of models, as it has for Wan
         check_samples(config, teacher)
         fit_to_teacher(config, teacher)  # only for its errors
+        if warning := unchecked_family_warning(teacher):
+            warn(warning)
         check_fit(teacher.pipeline, teacher.experts, config.lora_files, teacher.name)
     elif config.context > 1:  # any other pipeline shows its sizes and noise levels only when it runs
         check_tokens(teacher, config, [teacher.frames])

@@ -10,6 +10,7 @@ from pdmd.memory import estimate, sizes
 from pdmd.teachers import load_teacher
 from pdmd.teachers.families.wan import Wan
 from pdmd.teachers.load_pipeline import FAMILIES
+from pdmd.train.checks import unchecked_family_warning
 from tests.support import real_size_pipelines, tiny_pipelines
 from tests.support.new_families import CogVideoX, documented_ltx
 
@@ -36,11 +37,24 @@ def test_a_real_model_takes_as_much_with_a_family_as_without(family, settings, t
 
 
 @pytest.mark.integration
-def test_the_documented_family_has_a_dry_run_at_several_sizes(cli, refused, tmp_path, monkeypatch):
+def test_the_documented_family_has_a_dry_run_at_several_sizes(cli, refused, tmp_path, monkeypatch, capfd):
     monkeypatch.setitem(FAMILIES, "LTXPipeline", documented_ltx())
     command = "train", "--teacher", tiny_pipelines.ltx(tmp_path / "ltx"), "--dry-run"
     assert "not multiples of 32" in refused(*command, "--set=sizes=[64x64,64x80]")
     assert cli(*command, "--set=sizes=[64x64,64x96]") == 0
+    assert "matches_pipeline = True" in capfd.readouterr().err
+
+
+def test_only_a_family_that_nobody_has_checked_gets_a_warning(wan_folder, monkeypatch):
+    class Changed(Wan):
+        pass
+
+    assert all(vars(family)["matches_pipeline"] for family in FAMILIES.values())
+    monkeypatch.setitem(FAMILIES, "WanPipeline", Changed)
+    teacher = load_teacher(str(wan_folder))
+    assert "Changed" in unchecked_family_warning(teacher)
+    Changed.matches_pipeline = True
+    assert not unchecked_family_warning(teacher)
 
 
 def test_adapting_fewer_layers_of_a_built_in_family_saves_no_operations(monkeypatch):

@@ -96,7 +96,7 @@ def watched(kind: Any) -> Iterator[StockSample]:
         assert type(pipe.scheduler) in SCHEDULERS.values()
         pipe.scheduler.step = step
         vars(pipe).update(safety_checker=None, _progress_bar_config={"disable": True})
-        output = stock_call(pipe, **arguments, generator=torch.Generator().manual_seed(0), output_type="np")
+        output = stock_call(pipe, **arguments | {"output_type": "np"}, generator=torch.Generator().manual_seed(0))
         sample.pixels = 255 * output[0][0].reshape(-1, *output[0][0].shape[-3:])
         raise _Sampled
 

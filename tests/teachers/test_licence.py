@@ -7,6 +7,9 @@ import pytest
 import yaml
 from safetensors import safe_open
 
+from pdmd.teachers.load_pipeline import FAMILIES
+from tests.support import tiny_pipelines
+from tests.support.new_families import documented_ltx
 from tests.support.random_students import write_student
 
 
@@ -33,6 +36,15 @@ def test_a_student_has_the_licence_of_its_teachers_card(wan_folder, tmp_path, st
     assert licence_of(student) == expected
     with safe_open(student / "expert_1.safetensors", "np") as file:
         assert json.loads(file.metadata()["pdmd"])["licence"] == expected["license"]
+
+
+def test_a_new_family_claims_no_licence(tmp_path, monkeypatch):
+    family = documented_ltx()
+    del family.licence
+    monkeypatch.setitem(FAMILIES, "LTXPipeline", family)
+    student = write_student(tiny_pipelines.ltx(tmp_path / "ltx"), 1, tmp_path / "student")
+    assert licence_of(student) == {"license": "unknown"}
+    assert {FAMILIES[name].licence for name in ("WanPipeline", "QwenImagePipeline", "ZImagePipeline")} == {"apache-2.0"}
 
 
 def test_a_folder_of_settings_may_state_the_licence(wan_folder, tmp_path):

@@ -29,6 +29,7 @@ class Flux2Klein(ImageTeacher):
 
     family = "flux2-klein"
     pipeline_class = pipeline_or_placeholder("Flux2KleinPipeline")
+    matches_pipeline = True
     text_width = "joint_attention_dim"
     adapted_layers = (
         r"transformer_blocks\.\d+\.(attn\.(to_(q|k|v|out\.0)|add_(q|k|v)_proj|to_add_out)|ff(_context)?\.linear_(in|out))"

@@ -44,7 +44,8 @@ from pdmd.teachers.runtime.embeddings import Embeddings, Rows, Text, on_cpu
 from pdmd.teachers.runtime.lora import FineTune, change_encoder, changes_sha256
 from pdmd.teachers.runtime.runner import Runner, offloaded, place
 from pdmd.teachers.sources.built_in import SHIPPED
-from pdmd.teachers.sources.licence import Licence, licence_in
+from pdmd.teachers.sources.kinds import length_argument
+from pdmd.teachers.sources.licence import UNKNOWN, Licence, licence_in
 from pdmd.teachers.sources.model_files import Settings, StudentFile
 from pdmd.teachers.sources.model_source import ModelSource, find_planned
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder
@@ -65,11 +66,12 @@ DIFFSYNTH_PREFIX = "diffusion_model."
 class ComfyUI:
     """What a ComfyUI workflow needs to know about a model. Files are named as in ComfyUI's templates.
 
-    text       the file of the text encoder
-    text_type  the type under which ComfyUI loads that encoder
-    vae        the file of the autoencoder
-    latent     the node that creates the latents
-    shift      the node that applies the time shift
+    text        the file of the text encoder
+    text_type   the type under which ComfyUI loads that encoder
+    vae         the file of the autoencoder
+    latent      the node that creates the latents
+    shift       the node that applies the time shift
+    base_names  the replacements that give a whole transformer's weights ComfyUI's names; None if renaming is not enough
     """
 
     text: str
@@ -77,6 +79,7 @@ class ComfyUI:
     vae: str
     latent: str
     shift: str = "ModelSamplingAuraFlow"
+    base_names: Mapping[str, str] | None = None
 
 
 class PipelineTeacher(Runner):
@@ -120,7 +123,9 @@ class PipelineTeacher(Runner):
     #: none, so leaving it out keeps their runs and results valid.
     unstated_prompt: ClassVar[str] = ""
     #: The licence of the family's published weights. Students inherit it unless a model card states another licence.
-    licence: ClassVar[str] = "apache-2.0"
+    licence: ClassVar[str] = UNKNOWN
+    #: Whether somebody has compared this class's samples with its pipeline's. A subclass has to state it again.
+    matches_pipeline: ClassVar[bool] = False
     #: The dtype argument in the model card's code. The autoencoder runs in float32, as it does in pdmd.
     stock_dtype: ClassVar[str] = '{"vae": torch.float32, "default": torch.bfloat16}'
     #: The side of the square of pixels that becomes one token: heights and widths are multiples of it.
@@ -318,7 +323,8 @@ class PipelineTeacher(Runner):
 
         They state the size, and turn guidance off.
         """
-        length = {"num_frames": self.frames} if self.frames > 1 else {}
+        argument = length_argument(self.pipeline_class)
+        length = {argument: self.frames} if argument else {}
         return {"height": self.size[0], "width": self.size[1], **length, "guidance_scale": 1.0}
 
     def shape(self, frames: int) -> tuple[int, ...]:

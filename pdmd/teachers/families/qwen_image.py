@@ -37,12 +37,18 @@ class QwenImage(ImageTeacher):
 
     family = "qwen-image"
     pipeline_class = QwenImagePipeline
+    matches_pipeline = True
+    licence = "apache-2.0"
     template_tokens = 5  # the tokens that the prompt template adds after the prompt
     unstated_prompt = " "  # the default negative prompt of early versions, which the teacher's record leaves out
     prompts_at_once = 64  # the text encoder's batch size
     text_width = "joint_attention_dim"  # the key of the embeddings' width in the transformer's config
     comfyui = ComfyUI(
-        "qwen_2.5_vl_7b_fp8_scaled.safetensors", "qwen_image", "qwen_image_vae.safetensors", "EmptySD3LatentImage"
+        "qwen_2.5_vl_7b_fp8_scaled.safetensors",
+        "qwen_image",
+        "qwen_image_vae.safetensors",
+        "EmptySD3LatentImage",
+        base_names={},
     )
     #: The layers that get LoRA adapters.
     adapted_layers = (

@@ -100,6 +100,8 @@ class Wan(PipelineTeacher):
 
     family = "wan"
     pipeline_class = WanPipeline
+    matches_pipeline = True
+    licence = "apache-2.0"
     text_width = "text_dim"
     adapted_layers = r"blocks\.\d+\.(attn[12]\.to_(q|k|v|out\.0)|ffn\.net\.(0\.proj|2))"
     # The replacements that turn diffusers' names of weights into ComfyUI's
@@ -154,7 +156,9 @@ class Wan(PipelineTeacher):
             vae, latent = "wan2.2_vae.safetensors", "Wan22ImageToVideoLatent"
         elif self.first_frames:
             latent = "WanImageToVideo"
-        return ComfyUI("umt5_xxl_fp8_e4m3fn_scaled.safetensors", "wan", vae, latent, "ModelSamplingSD3")
+        names = {old: new for old, new in self.comfyui_names.items() if not old.endswith(".diff")}
+        names |= {".scale_shift_table": ".modulation", "scale_shift_table": "head.modulation"}
+        return ComfyUI("umt5_xxl_fp8_e4m3fn_scaled.safetensors", "wan", vae, latent, "ModelSamplingSD3", names)
 
     @property
     def in_lightx2v(self) -> bool:
@@ -163,7 +167,7 @@ class Wan(PipelineTeacher):
 
     @property
     def stock_arguments(self) -> dict[str, Any]:
-        return super().stock_arguments | {"num_frames": self.frames, "max_sequence_length": self.length}
+        return super().stock_arguments | {"max_sequence_length": self.length}
 
     @property
     def shift(self) -> float:

@@ -77,6 +77,7 @@ class WanI2V(Wan):
 
     family = "wan-i2v"
     pipeline_class = WanImageToVideoPipeline
+    matches_pipeline = True
     first_frames = True
 
     def __init__(self, pipeline: Any, name: str, folder: Path, settings: Settings) -> None:

@@ -21,10 +21,12 @@ from pdmd.teachers.sources.published import PUBLISHED
 class ZImage(ImageTeacher):
     family = "z-image"
     pipeline_class = pipeline_or_placeholder("ZImagePipeline")
+    matches_pipeline = True
+    licence = "apache-2.0"
     text_width = "cap_feat_dim"
     packed = 1  # the transformer cuts the latent into patches itself
     template_tokens = 8
-    comfyui = ComfyUI("qwen_3_4b.safetensors", "lumina2", "ae.safetensors", "EmptySD3LatentImage")
+    comfyui = ComfyUI("qwen_3_4b.safetensors", "lumina2", "ae.safetensors", "EmptySD3LatentImage", base_names={})
     adapted_layers = r"(layers|noise_refiner|context_refiner)\.\d+\.(attention\.to_(q|k|v|out\.0)|feed_forward\.w[123])"
 
     @staticmethod

@@ -199,7 +199,8 @@ PUBLISHED = {
             {"_class_name": "FlowMatchEulerDiscreteScheduler", "use_dynamic_shifting": True},
             QWEN25_VL_7B,
         ),
-        ("qwen_image_fp8_e4m3fn.safetensors",),
+        # The templates' file is FP8 without scales, on which the LoRAs of Qwen-Image-Lightning draw a grid.
+        ("qwen_image_bf16.safetensors",),
     ),
     "z-image": Published(
         "Tongyi-MAI/Z-Image",

@@ -5,4 +5,5 @@ pipeline_start.py     initialises a new student of a pipeline from another model
 ddpm_students.py      saves, loads and initialises students of unconditional U-Nets
 model_card.py         writes the folder's README.md
 other_programs.py     the files and instructions with which diffusers, ComfyUI and LightX2V run a LoRA student
+comfyui_base.py       the files from which ComfyUI loads that student's base
 """

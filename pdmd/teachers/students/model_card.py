@@ -24,8 +24,9 @@ from pdmd.io.hub import HUB_ID
 from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.runtime.embeddings import lacks_text_model
 from pdmd.teachers.sources.built_in import SHIPPED
+from pdmd.teachers.sources.kinds import length_argument
 from pdmd.teachers.sources.licence import UNKNOWN, Licence
-from pdmd.teachers.sources.model_files import StudentFile
+from pdmd.teachers.sources.model_files import MERGED, StudentFile
 from pdmd.teachers.sources.run_layout import STUDENT
 
 #: The version of diffusers that the card's code needs. It is the first whose pipelines take the argument `dtype`.
@@ -64,6 +65,10 @@ PIPELINE = """## Load it
     {saved}
 
 The scheduler gives exactly the noise levels above at {steps} steps, and at no other number.
+{rounding}"""
+ROUNDING = """
+These weights are float32. Loading them in bfloat16 can round away much of the student's small changes. So either load
+them in float32, or use the folder that `pdmd export FOLDER DIR --dtype bfloat16` writes, which preserves the changes.
 """
 MANY_EXPERTS = """## Load it
 
@@ -168,8 +173,22 @@ def remove_private_path(config: Path) -> None:
         config.write_text(json.dumps(public, indent=2) + "\n")
 
 
-def saving_code(teacher: PipelineTeacher, call: str) -> list[str]:
-    """Return lines of code that run `call`, a call of the stock pipeline, and save the image or the clip."""
+def holds_all_experts(teacher: PipelineTeacher, student: StudentFile) -> bool:
+    """Return whether the stock pipeline has a place for each of the student's experts."""
+    parts = teacher.student_parts([teacher.experts[0]] * student.expert_count, student.bounds)
+    return all(parts.get(name) is not None for name in teacher.expert_names(student.expert_count))
+
+
+def loses_lora_in_bfloat16(student: StudentFile, dtype: str) -> bool:
+    """Return whether weights stored in `dtype` hold a LoRA, much of which rounding to the nearest bfloat16 can undo."""
+    return dtype == "float32" and bool(student.teacher.get(MERGED))
+
+
+def saving_code(teacher: PipelineTeacher, arguments: str) -> list[str]:
+    """Return lines of code that call the stock pipeline with these `arguments`, and save the image or the clip."""
+    call = f"pipe({arguments})"
+    if teacher.frames == 1 and length_argument(teacher.pipeline_class):  # a video pipeline makes a clip of one frame
+        return [f'pipe({arguments}, output_type="pil").frames[0][0].save("image.png")']
     if teacher.frames == 1:
         return [*_clip_skip_workaround(teacher), f'{call}.images[0].save("image.png")']
     return [
@@ -195,7 +214,9 @@ def pip_command(teacher: PipelineTeacher, *packages: str) -> str:
 
     Without imageio and imageio-ffmpeg, diffusers would sample a clip and then fail to write it.
     """
-    video_packages = ["ftfy", "imageio", "imageio-ffmpeg"] if teacher.frames > 1 else []
+    video_packages = ["ftfy"] if length_argument(teacher.pipeline_class) else []
+    if teacher.frames > 1:
+        video_packages += ["imageio", "imageio-ffmpeg"]
     return " ".join(["pip install transformers accelerate", *packages, *video_packages])
 
 
@@ -222,12 +243,12 @@ def _licence_fields(teacher: PipelineTeacher) -> dict[str, str]:
     return {"licence": licence.front_matter, "licence_in_words": words}
 
 
-def card(teacher: PipelineTeacher, student: StudentFile, kind: str, programs: str = "") -> str:
+def card(teacher: PipelineTeacher, student: StudentFile, kind: str, programs: str = "", dtype: str = "float32") -> str:
     """Return the model card for the student of a pipeline, as Markdown with front matter.
 
     `kind` says how the student is stored:
 
-    - "pipeline": as a folder that the stock pipeline runs;
+    - "pipeline": as a folder that the stock pipeline runs, with the experts' weights in `dtype`;
     - "beside": as such a folder, but with more experts than the stock pipeline can load, so that only pdmd runs it;
     - "lora": as LoRA files. `programs` is then Markdown on how to load them in other software, such as ComfyUI.
     """
@@ -241,6 +262,7 @@ def card(teacher: PipelineTeacher, student: StudentFile, kind: str, programs: st
         "lora": ", lora" if kind == "lora" else "",
         "diffsynth": DIFFSYNTH if teacher.lora_formats else "",
         "programs": programs,
+        "rounding": ROUNDING if loses_lora_in_bfloat16(student, dtype) else "",
     }
     usage = {"pipeline": PIPELINE, "beside": MANY_EXPERTS, "lora": LORA}[kind]
     return (HEAD + usage).format(**fields)
@@ -302,7 +324,7 @@ def _code_fields(teacher: PipelineTeacher, student: StudentFile) -> dict[str, st
     return {
         "words": placeholders,
         "images": ", images=[IMAGE]" if teacher.first_frames else "",
-        "saved": "\n    ".join(saving_code(teacher, f"pipe({inputs}, {arguments})")),
+        "saved": "\n    ".join(saving_code(teacher, f"{inputs}, {arguments}")),
         "pipeline": teacher.pipeline_class.__name__,
         "dtype": teacher.stock_dtype,
         "diffusers": DIFFUSERS,
@@ -318,7 +340,7 @@ def _fine_tune_row(teacher: PipelineTeacher) -> str:
     strength = teacher.fine_tune["strength"]
     strengths = strength if isinstance(strength, Sequence) else [strength]
     strengths_in_words = ", ".join(f"{x:g}" for x in strengths)
-    return f"| the teacher's own LoRA | {files}, strength {strengths_in_words} |\n"
+    return f"| the teacher's own LoRA, included: do not apply it again | {files}, strength {strengths_in_words} |\n"
 
 
 def unconditional_card(student: StudentFile, shape: Sequence[int], folders: Sequence[str], licence: Licence) -> str:

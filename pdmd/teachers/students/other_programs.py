@@ -30,12 +30,18 @@ from pdmd.flow import shift_of
 from pdmd.io.hub import HUB_ID, split
 from pdmd.teachers.families.pipeline import ComfyUI, PipelineTeacher
 from pdmd.teachers.families.stock.teacher import StockTeacher
-from pdmd.teachers.runtime.lora import FineTune
 from pdmd.teachers.sources.built_in import SHIPPED
-from pdmd.teachers.sources.kinds import call_parameters
+from pdmd.teachers.sources.kinds import call_parameters, length_argument
 from pdmd.teachers.sources.model_files import StudentFile
-from pdmd.teachers.sources.published import PUBLISHED
-from pdmd.teachers.students.model_card import DIFFUSERS, as_arguments, pip_command, saving_code, stated_name
+from pdmd.teachers.students.comfyui_base import base_advice, base_files
+from pdmd.teachers.students.model_card import (
+    DIFFUSERS,
+    as_arguments,
+    holds_all_experts,
+    pip_command,
+    saving_code,
+    stated_name,
+)
 
 COMFYUI = """
 ### ComfyUI
@@ -43,12 +49,7 @@ COMFYUI = """
 Copy the files `expert_K_comfyui.safetensors` into `models/loras`, and drag `comfyui.json` into the window. Write a
 prompt and press Run.
 """
-#: ComfyUI patches only the parameters of modules without submodules (`_load_list` in its ModelPatcher). A scale-shift
-#: table is a parameter of a module that has submodules, so ComfyUI skips it.
-COMFYUI_SKIPS_TABLES = """\
-It leaves out what the teacher's own LoRA changes in tables of scales and shifts, so its samples differ from
-pdmd's.
-"""
+COMFYUI_SKIPS = "It leaves out what the teacher's own LoRA changes in {}, so its samples differ from pdmd's.\n"
 #: ComfyUI's two nodes for image to video. The first puts the first frame into the latent, in place of noise. The second
 #: passes it to the transformer as extra channels.
 IN_PLACE_OF_NOISE, BESIDE_NOISE = "Wan22ImageToVideoLatent", "WanImageToVideo"
@@ -63,17 +64,13 @@ NOT_IN_DIFFUSERS = """
 ### diffusers
 
 It has no place for these files, because {}.
-`pdmd export FOLDER DIR --format diffusers` merges them into the base.
 """
+MERGE_THEM = "`pdmd export FOLDER DIR --format diffusers` merges them into the base.\n"
 #: A key in `StudentFile.teacher`. It says that the base's weights are quantised, and stored with scales.
 SCALED = "scaled_weights"
 #: The layers of a text encoder that diffusers loads a LoRA into.
 CLIP_LAYER = re.compile(r"text_model\.encoder\..+\.([qkv]_proj|out_proj|fc1|fc2)")
-#: ComfyUI's workflow loads a LoRA only into the denoiser, and so does LightX2V.
-SKIPS_ENCODERS = """\
-ComfyUI's workflow and LightX2V leave out what the teacher's own LoRA changes in the text encoder, so
-their samples differ from pdmd's.
-"""
+LIGHTX2V_SKIPS = "\nIt leaves out what the teacher's own LoRA changes in the text encoder.\n"
 LIGHTX2V = """
 ### LightX2V
 
@@ -92,16 +89,20 @@ def other_programs(teacher: PipelineTeacher, student: StudentFile, on: Sequence[
     base_name = stated_name(student.teacher)
     files: dict[str, Any] = {}
     text = _diffusers_section(teacher, base_name, student, on)
-    is_built_in = base_name in SHIPPED  # ComfyUI and LightX2V do not have pdmd's built-in teachers
-    if not is_built_in and teacher.comfyui:
+    if has_workflow(teacher, student):
         files["comfyui.json"] = workflow(teacher, base_name, student, on)
-        text = _comfyui_section(teacher) + text
+        text = _comfyui_section(teacher, base_name, student) + text
         if teacher.in_lightx2v and one_expert_each(teacher, on):
             files["lightx2v.json"] = _lightx2v_config(teacher, student)
             text += _lightx2v_section(teacher, base_name, on)
         elif teacher.in_lightx2v:
             text += f"\n### LightX2V\n\n{NO_LIGHTX2V}.\n"
     return files, _when_experts_take_over(student) + text
+
+
+def has_workflow(teacher: PipelineTeacher, student: StudentFile) -> bool:
+    """Return whether ComfyUI supports the student's base. It does not have pdmd's built-in teachers."""
+    return bool(teacher.comfyui) and stated_name(student.teacher) not in SHIPPED
 
 
 def _when_experts_take_over(student: StudentFile) -> str:
@@ -114,28 +115,39 @@ def _when_experts_take_over(student: StudentFile) -> str:
     return "".join(lines)
 
 
-def _comfyui_section(teacher: PipelineTeacher) -> str:
-    """Return the model card's section on ComfyUI, which also says what ComfyUI leaves out of the teacher's own LoRA."""
+def _comfyui_section(teacher: PipelineTeacher, base_name: str, student: StudentFile) -> str:
+    """Return the model card's section on ComfyUI."""
     text = COMFYUI
-    if any(_changes_tables(fine_tune) for fine_tune in teacher.merged):
-        text += COMFYUI_SKIPS_TABLES
+    if left_out := left_out_by_comfyui(teacher):
+        text += COMFYUI_SKIPS.format(left_out)
+    has_plain_weights = not (student.teacher.get(SCALED) or _is_lora_student(teacher))
+    return f"{text}\n{base_advice(teacher, base_name, has_plain_weights)}"
+
+
+def left_out_by_comfyui(teacher: PipelineTeacher) -> str:
+    """Return in words where the workflow skips changes by the teacher's own LoRA; empty if it skips none."""
+    parts = []
+    # ComfyUI patches only modules without submodules (`_load_list` in its ModelPatcher), and those have no such table.
+    changed_parameters = [name for fine_tune in teacher.merged for name in fine_tune.others]
+    if any("scale_shift_table" in name for name in changed_parameters):
+        parts.append("tables of scales and shifts")
     if any(fine_tune.encoders for fine_tune in teacher.merged):
-        text += SKIPS_ENCODERS
-    return text
+        parts.append("the text encoder")
+    return " and in ".join(parts)
 
 
 def _lightx2v_section(teacher: PipelineTeacher, base_name: str, on: Sequence[int]) -> str:
     """Return the model card's section with the command for LightX2V."""
-    return LIGHTX2V.format(
+    text = LIGHTX2V.format(
         model_class="wan2.1_distill" if len(on) == 1 else "wan2.2_moe_distill",
         task="i2v --image_path IMAGE" if teacher.first_frames else "t2v",
         base=_original_name(base_name),
     )
+    return text + LIGHTX2V_SKIPS if any(fine_tune.encoders for fine_tune in teacher.merged) else text
 
 
-def _changes_tables(fine_tune: FineTune) -> bool:
-    """Return whether the teacher's own LoRA changes a scale-shift table."""
-    return any("scale_shift_table" in name for name in fine_tune.others)
+def _is_lora_student(teacher: PipelineTeacher) -> bool:
+    return bool(teacher.source.student and teacher.source.student.lora)
 
 
 def _original_name(name: str) -> str:
@@ -155,7 +167,7 @@ def obstacle_in_diffusers(teacher: PipelineTeacher, student: StudentFile, on: Se
         return f"{pipeline_class.__name__} loads no LoRA files"
     if len(teacher.experts) > 1 and not one_expert_each(teacher, on):
         return "the base's transformers do not carry one expert each"
-    if teacher.source.student and teacher.source.student.lora:  # the teacher was loaded from another LoRA student
+    if _is_lora_student(teacher):
         return "their base is a LoRA student itself"
     if student.teacher.get(SCALED):
         return "it drops the scales of the base's weights"
@@ -173,13 +185,13 @@ def obstacle_in_diffusers(teacher: PipelineTeacher, student: StudentFile, on: Se
 def _diffusers_section(teacher: PipelineTeacher, base_name: str, student: StudentFile, on: Sequence[int]) -> str:
     """Return the model card's section on diffusers: code that samples the student, or why there is no such code."""
     if obstacle := obstacle_in_diffusers(teacher, student, on):
-        return NOT_IN_DIFFUSERS.format(obstacle)
+        return NOT_IN_DIFFUSERS.format(obstacle) + (MERGE_THEM if holds_all_experts(teacher, student) else "")
     lines = _loading_code(teacher, base_name, student, on)
     switching_lines, callback_argument = _switching_code(teacher, student)
     image_argument = "image=IMAGE, " if teacher.first_frames else ""
     arguments = as_arguments({"num_inference_steps": len(student.experts), **teacher.stock_arguments})
-    call = f"pipe({image_argument}prompt=PROMPT, {arguments}{callback_argument})"
-    lines += [*switching_lines, 'pipe.to("cuda")', *saving_code(teacher, call)]
+    arguments = f"{image_argument}prompt=PROMPT, {arguments}{callback_argument}"
+    lines += [*switching_lines, 'pipe.to("cuda")', *saving_code(teacher, arguments)]
     code = "\n".join(f"    {line}" for line in lines)
     return IN_DIFFUSERS.format(version=DIFFUSERS, install=pip_command(teacher, "peft"), code=code)
 
@@ -290,8 +302,8 @@ def workflow(teacher: PipelineTeacher, name: str, student: StudentFile, on: Sequ
     vae = graph.add("VAELoader", "Autoencoder", vae_name=comfyui.vae)
     encoder = graph.add("CLIPLoader", "Text encoder", clip_name=comfyui.text, type=comfyui.text_type)
     prompt = graph.add("CLIPTextEncode", "Prompt", clip=encoder, text="")
-    base_files = _comfyui_base_files(teacher, name)
-    bases = [graph.add("UNETLoader", "Base model", unet_name=file, weight_dtype="default") for file in base_files]
+    files = base_files(teacher, name)
+    bases = [graph.add("UNETLoader", "Base model", unet_name=file, weight_dtype="default") for file in files]
     positive, negative, latent = _add_latent(graph, teacher, comfyui, vae, prompt)
 
     # With IN_PLACE_OF_NOISE, the input image is the latent's first frame, and must stay clean. But a sampler node that
@@ -341,16 +353,6 @@ class _Graph:
         return [node_id, 0]
 
 
-def _comfyui_base_files(teacher: PipelineTeacher, base_name: str) -> Sequence[str]:
-    """Return the file name of each of the base's transformers.
-
-    A published model has the names in ComfyUI's templates. For any other model, they are made from its name.
-    """
-    name = base_name.rpartition("/")[2]  # without the owner
-    published = {model.hub_id.rpartition("/")[2]: model.comfyui for model in PUBLISHED.values() if model.hub_id}
-    return published.get(name) or [f"{name}_{k + 1}.safetensors" for k in range(len(teacher.experts))]
-
-
 def _add_latent(
     graph: _Graph, teacher: PipelineTeacher, comfyui: ComfyUI, vae: Link, prompt: Link
 ) -> tuple[Link, Link, Link]:
@@ -359,7 +361,7 @@ def _add_latent(
     The student samples without guidance, so the prompt serves as the negative prompt too.
     """
     size = {"width": teacher.size[1], "height": teacher.size[0], "batch_size": 1}
-    if teacher.frames > 1:
+    if length_argument(teacher.pipeline_class):  # also for one frame, since a video node would make a clip
         size["length"] = teacher.frames
     image = {}
     if teacher.first_frames:

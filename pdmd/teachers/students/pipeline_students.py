@@ -45,7 +45,7 @@ from pdmd.teachers.runtime.lora import Adapted, Factors, FineTune, adapt, change
 from pdmd.teachers.sources.headers import has_scales
 from pdmd.teachers.sources.model_files import CARD, SETTINGS_FILE, STUDENT_MARK, LoraFiles, StudentFile, pin_record
 from pdmd.teachers.sources.pipeline_folder import SMALL_SUFFIXES, PipelineFolder, variant_of
-from pdmd.teachers.students.model_card import card, public_name, remove_private_path, stated_name
+from pdmd.teachers.students.model_card import card, holds_all_experts, public_name, remove_private_path, stated_name
 from pdmd.teachers.students.other_programs import SCALED, other_programs
 
 #: Splits a key of a LoRA file for diffusers into the pipeline's part, and the tensor's name in that part.
@@ -141,9 +141,8 @@ def save_pipeline(
     settings = teacher.student_settings(student.grid).stated
     (to / SETTINGS_FILE).write_text(json.dumps(settings, indent=1) + "\n")
     student.write(to)
-    fits_stock_pipeline = all(replaced.get(name) is not None for name in expert_names)
-    # "beside" selects the model card for a folder with more experts than diffusers runs.
-    (to / CARD).write_text(card(teacher, student, "pipeline" if fits_stock_pipeline else "beside"), encoding="utf-8")
+    kind = "pipeline" if holds_all_experts(teacher, student) else "beside"
+    (to / CARD).write_text(card(teacher, student, kind, dtype=str(dtype).removeprefix("torch.")), encoding="utf-8")
 
 
 def _write_teachers_parts(teacher: PipelineTeacher, replaced: Collection[str], dtype: torch.dtype, to: Path) -> None:
