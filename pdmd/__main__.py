@@ -42,10 +42,8 @@ def _skip_last_collection() -> None:
 
 def _command_line() -> None:
     from pdmd.cli import app_for
-    from pdmd.commands.pointers import check_command
 
     words = arguments()
-    check_command(words)  # gives a hint for another tool's command, such as `pdmd eval`
     with yielding_to_other_work():
         app_for(words)(args=words)
 

@@ -22,7 +22,7 @@ from pdmd.benchmark.commands.prompts import prompts
 from pdmd.benchmark.commands.report import report
 from pdmd.commands.doctor import doctor
 from pdmd.commands.export import export
-from pdmd.commands.help import GroupedCommand
+from pdmd.commands.help import GroupedCommand, Program
 from pdmd.commands.sample import sample
 from pdmd.commands.train import train
 from pdmd.errors import UserError
@@ -51,6 +51,7 @@ Documentation: {DOCS}
 """
 
 app = typer.Typer(
+    cls=Program,
     no_args_is_help=True,
     pretty_exceptions_enable=False,
     rich_markup_mode=None,  # rich takes longer to import than all the rest of --help

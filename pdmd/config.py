@@ -27,8 +27,8 @@ from inspect import signature
 from pathlib import Path
 from typing import Annotated, Any, Literal
 
-from pdmd.errors import UserError, check_choices, check_known, nearest
-from pdmd.habits import FIXED_SETTINGS, OTHER_TRAINERS_NAMES
+from pdmd.errors import UserError, check_choices, check_known
+from pdmd.habits import hint_for_setting
 from pdmd.io.files import cache_folder, parse_toml
 from pdmd.io.strict import Count, CountOr0, NotNegative, Positive, Range, Share, check, read
 from pdmd.plan import (
@@ -197,8 +197,8 @@ class Config:
     fake_experts: bool = True
 
     # == Length and batch ==
-    # The time of a run grows with `generator_steps` and `batch`. If a batch does not fit into memory, raise
-    # `accumulate`, which does not change what the student learns.
+    # The time of a run grows with `generator_steps` and `batch`. A large teacher already takes one sample at a
+    # time, so a smaller `batch` or a higher `accumulate` saves hardly any memory there.
 
     #: The length of the run, as the total number of student updates. It includes the warm start and all phases.
     generator_steps: Count = 400
@@ -564,20 +564,15 @@ def _options(method: str | None, teacher: str | None, overrides: Overrides) -> d
     named = {key: value for key, value in (("method", method), ("teacher", teacher)) if value is not None}
     if isinstance(overrides, Mapping):
         return named | _checked_settings(overrides, "pdmd.distill")
-    parsed = dict(_parse_override(text) for text in overrides)
+    parsed = dict(parse_override(text) for text in overrides)
     return named | _checked_settings(parsed, "--set")
 
 
 def _checked_settings(settings: Mapping[str, Any], where: str) -> dict[str, Any]:
     """Return settings, each converted to its type. Raises UserError, beginning with `where`, for a wrong setting."""
     for key in settings:
-        if key in OTHER_TRAINERS_NAMES:
-            raise UserError(f"{where}: unknown key {key!r}; set {OTHER_TRAINERS_NAMES[key]}")
-        if key in FIXED_SETTINGS:
-            raise UserError(f"{where}: unknown key {key!r}; {FIXED_SETTINGS[key]}")
         if key not in Config.__dataclass_fields__:
-            hint = nearest(key, Config.__dataclass_fields__) or "docs/settings.md lists all settings"
-            raise UserError(f"{where}: unknown key {key!r}; {hint}")
+            raise UserError(f"{where}: unknown key {key!r}; {hint_for_setting(key, Config.__dataclass_fields__)}")
     return check(Config, settings, where)
 
 
@@ -709,7 +704,7 @@ def from_dict(values: Mapping[str, Any], where: str) -> Config:
     return read(Config, values, where)
 
 
-def _parse_override(text: str) -> tuple[str, Any]:
+def parse_override(text: str) -> tuple[str, Any]:
     """Return the key and the value of `key=value`. A value is read as TOML, or else as Python, or else as a string.
 
     For example, "lr=1e-4" gives ("lr", 0.0001), "sgts=False" gives ("sgts", False), and "phase_steps=10,20" gives

@@ -7,7 +7,6 @@ without a traceback (io/command.py). `during` and `explained` turn the errors of
 
 from __future__ import annotations
 
-import difflib
 import errno
 import logging
 import math
@@ -17,6 +16,8 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from functools import cache
 from typing import Literal, get_args, get_origin, get_type_hints
+
+from pdmd.spelling import likely_meant
 
 #: The exit code after Ctrl-C and SIGTERM.
 INTERRUPTED = 130
@@ -118,9 +119,9 @@ MAX_LISTED_NAMES = 12  # a hint with a similar name also lists the known names, 
 
 
 def nearest(name: str, known: Iterable[str]) -> str:
-    """Return a hint such as "did you mean 'batch'?" with the most similar known name, or "" if no name is similar."""
-    similar_names = difflib.get_close_matches(name, list(known), n=1)
-    return f"did you mean {similar_names[0]!r}?" if similar_names else ""
+    """Return a hint such as "did you mean 'batch'?", or "" if no known name is likely to be meant."""
+    names = " or ".join(map(repr, likely_meant(name, known)))
+    return f"did you mean {names}?" if names else ""
 
 
 def suggest(name: str, known: Iterable[str]) -> str:

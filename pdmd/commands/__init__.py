@@ -8,6 +8,7 @@ doctor.py          `pdmd doctor`
 job.py             starts or resumes a run, for both `pdmd train` and `pdmd.distill`; training/ has the details
 next_steps.py      the commands that `pdmd train` suggests for a finished student
 help.py            lays out the help of all commands
-pointers.py        says what to type in place of another tool's command or option
+pointers.py        says what to type in place of an unknown command or option
+repeats.py         names the values on a command line that other values override
 shared_options.py  the options that several commands take
 """

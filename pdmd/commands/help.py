@@ -12,10 +12,10 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from typer.core import TyperCommand
+from typer.core import TyperCommand, TyperGroup
 
-from pdmd.commands.pointers import pointer_for
-from pdmd.errors import UserError
+from pdmd.commands.pointers import PROGRAM, check_command, with_pointers
+from pdmd.commands.repeats import warn_of_repeats
 
 #: The column in which descriptions begin. A name that reaches it gets its own line.
 DESCRIPTION_COLUMN = 24
@@ -149,6 +149,19 @@ LAYOUTS = {
 }
 
 
+class Program(TyperGroup):
+    """The program `pdmd`, with pdmd's pointers in place of typer's suggestions for an unknown command or option."""
+
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+        with with_pointers(PROGRAM, self.get_params(ctx)):
+            return super().parse_args(ctx, args)
+
+    def resolve_command(self, ctx: Any, args: list[str]) -> Any:
+        if not ctx.resilient_parsing:  # which it is while a shell completes a word
+            check_command(args[0], self.list_commands(ctx))
+        return super().resolve_command(ctx, args)
+
+
 class GroupedCommand(TyperCommand):
     """A command whose help follows LAYOUTS.
 
@@ -157,16 +170,15 @@ class GroupedCommand(TyperCommand):
     """
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
-        """Parse the arguments as typer does. For an option that is known from other tools, raise UserError with a hint
-        at what to type instead."""
-        try:
-            return super().parse_args(ctx, args)
-        except Exception as error:  # newer versions of typer keep the class of this error private
-            option = getattr(error, "option_name", "") if type(error).__name__ == "NoSuchOption" else ""
-            pointer = pointer_for(str(self.name), option) if option else ""
-            if pointer:
-                raise UserError(f"{self.name} has no option {option}; {pointer}") from error
-            raise
+        """Parse the arguments as typer does, and warn of values that are overridden. For an unknown option, raise
+        UserError with a hint at what to type instead."""
+        words = list(args)  # typer empties `args`
+        parameters = self.get_params(ctx)
+        with with_pointers(str(self.name), parameters):
+            remaining = super().parse_args(ctx, args)
+        if not ctx.resilient_parsing:
+            warn_of_repeats(str(self.name), parameters, words, ctx.params)
+        return remaining
 
     def collect_usage_pieces(self, ctx: Any) -> list[str]:
         """Return the words of the usage line after the command's name, such as ["[OPTIONS]", "BASE", "STUDENT"]."""

@@ -18,7 +18,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from pdmd.errors import UserError, check_known, first_line
+from pdmd.errors import UserError, check_known, first_line, nearest
 from pdmd.io.files import parse_toml, read_content, with_home
 from pdmd.recipes import compat
 from pdmd.recipes.micro_batch import images_at_once
@@ -163,6 +163,8 @@ def _read_recipe_option(recipe: Path | None) -> tuple[dict[str, Any], str | None
     built_in_names = sorted(file.stem for file in FOLDER.glob("*.toml"))
     if str(recipe) in built_in_names:
         return {}, str(recipe)
+    if not recipe.exists() and (hint := nearest(str(recipe).removesuffix(".toml"), built_in_names)):
+        raise UserError(f"cannot read recipe {recipe}: there is no such file; {hint}")
     stated = _read_settings(recipe, str(recipe))
     parent = stated.pop("extends", None)
     if parent is not None:

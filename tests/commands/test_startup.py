@@ -73,7 +73,7 @@ def did_you_mean(name: str) -> str:
 
 #: Bad input, and what is said about it, which names what is known.
 BAD = {
-    "train|--method|fased": f"no method 'fased': {did_you_mean('phased')}? (known: dmd, few-step, stepwise, sgts, ",
+    "train|--method|phsed": f"no method 'phsed': {did_you_mean('phased')}? (known: dmd, few-step, stepwise, sgts, ",
     "train|--teacher|runs/nope": "there is no folder runs/nope; runs does not exist either",
     "train|--set|batch=0": f"--set: {wording.OUT_OF_RANGE.format(key='batch', value=0)}: 1 to 1000000000",
     "train|--set|prompts=nope": "cannot read prompts nope: there is no such file",
@@ -96,7 +96,7 @@ BAD = {
     "sample|sprites|--prompt|a circle|--device|tpu": pattern(wording.UNUSABLE_DEVICE, device="tpu")
     + ": .*known: cpu, cuda",
     "bench|--suite|speed": "no suite 'speed': known: motion, motion-i2v, diversity, text, camera, all",
-    "bench|--model|./nope": "there is no folder ./nope; the nearest here: there",
+    "bench|--model|./nope": "there is no folder ./nope; folders here: begun, there",
     "bench|--media|nope": "--media nope: there is no such folder",
     "bench|--limit|0": "--limit 0: it must be at least 1",
     "bench|--batch-size|0": "--batch-size 0: it must be at least 1",
@@ -122,7 +122,7 @@ BAD = {
     "export|sprites|there": "there already exists; name a new folder",
     "export|sprites|graphs|--format|onnx|--dtype|bfloat16": "leave out --dtype",
     "reproduce|table2|--seeds|0": "--seeds 0: it must be at least 1",
-    "reproduce|table9": f"there is no table 'table9': {did_you_mean('table3')}",
+    "reproduce|tabel3": f"there is no table 'tabel3': {did_you_mean('table3')}",
 }
 
 INTERRUPTED_IMPORT = """

@@ -11,7 +11,7 @@ import pytest
 import pdmd
 
 CORE = "trainer plan step rollout loss flow".split()
-CORE += "draw experts trainees protocol regression overrides loss_graph trainer_checks errors".split()
+CORE += "draw experts trainees protocol regression overrides loss_graph trainer_checks errors spelling".split()
 LIBRARIES = {"numpy", "torch", *sys.stdlib_module_names}
 
 

@@ -29,14 +29,13 @@ def test_what_can_be_a_model(here, name: str) -> None:
 @pytest.mark.parametrize(
     ("name", "said"),
     [
-        ("spritez", "no model 'spritez': .*nearest here: sprites"),
-        ("sprites-phased", "nearest here: runs/sprites-phased"),
-        (
-            "runs/sprites-fased",
-            "no folder runs/sprites-fased; the nearest here: runs/sprites-phased, runs/mixture-sgts",
-        ),
-        ("models/nope", "nearest here: models/wan"),
-        ("wan2.1-1.3b", "no model 'wan2.1-1.3b' here; on the hub it is called Wan-AI/Wan2.1-T2V-1.3B-Diffusers"),
+        ("spritez", "no model 'spritez': .*did you mean 'sprites'"),
+        ("sprites-phased", "did you mean 'runs/sprites-phased'"),
+        ("runs/sprites-phsed", "no folder runs/sprites-phsed; did you mean 'runs/sprites-phased'"),
+        ("runs/sprites-dmd", "folders here: runs/mixture-sgts, runs/sprites-phased"),
+        ("models/nope", "folders here: models/wan"),
+        ("wan21-1.3b", "no model 'wan21-1.3b' here; on the hub it is called Wan-AI/Wan2.1-T2V-1.3B-Diffusers"),
+        ("Wan2.2-V2V-A14B", "no model 'Wan2.2-V2V-A14B': give"),
         ("Wan2.2-T2V-A14B", "on the hub it is called Wan-AI/Wan2.2-T2V-A14B-Diffusers"),
         ("./Wan-AI/Wan2.1", "no folder ./Wan-AI/Wan2.1; Wan-AI does not exist either"),
         ("/none/such", "no folder /none/such; /none does not exist either"),

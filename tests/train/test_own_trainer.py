@@ -179,7 +179,7 @@ def test_a_class_in_a_notebook_has_a_checksum_of_its_code():
         (subclass_with(__init__=lambda self, teacher, plan, reward, **_: None), "phased", "reward"),
         (dict, "phased", "a subclass"),
         (str(EXAMPLE), "phased", "FILE.py:CLASS"),
-        (f"{EXAMPLE}:Project", "phased", "did you mean 'Projected'"),
+        (f"{EXAMPLE}:Projectd", "phased", "did you mean 'Projected'"),
     ],
 )
 def test_what_a_run_would_not_use_is_refused_before_it_has_a_folder(trainer, method, message):

@@ -1,4 +1,4 @@
-"""Refuses a name that cannot be a model, and suggests the nearest names.
+"""Refuses a name that cannot be a model, and says which names there are.
 
 These checks read no model's files and do not ask the hub, so a command can report a typing mistake at once.
 model_source.py resolves the names that pass.
@@ -6,13 +6,13 @@ model_source.py resolves the names that pass.
 
 from __future__ import annotations
 
-import difflib
 from pathlib import Path
 
-from pdmd.errors import UserError
+from pdmd.errors import UserError, nearest
 from pdmd.io import hub
 from pdmd.io.function_name import FUNCTION_NAME
 from pdmd.io.hub import HUB_ID
+from pdmd.spelling import likely_meant
 from pdmd.teachers.interface import MIXTURE
 from pdmd.teachers.sources.built_in import (
     BUILT_IN,
@@ -26,6 +26,8 @@ from pdmd.teachers.sources.run_layout import (
 
 #: Why a dry run, which estimates the cost of training on GPUs, refuses the smallest built-in teachers.
 NEEDS_NO_GPU = "teacher {} needs no GPU: it trains on a CPU in a minute"
+#: A message about a missing folder lists at most this many of the folders that exist.
+MAX_LISTED_FOLDERS = 5
 
 
 def check_name(name: str) -> None:
@@ -52,24 +54,33 @@ def _not_found_message(name: str, parent: Path) -> str:
     """Return the message that there is no model `name` in the folder `parent`, with suggestions."""
     is_bare_name = Path(name).name == name
     if is_bare_name:
-        if hub_id := _similar_hub_id(name):
+        if hub_id := _likely_hub_id(name):
             return f"no model {name!r} here; on the hub it is called {hub_id}"
         problem = f"no model {name!r}: give {', '.join(BUILT_IN)}, a folder, or a hub id (owner/name)"
-        candidates = [*BUILT_IN, *_folders(RUNS)]
+        folders = _folders(RUNS)
+        hint = nearest(name, BUILT_IN) or nearest(str(RUNS / name), folders)  # the user may have left out "runs/"
     else:
         problem = f"there is no folder {name}"
-        candidates = _folders(parent)
-    if nearest := difflib.get_close_matches(name, candidates, cutoff=0):
-        return f"{problem}; the nearest here: {', '.join(nearest)}"
+        folders = _folders(parent)
+        hint = nearest(name, folders)
+    if hint:
+        return f"{problem}; {hint}"
+    if folders:
+        further = ", ..." if len(folders) > MAX_LISTED_FOLDERS else ""
+        return f"{problem}; folders here: {', '.join(folders[:MAX_LISTED_FOLDERS])}{further}"
+    if is_bare_name:
+        return problem
     return f"{problem}; {parent} {'has no folders' if parent.is_dir() else 'does not exist either'}"
 
 
-def _similar_hub_id(name: str) -> str | None:
-    """Return the hub id of the published model whose key or repository name resembles `name`; None if none does."""
-    by_repository_name = {hub_id.partition("/")[2].lower(): hub_id for hub_id in HUB_IDS.values()}
-    hub_ids = HUB_IDS | by_repository_name
-    similar = difflib.get_close_matches(name.lower(), hub_ids, n=1, cutoff=0.7)
-    return hub_ids[similar[0]] if similar else None
+def _likely_hub_id(name: str) -> str | None:
+    """Return the hub id of the published model whose short name or repository `name` likely means, or else None."""
+    hub_ids = dict(HUB_IDS)
+    for hub_id in HUB_IDS.values():
+        repository = hub_id.partition("/")[2]
+        hub_ids[repository] = hub_ids[repository.removesuffix("-Diffusers")] = hub_id
+    meant = likely_meant(name, hub_ids)
+    return hub_ids[meant[0]] if meant else None
 
 
 def check_sampled(name: str) -> None:
@@ -99,4 +110,4 @@ def check_planned(name: str) -> None:
 
 
 def _folders(parent: Path) -> list[str]:
-    return [str(path) for path in parent.glob("[!.]*") if path.is_dir()]
+    return sorted(str(path) for path in parent.glob("[!.]*") if path.is_dir())

@@ -1,0 +1,130 @@
+"""Names each value on a command line that another value overrides, as in `--suite motion --suite diversity`.
+
+The later value still counts, because scripts override an earlier option on purpose. An option that may be repeated,
+such as --lora, uses all of its values. But if those have the form NAME=VALUE, only one value counts for each name.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from shlex import quote
+from typing import Any
+
+from pdmd.errors import warn
+
+SET = "--set"
+#: The options of `pdmd train` that are short for a setting. --set overrides them, wherever it stands.
+SHORT_FOR_SETTINGS = ("--method", "--teacher", "--student", "--fake", "--device")
+#: The settings that take several values, separated by commas.
+JOINED_SETTINGS = ("teacher_lora", "sizes")
+
+
+@dataclass(frozen=True)
+class Occurrence:
+    """One option on a command line.
+
+    option  its main spelling, such as "--set"
+    key     the NAME of a value NAME=VALUE; empty for other options
+    value   its value without that name. For a flag, "on" or "off"
+    typed   the option and its value as the user typed them, quoted for a shell
+    """
+
+    option: str
+    key: str
+    value: str
+    typed: str
+
+
+def warn_of_repeats(command: str, parameters: Sequence[Any], words: Sequence[str], parsed: Mapping[str, Any]) -> None:
+    """Warn once for each option or setting that is given different values, of which only one counts.
+
+    `parameters` are typer's descriptions of the command's options. `words` are the arguments after the command's name,
+    which typer has accepted, and `parsed` has the values that it made of them.
+    """
+    if not _is_reporting_process(parsed):
+        return
+    numeric_options = [
+        parameter.opts[0] for parameter in parameters if type(parsed.get(parameter.name)) in (int, float)
+    ]
+    by_target: dict[tuple[str, str], list[Occurrence]] = {}
+    for occurrence in _occurrences(parameters, words):
+        is_shortcut = command == "train" and occurrence.option in SHORT_FOR_SETTINGS
+        target = (SET, occurrence.option.removeprefix("--")) if is_shortcut else (occurrence.option, occurrence.key)
+        by_target.setdefault(target, []).append(occurrence)
+
+    for occurrences in by_target.values():
+        *earlier, used = sorted(occurrences, key=lambda occurrence: occurrence.option == SET)
+        ignored = [other for other in earlier if not _is_same_value(other, used, used.option in numeric_options)]
+        if ignored:
+            names = " and ".join(dict.fromkeys(occurrence.typed for occurrence in ignored))
+            warn(f"pdmd ignores {names}, because {used.typed} is given too; {_remedy([*ignored, used])}")
+
+
+def _is_reporting_process(parsed: Mapping[str, Any]) -> bool:
+    """Return whether this process prints the warnings. Of several processes, that is rank 0, and not their launcher."""
+    if "LOCAL_RANK" in os.environ:
+        return os.environ.get("RANK", "0") == "0"
+    return bool(parsed.get("processes", 1) == 1 or parsed.get("dry_run"))
+
+
+def _occurrences(parameters: Sequence[Any], words: Sequence[str]) -> Iterator[Occurrence]:
+    """Yield the options among the `words` that another occurrence could override. typer keeps only the last value, and
+    its parser is private, so the words are read again here."""
+    by_spelling = {}
+    for parameter in parameters:
+        if parameter.param_type_name == "option":
+            by_spelling |= dict.fromkeys([*parameter.opts, *parameter.secondary_opts], parameter)
+
+    remaining = iter(words)
+    for word in remaining:
+        if word == "--":  # only arguments follow
+            return
+        spelling, equals, value = word.partition("=")
+        if spelling not in by_spelling:
+            continue
+        parameter = by_spelling[spelling]
+        option = parameter.opts[0]
+        if parameter.is_flag:
+            yield Occurrence(option, "", "off" if spelling in parameter.secondary_opts else "on", spelling)
+            continue
+        if not equals:
+            value = next(remaining)
+        typed = f"{spelling} {quote(value)}"
+        if not parameter.multiple:
+            yield Occurrence(option, "", value, typed)
+        elif "=" in (parameter.metavar or "") and "=" in value:
+            key, _, value = value.partition("=")
+            yield Occurrence(option, key.strip(), value.strip(), typed)
+
+
+def _is_same_value(first: Occurrence, second: Occurrence, is_number: bool) -> bool:
+    """Return whether two values are the same, however they are written: 1e-4 and 0.0001, or runs/a and runs/a/."""
+    if first.value.rstrip("/") == second.value.rstrip("/"):
+        return True
+    if second.option == SET:
+        return bool(_setting(second.key, first.value) == _setting(second.key, second.value))
+    try:
+        return is_number and float(first.value) == float(second.value)
+    except ValueError:  # typer has checked only the last value
+        return False
+
+
+def _setting(key: str, text: str) -> Any:
+    from pdmd.config import parse_override  # slow to import
+
+    return parse_override(f"{key}={text}")[1]
+
+
+def _remedy(occurrences: Sequence[Occurrence]) -> str:
+    """Return what to type instead of these occurrences of one option or setting."""
+    last = occurrences[-1]
+    if last.option != SET or last.key not in JOINED_SETTINGS or not _setting(last.key, last.value):
+        return "give only the one that you mean"
+    items = []
+    for occurrence in occurrences:
+        value = _setting(last.key, occurrence.value)
+        items += value if isinstance(value, list) else [value]
+    joined = ",".join(dict.fromkeys(str(item) for item in items if item))
+    return f"to use them together, give {SET} {quote(f'{last.key}={joined}')}"
