@@ -49,6 +49,7 @@ from pdmd.plan import (
 from pdmd.recipes import DEFAULT_METHOD, Recipe, find_recipe
 from pdmd.teachers import Compute, Guidance, faster_dtype
 from pdmd.teachers.sources.model_source import ModelSource, find_planned
+from pdmd.teachers.sources.name_checks import full_name
 from pdmd.teachers.sources.sampling import is_on_disk, lora_paths
 
 Training = Literal["full", "lora"]
@@ -519,6 +520,10 @@ def choose(
     options = _options(method, teacher, overrides)
     # `recipes.base` has the settings of the built-in recipe, and `recipes.stated` those of the user's file.
     recipes = find_recipe(recipe, options.get("teacher"), find, options)
+    hub_id = full_name(recipes.teacher.name)
+    if recipes.teacher.snapshot and hub_id != recipes.teacher.name:  # other programs do not know pdmd's short names
+        options["teacher"] = hub_id
+        recipes = replace(recipes, teacher=replace(recipes.teacher, name=hub_id))
     reason = ""
     if "method" not in options:
         options["method"], reason = recipes.default_method(options)
@@ -671,12 +676,19 @@ def stated_settings(
     Raises UserError for an unknown key, and for a value of the wrong type or range.
     """
     options = _options(method, teacher, overrides)
+    if "teacher" in options:
+        options["teacher"] = full_name(options["teacher"])
     if recipe is None:
         return Stated(options)
     choice = choose(method, teacher, recipe, overrides, find)
     named_recipe = choice.recipe.stated or choice.recipe.base  # the user's file, or else the built-in recipe
-    keys = for_method(named_recipe, choice.config.method, str(recipe))
-    return Stated(options, {key: getattr(choice.config, key) for key in keys})
+    written = for_method(named_recipe, choice.config.method, str(recipe))
+    settings = {key: getattr(choice.config, key) for key in written}
+    if "teacher" in settings:
+        settings["teacher"] = full_name(settings["teacher"])
+    if written.get("dtype") == "auto":  # the run keeps its dtype, whatever `auto` would choose on this machine
+        settings["dtype"] = "auto"
+    return Stated(options, settings)
 
 
 def check_files(config: Config) -> None:

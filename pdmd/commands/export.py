@@ -32,7 +32,7 @@ def export(
         ),
     ] = None,
     device: Annotated[
-        str, typer.Option(help="Where the student's LoRA is merged into the teacher's weights: cpu or cuda.")
+        str, typer.Option(help=f"Where the student's LoRA is merged into the teacher's weights: {shared.DEVICES}.")
     ] = "cpu",
     dtype: Annotated[
         str,

@@ -23,8 +23,9 @@ from pdmd.io.files import check_place, write_bytes
 from pdmd.io.markers import SAMPLE
 from pdmd.io.outputs import keeping_earlier
 from pdmd.teachers import MIXTURE, UNCONDITIONAL, References, Teacher, compute_in
+from pdmd.teachers.device_advice import advise_on_device
 from pdmd.teachers.interface import aspect_ratio
-from pdmd.teachers.sources.model_source import ModelSource, Outline
+from pdmd.teachers.sources.model_source import FUNCTION, ModelSource, Outline
 from pdmd.teachers.sources.published import TI2V_ADVICE
 from pdmd.teachers.sources.sampling import STRENGTHS, Strength, check_sides, spacing_options
 
@@ -160,6 +161,8 @@ def sample(
     from pdmd.io.progress import add_bar, announce, progress_bars
     from pdmd.sample import Sampler, load_source, unread_text
 
+    if source.kind not in (MIXTURE, FUNCTION):  # the mixture needs no GPU, and a function chooses its own device
+        advise_on_device(compute.device, compute.dtype)
     announce(f"loading {model}")
     loaded = load_source(source, compute)
     makes_arrays = module and not module.has_pixels

@@ -9,7 +9,8 @@ from typing import Annotated
 
 from typer import Option
 
-DEVICE = "Where the networks run: cpu, cuda, or a particular GPU such as cuda:1."
+DEVICES = "cpu, cuda, a particular GPU such as cuda:1, or the untested mps (Apple) and xpu (Intel)"
+DEVICE = f"Where the networks run: {DEVICES}."
 Device = Annotated[str, Option(help=DEVICE)]
 
 # Where a student's teacher is, in `pdmd sample`, `pdmd bench` and `pdmd export`.

@@ -152,6 +152,9 @@ def reproduce(
     command = provenance.command()
     options = ReproduceOptions(teacher, i2v_teacher, seeds, limit, overrides, runs, out, command, files, fetch)
     wanted = IN_ALL if table == ALL else (table,)
+    if table == ALL:
+        main_commands = f"pdmd reproduce {FAST_MOTION} and pdmd reproduce {PAPER_BASELINES}"
+        print(f"note: {ALL} leaves out the two main tables; for those, run {main_commands}", file=sys.stderr)
     start = time.monotonic()
     # Note what exists already, to say at the end what is new. Each line of the saved results is one measurement.
     students_before, results_before = _finished_students(runs), all_lines(options)

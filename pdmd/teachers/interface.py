@@ -26,6 +26,7 @@ from pdmd import protocol
 from pdmd.errors import OptionError, UserError, check_choices, check_known, first_line
 from pdmd.io.arguments import as_device, as_dtype
 from pdmd.libraries.differences import cpu_has_bfloat16
+from pdmd.teachers.device_advice import emulates_bfloat16
 from pdmd.teachers.earlier_members import alias_teacher_members, attribute_alias
 
 if TYPE_CHECKING:  # commands refuse bad input before they load torch
@@ -232,13 +233,10 @@ def compute_in(device: str, dtype: str | None = None) -> Compute:
 
 
 def faster_dtype(device: str) -> Dtype:
-    """Return bfloat16 for CUDA and for CPUs that have instructions for it, and float32 for any other device.
-
-    Other CPUs emulate bfloat16 slowly.
-    """
+    """Return bfloat16 for GPUs of CUDA and for CPUs that have it in hardware, and float32 for any other device."""
     if device == "cpu":
         return "bfloat16" if cpu_has_bfloat16() else "float32"
-    return "bfloat16" if device.startswith("cuda") else "float32"
+    return "bfloat16" if device.startswith("cuda") and not emulates_bfloat16(device) else "float32"
 
 
 class Teacher(protocol.Teacher, Protocol):

@@ -23,6 +23,7 @@ from pdmd.teachers.sources.model_source import (
     find_teacher,
     needs_module,
 )
+from pdmd.teachers.sources.name_checks import full_name
 from pdmd.teachers.sources.run_layout import names_checkpoint, run_of_checkpoint
 from pdmd.train import checkpoints
 from pdmd.train.run_config import read_config, recorded_teacher, trains_module
@@ -41,7 +42,7 @@ def find_without_weights(name: str, moved: MovedTeacher | None = None) -> ModelS
     source = find_planned(name)
     model = source.alias_of or source  # an alias only adds settings to another model, which has the files
     # If a published model is on this machine after all, its real files are used.
-    has_files = model.planned and (Path(model.name).exists() or hub.in_cache(model.name))
+    has_files = model.planned and (Path(model.name).exists() or hub.in_cache(full_name(model.name)))
     return replace(find_model(name) if has_files else source, moved_teacher=moved)
 
 

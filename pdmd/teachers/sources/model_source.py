@@ -8,6 +8,7 @@ A name may stand for:
 
 - a built-in teacher, such as "sprites". Each is a tiny model of a synthetic data set;
 - a diffusers folder, a hub id (owner/name), or a Stable Diffusion checkpoint in a single file;
+- the short name of a published model, such as "wan2.1-1.3b", which stands for its hub id;
 - a student that pdmd has trained, or its finished run (the folder that training wrote). A LoRA student holds only
   adapters. The model that they were trained on is its "base";
 - an "alias": a folder with only a pdmd.json, which names another model as `base` and changes that model's settings;
@@ -62,7 +63,7 @@ from pdmd.teachers.sources.model_files import (
     recorded_overrides,
 )
 from pdmd.teachers.sources.moved_files import relocated, teacher_places_in_run
-from pdmd.teachers.sources.name_checks import check_name, check_sampled
+from pdmd.teachers.sources.name_checks import check_name, check_sampled, full_name
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder, read_table
 from pdmd.teachers.sources.public_students import lora_by_hub_id, needs_few_steps
 from pdmd.teachers.sources.published import HUB_IDS, PUBLISHED, Blueprint
@@ -532,7 +533,8 @@ def find_planned(name: str, pin: str = "") -> ModelSource:
     # The keys "call" (further arguments for the pipeline) and "image" make pdmd run the pipeline's own sampling loop
     # in place of pdmd's code for that model. Such a model is resolved from its files, even if it is published.
     needs_stock_loop = "call" in overrides or "image" in overrides
-    if base not in published_keys or needs_stock_loop:
+    is_local_model = base in PUBLISHED and (Path(base) / INDEX).is_file()  # it wins over a short name, as in a real run
+    if base not in published_keys or needs_stock_loop or is_local_model:
         return find_model(name, pin)
     blueprint = PUBLISHED[published_keys[base]].blueprint
     files = PipelineFolder(Path(base), (), {"_class_name": blueprint.pipeline})
@@ -576,8 +578,9 @@ def _find(name: str, pin: str) -> ModelSource:
 
 
 def _find_on_hub(name: str, pin: str) -> ModelSource:
-    _require_for_hub_id(name)
-    snapshot, files = small_files(name, pin)
+    hub_id = full_name(name)
+    _require_for_hub_id(hub_id)
+    snapshot, files = small_files(hub_id, pin)
     return replace(_source_in_folder(name, snapshot.repository, files), snapshot=snapshot)
 
 
@@ -678,6 +681,7 @@ def _read_alias(name: str) -> tuple[str, dict[str, Any]] | None:
         )
     if base not in SHIPPED and (folder / with_home(base)).exists():
         return str(folder / with_home(base)), overrides
+    base = HUB_IDS.get(base, base)
     if base not in SHIPPED and not HUB_ID.fullmatch(base):
         raise UserError(f"{folder / SETTINGS_FILE}: its base {base} is neither a hub id nor a path from {folder}")
     if public := lora_by_hub_id(base):  # the base is a public LoRA, so take that LoRA's base, and apply the LoRA first

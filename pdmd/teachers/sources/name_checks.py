@@ -19,7 +19,7 @@ from pdmd.teachers.sources.built_in import (
     BUILT_IN_MODULES,
     is_built_in,
 )
-from pdmd.teachers.sources.published import HUB_IDS, PUBLISHED
+from pdmd.teachers.sources.published import HUB_IDS, PUBLISHED, TI2V_ADVICE
 from pdmd.teachers.sources.run_layout import (
     RUNS,
 )
@@ -30,13 +30,22 @@ NEEDS_NO_GPU = "teacher {} needs no GPU: it trains on a CPU in a minute"
 MAX_LISTED_FOLDERS = 5
 
 
+def full_name(name: str) -> str:
+    """Return the hub id for a published model's short name, such as "wan2.1-1.3b". Any other name is returned as it is,
+    and so is a short name if a local folder has that name."""
+    return HUB_IDS[name] if name in HUB_IDS and not Path(name).exists() else name
+
+
 def check_name(name: str) -> None:
-    """Raise UserError, with suggestions, unless `name` is a built-in teacher, an existing path, or a possible hub id.
+    """Raise UserError, with suggestions, unless `name` is a built-in teacher, an existing path, a published model's
+    short name, or a possible hub id.
 
     A hub id is owner/name. If the owner is "runs" or a local folder, the name is taken for a mistyped path instead.
     """
-    if name in BUILT_IN or Path(name).exists():
+    if name in BUILT_IN or name in HUB_IDS or Path(name).exists():
         return
+    if name in PUBLISHED:  # a second use of a published model, which has no repository
+        raise UserError(f"the hub has no model {name}, so that name only serves a dry run{TI2V_ADVICE}")
     if FUNCTION_NAME.fullmatch(name):
         raise UserError(f"{name} is Python code, which runs only if you name it yourself, with --teacher or --model")
     if HUB_ID.fullmatch(name):
@@ -97,8 +106,8 @@ def check_sampled(name: str) -> None:
 def check_planned(name: str) -> None:
     """Check the name of a teacher for a dry run. Raises UserError, with suggestions.
 
-    Besides the usual names, a dry run takes the key of a published model, such as "wan2.1-1.3b". It refuses the
-    smallest built-in teachers, unless a local model's folder of the same name takes their place.
+    A dry run takes every key of PUBLISHED, even a key without a hub id. It refuses the smallest built-in teachers,
+    unless a local model's folder of the same name takes their place.
     """
     if name in (MIXTURE, *BUILT_IN_MODULES) and is_built_in(name):
         raise UserError(NEEDS_NO_GPU.format(name))

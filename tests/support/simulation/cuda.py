@@ -53,7 +53,7 @@ def described_by_torch(memory: Meter, index: int = 0, count: int = 1) -> Abstrac
     properties = SimpleNamespace(name=NAME, total_memory=memory.size, major=major, minor=minor)
     answers: dict[str, Callable[..., Any]] = {
         "is_available": lambda: True,
-        "is_bf16_supported": lambda *_, **__: True,
+        "is_bf16_supported": lambda including_emulation=True: major >= 8 or including_emulation,
         "is_current_stream_capturing": lambda: False,
         "device_count": lambda: count,
         "current_device": lambda: index,
