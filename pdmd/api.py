@@ -17,6 +17,7 @@ from pdmd.errors import UserError
 from pdmd.flow_model import FlowModel
 from pdmd.io.arguments import as_device, as_dtype, as_flag, as_name, as_path, as_setting, as_text, optional, refusal
 from pdmd.io.modes import ordinary_modes, restoring_bars
+from pdmd.io.once import one_command
 
 if TYPE_CHECKING:  # `import pdmd` needs no torch
     import torch
@@ -95,7 +96,8 @@ def distill(
             job = replace(job, autocast=caller.modes.autocast)
         if on_step is not None:  # the callback runs in the caller's modes
             job = replace(job, on_step=caller.resumed()(on_step))
-        run = run_job(job)[0]
+        with one_command(job.quiet):
+            run = run_job(job)[0]
     gc.collect()  # pipelines have reference cycles, and the student needs the GPU now
     if job.module:  # the teacher is the user's own module, which is needed to load its student
         return load_student(run.folder, job.module.module, overrides.get("device"))

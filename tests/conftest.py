@@ -203,7 +203,7 @@ def refused(tmp_path, cli, capfd) -> Callable[..., str]:
         code = cli(*words)
         out, err = capfd.readouterr()
         assert code == 2, out + err
-        line, *more = [line for line in err.splitlines() if not line.startswith(("warning: ", "sampling "))]
+        line, *more = [line for line in err.splitlines() if not line.startswith(("warning: ", "sampling ", "LoRA "))]
         assert not more, err
         assert line.startswith("pdmd: ")
         after = set(tmp_path.rglob("*"))

@@ -3,15 +3,20 @@ work exactly as they are printed, so their prompt, image and suite are chosen to
 
 from __future__ import annotations
 
+import json
 import shlex
+from collections.abc import Sequence
+from importlib.resources import files
 from pathlib import Path
 
-from pdmd.domains import domain_of
+from pdmd.domains import OPEN, domain_of
+from pdmd.io.files import write_text
 from pdmd.media import write_png
 from pdmd.teachers import UNCONDITIONAL
 from pdmd.teachers.interface import only_image
 from pdmd.train.prompt_images import ImageFiles
 from pdmd.train.task import Task
+from pdmd.train.trigger_words import has_trigger, stated_triggers
 
 #: If the suggested benchmark uses the training prompts, it takes at most this many of them.
 OWN_PROMPTS = 64
@@ -24,7 +29,7 @@ def sample_and_bench(run: Path, task: Task) -> list[str]:
     the device of the training."""
     device = [] if task.config.device == "cpu" else ["--device", task.config.device]
     sample = ["pdmd", "sample", str(run), *_sample_options(run, task), *device]
-    bench = ["pdmd", "bench", *_suite_options(task), "--model", str(run), "--with-teacher", *device]
+    bench = ["pdmd", "bench", *_suite_options(run, task), "--model", str(run), "--with-teacher", *device]
     return [shlex.join(sample), shlex.join(bench)]
 
 
@@ -37,10 +42,10 @@ def _sample_options(run: Path, task: Task) -> list[str]:
     prompts = task.batches.main_prompts.prompts
     printable = [row for row, text in enumerate(prompts.texts) if text.isprintable()]
     row = min(printable, key=lambda row: abs(len(prompts.texts[row]) - PROMPT_LENGTH), default=0)
-    options = ["--prompt", " ".join(prompts.texts[row].split())]
+    options = ["--prompt", _with_triggers(" ".join(prompts.texts[row].split()), _triggers(task))]
     if isinstance(prompts.images, ImageFiles):
-        _, files = prompts.images.files[row]
-        for file in files:
+        _, image_files = prompts.images.files[row]
+        for file in image_files:
             options += ["--image", str(file)]
     elif prompts.images:  # a built-in test world renders its images, so they have no file yet
         file = run / "previews" / "first-frame.png"
@@ -49,7 +54,7 @@ def _sample_options(run: Path, task: Task) -> list[str]:
     return options
 
 
-def _suite_options(task: Task) -> list[str]:
+def _suite_options(run: Path, task: Task) -> list[str]:
     """Return the options for `pdmd bench` that choose a suite for the teacher.
 
     A suite is a benchmark's set of prompts. It describes the input image of a prompt in words, but has no file for it.
@@ -65,4 +70,27 @@ def _suite_options(task: Task) -> list[str]:
         options = ["--suite", "motion-i2v" if teacher.first_frames else "motion"]
     if teacher.first_frames and not domain_of(teacher.domain).renderer:
         options += ["--prompts", task.config.prompts, "--limit", str(OWN_PROMPTS)]
+    elif triggers := _triggers(task):
+        options += ["--prompts", str(_write_trigger_prompts(run, options[1], triggers))]
     return options
+
+
+def _triggers(task: Task) -> list[str]:
+    """Return the trigger phrases of the teacher's LoRAs. A test world gets none, since its prompts have a grammar."""
+    return list(stated_triggers(task.config)) if domain_of(task.teacher.domain) is OPEN else []
+
+
+def _with_triggers(prompt: str, triggers: Sequence[str]) -> str:
+    missing = [phrase for phrase in triggers if not has_trigger(prompt, phrase)]
+    return ", ".join([*missing, prompt])
+
+
+def _write_trigger_prompts(run: Path, suite: str, triggers: Sequence[str]) -> Path:
+    """Write a suite's prompts into the run's folder, each with the triggers in front, and return that file."""
+    lines = []
+    for line in files("pdmd.prompts").joinpath(f"{suite}.jsonl").read_text(encoding="utf-8").splitlines():
+        row = json.loads(line)
+        lines.append(json.dumps(row | {"text": _with_triggers(row["text"], triggers)}) + "\n")
+    file = run / "trigger-prompts.jsonl"
+    write_text(file, "".join(lines))
+    return file

@@ -24,6 +24,7 @@ from typing import TYPE_CHECKING
 
 from pdmd.errors import INTERRUPTED, Stopped, UserError, causes, first_line, out_of_memory, visible
 from pdmd.io.files import with_home
+from pdmd.io.once import one_command
 from pdmd.libraries.installed import is_before
 from pdmd.libraries.requirements import missing_module
 from pdmd.version import __version__
@@ -81,7 +82,8 @@ def run_command(command: Callable[[], object]) -> None:
         for number in signal.SIGINT, signal.SIGTERM:
             previous_handlers[number] = signal.signal(number, stop)
     try:
-        command()
+        with one_command():
+            command()
     except (Stopped, KeyboardInterrupt):
         _exit("interrupted", INTERRUPTED)
     except Exception as error:

@@ -14,7 +14,6 @@ from pathlib import Path
 from typing import Any
 
 from pdmd.teachers.sources.model_source import ModelSource
-from pdmd.teachers.sources.recorded_loras import RecordedLoras
 from pdmd.teachers.sources.run_layout import STUDENT
 
 #: In earlier versions a user's recipe had to be complete, and was used without the teacher's recipe. That still holds
@@ -74,13 +73,12 @@ def with_missing_settings(stored: Any) -> Any:
 
 
 def teacher_as_begun(teacher: ModelSource, identity: Any) -> ModelSource:
-    """Return the teacher of a resumed run, with the default settings and the LoRAs that the run began with.
+    """Return the teacher of a resumed run, with the default settings that the run began with.
 
-    `identity` is what the run has recorded about its teacher. Only a stock teacher gets settings: the recorded
+    `identity` is what the run has recorded about its teacher. Only a stock teacher is affected: it gets the recorded
     values of its OTHER_STOCK_DEFAULTS. A value that the user states in pdmd.json, the teacher's file of settings, is
     not overridden. So if the user has edited that file since the run began, the change is still noticed.
     """
-    teacher = replace(teacher, recorded_loras=RecordedLoras.of(identity))
     if not isinstance(identity, dict) or identity.get("family") != "stock":
         return teacher
     model = teacher.pipeline

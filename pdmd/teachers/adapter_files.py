@@ -15,6 +15,7 @@ import math
 import re
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -54,6 +55,10 @@ UNSUPPORTED = {
 }  # fmt: skip
 PEFT_CONFIG = "adapter_config.json"  # next to a file that PEFT wrote
 DIFFUSERS_CONFIG = "lora_adapter_metadata"  # in the header of a file that diffusers wrote
+#: The keys of a header that state one alpha for all layers. The last is that of kohya's scripts and musubi-tuner.
+HEADER_ALPHAS = ("lora_alpha", "network_alpha", "alpha", "ss_network_alpha")
+#: The roles of the factors whose first dimension is the layer's rank. The first that a layer has counts.
+RANK_ROLES = ("lora_A", "hada_w1_b", "lokr_w2_b", "lokr_w1_b")
 #: PEFT's initialisations that subtract the initial factors from the base model's weights. Such an adapter does not fit
 #: the unchanged base.
 CHANGES_BASE = re.compile(r"pissa|olora|corda|loftq")
@@ -63,6 +68,26 @@ OLDER_KEYS = {
     r"(\.processor)?\.to_out_lora\.": ".to_out.0.lora.",
     r"(\.processor)?\.to_([qkv])_lora\.": r".to_\2.lora.",
 }
+#: The keys of one layer's tensors in a file, by their roles.
+LayerKeys = dict[str, str]
+
+
+@dataclass(frozen=True)
+class Reading:
+    """What is ignored when a file is read.
+
+    unscaled  ignore the alpha in its header and the adapter_config.json beside it, as an earlier training did
+    skipped   the layers to leave out, with underscores for dots
+    """
+
+    unscaled: bool = False
+    skipped: frozenset[str] = frozenset()
+
+    def skips(self, layer: str) -> bool:
+        return layer.replace(".", "_") in self.skipped
+
+
+WHOLE_FILE = Reading()
 
 
 @dataclass(frozen=True)
@@ -95,26 +120,33 @@ class ParameterChange:
         return after - before
 
 
-def read_changes(file: Path, wanted: Callable[[str], bool]) -> Iterator[tuple[str, str, ParameterChange]]:
+def read_changes(
+    file: Path, wanted: Callable[[str], bool], reading: Reading = WHOLE_FILE
+) -> Iterator[tuple[str, str, ParameterChange]]:
     """Yield the changes in a file as (layer, "weight" or "bias", change). Only the keys that are `wanted` are read.
 
     The changes are computed one layer at a time, because together they are as large as the model. Layers keep the
     file's names, without the prefix of the tool that wrote it. Raises ValueError if the file contains anything
     unsupported, and warns of tensors that have no effect.
     """
+    config = {} if reading.unscaled else read_config(file)
+    alpha = None if reading.unscaled else header_alpha(file)
     with safe_open(file, "pt") as opened:
-        config = _read_config(file, opened.metadata() or {})
         if not opened.keys():
             raise ValueError("it has no tensors")
         tensors = {key: opened.get_tensor(key) for key in opened.keys() if wanted(key)}  # noqa: SIM118
     unused_alphas = []
     for layer, stored in _by_layer(dequantised(tensors)).items():
+        if reading.skips(layer):
+            continue
         by_role = {role: x.float() for role, x in stored.items()}
+        if alpha:
+            by_role["alpha"] = torch.tensor(alpha)
         if not all(x.isfinite().all() for x in by_role.values()):
             raise ValueError(f"its change of {layer} is not finite (NaN or infinite)")
         for part, change in _pop_layer_changes(layer, by_role, config).items():
             yield layer, part, change
-        if "alpha" in by_role:  # `_pop_layer_changes` has removed the tensors that it used
+        if "alpha" in by_role and "alpha" in stored:  # `_pop_layer_changes` has removed the tensors that it used
             unused_alphas.append(f"{layer}.alpha")
     if unused_alphas:
         warn(f"{file}: no effect of {first_and_count(unused_alphas)}, because an alpha scales only low-rank factors")
@@ -126,21 +158,93 @@ def peft_config_of(file: Path) -> Path | None:
     Returns None if PEFT did not write the adapter, or if there is no such file. It also returns None if the adapter's
     own header has a configuration, which takes precedence.
     """
-    with safe_open(file, "pt") as opened:
-        in_header = json.loads((opened.metadata() or {}).get(DIFFUSERS_CONFIG, "{}"))
-        is_of_peft = any(WRAPPER.sub("", key).startswith("base_model.") for key in opened.keys())  # noqa: SIM118
     beside = file.with_name(PEFT_CONFIG)
-    return beside if is_of_peft and not in_header and beside.is_file() else None
+    return beside if is_of_peft(file) and not _config_in_header(file) and beside.is_file() else None
 
 
-def _read_config(file: Path, metadata: Mapping[str, str]) -> dict[str, Any]:
+def is_of_peft(file: Path) -> bool:
+    with safe_open(file, "pt") as opened:
+        return any(WRAPPER.sub("", key).startswith("base_model.") for key in opened.keys())  # noqa: SIM118
+
+
+def _metadata(file: Path) -> dict[str, str]:
+    with safe_open(file, "pt") as opened:
+        return opened.metadata() or {}
+
+
+def _config_in_header(file: Path) -> Any:
+    return json.loads(_metadata(file).get(DIFFUSERS_CONFIG, "{}"))
+
+
+def alphas_in_header(file: Path) -> dict[str, str]:
+    """Return the HEADER_ALPHAS that a file states. It is empty if alpha tensors or a configuration give the scale."""
+    metadata = _metadata(file)
+    stated = {key: metadata[key] for key in HEADER_ALPHAS if metadata.get(key, "None") not in ("None", "")}
+    if not stated or _config_in_header(file) or peft_config_of(file):
+        return {}
+    if any("alpha" in keys for keys in keys_by_layer(file).values()):
+        return {}
+    if has_folded_alpha(file):
+        del stated["ss_network_alpha"]
+    return stated
+
+
+def has_folded_alpha(file: Path) -> bool:
+    """Return whether a file's factors include the ss_network_alpha of its header already.
+
+    kohya's trainers call the factors lora_down and lora_up. musubi-tuner's convert_lora.py renames them to lora_A and
+    lora_B, multiplies them by the scale and drops the alpha tensors, but keeps the trainer's header.
+    """
+    metadata = _metadata(file)
+    is_of_kohya = "ss_network_module" in metadata and metadata.get("ss_network_alpha", "None") not in ("None", "")
+    with safe_open(file, "pt") as opened:
+        return is_of_kohya and any(".lora_A." in key for key in opened.keys())  # noqa: SIM118
+
+
+def as_alpha(text: str) -> float | None:
+    """Return the number in a header's text; None unless it is positive and finite."""
+    try:
+        return float(text) if 0 < float(text) < math.inf else None
+    except ValueError:
+        return None
+
+
+def header_alpha(file: Path) -> float | None:
+    """Return the alpha that a file's header states for all layers; None if it states none, or the scale is 1 anyway."""
+    alpha = next(filter(None, map(as_alpha, alphas_in_header(file).values())), None)
+    return alpha if alpha and any(rank != alpha for rank in ranks_by_layer(file).values()) else None
+
+
+def keys_by_layer(file: Path) -> dict[str, LayerKeys]:
+    """Return a file's keys by layer. Keys that are not understood are left out; `read_changes` deals with them."""
+    layers: dict[str, LayerKeys] = defaultdict(dict)
+    with safe_open(file, "pt") as opened:
+        for key in opened.keys():  # noqa: SIM118
+            with suppress(ValueError):
+                layer, role = _split_key(key)
+                layers[layer][role] = key
+    return layers
+
+
+def ranks_by_layer(file: Path) -> dict[str, int]:
+    """Return the rank of each layer that has low-rank factors."""
+    ranks = {}
+    with safe_open(file, "pt") as opened:
+        for layer, keys in keys_by_layer(file).items():
+            shapes = [opened.get_slice(keys[role]).get_shape() for role in RANK_ROLES if role in keys]
+            if shapes and shapes[0] and shapes[0][0]:
+                ranks[layer] = shapes[0][0]
+    return ranks
+
+
+def read_config(file: Path) -> dict[str, Any]:
     """Return PEFT's configuration of the adapter, from the file's header or from beside the file; empty if there is
     none.
 
     Raises ValueError if the adapter does not fit the unchanged base model.
     """
     beside = peft_config_of(file)
-    config = parse_json(beside.read_bytes()) if beside else json.loads(metadata.get(DIFFUSERS_CONFIG, "{}"))
+    config = parse_json(beside.read_bytes()) if beside else _config_in_header(file)
     for name, value in config.items():
         if name.endswith("init_lora_weights") and CHANGES_BASE.match(str(value)):
             raise ValueError(f"it fits only the model that {value} has changed, until PEFT converts it to a plain LoRA")
@@ -186,7 +290,7 @@ def _pop_layer_changes(layer: str, by_role: dict[str, Tensor], config: Mapping[s
     The tensors that are used are removed from `by_role`. Raises ValueError if any is left other than an alpha.
     """
     changes = {}
-    scale = _configured_scale(config, layer)
+    scale = configured_scale(config, layer)
     try:
         weight_change = _pop_factor_product(by_role, scale)
     except KeyError as error:  # the key is the role of a missing factor
@@ -248,7 +352,7 @@ def _pop_factor_product(by_role: dict[str, Tensor], scale: float) -> ParameterCh
     return ParameterChange(x, factors=factors)
 
 
-def _configured_scale(config: Mapping[str, Any], layer: str) -> float:
+def configured_scale(config: Mapping[str, Any], layer: str) -> float:
     """Return the factor by which PEFT scales a layer's change: usually alpha / rank, or 1 without a configuration."""
     if encoder := re.match(r"(text_encoder(?:_\d)?\.)", layer):  # diffusers stores a configuration for each network
         config = {key.removeprefix(encoder[1]): value for key, value in config.items() if key.startswith(encoder[1])}

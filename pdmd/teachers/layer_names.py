@@ -29,6 +29,15 @@ MAX_WORDS = 12  # the most words in a layer name for which each underscore is al
 TEXT_ENCODER = re.compile(r"lora_te(\d?)_|text_encoder(?:_(\d))?\.|text_encoders\.(\w+)\.transformer\.")
 #: The prefixes that an encoder's layers may or may not have, depending on its class and on the version of transformers.
 ENCODER_WRAPPERS = re.compile(r"^((text_|language_)?model_)+")
+#: Wan2.1-I2V's layers for the input image, in the original code and in diffusers: in each block, and before the blocks.
+WAN_IMAGE_ATTENTION = (
+    *(f"cross_attn.{layer}" for layer in ("k_img", "v_img", "norm_k_img")),
+    *(f"attn2.{layer}" for layer in ("add_k_proj", "add_v_proj", "norm_added_k")),
+)
+WAN_IMAGE_EMBEDDER = (
+    *(f"img_emb.proj.{index}" for index in (0, 1, 3, 4)),
+    *(f"condition_embedder.image_embedder.{layer}" for layer in ("norm1", "ff.net.0.proj", "ff.net.2", "norm2")),
+)
 #: What diffusers' converters raise for a name that they do not know, or because they need a whole file.
 NOT_CONVERTED = (LookupError, TypeError, ValueError, StopIteration, RuntimeError, AssertionError, UnboundLocalError)
 #: A pipeline's `lora_state_dict`, which translates the tensors of a plain LoRA into diffusers' names.
@@ -136,6 +145,21 @@ class LayerNames:
                 targets[f"{target[1]}.{part}"] = b.flatten().long()
         has_each_row = bool(targets) and torch.equal(torch.cat(list(targets.values())).sort().values, rows)
         return targets if has_each_row else {}
+
+
+def image_layers_that_wan22_lacks(pipeline: Any) -> frozenset[str]:
+    """Return the layers with which Wan2.1 attends to the input image, if the pipeline is a Wan2.2; otherwise nothing.
+
+    LoRAs of Wan2.1-I2V are often used on Wan2.2. The names have underscores for dots.
+    """
+    net = pipeline.components.get("transformer")
+    is_wan22 = pipeline.config.get("boundary_ratio") is not None or pipeline.config.get("expand_timesteps")
+    if net is None or not type(net).__name__.startswith("Wan") or not is_wan22 or net.config.get("image_dim"):
+        return frozenset()
+    names = list(WAN_IMAGE_EMBEDDER)
+    for block in range(len(net.blocks)):
+        names += [f"blocks.{block}.{layer}" for layer in WAN_IMAGE_ATTENTION]
+    return frozenset(name.replace(".", "_") for name in names)
 
 
 class UnknownLayer(ValueError):  # noqa: N818 - says what is wrong

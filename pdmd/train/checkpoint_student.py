@@ -40,6 +40,7 @@ from pdmd.teachers.sources.model_source import (
     find_teacher,
     needs_module,
 )
+from pdmd.teachers.sources.recorded_loras import RecordedLoras
 from pdmd.teachers.sources.run_layout import STUDENT, run_of_checkpoint
 from pdmd.train import checkpoints
 from pdmd.train.networks import first_experts
@@ -138,6 +139,7 @@ def _load_teacher(
         # place may be the bare model, so apply the settings that the run has recorded.
         source = replace(source, overrides={**source.overrides, **recorded_teacher(content).get("settings", {})})
     check_fine_tune_is_there(run, config)
+    source = replace(source, recorded_loras=RecordedLoras.of_run(begun_with))
     try:
         # `teacher_as_begun` restores the default settings that the run began with, in case pdmd's have changed since.
         teacher = teacher_for_inference(config, teacher_as_begun(source, begun_with.get("teacher")), device)

@@ -28,9 +28,11 @@ from pdmd.teachers.sources.run_layout import names_checkpoint
 from pdmd.teachers.sources.sampling import lora_paths
 from pdmd.train.batches import frame_counts, teachers_at_sizes
 from pdmd.train.experts import on_teachers_experts
+from pdmd.train.origin import with_loras_of_start
 from pdmd.train.prompt_images import ImageFiles, check_aspect_ratio
 from pdmd.train.sizes import has_own_code, size_settings
 from pdmd.train.training_prompts import prompts_of
+from pdmd.train.trigger_words import advise_on_triggers
 
 
 def fit_to_teacher(config: Config, teacher: Teacher) -> Config:
@@ -104,7 +106,7 @@ def check_without_weights(source: ModelSource, config: Config, has_begun: bool, 
 
     If the run `has_begun`, its prompts and its `start_from` were accepted then, and are not checked again.
     """
-    from pdmd.teachers.fine_tune import check_fit  # both imports load diffusers
+    from pdmd.teachers.fine_tune import check_fit, report_planned  # both imports load diffusers
     from pdmd.teachers.load_planned import planned_teacher
 
     check_sampling_keys(source)
@@ -122,6 +124,12 @@ def check_without_weights(source: ModelSource, config: Config, has_begun: bool, 
         check_tokens(teacher, config, [teacher.frames])
     if not has_begun:
         _check_start(config)
+        if Path(config.start_from).is_dir():  # a model on the hub is not examined
+            source = with_loras_of_start(source, config)
+    report_planned(
+        config.lora_files, config.teacher_lora_strength, teacher.pipeline, teacher.name, source.recorded_loras
+    )
+    if not has_begun:
         _check_prompts(config, teacher, warn)
 
 
@@ -155,8 +163,11 @@ def _check_prompts(config: Config, teacher: Teacher, warn: Log) -> None:
         images = prompts_by_frames[teacher.frames].images
         if isinstance(images, ImageFiles):
             images.check_present()
+        advise_on_triggers(config, prompts_by_frames[teacher.frames].texts)
     elif teacher.first_frames:  # each prompt needs an image
         try:
             teacher.training_prompts(1, config.seed, False)  # raises if the teacher has no default prompts with images
         except UserError as error:
             warn(str(error))
+    else:
+        advise_on_triggers(config, ())

@@ -29,17 +29,18 @@ from itertools import chain
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from pdmd.config import Config
 from pdmd.errors import UserError
 from pdmd.io.checksums import sha256
 from pdmd.io.hub import HUB_ID
 from pdmd.teachers import EMBEDDED, PIPELINE, Guidance, Teacher
 from pdmd.teachers.sources.kinds import LENGTH_ARGUMENTS
 from pdmd.teachers.sources.model_files import STUDENT_FILE, StudentFile, recorded_overrides
-from pdmd.teachers.sources.model_source import SIZE_KEYS, ModelSource, find_teacher, of_module
+from pdmd.teachers.sources.model_source import SIZE_KEYS, ModelSource, find_planned, find_teacher, of_module
 from pdmd.teachers.sources.moved_files import relocated
 from pdmd.teachers.sources.public_students import recognise_public_student
 from pdmd.teachers.sources.recorded_loras import RecordedLoras
-from pdmd.teachers.sources.run_layout import run_of_checkpoint
+from pdmd.teachers.sources.run_layout import names_checkpoint, run_of_checkpoint
 from pdmd.teachers.sources.sampling import EULER, Layer, Origin, Strength
 from pdmd.train.run_config import check_fine_tune_is_there, read_config
 
@@ -99,12 +100,43 @@ def _teacher_of(source: ModelSource, student: StudentFile) -> ModelSource:
     lora_settings = {"lora": setup.loras, "lora_strength": setup.lora_strength} if setup.loras else {}
     merged_loras = Layer(Origin.TRAINING, lora_settings)
     teacher = replace(teacher, overrides=overrides, layers=(merged_loras,), teacher_of=source)
-    teacher = replace(teacher, recorded_loras=RecordedLoras.of(student.teacher))
+    teacher = replace(teacher, recorded_loras=_recorded_loras(source))
 
     negative_prompt = None if setup.negative_prompt is None else str(setup.negative_prompt)
     return teacher.with_options(
         Origin.TRAINING, scheduler=EULER, guidance=setup.guidance, negative_prompt=negative_prompt
     )
+
+
+def _recorded_loras(source: ModelSource) -> RecordedLoras | None:
+    """Return how the LoRAs of a student's teacher were merged; None if it had none, or if the model is no student."""
+    recorded = RecordedLoras.of(source.student.teacher) if source.student else None
+    run = run_of(source) if recorded else None
+    in_run = _recorded_in_run(run) if run else None
+    return replace(recorded, is_complete=in_run.is_complete) if recorded and in_run else recorded
+
+
+def _recorded_in_run(run: Path) -> RecordedLoras | None:
+    _, content = read_config(run, check_plan=False)
+    return RecordedLoras.of_run(content.get("made_of"))
+
+
+def with_loras_of_start(teacher: ModelSource, config: Config) -> ModelSource:
+    """Return the teacher of a new run, set to scale its LoRA files as the training of `start_from` did.
+
+    The weights that the run starts from have learnt these files at that scale.
+    """
+    name = config.start_from
+    if teacher.recorded_loras or not config.lora_files or not name or name.endswith(".safetensors"):
+        return teacher
+    if names_checkpoint(name):
+        path = Path(name).absolute()
+        run = next((folder for folder in (path, *path.parents[:2]) if (folder / "config.json").is_file()), None)
+        recorded = _recorded_in_run(run) if run else None
+    else:
+        start = find_planned(name)
+        recorded = _recorded_loras(start.alias_of or start)
+    return replace(teacher, recorded_loras=replace(recorded, is_only_start=True)) if recorded else teacher
 
 
 def _setup_from_run(run: Path, student: StudentFile) -> _TrainingSetup:

@@ -11,12 +11,11 @@ from safetensors.torch import save_file
 
 from pdmd.config import Config
 from pdmd.io.checksums import sha256
-from pdmd.recipes.compat import teacher_as_begun
 from pdmd.sample.load import load_source
 from pdmd.teachers import load_teacher
 from pdmd.teachers.sources.model_source import find_model
 from pdmd.teachers.sources.recorded_loras import RecordedLoras
-from pdmd.train.origin import origin_of
+from pdmd.train.origin import origin_of, with_loras_of_start
 from pdmd.train.run import Run, is_same_teacher
 from pdmd.train.run_config import read_config
 from tests.support.random_students import student_of
@@ -56,7 +55,7 @@ def test_a_run_falls_back_on_the_earlier_place_of_a_copy_that_is_gone(wan_folder
 def test_loras_in_another_order_are_the_same_teacher(wan_folder, loras, capsys):
     begun = json.loads(json.dumps(load_teacher(str(wan_folder), lora=loras, check_parity=False).identity()))
     del begun["path"]
-    source = teacher_as_begun(find_model(str(wan_folder)), begun)
+    source = replace(find_model(str(wan_folder)), recorded_loras=RecordedLoras.of(begun))
     resumed = load_teacher(source, lora=loras[::-1], check_parity=False)
     assert is_same_teacher({"teacher": begun, "with_configuration": True}, resumed.identity(), ())
     assert "warning" not in capsys.readouterr().err
@@ -72,3 +71,41 @@ def test_a_students_teacher_may_have_a_strength_for_each_file(wan_folder, loras)
     teacher = load_teacher(str(wan_folder), lora=loras, strength=[1.0, 0.5], check_parity=False)
     student = find_model(str(student_of(teacher, Path("student"))))
     assert load_source(origin_of(student)).teacher.fine_tune == teacher.fine_tune
+
+
+@pytest.fixture
+def student_without_alpha(wan_folder, loras) -> tuple[str, dict]:
+    """A LoRA whose header states its alpha, and the record of a student whose training did not read that alpha."""
+    file = write_lora("turbo.safetensors", {"alpha": "1"})
+    source = replace(find_model(str(wan_folder)), recorded_loras=RecordedLoras([sha256(Path(file))]))
+    teacher = load_teacher(source, lora=[file], check_parity=False)
+    assert teacher.fine_tune.keys() == {"strength", "files"}  # as earlier releases recorded it
+    student_of(teacher, Path("student"))
+    return file, teacher.merged[0].factors
+
+
+def test_an_earlier_student_keeps_its_teacher_and_a_new_run_gets_the_alpha(wan_folder, student_without_alpha, capsys):
+    file, trained = student_without_alpha
+    source = find_model(str(wan_folder))
+    continued = with_loras_of_start(source, Config(teacher_lora=file, start_from="student"))
+    capsys.readouterr()
+    for teacher in (
+        load_source(origin_of(find_model("student"))).teacher,
+        load_teacher(continued, lora=[file], check_parity=False),
+    ):
+        torch.testing.assert_close(teacher.merged[0].factors, trained)
+    assert capsys.readouterr().err.count("scale 1, as in the earlier training") == 2
+
+    new = load_teacher(source, lora=[file], check_parity=False)
+    ((layer, (a, b)),) = trained.items()
+    torch.testing.assert_close(new.merged[0].factors, {layer: (a, b / 2)})
+    assert all("fine_tune" not in earlier for earlier in new.earlier_identities())  # so no old sample is adopted
+    assert not RecordedLoras.of(new.identity()).was_unscaled(Path(file), None)
+
+
+def test_a_run_that_began_without_pefts_configuration_continues_without_it(loras):
+    file = Path(loras[0])
+    begun_with = {"teacher": {"fine_tune": {"strength": 1.0, "files": {file.name: sha256(file)}}}}
+    assert RecordedLoras.of_run(begun_with | {"rules": 2}).was_unscaled(file, Path("adapter_config.json"))
+    # The first releases read the configuration without recording it.
+    assert not RecordedLoras.of_run(begun_with).was_unscaled(file, Path("adapter_config.json"))

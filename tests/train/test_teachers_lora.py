@@ -1,8 +1,16 @@
 """A run warns if its `teacher_lora` will probably not do what the user expects."""
 
+import json
+import shlex
+from pathlib import Path
+from types import SimpleNamespace
+
 import pytest
 from safetensors.torch import load_file, save_file
 
+from pdmd.commands.next_steps import sample_and_bench
+from pdmd.config import Config
+from pdmd.teachers import Prompts
 from tests.support.random_students import write_fine_tune, write_student
 from tests.support.short_settings import TINY_OPTIONS
 
@@ -32,3 +40,26 @@ def test_a_trigger_word_that_no_prompt_has_is_named(warnings_of, wan_folder, tmp
     (tmp_path / "without.txt").write_text("a red circle\n")
     assert "ohwx" in warnings_of("teacher_lora=mine.safetensors", "prompts=without.txt")
     assert "ohwx" not in warnings_of("teacher_lora=mine.safetensors", "prompts=with.txt")
+
+
+def test_a_dry_run_has_a_line_for_the_file_and_a_line_for_pdmds_prompts(cli, capfd, wan_folder, tmp_path):
+    (file,) = write_fine_tune(wan_folder, tmp_path / "lora")
+    assert cli("train", "--teacher", wan_folder, *TINY_OPTIONS, f"--set=teacher_lora={file}", "--dry-run") == 0
+    about_file, about_prompts = [line for line in capfd.readouterr().err.splitlines() if "LoRA" in line]
+    assert about_file.startswith(f"LoRA {file}: rank 3, scale 1")
+    assert "--set prompts=" in about_prompts
+    assert "warning" not in about_prompts
+
+
+def test_the_suggested_commands_use_a_stated_trigger(tmp_path):
+    file = tmp_path / "mine.safetensors"
+    save_file({}, file, {"modelspec.trigger_phrase": "ohwx woman"})
+    task = SimpleNamespace(
+        config=Config(teacher_lora=str(file)),
+        teacher=SimpleNamespace(domain="open", frames=1, first_frames=False),
+        batches=SimpleNamespace(main_prompts=SimpleNamespace(prompts=Prompts(["a fox"]))),
+    )
+    sample, bench = map(shlex.split, sample_and_bench(tmp_path, task))
+    assert "ohwx woman, a fox" in sample
+    rows = Path(bench[bench.index("--prompts") + 1]).read_text().splitlines()
+    assert {json.loads(row)["text"].partition(", ")[0] for row in rows} == {"ohwx woman"}

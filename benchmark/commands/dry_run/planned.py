@@ -31,6 +31,7 @@ from pdmd.sample.resolve import resolve
 from pdmd.teachers import MODULE, Compute
 from pdmd.teachers.families.stock import arguments
 from pdmd.teachers.families.stock.teacher import StockTeacher
+from pdmd.teachers.fine_tune import report_planned
 from pdmd.teachers.interface import AS_PIPELINE
 from pdmd.teachers.load_planned import planned_teacher
 from pdmd.teachers.sources.kinds import TAKES_IMAGE
@@ -191,8 +192,10 @@ def _plan_pipeline(model: PlannedModel) -> PlannedModel:
         refuses_setting = isinstance(error, OptionError) and takes_euler_steps
         if isinstance(error, hub.HubError) or refuses_setting:
             raise
+        report_planned(record.lora, record.lora_strength, None, model.name, model.source.recorded_loras)
         model = _with_settings(model, _defaults_of_call(source, record))
         return replace(model, unknown=str(error))
+    report_planned(record.lora, record.lora_strength, teacher.pipeline, model.name, model.source.recorded_loras)
     settings = replace(teacher.settings, image=teacher.first_frames, frames=teacher.frames or architecture.frames)
     # Predict the time shift that the loaded model will report. FastWan, a public few-step Wan, has its own scheduler.
     if record.sampler == FastWanScheduler.__name__:

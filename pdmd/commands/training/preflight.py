@@ -10,7 +10,6 @@ All ranks call these functions, and must reach `broadcast`, `any_rank` and `all_
 
 from __future__ import annotations
 
-import re
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -128,13 +127,14 @@ def _teacher_size(config: Config, source: ModelSource) -> Size | None:
 def after_loading(job: Job, task: Task, source: ModelSource, checked: Checked, is_new: bool) -> None:
     """Check what only the loaded teacher and prompts show, and tell the teacher whether its experts fit the device."""
     from pdmd.memory import advice
+    from pdmd.train.trigger_words import advise_on_triggers
 
     config, size = checked.config, checked.size
     if source.kind == MODULE:
         _check_same_weights(task, source.name)
     if is_new:
         _advise_longer_prompts(task)
-        _advise_trigger_words(task)
+        advise_on_triggers(config, task.batches.main_prompts.prompts.texts if config.prompts else ())
     default_steps = type(config).steps
     if is_new and config.steps > max(task.teacher.steps, default_steps):
         warn_on_rank_0(
@@ -237,19 +237,3 @@ def _advise_longer_prompts(task: Task) -> None:
     warning = short_warning(task.batches.main_prompts.prompts.texts)
     if reads_long_captions and warning:
         warn_on_rank_0(warning)
-
-
-def _advise_trigger_words(task: Task) -> None:
-    """Warn if the header of a teacher's LoRA states trigger words, and no training prompt has any of them."""
-    from pdmd.teachers.sources.headers import trigger_phrase
-    from pdmd.teachers.sources.sampling import lora_file
-
-    for name in task.config.lora_files:
-        phrase = trigger_phrase(lora_file(name))
-        triggers = [trigger.strip().casefold() for trigger in re.split("[,;]", phrase) if trigger.strip()]
-        prompts = "\n".join(task.batches.main_prompts.prompts.texts).casefold()
-        if triggers and not any(trigger in prompts for trigger in triggers):
-            warn_on_rank_0(
-                f"no training prompt has {phrase[:80]!r}, the trigger of {name}; to train on that LoRA's subject or "
-                "style, give prompts that have it with --set prompts=FILE"
-            )

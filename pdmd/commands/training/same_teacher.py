@@ -17,6 +17,7 @@ from pdmd.commands.training.request import Job, warn_on_rank_0
 from pdmd.errors import UserError
 from pdmd.teachers import check_device
 from pdmd.teachers.sources.model_source import ModelSource, find_model, find_teacher
+from pdmd.teachers.sources.recorded_loras import RecordedLoras
 
 if TYPE_CHECKING:
     from pdmd.config import Config
@@ -48,6 +49,7 @@ def teacher_of_run(job: Job, run: Run, config: Config) -> ModelSource:
     else:  # the user has named a new place, so an error is about that name
         source = find_model(config.teacher, teacher_pin(run.content))
     check_fine_tune_is_there(run.folder, config)
+    source = replace(source, recorded_loras=RecordedLoras.of_run(run.begun_with))
     return teacher_as_begun(source, run.begun_with.get("teacher"))  # with the default settings that the run began with
 
 

@@ -563,7 +563,8 @@ class PipelineTeacher(Runner):
         yield earlier_values
         # "own_copies" marks a model with a LoRA for each range of noise levels, each on a copy of the transformer.
         # Earlier versions merged all these LoRAs into one transformer. That was another model, so it must not match.
-        if self.fine_tune and "own_copies" not in self.fine_tune:
+        # The same goes for a LoRA that is scaled by the alpha in its header, which they did not read.
+        if self.fine_tune and not self.fine_tune.keys() & {"own_copies", "header_alphas"}:
             # Earlier versions recorded LoRA files by their bare names, so the last of several files with one name won.
             # They did not record PEFT's configuration.
             by_name = {Path(name).name: checksum for name, checksum in self.fine_tune["files"].items()}

@@ -205,7 +205,8 @@ def _downloaded(name: str) -> Path:
     # Some mirrors of the hub cannot list their files. So if no .safetensors file is listed, try diffusers' usual name.
     candidates = [path for path in snapshot.files if path.endswith(".safetensors")] or USUAL_LORA_FILES[:1]
     file = file or _only_lora(name, candidates)
-    snapshot.download([file])
+    peft_config = str(PurePosixPath(file).with_name("adapter_config.json"))  # it has the scale of PEFT's LoRA
+    snapshot.download([file, peft_config] if peft_config in snapshot.files else [file])
     snapshot.keep_for_offline_use()
     return snapshot.folder / file
 

@@ -18,9 +18,11 @@ import torch
 from torch import nn
 
 from pdmd.plan import expert_at
+from pdmd.teachers.adapter_files import WHOLE_FILE, Reading
+from pdmd.teachers.adapter_report import report
 from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.family import copy_weights
-from pdmd.teachers.fine_tune import changes_encoders, converter, merge_file
+from pdmd.teachers.fine_tune import changes_encoders, converter, merge_file, reading_of
 from pdmd.teachers.interface import Teacher
 from pdmd.teachers.runtime.lora import Adapted, FineTune, base_of, product, round_merged_weight
 from pdmd.teachers.runtime.stored_weights import load_network, round_stochastically
@@ -38,8 +40,10 @@ def from_files(files: Sequence[str], teacher: Teacher, experts: Sequence[nn.Modu
     if any(changes_encoders(Path(file)) for file in files):
         raise ValueError("it changes a text encoder, which a student leaves alone; give it as teacher_lora")
     for k, net in enumerate(experts):
-        file = files[0] if len(files) == 1 else files[k]
-        _apply_change(teacher, net, _read_change(teacher, net, Path(file)))
+        file = Path(files[0] if len(files) == 1 else files[k])
+        reading = reading_of(file, teacher.pipeline, teacher.name)
+        _apply_change(teacher, net, _read_change(teacher, net, file, reading))
+        report(file, 1.0, reading)
 
 
 def from_model(teacher: PipelineTeacher, source: ModelSource, net: nn.Module, level: float) -> None:
@@ -97,9 +101,9 @@ def _from_lora_student(
     _apply_change(teacher, net, change)
 
 
-def _read_change(teacher: PipelineTeacher, net: nn.Module, file: Path) -> FineTune:
+def _read_change(teacher: PipelineTeacher, net: nn.Module, file: Path, reading: Reading = WHOLE_FILE) -> FineTune:
     """Return the change that a LoRA file would make to the network, without making it."""
-    return merge_file(base_of(net), file, 1.0, dry=True, convert=converter(teacher.pipeline))
+    return merge_file(base_of(net), file, 1.0, dry=True, convert=converter(teacher.pipeline), reading=reading)
 
 
 def _without_fine_tune(change: FineTune, fine_tune: FineTune) -> FineTune:

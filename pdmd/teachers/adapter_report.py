@@ -1,0 +1,151 @@
+"""Tells the user how an adapter file is read: its rank, its scale, and where that scale comes from.
+
+Each file gets one line, which is a warning if the scale is in doubt. Further warnings say that the file changes
+nothing, or that layers are left out. Only the file is read, so a dry run prints the same lines.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from pathlib import Path
+from typing import Any
+
+from safetensors import safe_open
+
+from pdmd.io.once import log_once_per_command, warn_once_per_command
+from pdmd.teachers.adapter_files import (
+    PEFT_CONFIG,
+    LayerKeys,
+    Reading,
+    alphas_in_header,
+    as_alpha,
+    configured_scale,
+    has_folded_alpha,
+    header_alpha,
+    is_of_peft,
+    keys_by_layer,
+    peft_config_of,
+    ranks_by_layer,
+    read_config,
+)
+from pdmd.teachers.sources.headers import first_and_count, stated_training
+from pdmd.teachers.sources.model_files import SETTINGS_FILE
+
+STRENGTH_OPTIONS = "--lora-strength, or --set teacher_lora_strength in training"
+#: The roles of the tensors that are multiplied to give a layer's change.
+FACTORS = ("lora_A", "lora_B", "hada_", "lokr_")
+
+
+def report(file: Path, strength: float, reading: Reading) -> None:
+    """Print the file's line and its warnings. Raises the errors of `read_changes` if the file cannot be read."""
+    layers = keys_by_layer(file)
+    left_out = [layer for layer in layers if reading.skips(layer)]
+    merged = {layer: keys for layer, keys in layers.items() if layer not in left_out}
+    _report_scale(file, merged, reading)
+    if left_out:
+        warn_once_per_command(
+            f"LoRA {file} has Wan2.1's layers for the input image, which Wan2.2 lacks; leaving out "
+            f"{first_and_count(left_out)}"
+        )
+    if not strength:
+        warn_once_per_command(f"LoRA {file} changes nothing at a strength of 0")
+    elif merged and all(_is_zero(file, keys) for keys in merged.values()):
+        is_dora = any("dora_scale" in keys for keys in merged.values())
+        warn_once_per_command(
+            f"LoRA {file} changes nothing{' but the magnitudes of DoRA' if is_dora else ''}: its update is zero in "
+            "every layer; check the training that saved it, or give another file"
+        )
+    elif not merged:
+        warn_once_per_command(f"LoRA {file} changes nothing, since all its layers are left out; give another file")
+
+
+def warn_of_other_training(file: Path, pipeline: Any, clip_skip: int | None) -> None:
+    """Warn if a Stable Diffusion adapter was trained with other settings than those that the pipeline samples with.
+
+    This is not an error, because people often use an adapter on another model than the one it was trained on.
+    """
+    if "unet" not in pipeline.components:
+        return
+    with safe_open(file, "pt") as opened:
+        training = stated_training(opened.metadata() or {})
+    scheduler = pipeline.scheduler.config
+    prediction = scheduler.get("prediction_type", "epsilon")
+    if training.prediction not in (None, prediction):
+        warn_once_per_command(
+            f"{file} was trained with prediction type {training.prediction}, and its base has {prediction}"
+        )
+    if training.zero_snr and not scheduler.get("rescale_betas_zero_snr"):
+        warn_once_per_command(f"{file} was trained with zero terminal SNR, and its base is sampled without")
+    is_xl = "text_encoder_2" in pipeline.components  # SDXL is always trained on the second last layer
+    # Both numbers count the skipped layers, as diffusers does. The "clip skip" that users know is one higher.
+    if training.clip_skip not in (0, clip_skip) and not is_xl:
+        warn_once_per_command(
+            f"{file} was trained with clip skip {training.clip_skip + 1}; to sample it so, its base needs "
+            f'"call": {{"clip_skip": {training.clip_skip}}} in a {SETTINGS_FILE} (docs/pipelines.md)'
+        )
+
+
+def _report_scale(file: Path, layers: dict[str, LayerKeys], reading: Reading) -> None:
+    ranks = {layer: rank for layer, rank in ranks_by_layer(file).items() if layer in layers}
+    if not ranks:
+        log_once_per_command(f"LoRA {file}: no low-rank factors, so it has no rank and needs no alpha")
+        return
+    config = {} if reading.unscaled else read_config(file)
+    alpha = None if reading.unscaled else header_alpha(file)
+    scales = []
+    with safe_open(file, "pt") as opened:
+        for layer, rank in ranks.items():
+            if "alpha" in layers[layer]:
+                scales.append(float(opened.get_tensor(layers[layer]["alpha"])) / rank)
+            else:
+                scales.append(alpha / rank if alpha else configured_scale(config, layer))
+
+    line = f"LoRA {file}: rank {_range(ranks.values())}, scale {_range(scales)}"
+    if any("alpha" in layers[layer] for layer in ranks):
+        log_once_per_command(f"{line}, from its alpha tensors")
+    elif config:
+        log_once_per_command(f"{line}, from {peft_config_of(file) or 'the configuration in its header'}")
+    elif doubt := _doubt_about_scale(file, reading):
+        warn_once_per_command(f"{line}, {doubt}")
+    elif stated := _as_text(alphas_in_header(file)):
+        log_once_per_command(f"{line}, from {stated} in its header")
+    elif has_folded_alpha(file):
+        log_once_per_command(f"{line}, since it was converted from kohya's format, which puts alpha into the factors")
+    else:
+        log_once_per_command(f"{line}, since it states no alpha")
+
+
+def _doubt_about_scale(file: Path, reading: Reading) -> str:
+    """Return why the scale of a file without alpha tensors and configuration may be wrong, and what to do; or ""."""
+    stated = alphas_in_header(file)
+    alphas = {as_alpha(text) for text in stated.values()}
+    if reading.unscaled:
+        ignored = peft_config_of(file) or f"{_as_text(stated)} in its header"
+        return f"as in the earlier training, which did not use {ignored}; only a new run, without start_from, uses it"
+    if None in alphas or len(alphas) > 1:
+        return f"a guess, since its header has {_as_text(stated)}; correct it with {STRENGTH_OPTIONS}"
+    if not stated and is_of_peft(file):
+        return (
+            f"a guess, since PEFT's {PEFT_CONFIG} is missing; put it beside the file, or give alpha / rank as "
+            f"{STRENGTH_OPTIONS}"
+        )
+    return ""
+
+
+def _is_zero(file: Path, keys: LayerKeys) -> bool:
+    """Return whether a layer's change is zero, apart from DoRA's magnitudes. One zero factor makes the product zero."""
+    with safe_open(file, "pt") as opened:
+        is_zero = {role: not opened.get_tensor(key).float().any() for role, key in keys.items()}
+    factors = [role for role in keys if role.startswith(FACTORS) and not role.endswith(".bias")]
+    others = keys.keys() - {*factors, "alpha", "dora_scale"}
+    has_no_product = not factors or any(is_zero.get(role) for role in (*factors, "alpha"))
+    return has_no_product and all(is_zero[role] and role not in ("weight", "bias") for role in others)
+
+
+def _range(values: Collection[float]) -> str:
+    low, high = f"{min(values):.4g}", f"{max(values):.4g}"
+    return low if low == high else f"{low} to {high}"
+
+
+def _as_text(stated: dict[str, str]) -> str:
+    return " and ".join(f"{key}={text[:20]}" for key, text in stated.items())
