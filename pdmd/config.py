@@ -328,8 +328,8 @@ class Config:
 
     #: The number of updates between checkpoints. A run also saves after 30 minutes without a checkpoint.
     checkpoint_every: Count = 50
-    #: The number of checkpoints to keep. Older checkpoints are deleted, so raise it if you want to choose among them
-    #: later.
+    #: The number of regular checkpoints to keep: those of `checkpoint_every`, and those at the end of a phase. Older
+    #: checkpoints are deleted, so raise it if you want to choose among them later.
     keep: Count = 2
     #: The number of updates between validations. 0 turns validation off.
     probe_every: CountOr0 = 30

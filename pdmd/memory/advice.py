@@ -16,7 +16,7 @@ A teacher's "experts" are its denoisers, each for a range of noise levels. These
     probe_every      the interval of validation; 0 turns validation off
     context          the number of processes that share one sample
     accumulate       the number of micro-batches in a batch; `rows_at_once` gives the samples in one micro-batch
-    keep             the number of checkpoints that stay on disk
+    keep             the number of regular checkpoints that stay on disk
 """
 
 from __future__ import annotations
@@ -74,6 +74,8 @@ CHEAPER_BATCH, CHEAPER_CRITIC_UPDATES = 16, 1
 #: MIN_SAVING is the share of a step's FLOPs that the setting `keep_attention` must save to be worth its memory.
 #: SAFE_SHARE is the share of the memory that may be filled to gain speed, since the estimate can be a fifth too low.
 MIN_SAVING, SAFE_SHARE = 0.03, 0.8
+#: Beside its `keep` checkpoints, a run holds a timed checkpoint, and writes a new one before it deletes any.
+EXTRA_CHECKPOINTS = 2
 #: How many prompts are shown, and how much of each.
 SHOWN_PROMPTS, SHOWN_CHARACTERS = 3, 60
 #: How the dry run's table names the activities whose keys in its JSON use other words.
@@ -129,14 +131,15 @@ def check_disk(size: Size, config: Config, folder: Path) -> str | None:
         return None
     message = (
         f"the run needs about {needed / GB:.3g} GB on the disk of {folder}, where {free / GB:.3g} GB are free: "
-        f"{config.keep + 1} checkpoints of {checkpoint / GB:.3g} GB at a time, and the student"
+        f"{config.keep + EXTRA_CHECKPOINTS} checkpoints of {checkpoint / GB:.3g} GB at a time, and the student"
     )
     if disk_needs(size, replace(config, keep=1)) <= free:
         return f"{message}; make room, or add --set keep=1"
     message += "; make room, or name another disk with --out"
     # Refuse only a run that certainly does not fit. `teacher_lora`, the user's LoRA for the teacher, is saved with
-    # a LoRA student, but its size is only an estimate. So leave it out, and merely warn if the rest fits.
-    least_needed = disk_needs(size, replace(config, keep=1, teacher_lora=""))
+    # a LoRA student, but its size is only an estimate. So leave it out, and merely warn if the rest fits. Leave out
+    # the timed checkpoint too, which a run gives up on a full disk.
+    least_needed = disk_needs(size, replace(config, keep=1, teacher_lora="")) - checkpoint
     if least_needed > free:
         raise UserError(message)
     return message
@@ -163,7 +166,7 @@ def check_embeddings(size: Size, config: Config, folder: Path) -> str | None:
 def disk_needs(size: Size, config: Config) -> float:
     """Return the most bytes that a run's checkpoints and students take on disk at one time."""
     checkpoint_bytes, student_bytes = estimate.on_disk(size, config)
-    checkpoints = config.keep + 1  # a new checkpoint is written before the oldest is deleted
+    checkpoints = config.keep + EXTRA_CHECKPOINTS
     students = 2 if config.probe_every else 1  # a run with validation also keeps its best student
     return checkpoints * checkpoint_bytes + students * student_bytes
 

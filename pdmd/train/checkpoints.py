@@ -31,12 +31,13 @@ from typing import Any
 import torch
 from torch import Tensor, nn
 
+from pdmd.config import Config
 from pdmd.distributed import processes, sharding
 from pdmd.errors import UserError, first_line
 from pdmd.io.checksums import SUMS, cached_sha256, changed_file, sums
 from pdmd.prompt_files.prompt_file import Log
 from pdmd.teachers.sources.run_layout import CHECKPOINT_NAME, CHECKPOINTS
-from pdmd.train import compat, subclass_state
+from pdmd.train import compat, retention, subclass_state
 from pdmd.train.pool import Pool
 from pdmd.train.run_trainer import RunTrainer
 from pdmd.train.sizes import Bucket
@@ -48,17 +49,19 @@ NOTE = "checkpoint.json"
 #: The file with a checkpoint's pools, the cached samples that a later phase starts from (pool.py).
 POOLS = "pools.pt"
 #: The subfolder for the "spare" checkpoint, which a run writes as a precaution before risky work such as validation.
-#: It is kept apart, so that it does not push a regular checkpoint out of the few that a run keeps. Usually the next
-#: regular checkpoint replaces it. If the run stops before that, saving.py moves it in among the regular ones.
+#: It is kept apart, because it may have diverged. Usually the next checkpoint replaces it. If the run stops before
+#: that, saving.py moves it in among the others.
 SPARE = ".spare"
 #: A key in NOTE. An update consists of several optimiser steps of the critic and one of the student. If a checkpoint
 #: was written in the middle of an update, this key says how many of its steps the critic had taken.
 CRITIC_STEPS = "critic_steps"
+#: A key in NOTE: whether the checkpoint counts towards `keep` (retention.py).
+REGULAR = "regular"
 #: The approximate size of a safetensors file. Each file is assembled in host memory before it is written.
 FILE_BYTES = 2**30
 #: The start of a safetensors file's name, which says what rank wrote the file. For example, shard-00001-X and
 #: shard-00002-X hold two ranks' shards of the same tensors.
-RANK_IN_NAME = re.compile(r"^shard-\d+-")
+RANK_IN_NAME = re.compile(r"^shard-(\d+)-")
 
 
 @contextmanager
@@ -122,6 +125,14 @@ def last_step(folder: Path) -> int:
     """Return the step of the newest complete checkpoint, which may be the spare one; 0 if there is none."""
     saved = list_checkpoints(folder) + list_checkpoints(folder / SPARE)
     return max(map(step_of, saved), default=0)
+
+
+def last_process_count(folder: Path) -> int:
+    """Return how many processes have written the newest complete checkpoint; 1 if there is none."""
+    saved = list_checkpoints(folder) + list_checkpoints(folder / SPARE)
+    files = max(saved, key=step_of).glob("shard-*") if saved else []
+    matches = [RANK_IN_NAME.match(file.name) for file in files]
+    return max((int(match[1]) for match in matches if match), default=1)
 
 
 def newest(folder: Path) -> Path:
@@ -238,14 +249,23 @@ def check_intact(checkpoint: Path, groups: Collection[str] = ()) -> None:
     raise UserError(f"checkpoint {damaged_file} is damaged: its checksum does not match; take another checkpoint")
 
 
-def prune(folder: Path, keep: int) -> None:
-    """Remove all checkpoints but the newest `keep`, and what a killed process left half-written."""
-    to_keep = list_checkpoints(folder)[-keep:]
+def prune(folder: Path, keep: int, config: Config | None = None) -> None:
+    """Remove the checkpoints that retention.py does not keep, and what a killed process left half-written."""
     if processes.rank() > 0:
         return
+    saved = list_checkpoints(folder)
+    steps = retention.steps_to_keep({step_of(path): recorded_as_regular(path) for path in saved}, keep, config)
     for path in list(folder.glob("step-*")):
-        if CHECKPOINT_NAME.fullmatch(path.name) and path not in to_keep:
+        if CHECKPOINT_NAME.fullmatch(path.name) and not (path in saved and step_of(path) in steps):
             remove(path)
+
+
+def recorded_as_regular(checkpoint: Path) -> bool | None:
+    """Return whether a checkpoint is regular; None if its note is damaged, or is that of an earlier version."""
+    try:
+        return bool(json.loads((checkpoint / NOTE).read_bytes())[REGULAR])
+    except (OSError, ValueError, KeyError, TypeError):
+        return None
 
 
 def remove(checkpoint: Path) -> None:
@@ -268,7 +288,7 @@ def critic_steps_in(checkpoint: Path) -> int:
 
 @_without_needless_warnings()
 def save(trainer: RunTrainer, folder: Path, keep: int, critic_steps: int = 0, subclass_bytes: bytes = b"") -> Path:
-    """Write a checkpoint into `folder`, and return its path. Only the newest `keep` remain. All ranks must call this.
+    """Write a checkpoint into `folder`, and return its path. Older ones are pruned. All ranks must call this.
 
     The files are written into a temporary folder, which is renamed at the end, so a checkpoint is whole or absent.
 
@@ -300,7 +320,7 @@ def save(trainer: RunTrainer, folder: Path, keep: int, critic_steps: int = 0, su
     finally:
         if processes.rank() == 0:
             shutil.rmtree(temporary, ignore_errors=True)
-    prune(folder, keep)
+    prune(folder, keep, trainer.config)
     return path
 
 
@@ -323,7 +343,7 @@ def _write_files_of_rank(checkpoint: Path, tensors: dict[str, Tensor], subclass_
 
 def _write_shared_files(checkpoint: Path, trainer: RunTrainer, critic_steps: int, checksum_lines: list[str]) -> None:
     """Write the note, the pools, and last the checksums. `checksum_lines` has the checksums of each rank's files."""
-    note = {"version": VERSION}
+    note = {"version": VERSION, REGULAR: retention.is_regular(trainer.config, trainer.done)}
     if critic_steps:
         note[CRITIC_STEPS] = critic_steps
     (checkpoint / NOTE).write_text(json.dumps(note) + "\n")

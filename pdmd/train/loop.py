@@ -24,6 +24,7 @@ from pdmd.plan import WARM_START
 from pdmd.train import advice, checkpoints, compat
 from pdmd.train.lost_checkpoints import keep_earlier_work
 from pdmd.train.reporter import Reporter
+from pdmd.train.retention import is_regular
 from pdmd.train.rounding import keep_small_updates
 from pdmd.train.run import Run
 from pdmd.train.run_trainer import RunTrainer
@@ -73,7 +74,7 @@ def train(run: Run, task: Task, resume: bool, report: Reporter) -> Path:
 
         # Store the present settings in the run's config.json. A run that version 0.5.0 or an earlier one began has
         # "earlier rules", and continues with that version's time shift.
-        saver = Saver(run, task.config.keep)
+        saver = Saver(run, task.config)
         run.adopt(task.config, saver.step)
         task = replace(task, changes=run.changes, earlier_rules=run.has_earlier_rules)
         if task.earlier_rules:
@@ -109,7 +110,7 @@ class _Loop:
         """Train to the last step. Returns the finished trainer."""
         trainer = self.trainer
         # Remove older checkpoints only now that the newest has loaded, since it might have been damaged.
-        checkpoints.prune(self.run.checkpoints, self.config.keep)
+        self.saver.prune()
         self.report.log(trainer.learning_rates)
         with self.signals:
             try:
@@ -165,7 +166,7 @@ class _Loop:
         if self.signals.waiting() and not trainer.finished:
             raise Interrupted
         overdue = processes.any_rank(time.monotonic() - self.saved_at > CHECKPOINT_SECONDS)
-        if step % self.config.checkpoint_every == 0 or ends_stage or overdue or monitor.stuck:
+        if is_regular(self.config, step) or overdue or monitor.stuck:
             self._save()
             self.saved_at = time.monotonic()
         elif not trainer.critic and self._is_worth_a_spare(row["seconds"]):

@@ -8,9 +8,9 @@ has taken. The resumed run repeats that update with the same random numbers, and
 user's subclass of Trainer is saved as it was before the update.
 
 Sometimes a run cannot save when it stops: validation may kill the process, and an update without a critic changes the
-student several times. So the run writes a "spare" checkpoint beforehand. It goes into a separate folder, because a run
-keeps only its newest `keep` checkpoints, and a spare one should not push out a regular one. Usually the next checkpoint
-replaces the spare one. If the run stops before that, the spare checkpoint is moved in among the regular ones.
+student several times. So the run writes a "spare" checkpoint beforehand. It goes into a separate folder, because it
+may have diverged, and must not replace a good checkpoint yet. Usually the next checkpoint replaces the spare one. If
+the run stops before that, the spare checkpoint is moved in among the others.
 """
 
 from __future__ import annotations
@@ -19,9 +19,11 @@ import shutil
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
+from pathlib import Path
 
 from torch.optim import Optimizer
 
+from pdmd.config import Config
 from pdmd.distributed import processes
 from pdmd.errors import during
 from pdmd.train import checkpoints, subclass_state
@@ -32,6 +34,8 @@ from pdmd.train.subclass_checks import Group, changed_settings, group_settings
 #: The next checkpoint may be this many times as large as the spare one, which may lack a critic and the optimisers'
 #: moments.
 MAX_GROWTH = 8
+#: The same for a timed checkpoint. It may hold hours of work, so it is given up only if the disk is nearly full.
+MAX_GROWTH_OF_TIMED = 1.5
 #: Copying a subclass's state takes about a second per GB. Above this many bytes, it is not done for a short update.
 LARGE_STATE = 2**24
 
@@ -43,10 +47,10 @@ class Saver:
     the spare one may prove damaged.
     """
 
-    def __init__(self, run: Run, keep: int) -> None:
+    def __init__(self, run: Run, config: Config) -> None:
         self.folder = run.checkpoints
         self.spare_folder = run.checkpoints / checkpoints.SPARE
-        self.keep = keep
+        self.config = config
         self._recover_spare()
         #: The number of finished updates in the newest checkpoint, spare or not.
         self.step: int = processes.broadcast(checkpoints.last_step(self.folder))
@@ -134,13 +138,13 @@ class Saver:
         With `spare`, they go into the spare checkpoint.
         """
         if not self._has_unsaved_updates(trainer):
-            if not spare:  # if only the spare checkpoint has the updates, make it a regular checkpoint
+            if not spare:  # if only the spare checkpoint has the updates, move it in among the others
                 self.keep_spare()
             return
         start = time.monotonic()
         self._make_room()
         processes.barrier()
-        folder, keep = (self.spare_folder, 1) if spare else (self.folder, self.keep)
+        folder, keep = (self.spare_folder, 1) if spare else (self.folder, self.config.keep)
         with during("saving"):
             checkpoints.save(trainer, folder, keep, self.critic_steps, self._subclass_bytes)
         if not spare:
@@ -149,21 +153,28 @@ class Saver:
         self.seconds = time.monotonic() - start
 
     def _make_room(self) -> None:
-        """Remove the spare checkpoint before the next checkpoint is written, if the disk may not hold both.
+        """If the disk may not hold another checkpoint, first remove those that the next checkpoint replaces anyway.
 
-        A run asks for disk space for only `keep` + 1 checkpoints, which leaves none for the spare one.
+        A run asks for no disk space for the spare checkpoint, and is not refused if it has none for a timed one.
         """
-        if processes.rank() > 0 or not self.spare_folder.is_dir():
+        if processes.rank() > 0:
             return
-        size = sum(file.stat().st_size for file in self.spare_folder.rglob("*"))
-        if shutil.disk_usage(self.spare_folder).free < MAX_GROWTH * size:
+        if self.spare_folder.is_dir() and _lacks_room(self.spare_folder, MAX_GROWTH):
             self.remove_spare()
+        saved = checkpoints.list_checkpoints(self.folder)
+        has_extra = len(saved) > self.config.keep and not checkpoints.recorded_as_regular(saved[-1])
+        if has_extra and _lacks_room(saved[-1], MAX_GROWTH_OF_TIMED):
+            checkpoints.remove(saved[-1])
 
     def keep_spare(self) -> None:
         """Make the spare checkpoint, if there is one, the run's newest checkpoint."""
         if processes.rank() == 0:
             self._recover_spare()
-            checkpoints.prune(self.folder, self.keep)
+            self.prune()
+
+    def prune(self) -> None:
+        """Remove the checkpoints that the run no longer keeps."""
+        checkpoints.prune(self.folder, self.config.keep, self.config)
 
     def _recover_spare(self) -> None:
         """Move the spare checkpoint into the folder of the other checkpoints."""
@@ -180,3 +191,9 @@ class Saver:
         for checkpoint in checkpoints.list_checkpoints(self.spare_folder):
             checkpoints.remove(checkpoint)
         shutil.rmtree(self.spare_folder, ignore_errors=True)
+
+
+def _lacks_room(folder: Path, growth: float) -> bool:
+    """Return whether the disk has less free space than `growth` times the size of a folder."""
+    size = sum(file.stat().st_size for file in folder.rglob("*"))
+    return shutil.disk_usage(folder).free < growth * size

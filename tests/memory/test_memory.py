@@ -292,11 +292,11 @@ def test_a_run_that_the_disk_cannot_hold_is_refused_or_warned_about(monkeypatch)
     checkpoint, student = estimate.on_disk(size, config)
     assert checkpoint == 12 * size.parameters + 4 * adapter + pool
     assert student == 4 * adapter
-    free = 4 * checkpoint
+    free = 5 * checkpoint
     monkeypatch.setattr(advice, "disk_room", lambda folder: free)
     assert advice.check_disk(size, config, Path("run")) is None
     free = 2.5 * checkpoint
-    assert "3 checkpoints of 179 GB at a time" in str(advice.check_disk(size, config, Path("run")))
+    assert "4 checkpoints of 179 GB at a time" in str(advice.check_disk(size, config, Path("run")))
     free = 1.5 * checkpoint
     with pytest.raises(UserError, match="make room, or name another disk with --out"):
         advice.check_disk(size, config, Path("run"))

@@ -1,0 +1,56 @@
+"""Which checkpoints a run keeps: timed saves and saves at a signal must not push out those that the user asked for."""
+
+import json
+import shutil
+from unittest.mock import Mock
+
+import pytest
+
+from pdmd.commands.job import run_job
+from pdmd.commands.training.request import Job
+from pdmd.config import Config
+from pdmd.train import checkpoints, loop
+from pdmd.train.retention import steps_to_keep
+from tests.support.mixture_runs import run_once
+
+SETTINGS = "generator_steps=10", "checkpoint_every=4", "probe_every=0", "fits=1", "ema=0"
+
+
+def steps_in(run) -> list[int]:
+    return [checkpoints.step_of(path) for path in checkpoints.list_checkpoints(run.checkpoints)]
+
+
+@pytest.fixture(autouse=True)
+def timed_save_after_each_update(monkeypatch):
+    monkeypatch.setattr(loop, "CHECKPOINT_SECONDS", -1)
+
+
+def test_only_regular_checkpoints_count_also_after_their_interval_has_changed(tmp_path):
+    """The first phase ends at step 5."""
+    run = run_once(tmp_path / "run", *SETTINGS, "keep=4", stop_at=7)
+    assert steps_in(run) == [4, 5, 7]
+    run_job(Job(None, None, None, {"checkpoint_every": 9}, run.folder, resume=True, quiet=True))
+    assert steps_in(run) == [4, 5, 9, 10]
+
+
+def test_a_run_of_an_earlier_version_loses_its_timed_checkpoints_first(tmp_path):
+    assert steps_to_keep({50: None, 54: None, 60: None, 66: None, 72: False}, 4, Config()) == {50, 54, 60, 66, 72}
+    assert steps_to_keep({50: None, 54: None, 60: None, 66: None, 100: True}, 4, Config()) == {50, 60, 66, 100}
+    assert steps_to_keep({50: None, 54: None, 60: None}, 1, Config()) == {50, 60}
+    (tmp_path / checkpoints.NOTE).write_text(json.dumps({"version": 2}))
+    assert checkpoints.recorded_as_regular(tmp_path) is None
+
+
+@pytest.mark.parametrize(("free_bytes", "most"), [(10**12, 2), (1, 1)], ids=["with room", "on a full disk"])
+def test_a_full_disk_holds_no_more_checkpoints_than_keep_and_the_new_one(tmp_path, monkeypatch, free_bytes, most):
+    """A run is not refused if its disk has no room for a timed checkpoint."""
+    save, counts = checkpoints.save, []
+
+    def counting(trainer, folder, *arguments):
+        counts.append(len(checkpoints.list_checkpoints(folder)))
+        return save(trainer, folder, *arguments)
+
+    monkeypatch.setattr(checkpoints, "save", counting)
+    monkeypatch.setattr(shutil, "disk_usage", Mock(return_value=Mock(free=free_bytes)))
+    run_once(tmp_path / "run", *SETTINGS, "keep=1")
+    assert (min(counts[1:]), max(counts)) == (1, most)
