@@ -155,7 +155,10 @@ def check_old_samples(
         new_files = {new.identity: Path(folder, save_sample(generation, Path(folder), new).file) for new in redrawn}
         is_unchanged = all(look_alike(new_files[key], out / old[key].file) for key in keys)
     if is_unchanged:
-        log(f"{name}: reusing {len(old)} samples of an earlier run; to make them again, choose another --out")
+        log(
+            f"{name}: reusing {len(old)} samples of an earlier run, since its code is the same and the first "
+            f"{len(keys)} look the same; pdmd can miss new weights or kernels, so after such a change give a new --out"
+        )
         return
     set_aside(out, FILES, "samples", f"samples that {name} no longer makes, although its file is the same")
     for new in redrawn:

@@ -40,6 +40,5 @@ def print_cost(options: Options, requests: Sequence[Request], models: Sequence[L
     planned_requests = []
     for request in requests:  # the estimator of optical flow decides whether RAFT's time and download count
         planned_requests.append(with_chosen_flow(replace(request, models=planned), request.match_media(), gates))
-    any_batch_size = lacks_gpu(options) and options.batch_size is None  # the default depends on the absent GPU
-    for line in dry_run(planned_requests, options.device, options.dtype or "bfloat16", any_batch_size):
+    for line in dry_run(planned_requests, options.device, options.dtype or "bfloat16"):
         print_for_people(Text(visible(line)))

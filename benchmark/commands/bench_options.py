@@ -209,8 +209,8 @@ class Options:
         typer.Option(
             metavar="N",
             help="The number of samples that are generated at once. Lower it if you run out of memory. The batch size "
-            "affects rounding, so pdmd generates the samples again if you change it.  [8; fewer for samples that "
-            "are large for the GPU, or for a model that takes no batches]",
+            "affects rounding, so pdmd generates the samples again if you change it.  [that of a model's existing "
+            "samples; else 8, and fewer for samples that are large for the GPU, or for a model that takes no batches]",
         ),
     ] = None
     clips: Annotated[

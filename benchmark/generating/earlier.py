@@ -16,14 +16,17 @@ from __future__ import annotations
 
 import re
 import shutil
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from pathlib import Path
+from shlex import quote
 from typing import Any
 
 from pdmd.errors import UserError, warn
 from pdmd.io.checksums import json_sha256
 from pdmd.io.files import identity_without_path, parse_json
 from pdmd.io.outputs import EARLIER, free_place, move_aside
+from pdmd.io.records import Difference, differences
 from pdmd.libraries.installed import SAMPLING, version_of
 from pdmd.teachers.sources.model_files import PIN
 
@@ -43,6 +46,17 @@ MANIFESTS = ("manifest*.jsonl", "others.jsonl")
 FILES = (*RESULT_FILES, *MANIFESTS, "media")
 #: It is appended to a teacher's name if another model of the benchmark has the same name.
 TEACHER_SUFFIX = "-teacher"
+#: The entries of a record that an option of the same name sets.
+OPTIONS = ("batch_size", "steps", "guidance", "shift", "height", "width", "dtype", "device")
+#: What a message calls the entries of a record whose keys would not tell a user much.
+ENTRY_NAMES = {
+    "sha256": "the model's checksum",
+    "configuration": "the checksum of its configuration",
+    "first_sample": "the checksum of its first sample",
+    "fine_tune": "lora",
+}
+#: Another model differs in nearly everything, so a message names only this many differences.
+MOST_DIFFERENCES = 4
 
 
 def set_aside(out: Path, patterns: Sequence[str], name: str, what: str) -> None:
@@ -74,7 +88,7 @@ def make_room(out: Path, record: Mapping[str, Any]) -> None:
         if previous is None:
             set_aside(out, (RECORD, *MANIFESTS), "files", "lists of samples that are not pdmd's")
         elif _archive_name(previous) != _archive_name(record) and _has_samples(out):
-            _set_samples_aside(out, previous)
+            _set_samples_aside(out, previous, record)
         if not _has_samples(out):
             _bring_back(out, out / EARLIER / _archive_name(record))
         if not _has_samples(out):
@@ -93,6 +107,31 @@ def under_other_name(out: Path) -> Path:
     if out.name.endswith(TEACHER_SUFFIX):
         return out.parent / out.name.removesuffix(TEACHER_SUFFIX)
     return out.parent / (out.name + TEACHER_SUFFIX)
+
+
+def folders_with_samples(out: Path) -> list[Path]:
+    """Return the existing folders from which a benchmark could take a model's samples: its folder under either name,
+    and what was set aside there."""
+    folders = []
+    for folder in out, under_other_name(out):
+        if folder.is_dir():
+            folders += [folder, *sorted(folder.glob(f"{EARLIER}/*"))]
+    return folders
+
+
+def earlier_batch_sizes(out: Path, record: Mapping[str, Any]) -> list[int]:
+    """Return the batch sizes of existing samples that differ from `record` in nothing else, with most samples first."""
+    counts: Counter[int] = Counter()
+    for folder in folders_with_samples(out):
+        previous = record_in(folder)
+        batch_size = previous["media"].get("batch_size") if previous else None
+        if not previous or not isinstance(batch_size, int) or batch_size < 1:
+            continue
+        rebatched = {**record, "media": record["media"] | {"batch_size": batch_size}}
+        has_same_length = previous["media"].get("frames") == record["media"]["frames"]
+        if has_same_length and _archive_name(previous) == _archive_name(rebatched):
+            counts[batch_size] = max(counts[batch_size], len(list(folder.glob("media/[!.]*"))))
+    return [batch_size for batch_size, count in counts.most_common() if count]
 
 
 def _copy_from_other_name(out: Path, record: Mapping[str, Any]) -> None:
@@ -153,6 +192,14 @@ def _archive_name(record: Mapping[str, Any]) -> str:
     Two records with the same name describe the same series of samples. The hash covers the model, its settings and the
     prompt file. It does not cover --limit, so a run with more prompts can reuse the samples of a run with fewer.
     """
+    model, media, prompts, first_frames = _series(record)
+    sampler = re.sub(r"\W+", "-", str(model.get("sampler") or model.get("kind")))
+    checksum = json_sha256([model, media, (prompts, first_frames)], sort_keys=True)
+    return f"{sampler}-{checksum[:8]}"
+
+
+def _series(record: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any], str | None, list[Any]]:
+    """Return what makes a series of samples: the model, the media, the prompts' checksum and the first input image."""
     model = {
         key: value
         for key, value in identity_without_path(record["model"]).items()
@@ -164,18 +211,43 @@ def _archive_name(record: Mapping[str, Any]) -> str:
     first_frames = list(record.get("first_frames", {}).get("of", {}).values())
     # For image-to-video, `first_frames` lists each prompt's input image. Only the first is hashed, since the list's
     # length depends on --limit.
-    prompts = record["prompts"].get("sha256"), first_frames[:1]
-    sampler = re.sub(r"\W+", "-", str(model.get("sampler") or model.get("kind")))
-    checksum = json_sha256([model, media, prompts], sort_keys=True)
-    return f"{sampler}-{checksum[:8]}"
+    return model, media, record["prompts"].get("sha256"), first_frames[:1]
 
 
-def _set_samples_aside(out: Path, record: Mapping[str, Any]) -> None:
-    """Move the samples in `out`, which `record` describes, into earlier/ with their result, and warn the user."""
+def _set_samples_aside(out: Path, previous: Mapping[str, Any], record: Mapping[str, Any]) -> None:
+    """Move the samples in `out`, which `previous` describes, into earlier/ with their result. Warn of what differs in
+    the new `record`."""
     # An existing folder is used again if it has no samples, as after an interrupted move.
-    place = free_place(out / EARLIER / _archive_name(record), may_go=lambda place: not (place / "media").exists())
+    place = free_place(out / EARLIER / _archive_name(previous), may_go=lambda place: not (place / "media").exists())
     _move_samples_and_result(out, place)
-    warn(f"{out} had the samples of another model, sampler, precision, batch size or prompts; they are now in {place}")
+    changes = differences(_what_decides(previous), _what_decides(record))
+    warn(f"{out} had other samples: {listed(changes)}; they are now in {place}; {way_back(changes)}")
+
+
+def _what_decides(record: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the entries of a record that `_archive_name` covers, under the names that messages use."""
+    model, media, prompts, first_frames = _series(record)
+    entries = {ENTRY_NAMES.get(key, key): value for key, value in model.items()}
+    entries |= record.get("computed", {})  # has the dtype and the device even if they are the defaults
+    return entries | media | {"the checksum of the prompts": prompts, "the first input image": first_frames}
+
+
+def listed(changes: Sequence[Difference]) -> str:
+    """Return the first few differences between two records, in words."""
+    words = ", ".join(map(str, changes[:MOST_DIFFERENCES])) or "another version of pdmd has made them"
+    unnamed = len(changes) - MOST_DIFFERENCES
+    return f"{words}, and {unnamed} more" if unnamed > 0 else words
+
+
+def way_back(changes: Sequence[Difference]) -> str:
+    """Return how a user gets the old samples used again, with options to paste if options alone can do it."""
+    options = []
+    for change in changes:
+        if change.name in OPTIONS and isinstance(change.old, (int, float, str)):
+            options.append(f"--{change.name.replace('_', '-')} {quote(str(change.old))}")
+    if options and len(options) == len(changes):
+        return f"to reuse them, give {' '.join(options)}"
+    return "to reuse them, repeat the command that made them, with the same files"
 
 
 def _bring_back(out: Path, place: Path) -> None:

@@ -27,6 +27,7 @@ import numpy as np
 from pdmd.errors import UserError
 from pdmd.io.checksums import digest
 from pdmd.io.files import PART, identity_without_path, parse_json, write_text
+from pdmd.io.records import differences
 from pdmd.media import read_video
 from pdmd.prompt_files.prompt_set import Prompt
 from pdmd.teachers.interface import CONFIGURATION
@@ -168,14 +169,13 @@ def check_same_model(generation: Generation, out: Path, rank: int) -> None:
     if not record.is_file():
         raise UserError(f"rank {rank} does not see {record}: the processes do not share one folder")
     recorded = parse_json(record.read_bytes())["model"]
-    own_json = json.dumps(identity_without_path(generation.model.identity))
-    own_identity = parse_json(own_json)  # tuples become lists, as in the file
-    for key, value in own_identity.items():
-        if recorded.get(key) != value:
-            raise UserError(
-                f"rank {rank} has another {generation.model.name} than rank 0: its {key} differs; give all processes "
-                "the same files, and the same versions of libraries"
-            )
+    own_identity = parse_json(json.dumps(identity_without_path(generation.model.identity)))  # as in the file
+    if changes := differences(recorded, own_identity, own_identity):
+        change = changes[0]
+        raise UserError(
+            f"rank {rank} has another {generation.model.name} than rank 0: its {change.name} differs ({change.new} "
+            f"against {change.old}); give all processes the same files, and the same versions of libraries"
+        )
 
 
 def look_alike(file: Path, other: Path) -> bool:

@@ -83,6 +83,7 @@ class Request:
     # Why `flow` is set, for reports: the user gave the "option", the stored "base" was measured by that version of DIS,
     # or the "gates" name a metric of DIS.
     flow_chooser: str = "option"
+    prefers_earlier_batch_size: bool = False  # whether a model with existing samples keeps their batch size
 
     def __post_init__(self) -> None:
         for name, value in converted(vars(self)).items():  # a caller in Python may pass a str for a Path, for example

@@ -52,6 +52,7 @@ from ..scoring.input_images import with_inputs
 from ..scoring.raft_time import flops_of_folder, raft_time
 from ..scoring.scorer import Scorer
 from ..suites import load_prompts
+from .batch_size import with_earlier_batch_size
 from .first_frames import shape_warnings, unused_sources, with_first_frames
 from .like_base import check_weights, with_chosen_flow
 from .networks import (
@@ -358,7 +359,7 @@ def _prepare(
         give_back_memory()
     if suite.first_frames:
         generations = _with_input_images(generations, request)
-    return generations, networks
+    return [with_earlier_batch_size(generation, request) for generation in generations], networks
 
 
 def _with_input_images(generations: Sequence[Generation], request: Request) -> list[Generation]:

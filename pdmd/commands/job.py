@@ -58,6 +58,9 @@ def _begin(job: Job) -> tuple[Run, Task]:
         job.log(choice.reason)
     if choice.warning:
         warn_on_rank_0(choice.warning)
+    from pdmd.commands.training.dropped_settings import warn_of_dropped_settings
+
+    warn_of_dropped_settings(job, choice)
 
     # 2. Load the teacher and the prompts. This comes first, so that bad input leaves no folder.
     job.log(f"loading {choice.config.teacher}")
@@ -79,6 +82,8 @@ def _resume(job: Job) -> tuple[Run, Task | None]:
     folder = job.out
     changes = job.changes()
     job.log(f"loading {folder}")
+    from pdmd.commands.training.resume_notes import warn_of_single_process
+    from pdmd.distributed import processes
     from pdmd.train.checkpoints import last_step
     from pdmd.train.compat import first_expert_warning
     from pdmd.train.resume import with_changes
@@ -98,6 +103,7 @@ def _resume(job: Job) -> tuple[Run, Task | None]:
             return run, None
 
         # 2. Load the teacher and the prompts.
+        warn_of_single_process(folder, processes.world_size())
         task = _load(job, config, teacher_of_run(job, run, config), run, checkpointed)
         if task.teacher.kind == MODULE:
             check_same_teacher(run, task)  # the user's code may have changed, even if the weights have not
@@ -134,12 +140,16 @@ def _load(
 
     `resumed` is the existing run, or None for a new run. `checkpointed` says whether that run has a checkpoint.
     """
+    from pdmd.commands.training.resume_notes import change_notes
     from pdmd.train.preparation import prepare
 
     is_new = resumed is None
     prompts_sha256 = str(resumed.begun_with.get("prompts", "")) if resumed else ""
     has_begun = bool(prompts_sha256)  # a run records its prompts' checksum when it begins to train
     checked = preflight.before_loading(job, config, source, is_new, has_begun=has_begun)
+    if resumed:
+        for note in change_notes(resumed.folder, resumed.config, config, checked.size):
+            job.log(note)
     tuning_log = job.log if checked.should_tune else None  # with a log, `prepare` also tunes the settings for speed
     task = prepare(checked.config, warn_on_rank_0, prompts_sha256, checkpointed, tuning_log, source)
     preflight.after_loading(job, task, source, checked, is_new)

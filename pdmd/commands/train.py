@@ -238,6 +238,8 @@ def _train(job: Job, gpus: int) -> None:
 
 def _dry_run_of_a_new_run(job: Job, gpus: int, json: Path | None) -> None:
     """Print what a new run would need. `find_planned` looks up only the teacher's architecture, not its weights."""
+    from pdmd.commands.training.dropped_settings import warn_of_dropped_settings
+
     if job.teacher_name:
         check_planned(job.teacher_name)  # raises UserError for a name that a dry run does not take
     choice = job.choose(find_planned)  # the recipe and the settings that the run would get
@@ -245,6 +247,7 @@ def _dry_run_of_a_new_run(job: Job, gpus: int, json: Path | None) -> None:
         print(choice.reason, file=sys.stderr)
     if choice.warning:
         warn_on_rank_0(choice.warning)
+    warn_of_dropped_settings(job, choice)
     with json_output(json) as write:
         write(as_json(_dry_run(choice.recipe.teacher, choice.config, gpus)))
 
@@ -305,6 +308,8 @@ DRY_RUNS = {UNCONDITIONAL: _timed_dry_run, PIPELINE: _computed_dry_run}
 def _dry_run_of_a_resumed_run(folder: Path, changes: Mapping[str, Any], gpus: int, json: Path | None) -> None:
     """Print what the run in `folder` would need with these `changes` to its settings, and how much of it is done. The
     folder is only read."""
+    from pdmd.commands.training.resume_notes import change_notes, warn_of_single_process
+    from pdmd.memory.sizes import size_of_run
     from pdmd.train.checkpoints import last_step
     from pdmd.train.resume import with_changes
     from pdmd.train.run_config import read_config, teacher_pin
@@ -315,9 +320,14 @@ def _dry_run_of_a_resumed_run(folder: Path, changes: Mapping[str, Any], gpus: in
     is_finished = has_student(folder / STUDENT)
     done = stored_config.generator_steps if is_finished else last_step(folder / CHECKPOINTS)
     total = config.generator_steps
+    if done < total:
+        warn_of_single_process(folder, gpus)
     with json_output(json) as write:
         write(as_json(_dry_run(source, config, gpus, resumed=True) | {"steps_done": done}))
         print(f"{visible(folder)} has made {done} of these {total} updates, so {1 - done / total:.0%} of it is left")
+        size = size_of_run(source, config) if changes and source.kind == PIPELINE else None
+        for note in change_notes(folder, stored_config, config, size):
+            print(visible(note))
 
 
 def _check_not_under_srun() -> None:

@@ -9,6 +9,7 @@ Files
     checksums.py        checksums of files and folders
     csv_file.py         CSV files that spreadsheets open safely
     strict.py           turns parsed JSON and TOML into dataclasses, with one-line errors
+    records.py          names what differs between two records, such as the settings of two runs
 Downloads
     hub.py              the Hugging Face hub: commits, downloads, and what its errors mean
     download.py         downloads a file from any other server

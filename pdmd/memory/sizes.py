@@ -101,6 +101,7 @@ class Size:
     guided: bool = True  # whether a step of the teacher takes two passes, for CFG
     gains_from_batches: bool = False  # whether it is a stock teacher whose samples are small enough to batch
     token_limits: Sequence[TokenLimit] = field(default=(), compare=False)  # of a counted teacher's text encoders
+    adapter_width: int = field(default=0, compare=False)  # the inputs of the narrowest layer that a LoRA adapts
     smaller: tuple[Size, ...] = ()  # for a run with several resolutions: the sizes at all but the largest
     needs_download: bool = field(default=False, compare=False)  # whether the model has yet to be downloaded
 
@@ -175,6 +176,7 @@ def size_by_formulas(blueprint: Blueprint, overrides: Mapping[str, Any] | None =
         bounds=() if blueprint.boundary is None else (blueprint.boundary,),
         parameters=count_parameters(net),
         per_rank=sum(layer.in_features + layer.out_features for layer in adapted_layers.values()),
+        adapter_width=min((layer.in_features for layer in adapted_layers.values()), default=0),
         block=max(map(count_parameters, blocks)),
         activations={
             dtype: block_activations(dtype, tokens * width, tokens * feed_forward, len(blocks)) for dtype in DTYPES
@@ -324,6 +326,7 @@ def counted_size(teacher: PipelineTeacher, counts: Counts) -> Size:
         bounds=tuple(teacher.bounds),
         parameters=count_parameters(net),
         per_rank=sum(len(weight) + weight[0].numel() for weight in adapted),  # outputs + inputs
+        adapter_width=min((weight.shape[1] for weight in adapted), default=0),
         block=max(map(count_parameters, blocks_of(net) or [net])),
         activations={dtype: block_activations(dtype, hidden, 4 * hidden, blocks) for dtype in DTYPES},
         block_inputs=counts.between_blocks,

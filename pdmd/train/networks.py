@@ -102,4 +102,15 @@ def learning_rate_of(net: nn.Module, lr: float, width: int) -> float:
             input_widths += [down.weight.shape[1] for down, _ in expert.parts().values()]
     if not input_widths:
         return lr
-    return lr * math.sqrt(width / min(input_widths))
+    return lr * width_factor(width, min(input_widths))
+
+
+def reference_width(config: Config, role: str) -> int:
+    """Return the width that the learning rate of the "student" or the "critic" is meant for; 0 if it is not scaled."""
+    has_own_width = role == "critic" and config.fake_lr_width is not None
+    return (config.fake_lr_width if has_own_width else config.lr_width) or 0
+
+
+def width_factor(width: int, adapter_width: int) -> float:
+    """Return the factor for the learning rate of adapters whose narrowest layer has `adapter_width` inputs."""
+    return math.sqrt(width / adapter_width)

@@ -45,6 +45,7 @@ from pdmd.distributed import processes
 from pdmd.errors import UserError, warn_once
 from pdmd.io.files import check_new, identity_without_path, lock_folder, parse_json, write_bytes
 from pdmd.io.function_name import FUNCTION_NAME
+from pdmd.io.records import differences
 from pdmd.libraries.installed import version_of
 from pdmd.libraries.requirements import problem_of
 from pdmd.media import contact_sheet, write_png
@@ -211,8 +212,7 @@ class Run:
     def check_same(self, teacher: dict[str, Any], prompts: str, earlier: Iterable[dict[str, Any]]) -> None:
         """Raise UserError if the run began with another teacher's identity, or with another checksum of the prompts."""
         if not is_same_teacher(self.begun_with, teacher, earlier):
-            changed = _changed_keys(self.begun_with.get("teacher"), teacher)
-            difference = f"teacher (the {' and '.join(changed) or 'checksum'} in its config.json differs)"
+            difference = f"teacher ({_teacher_differences(self.begun_with.get('teacher'), teacher)})"
         elif self.begun_with.get("prompts") != prompts:
             difference = "prompts (the checksum in its config.json differs)"
         else:
@@ -229,9 +229,8 @@ class Run:
         old_values = recorded.get("versions", {}) | {"threads": recorded_threads}
         new_values = current["versions"] | {"threads": current["threads"]}
         return [
-            f"begun with {name} {old_values.get(name)}, this is {value}: the run continues, but not bit for bit"
-            for name, value in new_values.items()
-            if old_values.get(name) != value
+            f"begun with {change.name} {change.old}, this is {change.new}: the run continues, but not bit for bit"
+            for change in differences(old_values, new_values, new_values)
         ]
 
     @property
@@ -278,14 +277,11 @@ class Run:
         still says 1. Since ["accumulate", 1] is in the list, run_config.py knows not to undo the change.
         """
         changes = list(earlier_changes)
-        for setting in RECORDED_CHANGES:
-            old, new = getattr(self.config, setting), getattr(config, setting)
-            if old != new:
-                changes.append(SettingChange(step, setting, old, new))
-        for setting in ADVISED_CHANGES:
-            old, new = getattr(self.config, setting), getattr(config, setting)
-            if old != new:
-                self.content.setdefault("replaced", []).append([setting, old])
+        old, new = dataclasses.asdict(self.config), dataclasses.asdict(config)
+        for change in differences(old, new, RECORDED_CHANGES):
+            changes.append(SettingChange(step, change.name, change.old, change.new))
+        for change in differences(old, new, ADVISED_CHANGES):
+            self.content.setdefault("replaced", []).append([change.name, change.old])
         if changes:
             self.content["changes"] = [dataclasses.asdict(change) for change in changes]
 
@@ -421,12 +417,13 @@ class Run:
             self._lock.close()
 
 
-def _changed_keys(recorded: object, identity: Mapping[str, Any]) -> list[str]:
-    """Return the keys of a teacher's identity that have another value in the `recorded` identity."""
-    if not isinstance(recorded, dict):
-        return []
-    current = _as_recorded(identity)
-    return [key for key in current if key in recorded and current[key] != recorded[key]]
+def _teacher_differences(recorded: object, identity: Mapping[str, Any]) -> str:
+    """Return in words the entries of a teacher's identity that have another value in the `recorded` identity."""
+    changes = []
+    if isinstance(recorded, dict):
+        current = _as_recorded(identity)
+        changes = differences(recorded, current, [key for key in current if key in recorded])
+    return ", ".join(map(str, changes)) or "the checksum in its config.json differs"
 
 
 def _as_recorded(identity: Mapping[str, Any]) -> dict[str, Any]:

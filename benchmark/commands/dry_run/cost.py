@@ -78,11 +78,8 @@ class SuiteWork:
     whole: list[Work]
 
 
-def work_of(request: Request, any_batch_size: bool) -> SuiteWork:
-    """Return what each of a request's models has to sample. Raises UserError if their prompts cannot be read.
-
-    With `any_batch_size`, existing samples count as reusable whatever the batch size that they were made with.
-    """
+def work_of(request: Request) -> SuiteWork:
+    """Return what each of a request's models has to sample. Raises UserError if their prompts cannot be read."""
     suite = request.suite
     most_prompts = 0
     first_round: list[Work] = []
@@ -92,7 +89,7 @@ def work_of(request: Request, any_batch_size: bool) -> SuiteWork:
         prompts = load_prompts(suite, model.domain, request.prompts, request.limit)
         batch_size = 1 if model.one_at_a_time else request.batch_size
         generation = Generation(suite, prompts, request_model, batch_size, request.codec)
-        existing = existing_samples(generation, model, request, any_batch_size)
+        existing = existing_samples(generation, model, request)
         rounds = rounds_of(len(prompts.prompts))  # each round includes the prompts of the rounds before
         first_ids = ids_in(rounds[0], prompts, suite, request.batch_size)
         all_ids = ids_in(rounds[-1], prompts, suite, request.batch_size)
@@ -112,19 +109,16 @@ def _work_for_prompts(model: PlannedModel, suite: Suite, ids: frozenset[str], ex
     return Work(model, len(ids) * len(suite.seeds), reused, flops, pixels or None)
 
 
-def dry_run(requests: Sequence[Request], device: str, dtype: str, any_batch_size: bool) -> list[str]:
+def dry_run(requests: Sequence[Request], device: str, dtype: str) -> list[str]:
     """Return the lines that `pdmd bench --dry-run` prints. The times are for GPUs that compute in `dtype`.
 
     There is one request for each suite, and all have the same models and media.
-
-    Existing samples are normally reused only if they were made with the same batch size. But the batch size may depend
-    on a GPU in another machine, so that a dry run cannot know it. `any_batch_size` then counts them all as reusable.
     """
     models = cast(Sequence[PlannedModel], requests[0].models)
     lines = []
     works: list[Work] = []
     if models:
-        suites = [work_of(request, any_batch_size) for request in requests]
+        suites = [work_of(request) for request in requests]
         for suite in suites:
             lines += [*_table_of_models(suite, dtype), ""]
             works += suite.whole

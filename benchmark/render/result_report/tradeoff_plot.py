@@ -69,6 +69,8 @@ def _costs(overview: Overview) -> tuple[str, dict[int, float]]:
     unreliable, no costs are returned.
     """
     speeds = {number: row.speed for number, row in enumerate(overview.rows, 1) if row.speed}
+    if len({speed.conditions for speed in speeds.values()}) != 1:  # such as other batch sizes
+        speeds = {number: speed.unbatched() for number, speed in speeds.items()}
     if len({speed.conditions for speed in speeds.values()}) != 1:
         return NFE, {number: speed.network_calls for number, speed in speeds.items() if speed.network_calls}
     if overview.doubts:  # reasons why some of the times are unreliable

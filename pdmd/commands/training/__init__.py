@@ -1,7 +1,9 @@
 """The helpers of ../job.py, which starts or resumes a training run. Start with request.py.
 
-request.py       defines Job, which holds what a user asks for
-preflight.py     checks the run and gives advice, before and after the teacher is loaded
-same_teacher.py  finds the teacher of a resumed run, and checks that it is unchanged
-progress.py      shows the progress bar, calls the user's callback, and handles interruptions
+request.py           defines Job, which holds what a user asks for
+preflight.py         checks the run and gives advice, before and after the teacher is loaded
+dropped_settings.py  names the settings that a new run lacks, although the run of its `start_from` had them
+resume_notes.py      says what a new learning rate, length or number of processes means for a resumed run
+same_teacher.py      finds the teacher of a resumed run, and checks that it is unchanged
+progress.py          shows the progress bar, calls the user's callback, and handles interruptions
 """

@@ -1,0 +1,139 @@
+"""Warns if a new run takes its weights from an earlier run (`start_from`), but lacks settings that this run had.
+
+A run stores all its settings, and not which of them its user has chosen. So the chosen settings are worked out: they
+are the fewest that give the run's settings again, together with the teacher's recipe.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Collection, Mapping
+from dataclasses import asdict, replace
+from pathlib import Path
+from shlex import quote
+from typing import Any
+
+from pdmd.commands.training.request import Job, warn_on_rank_0
+from pdmd.config import Choice, Config, choose, for_method, stated_settings
+from pdmd.errors import UserError
+from pdmd.io.files import with_home
+from pdmd.io.records import Difference, differences
+from pdmd.teachers.sources.model_source import ModelSource
+from pdmd.teachers.sources.run_layout import CHECKPOINTS, STUDENT
+from pdmd.train.run_config import read_config
+
+#: Nobody expects these settings to carry over: what a run starts from, its length, its machine, and what pdmd fills in.
+NOT_COMPARED = (
+    *("teacher", "start_from", "device", "context", "grid", "aspect_ratio"),
+    *("generator_steps", "early_steps", "phase_steps", "warm_start", "warm_start_method", "warm_start_lr"),
+)
+#: No recipe has these paths, and the files may be gone by now.
+PATHS = ("teacher_lora", "prompts", "embeddings")
+#: In a new run, a learning rate that the user sets turns these off, unless they are set too.
+WIDTHS = ("lr_width", "fake_lr_width")
+#: A setting that means nothing without the value that another setting had.
+DEPENDS_ON = {"size_shares": "sizes", "lr_width": "lr", "fake_lr_width": "fake_lr"}
+#: Text that `--set` takes without quotes, because it cannot be read as a number or as another value.
+BARE_TEXT = re.compile(r"(?!(true|false|None|inf|nan)$)[A-Za-z/.~][\w/.,~-]*")
+
+
+def warn_of_dropped_settings(job: Job, choice: Choice) -> None:
+    """Name the settings that the user chose for the run of `start_from`, and has left out now. Weights that are not in
+    a run's folder come without settings, so they get no warning."""
+    new = choice.config
+    folder = _run_of(new.start_from)
+    if folder is None:
+        return
+    try:
+        old, _ = read_config(folder, check_plan=False)
+    except UserError as error:
+        warn_on_rank_0(f"start_from takes only the weights of {folder}, whose settings cannot be read: {error}")
+        return
+    chosen = _chosen_settings(old, new.teacher, choice.recipe.teacher)
+    options_now = stated_settings(job.method, None, None, job.overrides).options
+    stated_now = for_method(choice.recipe.stated, new.method, str(job.recipe)) | options_now
+    left_out = [key for key in chosen if not {key, DEPENDS_ON.get(key)} & stated_now.keys()]
+    dropped = _usable_in(new, differences(asdict(old), asdict(new), left_out))
+    if not dropped:
+        return
+    settings = {difference.name: difference.old for difference in dropped}
+    if settings.keys() & {"lr", "fake_lr"}:
+        settings |= {key: chosen[key] for key in WIDTHS if key in left_out}
+    options = " ".join(_option(key, value) for key, value in settings.items())
+    warn_on_rank_0(
+        f"start_from takes the weights of {folder}, but not its settings: {', '.join(map(str, dropped))}; to keep "
+        f"them, add {options}"
+    )
+
+
+def _run_of(start_from: str) -> Path | None:
+    """Return the run that `start_from` names, or whose student, checkpoint or LoRA file it names."""
+    path = Path(with_home(start_from.split(",")[0] if start_from.endswith(".safetensors") else start_from))
+    if not start_from or not path.exists():
+        return None
+    for folder in (path, *path.parents)[:3]:  # a checkpoint or a student's file lies two levels deep
+        has_weights = (folder / CHECKPOINTS).is_dir() or (folder / STUDENT).is_dir()
+        if has_weights and (folder / "config.json").is_file():
+            return folder
+    return None
+
+
+def _chosen_settings(config: Config, teacher: str, source: ModelSource) -> dict[str, Any]:
+    """Return the settings of a run that neither the teacher's recipe nor pdmd has chosen."""
+    ignored = {*NOT_COMPARED, *PATHS, *_filled_in(config, source)}
+    settings = json.loads(json.dumps(asdict(config)))  # with lists, as a user gives them
+    target = {key: value for key, value in settings.items() if key not in ignored}
+
+    def gives_target(overrides: Mapping[str, Any]) -> bool:
+        try:
+            result = choose(None, teacher, None, overrides, lambda _: source).config
+        except UserError:  # these settings do not go together without the one that was left out
+            return False
+        return not differences(target, asdict(result), target)
+
+    # One setting may decide another's default, as `student` does for `lr`. So repeat until no more can be left out.
+    chosen = dict(target)
+    count = None
+    while count != len(chosen):
+        count = len(chosen)
+        for key in list(chosen):
+            others = {name: value for name, value in chosen.items() if name != key}
+            if gives_target(others):
+                chosen = others
+    return {key: settings[key] for key in PATHS if settings[key]} | chosen
+
+
+def _filled_in(config: Config, source: ModelSource) -> list[str]:
+    """Return the settings that pdmd may have changed when this run began."""
+    keys = []
+    if config.tune:
+        keys += ["attention", "compile", "keep_attention"]
+    if config.student_experts:
+        keys.append("boundary")
+    if source.module and not source.module.has_pixels:
+        keys.append("probe_every")
+    return keys
+
+
+def _usable_in(config: Config, dropped: Collection[Difference]) -> list[Difference]:
+    """Return the dropped settings that the new run's method takes. The others could not be pasted."""
+    usable = []
+    for difference in dropped:
+        try:
+            restored = replace(config, **{difference.name: difference.old})
+            has_critic = restored.plan().has_fake
+        except UserError:
+            continue
+        is_about_critic = difference.name.startswith("fake") or difference.name.endswith("fits")
+        if has_critic or not is_about_critic:
+            usable.append(difference)
+            config = restored
+    return usable
+
+
+def _option(key: str, value: Any) -> str:
+    """Return the option that gives a setting this value, quoted for a shell."""
+    is_bare = value is None or (isinstance(value, str) and BARE_TEXT.fullmatch(value))
+    text = str(value) if is_bare else json.dumps(value, ensure_ascii=False)
+    return f"--set {quote(f'{key}={text}')}"

@@ -1,0 +1,129 @@
+"""A command that differs from an earlier one says in what, with both values, and how to get the earlier back."""
+
+import shlex
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from pdmd.commands.training.dropped_settings import warn_of_dropped_settings
+from pdmd.commands.training.request import Job
+from pdmd.commands.training.resume_notes import change_notes, warn_of_single_process
+from pdmd.config import make_config
+from pdmd.io.checksums import SUMS
+from pdmd.io.records import differences
+from pdmd.memory.sizes import Size
+from pdmd.teachers.sources.model_source import find_planned
+from pdmd.train.run import Run
+
+WAN = "wan2.1-1.3b"
+
+
+def test_differences_have_both_values_and_ignore_what_json_changes():
+    old = {"grid": [1, 0.5], "call": {"eta": 0.5, "a": 1}, "sha256": "a" * 64, "shift": None}
+    new = {"grid": (1, 0.5), "call": {"eta": 1.0, "a": 1}, "sha256": "b" * 64, "steps": 4}
+    assert list(map(str, differences(old, new))) == [
+        "call.eta was 0.5 and is now 1",
+        "sha256 was aaaaaaaa and is now bbbbbbbb",
+        "steps was unset and is now 4",
+    ]
+    assert differences(old, new, ["grid", "shift"]) == []
+
+
+@pytest.fixture
+def started_from(tmp_path, monkeypatch, capfd):
+    """Return a function that makes the run `old`, and gives the warning of a new run and the settings to paste."""
+    monkeypatch.chdir(tmp_path)
+    Path("my prompts.txt").write_text("a red circle\n")
+
+    def warning(old, new=(), start="old"):
+        if old:
+            Run.create(Path("old"), old).close()
+            Path("old/checkpoints/step-000050").mkdir(parents=True)
+        job = Job(None, WAN, None, [f"start_from={start}", *new], None, resume=False)
+        warn_of_dropped_settings(job, job.choose(find_planned))
+        printed = capfd.readouterr().err
+        return printed, shlex.split(printed.partition("to keep them, add")[2])[1::2]
+
+    return warning
+
+
+@pytest.mark.parametrize("start", ["old", "old/checkpoints/step-000050"])
+def test_the_options_to_paste_bring_back_what_start_from_drops(started_from, start):
+    chosen = "prompts=my prompts.txt", "frames=9", "lr=3e-4", "sizes=['64x64']", "negative_prompt='it is \"5\"'"
+    old = make_config("sgts", WAN, None, [*chosen, "student=full", "checkpointing=false"])
+    printed, settings = started_from(old, start=start)
+    assert "frames was 9 and is now unset" in printed
+    assert "width" not in printed  # pdmd has set it, because of `lr`
+    assert make_config(None, WAN, None, settings) == old
+    assert started_from(None, settings, start) == ("", [])
+
+
+def test_a_rate_that_was_changed_on_resuming_is_pasted_with_its_scaling(started_from):
+    old = replace(make_config(None, WAN), lr=5e-5)
+    assert make_config(None, WAN, None, started_from(old)[1]) == old
+
+
+def test_start_from_is_silent_on_defaults_new_choices_and_what_the_method_lacks(started_from):
+    old = make_config(None, WAN, None, ["fake_rank=8", "interval=disjoint", "batch=4", "generator_steps=20"])
+    assert started_from(replace(old, attention="cudnn"), ["method=trajectory", "batch=16"]) == ("", [])
+
+
+def test_a_new_rate_is_shown_with_its_factor():
+    old, size = make_config(None, WAN), Size(1, 1, 1, {}, adapter_width=1280)
+    (note,) = change_notes(Path("run"), old, replace(old, fake_lr=4e-4), size)
+    assert all(words in note for words in ("factor of 2 ", "from 0.0002 to 0.0008", "--set fake_lr=0.0002"))
+    full = replace(old, student="full")
+    assert change_notes(Path("run"), full, replace(full, lr=4e-4), size) == ["lr was 0.0001 and is now 0.0004"]
+    assert change_notes(Path("run"), old, old, size) == []
+
+
+@pytest.mark.integration
+def test_the_factor_on_the_screen_is_the_optimisers(cli, wan_folder, capfd):
+    settings = "batch=1 accumulate=1 prompt_count=2 probe_every=0 ema=0 dtype=float32 generator_steps=1 frames=1"
+    options = [f"--set={setting}" for setting in settings.split()]
+    assert cli("train", f"--teacher={wan_folder}", "--method=trajectory", "--out=run", *options) == 0
+    capfd.readouterr()
+    rates = []
+    for dry_run in ["--dry-run"], []:
+        assert cli("train", "--resume", "--out=run", "--set=generator_steps=2", "--set=lr=3e-4", *dry_run) == 0
+        printed = "".join(capfd.readouterr())
+        rates.append(printed.partition("rate goes from ")[2].split()[2].rstrip(";"))
+    assert rates[0] == rates[1] != "0.0003"
+    assert f"learning rates: student {rates[0]}\n" in printed
+
+
+def test_added_updates_are_said_to_reach_only_the_last_phase():
+    old = replace(make_config(None, WAN), early_steps=180)
+    (note,) = change_notes(Path("run"), old, replace(old, generator_steps=400), None)
+    assert all(words in note for words in ("40 added updates", "last phase", "220"))
+    old = make_config("trajectory", WAN)
+    assert change_notes(Path("run"), old, replace(old, generator_steps=400), None) == []
+
+
+@pytest.mark.parametrize(("earlier", "now", "warns"), [(4, 1, True), (4, 2, False), (1, 1, False)])
+def test_a_forgotten_processes_option_is_named(tmp_path, capfd, earlier, now, warns):
+    checkpoint = tmp_path / "checkpoints/step-000050"
+    checkpoint.mkdir(parents=True)
+    (checkpoint / SUMS).touch()
+    for rank in range(earlier):
+        (checkpoint / f"shard-{rank + 1:05}-model-00001-of-00001.safetensors").touch()
+    warn_of_single_process(tmp_path, now)
+    assert (f"--processes {earlier}" in capfd.readouterr().err) == warns
+
+
+@pytest.mark.integration
+def test_samples_keep_their_batch_size_unless_the_user_gives_another(cli, capfd):
+    """The default batch size depends on the other models, and on the GPU."""
+
+    def files_after(*options):
+        assert cli("bench", "--suite=diversity", "--model=pans", "--limit=1", "--seeds=2", "--out=out", *options) == 0
+        return {file.name: file.stat().st_mtime_ns for file in Path("out/pans/media").iterdir()}
+
+    files = files_after("--batch-size=2")
+    assert files_after() == files
+    assert "other samples" not in capfd.readouterr().err
+    assert files_after("--batch-size=1") != files
+    printed = capfd.readouterr().err
+    assert all(words in printed for words in ("batch_size was 2 and is now 1;", "give --batch-size 2"))
+    assert files_after("--batch-size=2") == files
