@@ -18,13 +18,13 @@ all rules, with their error rates.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 
 from pdmd.errors import UserError, warn_once
 
 from .judging.align.values import Aligned, align_saved, with_first_baseline
-from .judging.caveats import caveats_of
+from .judging.caveats import Caveat, caveats_of
 from .judging.changes import changes_of, tone_of
 from .judging.checks import FAILED, NOT_MEASURED, PASSED, UNDECIDED, WORST_FIRST, Check
 from .judging.comparison import SCHEMA_VERSION, Comparison, origin_of
@@ -33,6 +33,7 @@ from .judging.damaged_pairs import judge_pairs, with_repeats_marked
 from .judging.decaying_clips import check_artefacts
 from .judging.distance import distance_to_base
 from .judging.first_baseline import gates_for_first_baseline, with_first, without_first
+from .judging.gate_caveats import failures_by_default, other_gates_than_benchmark, unapplied_gates
 from .judging.gate_files import NON_INFERIOR, NOT_WORSE, Gate, Gates, for_small_frames
 from .judging.gate_fit import check_gates, gates_for, unjudged_gates, with_user_gates
 from .judging.gates import (
@@ -47,6 +48,7 @@ from .judging.gates import (
 from .judging.inflated_values import mark_inflated
 from .judging.missing_samples import check_missing
 from .judging.paired_tests import MIN_PROMPTS, PairedValues, Ratio
+from .judging.thumbnails import NEEDS_NETWORK, needs_network
 from .judging.votes import Ballots, count_votes
 from .results.saved import SavedResult
 from .results.stored_user_metrics import code_in
@@ -104,8 +106,24 @@ def judge(aligned: Aligned, gates: Gates | None = None, ballots: Ballots | None 
 
     Raises UserError if the gates do not fit the results, or if no vote is about their clips.
     """
-    if gates is not NO_GATES:
-        gates = with_user_gates(gates_for(aligned.results, gates), aligned.results)
+    if gates is NO_GATES:
+        comparison = _judge_by(aligned, gates)
+    else:
+        gates = _all_gates(aligned, gates)
+        comparison = _judge_by(aligned, gates)
+        comparison = comparison.with_caveats(*_caveats_on_gates(comparison, aligned, gates))
+    if ballots:
+        people, left_out = count_votes(ballots, aligned.results)
+        comparison = replace(comparison, people=people, notes=(*comparison.notes, *left_out))
+    return comparison
+
+
+def _all_gates(aligned: Aligned, gates: Gates | None) -> Gates:
+    return with_user_gates(gates_for(aligned.results, gates), aligned.results)
+
+
+def _judge_by(aligned: Aligned, gates: Gates) -> Comparison:
+    """Apply the rules with the error rates of the student's round, against the base and the first baseline."""
     overall_level = gates.level  # the confidence of all rounds together
     round = aligned.results.student.result.round
     if round:
@@ -118,10 +136,22 @@ def judge(aligned: Aligned, gates: Gates | None = None, ballots: Ballots | None 
         comparison = replace(comparison, level=overall_level)
     if round and comparison.passed and not round.may_pass:  # too few prompts so far, so the pass becomes undecided
         comparison = replace(comparison, checks=(*comparison.checks, TOO_EARLY))
-    if ballots:
-        people, left_out = count_votes(ballots, aligned.results)
-        comparison = replace(comparison, people=people, notes=(*comparison.notes, *left_out))
+    if needs_network(aligned.results, gates, comparison.outcomes):
+        comparison = replace(comparison, checks=(*comparison.checks, NEEDS_NETWORK))
     return comparison
+
+
+def _caveats_on_gates(comparison: Comparison, aligned: Aligned, gates: Gates) -> Iterator[Caveat]:
+    """Yield the caveats on the choice of gates. If they replace the default gates, the student is judged by both."""
+    yield from other_gates_than_benchmark(aligned.results.student.result, gates)
+    yield from unapplied_gates(comparison, gates)
+    if gates.is_default or comparison.verdict == FAILED:
+        return
+    try:
+        by_default = _judge_by(aligned, _all_gates(aligned, None))
+    except UserError:  # the suite has no default gates, or the results have none of their metrics
+        return
+    yield from failures_by_default(by_default, gates)
 
 
 def apply_rules(aligned: Aligned, gates: Gates) -> Comparison:

@@ -475,7 +475,10 @@ def how_to_compare(request: Request, sources: Sequence[ModelSource], results: Se
         return ""
     goal = "To see what the student gains and keeps against its teacher"
     if teacher_folder := _measured_teacher(request.out, sources[0].student.teacher, results[0]):
-        return f"{goal}: {shlex.join(['pdmd', 'compare', str(teacher_folder), str(request.out / results[0].model)])}"
+        command = ["pdmd", "compare", str(teacher_folder), str(request.out / results[0].model)]
+        if request.gates:
+            command += ["--gates", str(request.gates)]
+        return f"{goal}: {shlex.join(command)}"
     advice = f"{goal}, add --with-teacher"
     speed = results[0].speed
     teacher_calls = sources[0].student.teacher.get("network_calls")

@@ -15,6 +15,8 @@ checks.py           defines what every rule returns, and the verdict that follow
 comparison.py       holds the finished comparison as data
 changes.py          describes how the metrics, the contrast, the colour and the brightness changed
 caveats.py          says what the verdict does not cover, and why
+gate_caveats.py     says where the gates that applied may not be those that the user meant
+thumbnails.py       keeps a student from passing if only thumbnails judged its diversity
 first_baseline.py   judges the losses that have added up since the first accepted baseline
 
 These files count faulty samples:

@@ -13,7 +13,7 @@ version, and the scale on which its loss is judged, such as the plain difference
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from ..artefacts.decay import COLOUR
@@ -21,7 +21,6 @@ from ..artefacts.detectors import PURE_NOISE, judged_by_thumbnail
 from ..metrics.table import (
     CONTENT,
     MISSING_REASON_FROM,
-    PICTURES_ALIKE,
     SHARPNESS,
     TOPICS,
     UNKNOWN_METRIC,
@@ -36,12 +35,14 @@ from ..results.stored_user_metrics import STATE_A_VERSION, is_edited, user_metri
 from ..samples.matching.file_names import listed
 from ..suites import SUITES
 from .align.aligned_results import AlignedResults
+from .align.estimators import alternative_in, networks_behind
 from .align.paired_values import CONTRAST, can_compare, lost_embeddings, why_other_code
 from .align.values import Aligned
-from .checks import NOT_MEASURED
-from .gate_files import Gate, Gates
+from .checks import NOT_MEASURED, PASSED, UNDECIDED
+from .gate_files import Gate, Gates, default_gates
 from .gates import Outcome
 from .paired_tests import PairedValues
+from .thumbnails import only_thumbnails_judged
 
 
 @dataclass(frozen=True)
@@ -78,6 +79,7 @@ def caveats_of(aligned: Aligned, gates: Gates, outcomes: Sequence[Outcome]) -> t
         *_unjudged_topic(results, gates, judged),
         *_skipped_gates(results, [gate for gate in gates.gates if gate.metric not in judged]),
         *_gates_on_less_evidence(aligned, judged),
+        *_lenient_lpips(results, outcomes),
         *_skipped_prompts(results),
         *_prompts_without_values(aligned, judged),
         *_changed_definitions(aligned, judged),
@@ -152,18 +154,20 @@ def _unjudged_topic(results: AlignedResults, gates: Gates, judged: Sequence[str]
     """Yield a caveat if what the suite is meant to measure, such as diversity or motion, was not judged.
 
     A suite of diversity needs several seeds for each prompt. Any other suite needs a gate on one of the metrics that
-    TOPICS lists for it, such as optical flow for `motion`. That is expected only of the default gates, because a user's
-    gates may leave the topic out on purpose.
+    TOPICS lists for it, such as optical flow for `motion`. A user's file may drop the default gate on the topic on
+    purpose, so that gets no caveat here.
     """
     suite = SUITES.get(results.base.result.suite)
     if suite is None:
         return
     if suite.compares_seeds:
         yield from _prompts_with_one_seed(results)
-    elif gates.is_default and suite.name in TOPICS:
-        main_metrics = TOPICS[suite.name]
-        if not any(metric in judged for metric in main_metrics):
-            yield Caveat(f"{title(main_metrics[0])} was not judged", "it has no default gate")
+    elif suite.name in TOPICS and not any(metric in judged for metric in TOPICS[suite.name]):
+        main_metric = TOPICS[suite.name][0]
+        has_default_gate = any(gate.metric == main_metric for gate in default_gates(suite.name).gates)
+        if gates.is_default or not has_default_gate:
+            cause = f"it has no default gate; give {main_metric} a margin in a file for --gates"
+            yield Caveat(f"{title(main_metric)} was not judged", cause)
 
 
 def _prompts_with_one_seed(results: AlignedResults) -> Iterator[Caveat]:
@@ -180,12 +184,9 @@ def _prompts_with_one_seed(results: AlignedResults) -> Iterator[Caveat]:
 
 def _skipped_gates(results: AlignedResults, skipped: Sequence[Gate]) -> Iterator[Caveat]:
     """Yield caveats for the gates that were not measured. Gates with the same cause share one caveat."""
-    base, student = results.base.result, results.student.result
-    failures = reasons_of(base, causes_of(base).failed_network)
-    failures |= reasons_of(student, [*causes_of(student).unusable_files, *causes_of(student).failed_network])
     metrics_by_cause: dict[str, list[str]] = {}
     for gate in skipped:
-        cause = _why_skipped(gate, results, failures)
+        cause = why_skipped(gate, results)
         if cause:
             metrics_by_cause.setdefault(cause, []).append(gate.metric)
     for cause, metrics in metrics_by_cause.items():
@@ -196,12 +197,15 @@ def _skipped_gates(results: AlignedResults, skipped: Sequence[Gate]) -> Iterator
             yield Caveat(f"{titles} were not judged", why_one_sided(results, metrics[0], "them") or cause)
 
 
-def _why_skipped(gate: Gate, results: AlignedResults, failures: Mapping[str, str]) -> str:
+def why_skipped(gate: Gate, results: AlignedResults) -> str:
     """Return why a gate was not measured, or an empty string if that is to be expected and needs no caveat.
 
-    `failures` has the reason for each metric whose measurement failed. An optional gate needs no caveat if it compares
-    seeds and each prompt has only one, or if neither side has tried to measure its metric.
+    An optional gate needs no caveat if it compares seeds and each prompt has only one, or if neither side has tried to
+    measure its metric.
     """
+    base, student = results.base.result, results.student.result
+    failures = reasons_of(base, causes_of(base).failed_network)
+    failures |= reasons_of(student, [*causes_of(student).unusable_files, *causes_of(student).failed_network])
     metric = gate.metric
     stored_name = MISSING_REASON_FROM.get(metric, metric)  # under which a result records why the metric is missing
     needs_seeds = metric == "seeds_alike" or compares_seeds(stored_name)
@@ -222,17 +226,25 @@ def _why_skipped(gate: Gate, results: AlignedResults, failures: Mapping[str, str
 def _gates_on_less_evidence(aligned: Aligned, judged: Sequence[str]) -> Iterator[Caveat]:
     """Yield caveats for gates that were judged on less evidence than usual.
 
-    - Diversity was judged only by PICTURES_ALIKE, which compares thumbnails, and not by a network such as LPIPS.
+    - Diversity was judged only by thumbnails, and not by a network such as LPIPS.
     - pdmd's own sharpness was judged, but an older result lacks the samples' contrast.
     """
     results = aligned.results
-    compares_by_network = any(metric == "seeds_alike" or compares_seeds(metric) for metric in judged)
-    if results.has_seeds and PICTURES_ALIKE in judged and not compares_by_network:
+    if only_thumbnails_judged(results, judged):
         yield Caveat("only thumbnails judged the diversity", "--fetch downloads LPIPS and DINOv3")
     if SHARPNESS in judged and not is_custom(results.base.result, SHARPNESS):
         for side, saved in ("base", results.base), ("student", results.student):
             if not any(CONTRAST in row for row in saved.items):
                 yield Caveat("contrast was not compared", f"the {side} was measured by a pdmd before 0.8.0")
+
+
+def _lenient_lpips(results: AlignedResults, outcomes: Sequence[Outcome]) -> Iterator[Caveat]:
+    """Yield a caveat if LPIPS has not failed a student, but was measured with VGG-16 instead of AlexNet."""
+    has_not_failed = any(outcome.metric == "lpips" and outcome.status in (PASSED, UNDECIDED) for outcome in outcomes)
+    trunk = networks_behind(results.student).get(spec("lpips").network or "", {})
+    if has_not_failed and alternative_in(trunk) and not results.same_files:
+        cause = "it shows smaller losses of diversity than AlexNet, for which the default margin was chosen"
+        yield Caveat("LPIPS used the more lenient VGG-16", cause)
 
 
 def _skipped_prompts(results: AlignedResults) -> Iterator[Caveat]:

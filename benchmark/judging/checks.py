@@ -15,8 +15,6 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import TypeVar
 
-from pdmd.errors import warn
-
 from ..artefacts.faults import Fault
 from ..metrics.table import title
 
@@ -128,13 +126,9 @@ class CheckedResult:
     def __bool__(self) -> bool:
         """Return True, because users' existing code may rely on every comparison being true.
 
-        `if comparison:` is probably a mistake, so a failed comparison warns. It never raises, even if warnings have
-        been turned into errors.
+        `if comparison:` is probably a mistake, so a failed comparison warns. That raises if warnings are errors.
         """
         if self.verdict == FAILED:
             message = "this comparison failed, but every comparison is true; test its .passed or .failed"
-            try:
-                warnings.warn(message, stacklevel=2)
-            except UserWarning:
-                warn(message)
+            warnings.warn(message, stacklevel=2)
         return True

@@ -32,9 +32,10 @@ from ..stats import Interval, PValue
 from .align.aligned_results import AlignedResults
 from .artefact_counts import ArtefactCount
 from .caveats import Caveat
-from .checks import FAILED, UNDECIDED, CheckedResult
+from .checks import FAILED, UNDECIDED, CheckedResult, worst
 from .coverage import Coverage
 from .gates import MEAN, Outcome
+from .thumbnails import NEEDS_NETWORK
 from .votes import Preference
 
 SCHEMA_VERSION = 1
@@ -282,8 +283,14 @@ class Comparison(CheckedResult):
 
     @property
     def is_unfinished(self) -> bool:
-        """Whether the student needs another round."""
-        return self.verdict == UNDECIDED and self.results.student.result.stopped_early
+        """Whether the student needs another round. No round can make up for a missing network."""
+        statuses = [check.status for check in self.checks if check.decides and check.name != NEEDS_NETWORK.name]
+        return worst(statuses) == UNDECIDED and self.results.student.result.stopped_early
+
+    @property
+    def needs_network(self) -> bool:
+        """Whether the student cannot pass because only thumbnails have judged its diversity."""
+        return any(check.name == NEEDS_NETWORK.name for check in self.checks)
 
     @property
     def has_prompts(self) -> bool:

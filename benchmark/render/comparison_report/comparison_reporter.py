@@ -30,7 +30,7 @@ from ..result_report.summary import counted
 from ..verdict import tables, words
 from ..verdict.headline import Headline, failed_gates, headline_of
 from ..verdict.next_step import next_step
-from ..verdict.shares_kept import gained_and_kept
+from ..verdict.suite_answer import gained_and_kept
 from . import comparison_page
 
 SHOWN_PROMPTS = 5  # with the greatest losses, and as many with the greatest gains, for each metric in Markdown

@@ -14,8 +14,10 @@ report.py first calls `model_rows`, and then `overview_with_sentences`, which ad
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
+from pathlib import Path
 
 from ...judge import Verdict
 from ...judging.checks import word
@@ -33,10 +35,10 @@ from ..verdict.shares_kept import (
     ROW_ADJECTIVES,
     beside_the_shares,
     by_noun,
-    gained_and_kept,
     share_columns,
     shares_kept,
 )
+from ..verdict.suite_answer import gained_and_kept
 from ..verdict.tables import about_intervals
 from .artefact_table import artefact_table
 from .base_ids import ids_in_base, with_ids_of_base
@@ -144,9 +146,27 @@ def overview_with_sentences(
         notes=notes,
         advice=advice_for(judged, command),
         gates=next((verdict.own_gates for verdict in verdicts.values()), ""),  # all verdicts have the same gates
+        compare_commands=[_compare_command(verdicts[row.label]) for row in students if row.status],
         script_lines=script_lines,
         intervals=list(dict.fromkeys(map(about_intervals, judged.values()))),
     )
+
+
+def _compare_command(verdict: Verdict) -> str:
+    """Return the `pdmd compare` command that gives the same verdict, and with it an exit code."""
+    results = verdict.comparison.results
+    command = ["pdmd", "compare", _as_argument(results.base.path), _as_argument(results.student.path)]
+    if verdict.own_gates:
+        command += ["--gates", verdict.own_gates]
+    if results.other_noise:
+        command.append("--other-noise")
+    return shlex.join(command)
+
+
+def _as_argument(result_file: Path) -> str:
+    """Return the shortest path that names a result and cannot be taken for an option."""
+    path = str(result_file.parent if result_file.name == "result.json" else result_file)
+    return f"./{path}" if path.startswith("-") else path
 
 
 def _answer(row: ModelRow, base_label: str, comparison: Comparison) -> Answer:

@@ -196,7 +196,7 @@ def joint(saved: Mapping[str, SavedResult], folder: Path, overview: Overview | N
     lines += _how_to_read(results[0])
     for label, entry in saved.items():
         lines.append(f"- [{escape(label)}]({relative_url(entry.path.with_name('report.md'), folder)})")
-    if command := next_command([*saved.values()], folder):
+    if command := next_command([*saved.values()], folder, overview):
         lines += ["", f"Next, in this folder: {code(command)}"]
     return "\n".join(lines) + "\n"
 
@@ -221,10 +221,10 @@ def _overview(overview: Overview) -> list[str]:
     return lines
 
 
-def next_command(saved: Sequence[SavedResult], folder: Path) -> str:
+def next_command(saved: Sequence[SavedResult], folder: Path, overview: Overview | None = None) -> str:
     """Return the `pdmd compare` command for the first two of these results, to be run in the report's `folder`.
 
-    Return "" if there are no two results that can be compared.
+    It has the gates of the report's `overview`. Return "" if there are no two results that can be compared.
     """
     # Only results with rows of samples (`items`) count. Those from a comparison of sets (sets.json) have no such rows.
     folders = list(dict.fromkeys(entry.path.parent for entry in saved if entry.items))
@@ -232,7 +232,8 @@ def next_command(saved: Sequence[SavedResult], folder: Path) -> str:
         return ""
     paths = [relative_path(path, folder) for path in folders[:2]]
     paths = [f"./{path}" if path.startswith("-") else path for path in paths]  # so that none looks like an option
-    return shlex.join(["pdmd", "compare", *paths])
+    gates = ["--gates", relative_path(Path(overview.gates), folder)] if overview and overview.gates else []
+    return shlex.join(["pdmd", "compare", *paths, *gates])
 
 
 def facts(result: Result) -> dict[str, str]:

@@ -171,6 +171,7 @@ class Overview:
     gates: str = ""
     script_lines: Sequence[str] = ()
     intervals: Sequence[str] = ()
+    compare_commands: Sequence[str] = ()  # for each student, the `pdmd compare` that gives its verdict
 
     @property
     def base(self) -> ModelRow:

@@ -85,7 +85,7 @@ def results_page(saved: Mapping[str, SavedResult], folder: Path, overview: Overv
         not_run=not_run(first),
         blank_note=blank_note,
         artefacts=artefacts,
-        next=next_command([*saved.values()], folder),
+        next=next_command([*saved.values()], folder, overview),
         results=results,
         names=names,
         kinds=specs,

@@ -11,7 +11,10 @@ from ...results.stored_user_metrics import user_metrics_of
 from ..formats.charts import figure
 
 #: What a reader has to know about the figures of a result that --until-decided has stopped.
-EARLY_STOP = "an early stop biases the figures; for a table or a baseline, repeat the benchmark without --until-decided"
+EARLY_STOP = (
+    "an early stop biases the figures, and overstates a loss that fails; for a table or a baseline, repeat the "
+    "benchmark without --until-decided"
+)
 
 
 def summary(result: Result) -> str:

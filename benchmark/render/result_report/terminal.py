@@ -32,7 +32,6 @@ from rich.text import Text
 from pdmd.errors import visible
 from pdmd.io.terminal import print_for_people, show, width_for_tables
 
-from ...judging.checks import FAILED
 from ...metrics.table import title
 from ...results.saved import with_rows
 from ...results.schema import NOT_AVERAGED, Result, load
@@ -49,7 +48,7 @@ MAX_NAMED_SAMPLES = 3  # how many of the samples without a value are listed by n
 MAX_LINES = 18  # the height of the overview of a base and one student, at 80 columns
 MAX_WRAPPED_REMARKS = 2  # below the table; if there are more, each is cut to one line to save height
 TIMES_LEFT_OUT = "Unreliable times are left out; the report says why."
-ONLY_REPORTS = "This command only reports. To fail a CI job, use pdmd compare."
+ONLY_REPORTS = "This command only reports. To fail a CI job, run:"
 
 
 def show_answers(answers: Sequence[str]) -> None:
@@ -113,9 +112,10 @@ def show_overview(
 ) -> None:
     """Print the verdicts with their remarks, the table of several models, the advice, and the path of the `report`.
 
-    A pipe or a file gets all sentences. A terminal gets less, in two ways:
+    A pipe or a file gets all sentences. A terminal gets less:
 
     - `hints` are advice of less importance. Only the first is shown, and only if the overview has no advice of its own.
+    - The commands that fail a CI job are only shown to a user who has given --gates.
     - The output for one student is cut to MAX_LINES by dropping notes and remarks, which the report has too.
     """
     console = console or Console()
@@ -126,15 +126,15 @@ def show_overview(
         advice = list(overview.advice or hints[:1])
     else:
         advice = [*overview.advice, *hints]
-        reports_a_failure = any(row.has_answer and row.status == FAILED for row in overview.rows)
-        if reports_a_failure:
-            advice.append(ONLY_REPORTS)
         notes += [Text(visible(line)) for line in overview.script_lines]  # the words that users' scripts search for
 
     def screen(dropped: int) -> Group:
         """Lay out the output with the remarks and notes that are left, after `dropped` of them were removed."""
         parts = _verdicts(overview, verdict_remarks)
         parts += [*_with_caption(table, overview), *notes, *map(with_commands, advice)]
+        if overview.compare_commands and (overview.gates or not console.is_terminal):
+            parts.append(Text(ONLY_REPORTS))
+            parts += [Text(f"  {visible(line)}", no_wrap=True, overflow="ignore") for line in overview.compare_commands]
         if more := _more_in_report(table.dropped_columns, dropped):
             parts.append(Text(more, "dim"))
         if report:  # otherwise the caller prints the paths

@@ -28,6 +28,7 @@ from ...samples.speed import SPEED
 from ...suites import FIRST_FRAMES, SUITES, load_prompts
 from .causes import doubtful_prompts, leading_count, ranked_failures
 from .more_seeds import (
+    BENCH_COMMAND,
     command_for_both,
     how_to_add_seeds,
     is_out_of_reach,
@@ -105,7 +106,7 @@ def _diagnosis(cause: Check, comparison: Comparison, max_remedies: int | None) -
 
 def _where_to_look(gate: Check, comparison: Comparison) -> str:
     """Point to the prompts with the greatest losses, for a failed gate that has no diagnosis."""
-    failed_in = comparison.first if gate.since_first and comparison.first else comparison
+    failed_in = comparison.first if gate.since_first and comparison.first is not None else comparison
     change = next(change for change in failed_in.changes if change.metric == gate.name)
     worst = [prompt.id for prompt in change.prompts if prompt.loss > 0]
     return f"look at the samples whose {check_title(gate)} changed most for the worse: {listed(worst)}"
@@ -141,7 +142,7 @@ def _look_and_decide(comparison: Comparison, command: str) -> str:
 
     If more seeds will decide the verdict and no artefact was seen, there is no need to look at samples.
     """
-    how_to_decide = _advice_to_try_first(comparison) or _advice_on_more_samples(comparison, command)
+    how_to_decide = _advice_to_try_first(comparison, command) or _advice_on_more_samples(comparison, command)
     prompts, reason = doubtful_prompts(comparison)
     artefact = leading_count(comparison)
     if not prompts or (advised_seeds(comparison) and not artefact):
@@ -154,11 +155,17 @@ def _look_and_decide(comparison: Comparison, command: str) -> str:
     return f"{look}. {how_to_decide[0].upper()}{how_to_decide[1:]}"
 
 
-def _advice_to_try_first(comparison: Comparison) -> str:
+def _advice_to_try_first(comparison: Comparison, command: str = "") -> str:
     """Return advice that may decide the verdict more cheaply than a larger benchmark, or "" if there is none."""
     results = comparison.results
     if advice := _advice_on_counts(comparison):
         return advice
+    if comparison.needs_network:
+        advice = "add --fetch, so that LPIPS and DINOv3 measure the diversity of both models"
+        command = command_for_both(comparison, command)
+        if BENCH_COMMAND.match(command):
+            advice += f": {command} --fetch"
+        return advice + _then_accept(comparison)
     if results.other_format:  # some pairs differ in size or frame rate
         return f"to include the pairs that were left out, {results.format_advice}"
     if comparison.has_prompts and results.has_other_seed_count:

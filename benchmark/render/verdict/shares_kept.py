@@ -17,10 +17,8 @@ from dataclasses import dataclass
 from ...judging.comparison import Change, Comparison, ShareOfBase
 from ...judging.gates import AT_EQUAL_CONTRAST, TYPICAL, exceeds_sound_rises
 from ...judging.paired_tests import Ratio
-from ...metrics.table import TABLE_NOUNS, TOPIC_NOUNS, TOPICS, gate_spec, title
-from ..result_report.overview import RAISED_BY_ARTEFACTS
+from ...metrics.table import TABLE_NOUNS, TOPICS, gate_spec, title
 from . import words
-from .words import ARTEFACT_CAVEAT
 
 #: What precedes a topic's noun in the head of a column, if the column shows a metric's second row.
 ROW_ADJECTIVES = {TYPICAL: "typical ", AT_EQUAL_CONTRAST: "equal-contrast "}
@@ -78,33 +76,6 @@ def share_words(noun: str, change: Change, kept: ShareOfBase) -> str:
     return f"{kept.percent} of the {noun} {qualifier}({kept.interval()})"
 
 
-def gained_and_kept(comparison: Comparison) -> str:
-    """Sum up the speed that a student gains and the shares that it keeps. This is the `answer` in the JSON.
-
-    An example is "20 times fewer calls, 17 times as fast; keeps 93 % of the motion (88 to 98)". The sentence ends with
-    any caveats, such as clips that stand still.
-    """
-    caveats = words.artefacts_in_brief(comparison)
-    shares, other_changes = [], []
-    for noun, change in by_noun(comparison, TOPIC_NOUNS).items():
-        kept = share_kept(change)
-        if kept is None:
-            other_changes.append(_in_words(change))
-            continue
-        shares.append(share_words(noun, change, kept))
-        if change.judged.stopped > 0:
-            caveats.append(words.stopped_words(change))
-        if kept.share > 1 and noun in RAISED_BY_ARTEFACTS and comparison.fails_on_quality:
-            caveats.append(ARTEFACT_CAVEAT)
-
-    speedup = comparison.speedup.in_words(nfe="calls") if comparison.speedup else ""
-    clauses = [speedup] if speedup else []
-    if shares:
-        clauses.append(f"keeps {' and '.join(shares)}")
-    sentence = "; ".join(clauses + other_changes) or "no metric can be compared"
-    return f"{sentence}, but {' and '.join(caveats)}" if caveats else sentence
-
-
 def share_columns(comparisons: Iterable[Comparison]) -> dict[str, set[str]]:
     """Choose the columns of shares in the table of several models: for each topic's noun, the names of its rows.
 
@@ -135,7 +106,7 @@ def beside_the_shares(comparison: Comparison) -> list[str]:
     remarks = []
     for change in by_noun(comparison, TABLE_NOUNS).values():
         if share_kept(change) is None:
-            remarks.append(_in_words(change))
+            remarks.append(in_words(change))
         elif change.judged.stopped > 0:
             remarks.append(words.stopped_words(change))
     return remarks
@@ -147,5 +118,5 @@ def further_changes(comparison: Comparison) -> list[Change]:
     return [change for change in comparison.changes if change.metric not in reported]
 
 
-def _in_words(change: Change) -> str:
+def in_words(change: Change) -> str:
     return f"{title(change.metric)}: {words.change_words(change)}"

@@ -16,12 +16,13 @@ from ...judging.artefact_counts import ArtefactCount
 from ...judging.checks import FAILED, PASSED, UNDECIDED
 from ...judging.comparison import Change, Comparison
 from ...judging.gates import TYPICAL, exceeds_sound_rises
-from ...metrics.table import PICTURES_ALIKE, TABLE_NOUNS, compares_seeds, gate_spec
+from ...metrics.table import PICTURES_ALIKE, TABLE_NOUNS, TOPIC_NOUNS, compares_seeds, gate_spec
 from ...suites import DIVERSITY, FIRST_FRAMES, MOTION
+from ..result_report.overview import RAISED_BY_ARTEFACTS
 from . import words
 from .key_numbers import Concern, estimate_of, estimated_share, failure_words, is_similarity, plain_title, topic_noun
-from .shares_kept import by_noun, share_kept
-from .words import DIGITS, LARGE_CHANGE, amount
+from .shares_kept import by_noun, in_words, share_kept, share_words
+from .words import ARTEFACT_CAVEAT, DIGITS, LARGE_CHANGE, amount
 
 #: The topics (metrics/table.py) that can answer each suite's question. The first one that has a gate is used.
 ASKED_TOPICS = {MOTION.name: ("motion",), FIRST_FRAMES: ("motion",), DIVERSITY.name: ("diversity", "factors")}
@@ -40,6 +41,7 @@ class SuiteAnswer:
     is_bad      whether the clause reports a loss beyond the gate's margin, or calls the answer uncertain
     has_passed  whether the gate on this metric has passed
     has_figure  False if the clause says why there is no reliable figure
+    spoilt      "motion" or "diversity", if artefacts keep that from being judged
     """
 
     words: str = ""
@@ -47,6 +49,7 @@ class SuiteAnswer:
     is_bad: bool = False
     has_passed: bool = False
     has_figure: bool = True
+    spoilt: str = ""
 
     def after(self, cause: str) -> str:
         """Return the `cause` of a verdict, followed by the answer."""
@@ -90,6 +93,38 @@ def suite_answer(comparison: Comparison, cause: str = "") -> SuiteAnswer:
     return answer
 
 
+def gained_and_kept(comparison: Comparison) -> str:
+    """Sum up the speed that a student gains and the shares that it keeps. This is the `answer` in the JSON.
+
+    An example is "20 times fewer calls, 17 times as fast; keeps 93 % of the motion (88 to 98)". The sentence ends with
+    any caveats, such as clips that stand still.
+    """
+    caveats = words.artefacts_in_brief(comparison)
+    answer = suite_answer(comparison)
+    shares = []
+    other_changes = [answer.words] if answer.spoilt else []
+    for noun, change in by_noun(comparison, TOPIC_NOUNS).items():
+        kept = share_kept(change)
+        if kept is None:
+            other_changes.append(in_words(change))
+            continue
+        if noun != answer.spoilt:
+            shares.append(share_words(noun, change, kept))
+        if change.judged.stopped > 0:
+            caveats.append(words.stopped_words(change))
+        if kept.share > 1 and noun in RAISED_BY_ARTEFACTS and comparison.fails_on_quality:
+            caveats.append(ARTEFACT_CAVEAT)
+
+    speedup = comparison.speedup.in_words(nfe="calls") if comparison.speedup else ""
+    clauses = [speedup] if speedup else []
+    if shares:
+        clauses.append(f"keeps {' and '.join(shares)}")
+    sentence = "; ".join(clauses + other_changes) or "no metric can be compared"
+    if not caveats:
+        return sentence
+    return f"{sentence}{'; ' if answer.spoilt else ', but '}{' and '.join(caveats)}"
+
+
 def _loss(change: Change, comparison: Comparison) -> SuiteAnswer | None:
     """Return the answer if the gate's estimated loss exceeds its margin, and None otherwise."""
     outcome = next((outcome for outcome in comparison.outcomes if outcome.metric == change.metric), None)
@@ -107,8 +142,9 @@ def _no_loss(change: Change, comparison: Comparison, noun: str) -> SuiteAnswer:
     share = estimated_share(change) if topic_noun(change) else None
     if _may_be_inflated(change, share, comparison):
         if _blocking_counts(comparison) - {MISSING, INFLATED}:  # artefacts were found, and are not only suspected
-            return SuiteAnswer(f"artefacts make its {noun} impossible to judge", has_figure=False)
-        return SuiteAnswer(f"its {noun} cannot be judged, as artefacts may inflate the metric", has_figure=False)
+            return SuiteAnswer(f"artefacts make its {noun} impossible to judge", has_figure=False, spoilt=noun)
+        text = f"its {noun} cannot be judged, as artefacts may inflate the metric"
+        return SuiteAnswer(text, has_figure=False, spoilt=noun)
     if share is None:  # the metric is a similarity, or the base has nothing to lose
         return _without_share(change, comparison, noun)
     if exceeds_sound_rises(gate_spec(change.metric), max(share, 1 + change.of_means.judged.change)):

@@ -104,7 +104,10 @@ def test_motion_gained_by_breaking_up_is_no_gain(old, tmp_path) -> None:
     gates.write_text("[gate.optical_flow_dis]\nmargin = 0.2\n")  # fidelity comes along
     comparison = compare(old, write(tmp_path / "new", values), gates)
     assert status(comparison) == {"fidelity": FAILED, "prompt_match": NOT_MEASURED, "optical_flow_dis": "passed"}
-    assert json.loads(ComparisonReporter(comparison).json())["answer"].endswith(f"but {words.ARTEFACT_CAVEAT}")
+    answer = json.loads(ComparisonReporter(comparison).json())["answer"]
+    assert answer.endswith(words.ARTEFACT_CAVEAT)
+    assert "its motion cannot be judged" in answer  # as the headline says
+    assert "% of the motion" not in answer
 
 
 def test_fidelity_is_gated_unless_neither_result_has_it(tmp_path) -> None:

@@ -15,13 +15,17 @@ import pytest
 
 import pdmd
 from pdmd.benchmark.artefacts.faults import FAULTS
+from pdmd.benchmark.judge import TOO_EARLY
 from pdmd.benchmark.judging.comparison import Comparison
+from pdmd.benchmark.judging.thumbnails import NEEDS_NETWORK
 from pdmd.benchmark.metrics.common.spec import MetricSpec, bounded
 from pdmd.benchmark.metrics.table import METRICS
 from pdmd.benchmark.render.comparison_report.comparison_reporter import ComparisonReporter
 from pdmd.benchmark.render.formats.reporter import Medium
 from pdmd.benchmark.render.verdict import words
+from pdmd.benchmark.render.verdict.next_step import advised_seeds, next_step
 from pdmd.benchmark.results import embeddings
+from pdmd.benchmark.results.schema import Result
 from pdmd.benchmark.samples.not_samples import sample_files
 from pdmd.media import read_video, write_png
 from tests.support import wording
@@ -58,20 +62,41 @@ def compare(base: str = "base", student: str = "student", gates: str | None = No
 
 
 def only_caveat(comparison: Comparison) -> str:
-    """The caveat of a comparison that passed. Every format has to show it."""
-    assert comparison.passed
+    """The caveat of a comparison that would pass if thumbnails were enough. Every format has to show it."""
+    assert [check for check in comparison.checks if check.blocks_pass] in ([], [NEEDS_NETWORK])
     (caveat,) = set(comparison.caveats) - {THUMBNAILS}
     assert type(caveat) is str  # yaml.safe_dump refuses a subclass
     claim = comparison.short_caveats[comparison.caveats.index(caveat)]
     assert caveat.startswith(f"{claim} (")
-    assert claim in comparison.summary[0] or wording.OTHER_CAVEATS in comparison.summary[0]
+    if comparison.passed:
+        assert claim in comparison.summary[0] or wording.OTHER_CAVEATS in comparison.summary[0]
     for text in str(comparison), ComparisonReporter(comparison).junit():
         assert caveat in text
     return caveat
 
 
-def test_without_weights_the_headline_says_what_judged_the_diversity() -> None:
-    assert compare().summary[0].endswith(wording.BUT.format(caveats=THUMBNAILS))
+@pytest.mark.parametrize("gates", [None, 'extends = "default"'])
+def test_thumbnails_alone_cannot_pass_the_default_gates(gates: str | None) -> None:
+    Path("gates.toml").write_text(gates or "")
+    comparison = compare(gates=gates and "gates.toml")
+    assert (comparison.verdict, comparison.exit_code(), comparison.exit_code(True)) == ("undecided", 0, 1)
+    assert "--fetch" in comparison.summary[0]
+    assert THUMBNAILS in comparison.caveats
+    assert "--fetch" in next_step(comparison)
+    assert not advised_seeds(comparison)
+
+
+@pytest.mark.parametrize("first_line", ["", 'extends = "default"'])
+def test_a_file_that_names_the_gate_on_thumbnails_can_pass(first_line: str) -> None:
+    Path("gates.toml").write_text(f"{first_line}\n[gate.pictures_alike]\nmargin = 0.2")
+    assert compare(gates="gates.toml").summary[0].endswith(wording.BUT.format(caveats=THUMBNAILS))
+
+
+def test_a_missing_network_asks_for_no_further_round() -> None:
+    comparison = compare()
+    with mock.patch.object(Result, "stopped_early", True):
+        assert not comparison.is_unfinished
+        assert replace(comparison, checks=(*comparison.checks, TOO_EARLY)).is_unfinished
 
 
 def test_a_baseline_without_contrast_still_compares_and_says_so() -> None:
@@ -187,7 +212,7 @@ def test_grids_and_copies_are_named_and_left_out() -> None:
     for name, pixels in extras.items():
         write_png(Path("base", name), pixels)
     comparison = compare()
-    assert comparison.summary[0].endswith(wording.BUT.format(caveats=THUMBNAILS))
+    assert comparison.caveats == (THUMBNAILS,)
     assert any("cat_seed1_upscaled.png" in note for note in comparison.notes)
 
     write_png(Path("base", "a power grid.png"), picture(7, 0))

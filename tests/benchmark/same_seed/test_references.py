@@ -300,11 +300,10 @@ def test_a_baseline_without_git_lfs_only_gets_a_caveat() -> None:
     assert "signatures.npz is only a Git LFS pointer" in str(compared("results/base", "results/student"))
 
 
-def test_a_failed_comparison_is_true_even_if_warnings_are_errors(capsys) -> None:
+def test_asserting_a_failed_comparison_fails_if_warnings_are_errors() -> None:
     comparison = compared(folder("base", images=True), folder("student", swapped, images=True))
-    with warnings.catch_warnings(action="error"):
+    with warnings.catch_warnings(action="error"), pytest.raises(UserWarning, match="every comparison is true"):
         assert comparison
-    assert "every comparison is true" in capsys.readouterr().err
 
 
 def test_clips_with_a_rounded_frame_rate_are_counted_but_are_not_the_same_sample() -> None:

@@ -1,0 +1,113 @@
+"""The caveats on gates that may not be the gates that the user meant. They leave the verdict alone."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+
+from pdmd.errors import UserError
+
+from ..metrics.table import for_each_estimator, title
+from ..results.recorded_gates import recorded_gates
+from ..results.schema import Result
+from ..samples.matching.file_names import listed
+from .artefact_counts import ArtefactCount
+from .caveats import Caveat, why_skipped
+from .checks import NOT_MEASURED, PASSED
+from .comparison import Comparison
+from .gate_files import SMALL_FRAMES, Gate, Gates, default_gates
+from .gates import Outcome
+
+EXTENDS = 'extends = "default"'
+
+
+def failures_by_default(by_default: Comparison, gates: Gates) -> Iterator[Caveat]:
+    """Yield a caveat if `by_default`, the comparison under the default gates that `gates` replace, has failed."""
+    titles = []
+    for check in by_default.failed_checks:
+        if not check.is_repeat:
+            titles.append(check.evidence.title if isinstance(check.evidence, ArtefactCount) else title(check.name))
+    if titles:
+        claim = f"the default gates would fail it on {listed(list(dict.fromkeys(titles)))}"
+        yield Caveat(claim, f"{gates.source} replaces them; with {EXTENDS}, it changes only what it names")
+
+
+def other_gates_than_benchmark(student: Result, gates: Gates) -> Iterator[Caveat]:
+    """Yield a caveat if the student's benchmark was given a gates file that says something else than these `gates`."""
+    recorded = recorded_gates(student)
+    if recorded is None:
+        return
+    file, content = recorded
+    if content == gates.content:
+        return
+    if Path(file).resolve() == Path(gates.source).resolve():
+        cause = f"{file} has changed since"
+    else:
+        cause = f"to judge by those, give pdmd compare --gates {shlex.quote(file)}"
+    yield Caveat("its benchmark had other gates", cause)
+
+
+def unapplied_gates(comparison: Comparison, gates: Gates) -> Iterator[Caveat]:
+    """Yield a caveat for each gate that the user has set, if it was not judged, or was judged with another margin."""
+    defaults = _default_gates_by_metric(comparison.suite)
+    own_margins = _own_margins(gates, defaults)
+    judged = {outcome.metric: outcome for outcome in comparison.outcomes if outcome.status != NOT_MEASURED}
+    for gate in gates.gates:
+        if gate.metric not in gates.tables:
+            continue
+        applied = next((judged[name] for name in for_each_estimator(gate.metric) if name in judged), None)
+        if applied is None:
+            yield from _skipped_gate(gate, defaults.get(gate.metric), comparison, gates)
+        elif gate.metric in own_margins:
+            has_its_own_margin = applied.metric != gate.metric and applied.metric in own_margins
+            if not has_its_own_margin:
+                yield from _other_margin(gate, defaults.get(gate.metric), applied)
+
+
+def _default_gates_by_metric(suite: str) -> dict[str, Gate]:
+    try:
+        return {gate.metric: gate for gate in default_gates(suite).gates}
+    except UserError:  # a suite of the user's own has no default gates
+        return {}
+
+
+def _own_margins(gates: Gates, defaults: Mapping[str, Gate]) -> set[str]:
+    """Return the metrics whose margin the user has chosen, and has not merely copied from the default file."""
+    metrics = set()
+    for metric, table in gates.tables.items():
+        is_copied = not gates.extends_default and metric in defaults and table["margin"] == defaults[metric].margin
+        if "margin" in table and not is_copied:
+            metrics.add(metric)
+    return metrics
+
+
+def _skipped_gate(gate: Gate, default: Gate | None, comparison: Comparison, gates: Gates) -> Iterator[Caveat]:
+    """Yield a caveat for an optional gate that was skipped, if its author probably relies on it."""
+    if why_skipped(gate, comparison.results):  # caveats.py has said so
+        return
+    claim = f"the gate on {gate.metric} was not judged"
+    with_other_estimator = [name for name in for_each_estimator(gate.metric) if name in comparison.scales]
+    is_tightened = default is not None and gate.margin < default.margin
+    is_only_optional_by_default = "optional" not in gates.tables[gate.metric] and gate.optional
+    if with_other_estimator:
+        yield Caveat(claim, f"the results have {with_other_estimator[0]}; with {EXTENDS}, a gate holds for both")
+    elif is_tightened or is_only_optional_by_default:
+        yield Caveat(claim, f"{gates.source} sets it, but neither result has that metric")
+
+
+def _other_margin(gate: Gate, default: Gate | None, applied: Outcome) -> Iterator[Caveat]:
+    """Yield a caveat if the `applied` margin is looser than the gate's, or is stricter and has blocked a pass."""
+    is_looser = applied.margin > gate.margin
+    if not is_looser and (applied.margin == gate.margin or applied.status == PASSED):
+        return
+    if applied.metric != gate.metric:
+        cause = f"[gate.{gate.metric}] is for the other estimator; with {EXTENDS}, it holds for both"
+    elif applied.margin != gate.small_frames_margin:
+        cause = "relative_margin limits it to a share of the base's value; widen that too"
+    elif default and applied.margin == default.small_frames_margin:
+        cause = f"small_frames_margin applies below {SMALL_FRAMES} pixels; set that too"
+    else:  # the user has chosen the margin for small frames too
+        return
+    kind = "looser" if is_looser else "stricter"
+    yield Caveat(f"{title(applied.metric)} had the {kind} margin {applied.margin:.3g}, not your {gate.margin:g}", cause)
