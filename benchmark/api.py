@@ -50,6 +50,8 @@ if TYPE_CHECKING:
 #: `compare` and `results` take most fields of a Request, which describes a benchmark run, as keyword arguments. Both
 #: also take these, which say how the folders are measured.
 FOLDER_SETTINGS = ("suite", "clips", "most_must_pair")
+#: The fields of a Request that a caller cannot set.
+INTERNAL_SETTINGS = "models media reports needed gated same_seed stored_base gates until_decided flow_chooser".split()
 #: The further settings that only a comparison has.
 COMPARISON_SETTINGS = ("as_sets", "downscale", "needs_pairs", "ballots", "same_seed", "tolerance", "allow")
 
@@ -82,6 +84,7 @@ def compare(
 
     Raises UserError if the two sides cannot be compared.
     """
+    from .compare.ignored import NO_FILES, warn_of_settings
     from .compare.pairs_or_sets import as_pairs_or_sets
     from .judging.comparison import Comparison
     from .render.comparison_report.comparison_page import with_notebook_view
@@ -92,7 +95,10 @@ def compare(
     settings = _settings("pdmd.compare", settings, COMPARISON_SETTINGS)
     with restoring_bars():
         comparison = as_pairs_or_sets(*sides, gates_file if gates else None, same_noise, **settings)
-        return with_notebook_view(comparison) if isinstance(comparison, Comparison) else comparison
+        if isinstance(comparison, Comparison):
+            return with_notebook_view(comparison)
+    warn_of_settings(settings, NO_FILES)
+    return comparison
 
 
 def assert_same_sample(
@@ -160,15 +166,19 @@ def results(folder: Folder, **settings: Any) -> DataFrame:
     result_files = saved_in(path)
     if not result_files:
         result_files = _measure_folder(path, settings)
-    elif settings.get("metrics"):  # a saved result is not measured again, so it must already have the user's metrics
+    elif settings:
+        from .compare.ignored import warn_for_results
         from .compare.steps import checked_metrics
 
-        checked_metrics(settings["metrics"], *result_files)
+        if settings.get("metrics"):  # a saved result is not measured again, so it must already have the user's metrics
+            checked_metrics(settings["metrics"], *result_files)
+        warn_for_results(result_files, settings)
     return sample_frame(result_files, path)
 
 
 def _measure_folder(folder: Path, settings: dict[str, Any]) -> list[Path]:
     """Measure a folder of videos or images, and return the paths of the result.json files."""
+    from .compare.ignored import warn_for_sides
     from .compare.pair.sides import pair
     from .compare.steps import results_of
     from .judging.gate_files import read_gates
@@ -176,7 +186,9 @@ def _measure_folder(folder: Path, settings: dict[str, Any]) -> list[Path]:
     if isinstance(settings.get("gates"), Path):
         settings["gates"] = read_gates(settings["gates"])
     with restoring_bars():
-        return results_of(pair([folder], **settings))
+        sides = pair([folder], **settings)
+        warn_for_sides(sides, settings)
+        return results_of(sides)
 
 
 def _settings(function: str, settings: dict[str, Any], further: Iterable[str]) -> dict[str, Any]:
@@ -188,9 +200,7 @@ def _settings(function: str, settings: dict[str, Any], further: Iterable[str]) -
         return {}
     from .running.request import Request  # slow to import
 
-    # A caller may set all fields of a Request except these.
-    internal = "models media reports needed gated same_seed stored_base gates until_decided flow_chooser".split()
-    of_request = [field.name for field in fields(Request) if field.name not in internal]
+    of_request = [field.name for field in fields(Request) if field.name not in INTERNAL_SETTINGS]
     values = checked(function, settings, [*of_request, *FOLDER_SETTINGS, *further])
     if "suite" in values:
         return values | {"suite": as_text("suite", values["suite"])}

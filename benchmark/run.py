@@ -36,6 +36,7 @@ from .running.request import Request
 from .running.session import started
 from .running.until_decided import rounds_until_decided
 from .samples.sample_folder import SampleFolder
+from .samples.unread_videos import warn_of_unread_videos
 from .score import score
 
 
@@ -71,6 +72,9 @@ def make_results(request: Request, folders: Sequence[SampleFolder], gates: Gates
     gates may also choose the estimators, such as that of optical flow.
     """
     with started(request, folders, gates) as session:
+        if request.shard.rank == 0:
+            for media in folders:
+                warn_of_unread_videos(media, request.suite, request.media, request.limit)
         rounds = rounds_until_decided(session, gates) if request.until_decided else [session.all_work]
         for work in rounds:
             with session.progress_bars() as bars:

@@ -13,6 +13,8 @@ The other files help these commands:
 
 bench_options.py          the options of `pdmd bench`
 bench_checks.py           refuses bad options before anything is loaded
+bench_ignored.py          which options each kind of input ignores
+single_images.py          warns before single images are sampled from a student that has learnt only clips
 bench_base.py             chooses the base that the models are judged against, and checks the gates
 models.py                 turns the options into the list of models to measure
 undistilled.py            the undistilled teachers, which are the teacher with fewer steps

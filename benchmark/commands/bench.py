@@ -54,8 +54,10 @@ from ..suites import (
 )
 from .bench_checks import check_models_exist, checked_suites
 from .bench_dry_run import lacks_gpu, print_cost
+from .bench_ignored import warn_for_requests
 from .bench_options import Options
 from .bench_without_prompts import WITHOUT_PROMPTS, Measured
+from .single_images import warn_of_single_images
 
 if TYPE_CHECKING:
     from pdmd.sample import Model
@@ -192,6 +194,7 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Meas
     models = _models_to_measure(options, sources, call, is_from_python) if sources else []
     requests = _with_length_and_batch_size(requests, options, sources, models)
     if options.action:  # the only action is prepare-i2v
+        warn_for_requests(options, call.request, requests, sources)
         _prepare_i2v(models[0].load(), requests[0], options.out or Path("bench/first-frames"))
         return Measured({}, [])
 
@@ -202,6 +205,8 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Meas
     if teacher_module and teacher_module.condition and not options.prompts:
         requests = [_with_module_prompts(teacher_module, request) for request in requests]
     requests = [_with_base(request, sources, options.dry_run) for request in requests]
+    warn_for_requests(options, call.request, requests, sources)
+    warn_of_single_images(requests, sources)
     if options.dry_run:
         print_cost(options, requests, models)
         return Measured({}, [])
@@ -226,7 +231,12 @@ def _with_length_and_batch_size(
     """Return the requests with a length of samples and a batch size that suit the models.
 
     A module makes samples of only one length. If those are clips, the diversity suite compares clips and not images.
+    It does the same if there are only folders of --media, and their images are previews of their videos.
     """
+    from ..samples.unread_videos import suite_for_folders
+
+    if not models:
+        requests = [replace(request, suite=suite_for_folders(request.suite, request.media)) for request in requests]
     has_module = any(source.module for source in sources)
     if has_module and all(model.frames > 1 for model in models):
         requests = [replace(request, suite=for_clips_only(request.suite)) for request in requests]

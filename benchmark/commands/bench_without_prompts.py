@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Sequence
-from dataclasses import asdict, fields
+from dataclasses import asdict
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -23,27 +23,15 @@ from pdmd.io.modes import ordinary_modes
 from pdmd.teachers import compute_in, faster_dtype
 from pdmd.teachers.sources.model_source import ModelSource
 
+from ..running.ignored_options import Case, warn_of_ignored
 from ..suites import MIXTURE, UNCONDITIONAL
+from . import bench_ignored
 from .bench_options import Options
 
 #: The options that only make sense for models with prompts.
 PROMPT_OPTIONS = (
     *("action", "suite", "media", "names", "prompts", "seeds", "dry_run", "until_decided", "gates", "metric"),
     *("lora", "lora_strength", "scheduler", "shift", "timesteps", "height", "width"),
-)
-#: The options that students of the teacher mixture use.
-MIXTURE_OPTIONS = ("model", "steps", "out", "quiet", "json", "with_teacher")
-#: The options that unconditional models use.
-UNCONDITIONAL_OPTIONS = (
-    *MIXTURE_OPTIONS,
-    "teacher",
-    "with_untrained",
-    "limit",
-    "batch_size",
-    "weights",
-    "fetch",
-    "device",
-    "dtype",
 )
 
 
@@ -63,7 +51,7 @@ def bench_unconditional(options: Options, sources: Sequence[ModelSource]) -> Mea
     from ..generating.shard import own_shard
     from ..metrics.sets.pairs import MAX_IMAGES, MIN_IMAGES
 
-    _check_options(options, [source.name for source in sources], "without prompts", UNCONDITIONAL_OPTIONS)
+    _check_options(options, [source.name for source in sources], "without prompts", bench_ignored.UNCONDITIONAL)
     check_number("--limit", options.limit, MIN_IMAGES, MAX_IMAGES)
     out = options.folder_of(UNCONDITIONAL)
     weights = named_files("--weights", options.weights or [])
@@ -102,7 +90,7 @@ def bench_mixtures(options: Options, sources: Sequence[ModelSource]) -> Measured
     from ..unpaired.saving import result_folders, save
 
     names = [source.name for source in sources]
-    _check_options(options, names, "of the teacher mixture", MIXTURE_OPTIONS)
+    _check_options(options, names, "of the teacher mixture", bench_ignored.MIXTURE)
 
     # Load the models. With --with-teacher, --steps is meant for the teacher that is added.
     steps = None if options.with_teacher else options.last_steps
@@ -139,26 +127,24 @@ def bench_mixtures(options: Options, sources: Sequence[ModelSource]) -> Measured
 WITHOUT_PROMPTS = {teachers.MIXTURE: bench_mixtures, teachers.UNCONDITIONAL: bench_unconditional}
 
 
-def _check_options(options: Options, names: Sequence[str], kind: str, used: Sequence[str]) -> None:
+def _check_options(options: Options, names: Sequence[str], kind: str, case: Case) -> None:
     """Check the options for the models in `names`, which take no prompts.
 
-    `kind` completes the words "models ..." in messages, as "without prompts" does. `used` names the options that their
-    benchmark follows. Any other option that is set gets a note.
+    `kind` completes the words "models ..." in messages, as "without prompts" does. The options that their `case`
+    ignores get a warning.
 
     Raises UserError if models of another kind are named too, or if an option needs prompts.
     """
     has_other_models = len(names) < len(options.model or [])
     if has_other_models:
         raise UserError(f"{names[0]} is {kind}: leave out all other models")
-    changed = [field.name for field in fields(Options) if getattr(options, field.name) != field.default]
+    changed = bench_ignored.changed_options(options)
     refused = [_as_typed(options, name) for name in changed if name in PROMPT_OPTIONS]
     if refused:
         raise UserError(f"{names[0]} is {kind}: leave out {', '.join(refused)}")
     if len(options.steps or ()) > 1:
         print(f"note: models {kind} make no sweep; only --steps {options.last_steps} is used", file=sys.stderr)
-    unused = [_as_typed(options, name) for name in changed if name not in used]
-    if unused:
-        print(f"note: models {kind} have no use for {', '.join(unused)}", file=sys.stderr)
+    warn_of_ignored(bench_ignored.IGNORED, changed, [case])
 
 
 def _as_typed(options: Options, name: str) -> str:

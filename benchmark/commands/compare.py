@@ -245,6 +245,7 @@ def compare(
     Two folders of images whose names do not match are compared as whole sets. No gate judges sets, so they fail only
     for damaged files, or for an artefact in nearly all of the student's images.
     """
+    from ..compare import ignored
     from ..compare.pairs_or_sets import as_pairs_or_sets
     from ..compare.same_seed import is_sample
     from ..judging.comparison import Comparison
@@ -277,11 +278,6 @@ def compare(
         ballots = read_ballots(votes) if votes else None
         outputs = Outputs(markdown, html, blind, junit, write_json, fail_if_undecided and not accept)
 
-        if reason is not None:  # this means --accept, as `_check_options` has made sure
-            _accept(baseline, new, reason, outputs, gates=gates, same_noise=not other_noise, metrics=metric or ())
-            return
-
-        # Compare the two sides.
         settings: dict[str, Any] = {
             "suite": suite,
             "clips": clips,
@@ -300,9 +296,26 @@ def compare(
         }
         if metric:
             settings["metrics"] = metric
+        if not blind:
+            ignored.warn_of_settings({"question": question}, ignored.NO_BLIND_PAGE)
+
+        if reason is not None:  # this means --accept, as `_check_options` has made sure
+            ignored.warn_for_accept(new, settings | {"ballots": ballots, "fail_if_undecided": fail_if_undecided})
+            old = _accept(baseline, new, reason, outputs, gates=gates, same_noise=not other_noise, metrics=metric or ())
+            if old is None:
+                files = {"gates": gates, "markdown": markdown, "junit": junit, "json": json}
+                ignored.warn_of_settings(files | {"other_noise": other_noise}, ignored.NO_OLD_BASELINE)
+            return
+
+        # Compare the two sides.
         needs_pairs = bool(blind) or as_ == "pairs"
         as_sets = as_ == "sets"
         comparison = as_pairs_or_sets(*sides, gates, not other_noise, ballots, needs_pairs, as_sets, **settings)
+
+        if isinstance(comparison, SameSeedComparison):
+            ignored.warn_of_settings({"fail_if_undecided": fail_if_undecided}, ignored.NEVER_UNDECIDED)
+        if html and not isinstance(comparison, Comparison):
+            ignored.warn_of_settings({"out": out}, ignored.OWN_PAGE)
 
         # Print and write the answer.
         if isinstance(comparison, Comparison):
@@ -349,9 +362,9 @@ def _warn_of_shared_files(files: dict[str, Path | None]) -> None:
             written[place] = option
 
 
-def _accept(baseline: Path, new: Path, reason: str, outputs: Outputs, **options: Any) -> None:
+def _accept(baseline: Path, new: Path, reason: str, outputs: Outputs, **options: Any) -> Comparison | None:
     """Make the `new` result the baseline. Report how it compares with the old baseline, and where files were set
-    aside."""
+    aside. Return that comparison, if there is one."""
     from ..compare.accept import accept
     from ..render.comparison_report.comparison_reporter import ComparisonReporter
 
@@ -365,6 +378,7 @@ def _accept(baseline: Path, new: Path, reason: str, outputs: Outputs, **options:
     # baseline was reset, `anew` says to which result and why.
     if accepted.anew:
         print(f"from now on, small losses add up from {accepted.anew}")
+    return accepted.comparison
 
 
 def _report_by_prompt(comparison: Comparison, outputs: Outputs, sides: Sequence[Path], question: str | None) -> None:
@@ -420,10 +434,6 @@ def _report_same_seed(pairs: SameSeedComparison, outputs: Outputs, default_page:
             write_page(reporter, default_page)
         except UserError as error:
             warn(f"there is no page: {error}")  # a read-only checkout must not change the verdict
-    # A caveat names something that could not be checked. It never fails the comparison, which this user may expect.
-    if outputs.fail_if_undecided and pairs.caveats and pairs.passed:
-        unchecked = "; ".join(pairs.caveats)
-        warn(f"--fail-if-undecided does not apply to --same-seed, so the exit code is 0 although {unchecked}")
 
 
 def _report_sets(sets: SetComparison, outputs: Outputs, out: Path | None) -> None:

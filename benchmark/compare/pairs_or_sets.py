@@ -24,11 +24,13 @@ from ..judging.gate_files import Gates, read_gates
 from ..judging.votes import Ballots
 from ..metrics.sets.pairs import MIN_IMAGES
 from ..results.saved import is_result
+from ..running.ignored_options import warn_of_ignored_weights
 from ..same_seed.check import Rule
 from ..same_seed.result import SameSeedComparison
 from ..samples.folder_files import has_videos, media_files
 from ..suites import DIVERSITY
 from ..unpaired.archives import is_archive
+from .ignored import SETS, warn_of_settings
 from .same_seed import compare_samples, is_sample
 from .steps import compare_sides
 
@@ -93,7 +95,7 @@ def as_pairs_or_sets(
     if as_sets or has_archive:
         if needs_pairs:
             raise UserError(_sets_have_no_pairs(has_archive, as_sets))
-        return _as_sets(sides, None, settings)
+        return _as_sets(sides, None, same_noise, settings)
     return _as_pairs_or_else_sets(sides, gates, same_noise, ballots, needs_pairs, settings)
 
 
@@ -120,7 +122,7 @@ def _as_pairs_or_else_sets(
         raise
     except NoPairsError as refusal:
         if could_be_sets:
-            return _as_sets(sides, refusal, settings)
+            return _as_sets(sides, refusal, same_noise, settings)
         if image_count:
             too_few = f"as sets, each folder needs {MIN_IMAGES} images, and the smaller has {image_count}"
             raise UserError(f"{refusal}; {too_few}") from refusal
@@ -166,7 +168,9 @@ def _fewest_images(sides: list[Path], beside_videos: bool = False) -> int:
     return min(len(media_files(side, images=True, others=sides).files) for side in sides)
 
 
-def _as_sets(sides: list[Path], refusal: NoPairsError | None, settings: dict[str, Any]) -> SetComparison:
+def _as_sets(
+    sides: list[Path], refusal: NoPairsError | None, same_noise: bool, settings: dict[str, Any]
+) -> SetComparison:
     """Compare two folders or archives as sets of images, by their DINOv2 embeddings.
 
     `refusal` says why the sides have no pairs. It is None if the user asked for sets, or gave an archive.
@@ -181,6 +185,9 @@ def _as_sets(sides: list[Path], refusal: NoPairsError | None, settings: dict[str
     if encoder is None:
         advice = "add --fetch to compare the folders as sets, with DINOv2 (88 MB)"
         raise UserError(f"{refusal}, or {advice}" if refusal else advice)
+    other_suite = settings.get("suite") not in (None, DIVERSITY.name)
+    warn_of_settings(settings | {"suite": other_suite, "other_noise": not same_noise}, SETS)
+    warn_of_ignored_weights(settings.get("weights", {}), ["dinov2"])
     if refusal is None:
         why_sets = ""
     elif isinstance(refusal, OnlyCountersError):  # the files are merely numbered, and equal numbers differ in size

@@ -15,14 +15,17 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from pdmd.errors import UserError, warn
+from pdmd.errors import UserError
 from pdmd.media import frame_files
 from pdmd.media.kinds import IMAGES, VIDEOS
 
 from ..judging.gate_files import Gates
+from ..results.saved import is_result, read_saved
+from ..running.ignored_options import warn_of_ignored_weights
 from ..same_seed.check import Pair, Rule, check_pair
 from ..same_seed.result import SameSeedComparison
 from ..same_seed.steps import LPIPS_TRUNK, check_all, with_metrics
+from .ignored import NO_NETWORK, SAME_SEED, SAME_SEED_RESULTS, warn_of_settings, without_satisfied
 
 FOLDER = Path("bench", "same-seed")  # where the HTML page goes, unless --out names another folder
 
@@ -56,11 +59,12 @@ def compare_samples(
         raise UserError(
             f"gates {gates.source}: pairs from the same seed take only {keys}; give them a file of their own"
         )
-    if unused := sorted(set(weights or ()) - {LPIPS_TRUNK}):
-        warn(f"pairs from the same seed need no weights of {', '.join(unused)}")
+    warn_of_ignored_weights(weights or (), [LPIPS_TRUNK])
     if rule.has_metrics or gates or weights or fetch:  # any of these asks for PSNR, SSIM and LPIPS to be measured
         rule = replace(rule, limits=gates.pair_limits if gates else {})
         rule = with_metrics(rule, weights or {}, device, fetch)
+    if rule.lpips is None:
+        warn_of_settings({"device": device}, NO_NETWORK)
     base_name, student_name = names_of(sides)
     if any(map(is_sample, sides)):
         _check_two_samples(sides, settings)
@@ -70,6 +74,10 @@ def compare_samples(
     from .same_seed_folders import pairs_in  # slow to import, and two files do not need it
 
     paired = pairs_in(sides, out or FOLDER, **settings)
+    if settings and all(map(is_result, sides)):
+        results = [read_saved(side) for side in sides]
+        warn_of_settings(without_satisfied(settings, results), SAME_SEED_RESULTS)
+    warn_of_settings(settings, SAME_SEED)
     checks = check_all(paired.pairs, rule, quiet)
     return SameSeedComparison(base_name, student_name, rule, checks=checks, caveats=paired.caveats, notes=paired.notes)
 

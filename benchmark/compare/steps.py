@@ -28,6 +28,7 @@ from ..results.causes import causes_of
 from ..results.saved import SavedResult, is_result, locate, read_saved
 from ..results.stale import STALE, why_stale
 from ..results.stored_user_metrics import user_metrics_of
+from .ignored import warn_for_sides
 from .pair.sides import Sides, pair
 
 
@@ -50,6 +51,7 @@ def compare_sides(
     user_metrics = checked_metrics(settings["metrics"], student) if settings.get("metrics") else ()
     settings["metrics"] = user_metrics
     sides = pair([base, student], gates, same_noise, **settings)
+    warn_for_sides(sides, settings)
     base_result, student_result = results_of(sides)
     aligned = align(base_result, student_result, same_noise)
     comparison = judge(aligned, gates, ballots)

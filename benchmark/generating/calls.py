@@ -16,6 +16,7 @@ from pdmd.prompt_files.prompt_set import FirstFrame, Prompt
 from pdmd.teachers import Pictured, References
 from pdmd.teachers.interface import only_image
 
+from ..suites import DIVERSITY, Suite
 from .generation import Generation
 
 
@@ -54,7 +55,13 @@ def check_length(generation: Generation, frames: int) -> None:
     model, suite = generation.model, generation.suite
     suite_needs_clips = suite.frames is None
     if suite_needs_clips and frames == 1 and model.frames == 0:
-        raise OptionError(f"model {model.name} makes single images, but suite {suite.name} needs clips")
+        raise OptionError(needs_clips_message(model.name, suite))
+
+
+def needs_clips_message(model_name: str, suite: Suite) -> str:
+    """Return the refusal of an image model in a suite of clips."""
+    advice = "leave out --clips" if suite.name == DIVERSITY.name else f"use --suite {DIVERSITY.name}"
+    return f"model {model_name} makes single images, but suite {suite.name} needs clips; {advice}"
 
 
 def print_outlook(generation: Generation, count: int) -> None:

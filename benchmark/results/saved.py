@@ -85,6 +85,11 @@ class SavedResult:
         folder = schema.media_folder(self.result, self.path)
         return folder if folder and folder.is_dir() else self.path.parent
 
+    @property
+    def has_clips(self) -> bool:
+        """Whether any sample has several frames."""
+        return any(row["frames"] not in ("0", "1") for row in self.items)
+
     def file_of(self, row: Mapping[str, str]) -> Path:
         """Return the file of a row of items.csv. Raises UserError if the file has changed since it was measured, or
         lies outside the folder of the samples."""
@@ -353,7 +358,7 @@ def check_has_samples(saved: SavedResult) -> None:
     """Check that a result has values of single samples, which a statistical test needs. Raises UserError for the
     sets.json of an earlier version, which has none."""
     if saved.path.name == SETS_FILE:
-        command = _bench_command(saved.result)
+        command = bench_command(saved.result)
         suggestion = f": {command}" if command else ""
         raise UserError(
             f"{saved.path} is from an earlier version, and has only the metrics of whole sets; to compare it, repeat "
@@ -361,7 +366,7 @@ def check_has_samples(saved: SavedResult) -> None:
         )
 
 
-def _bench_command(loaded: Result) -> str:
+def bench_command(loaded: Result) -> str:
     """Return the `pdmd bench` command that made a result, or "" if something else made it. The command comes from a
     file, so it is quoted anew."""
     try:

@@ -42,6 +42,7 @@ from pdmd.teachers.interface import aspect_ratio, shape_warning
 from pdmd.teachers.sources.published import HUB_IDS, TI2V_ADVICE
 
 from ..generate import generate
+from ..generating.calls import needs_clips_message
 from ..generating.generation import Generation
 from ..generating.shard import ALONE, Shard
 from ..samples.folder_files import media_files
@@ -284,7 +285,7 @@ def check_model(suite: Suite, model: Model, folder: Path | None, prompts: Path |
     """
     needs_clips = suite.frames is None
     if needs_clips and model.frames == 1:
-        raise UserError(f"model {model.name} makes single images, but suite {suite.name} needs clips")
+        raise UserError(needs_clips_message(model.name, suite))
     inputs_are_known = not model.identity.get(UNKNOWN_PARAMETERS)
     if inputs_are_known and suite.first_frames and not model.first_frames:
         raise UserError(

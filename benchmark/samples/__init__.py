@@ -5,7 +5,8 @@ The benchmark only measures files, so everything about what people's files look 
 sample_folder.py  a folder of samples and the record of how they were made; scoring reads nothing else
 manifest.py       manifest.jsonl, the folder's list of samples
 folder_files.py   which files in another tool's folder are images or videos
-not_samples.py    which of these images are grids or copies
+not_samples.py    which of these images are grids, copies or previews
+unread_videos.py  measures or names the videos that lie among images
 matching/         which of the remaining files belongs to which prompt and seed
 black.py          recognises the black images that safety checkers save
 frame_format.py   which sizes and frame rates can be compared, and how to convert the others

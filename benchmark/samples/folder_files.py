@@ -5,13 +5,14 @@ copies and grids of several samples, and matching/ assigns the remaining files t
 commands guess what a folder holds.
 
 A subfolder of numbered images, such as frame_0001.png and frame_0002.png, is called a folder of frames. Where videos
-are wanted, it counts as one clip.
+are wanted, it counts as one clip. An image with a video's name, such as wan_00001.png beside wan_00001.mp4, is that
+video's preview.
 """
 
 from __future__ import annotations
 
 import os
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
@@ -34,6 +35,7 @@ from pdmd.teachers.sources.run_layout import names_checkpoint
 from .frame_format import FrameFormat, frame_format
 
 WITH_SOUND = "-audio"  # ComfyUI's VideoHelperSuite adds it to a clip's name for a second copy that has sound
+MIN_FRAMES_BESIDE_VIDEO = 5  # fewer images beside a video are rather its inputs, or its first and last frame
 MODEL_FILES = ("model_index.json", "student.json", "metrics.jsonl")  # files that show a pipeline, a student or a run
 
 
@@ -77,11 +79,12 @@ def media_files(folder: Path, images: bool, others: Collection[Path] = ()) -> Fo
 def _classify(folder: Path, images: bool, others: Collection[Path]) -> tuple[dict[Path, Kind], dict[Path, str]]:
     """Return the kind of each readable path, such as "image" or "video", and the reason for each unusable path.
 
-    A folder of frames has the kind "video". But if there are video files too, such folders are listed as unusable.
+    A folder of frames has the kind "video". But if there are video files elsewhere, such folders are listed as
+    unusable, and a video inside them takes their place.
     """
     kinds: dict[Path, Kind] = {}
     unusable: dict[Path, str] = {}
-    skipped = {_identity(other) for other in others if other.is_dir()} - {_identity(folder)}
+    skipped = _identities_of_others(folder, others)
     for path in sorted(_walk(folder, unusable, clips=not images, seen=skipped)):
         if reason := _why_unusable(path):
             unusable[path] = reason
@@ -97,6 +100,8 @@ def _classify(folder: Path, images: bool, others: Collection[Path]) -> tuple[dic
         for path in frame_folders:
             unusable[path] = "holds frames, beside videos"
             del kinds[path]
+            for video in video_files(path):
+                kinds[video] = "video"
     return kinds, unusable
 
 
@@ -112,7 +117,52 @@ def _images_or_videos(kinds: dict[Path, Kind], images: bool) -> list[Path]:
     videos = [path for path, kind in kinds.items() if kind == "video"]
     # VIDEOS has the extensions of video files, so this leaves extensions such as .webp and .png.
     animated_formats = {path.suffix.lower() for path in videos} - VIDEOS
-    return sorted(videos + [path for path in stills if path.suffix.lower() in animated_formats])
+    previews = previews_among(stills, videos)
+    return sorted(
+        videos + [path for path in stills if path.suffix.lower() in animated_formats and path not in previews]
+    )
+
+
+def previews_among(images: Iterable[Path], videos: Iterable[Path]) -> dict[Path, Path]:
+    """Return the images that are previews, each with its video. The preview of cat.mp4 or cat-audio.mp4 lies beside it,
+    and has a name such as cat.png or cat.mp4.jpg."""
+    by_name = {}
+    for video in videos:
+        for name in video.name, video.stem, _clip_name(video):
+            by_name[video.parent, name] = video
+    return {image: by_name[image.parent, image.stem] for image in images if (image.parent, image.stem) in by_name}
+
+
+def _clip_name(video: Path) -> str:
+    """Return the name that all copies of a clip share, with and without sound and in any format."""
+    return video.stem.removesuffix(WITH_SOUND)
+
+
+def video_files(folder: Path, others: Collection[Path] = ()) -> list[Path]:
+    """Return all videos and animations in a folder and its subfolders, apart from those in the `others`."""
+    files = _walk(folder, {}, clips=False, seen=_identities_of_others(folder, others))
+    return [path for path in files if kind_of(path) == "video"]
+
+
+def image_files(folder: Path) -> list[Path]:
+    """Return all still images in a folder and its subfolders."""
+    return [path for path in _walk(folder, {}, clips=False) if kind_of(path) == "image"]
+
+
+def is_folder_of_frames(folder: Path) -> bool:
+    """Return whether a folder's numbered images are the frames of one clip.
+
+    The folder may also hold that clip as a video. Beside several videos, the images are their previews or inputs, or
+    are animations themselves, as ComfyUI's numbered WebP files are.
+    """
+    frames = frame_files(folder)
+    if not frames:
+        return False
+    videos = video_files(folder)
+    if not videos:
+        return True
+    has_one_clip = len({(video.parent, _clip_name(video)) for video in videos}) == 1
+    return has_one_clip and len(frames) >= MIN_FRAMES_BESIDE_VIDEO and not previews_among(frames, videos)
 
 
 def _why_no_files(folder: Path, images: bool, kinds: Collection[Kind], left_out: dict[str, str]) -> str:
@@ -161,13 +211,17 @@ def _is_one_clip(folder: Path) -> bool:
         return False
     if not frames or not is_named_as_frame(frames[0]):
         return False
-    return not any(path.is_dir() or path.suffix.lower() in VIDEOS for path in _walk(folder, {}, clips=True))
+    return not any(path.is_dir() or kind_of(path) == "video" for path in _walk(folder, {}, clips=True))
 
 
 def _identity(folder: Path) -> tuple[int, int]:
     """Return a folder's device and inode, which are the same whichever link leads to the folder."""
     status = folder.stat()
     return status.st_dev, status.st_ino
+
+
+def _identities_of_others(folder: Path, others: Collection[Path]) -> set[tuple[int, int]]:
+    return {_identity(other) for other in others if other.is_dir() and not other.samefile(folder)}
 
 
 def has_numbered_folders(folder: Path) -> bool:
@@ -202,7 +256,7 @@ def _walk(
         if is_clutter(entry.name) or is_set_aside(path):
             continue
         try:
-            descend = entry.is_dir() and not (clips and frame_files(path))
+            descend = entry.is_dir() and not (clips and is_folder_of_frames(path))
         except OSError as error:
             unusable[path] = f"cannot be read: {error.strerror}"
             continue
@@ -230,7 +284,7 @@ def _why_a_duplicate(path: Path, all_paths: Collection[Path]) -> str | None:
 
     Many tools write a clip twice, the second time as a GIF or with sound.
     """
-    silent = path.with_name(path.stem.removesuffix(WITH_SOUND) + path.suffix)
+    silent = path.with_name(_clip_name(path) + path.suffix)
     if silent != path and silent in all_paths:
         return f"is {silent.name} with sound"
     if path.suffix.lower() == ".gif":

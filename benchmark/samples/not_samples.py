@@ -1,4 +1,4 @@
-"""Finds images that tools save beside their samples: grids of several samples, and copies in another size or format.
+"""Finds images that tools save beside their samples: grids of samples, copies in another size or format, and previews.
 
 Such images would distort the metrics, so `sample_files` leaves them out when it lists another tool's folder.
 
@@ -28,7 +28,7 @@ from pdmd.errors import UserError
 from pdmd.media import Size, path_inside, read_video
 from pdmd.media.image_file import image_size
 
-from .folder_files import FolderFiles, media_files
+from .folder_files import FolderFiles, media_files, previews_among, video_files
 from .manifest import NotASample
 
 GRID_WORD = re.compile(r"(?<![a-z])((xyz?_)?grids?|montage|collage|mosaic|contact.?sheet)(?![a-z])", re.IGNORECASE)
@@ -62,10 +62,11 @@ File = PurePosixPath
 
 
 def sample_files(folder: Path, images: bool, others: Collection[Path] = ()) -> FolderFiles:
-    """List a folder's images or videos as `media_files` does, but leave out the images that are grids or copies."""
+    """List a folder's images or videos as `media_files` does, but leave out grids, copies and videos' previews."""
     listing = media_files(folder, images, others)
     if not images:
         return listing
+    listing = _without_previews(folder, listing, others)
     sizes = {}
     for file in listing.files:
         with suppress(UserError):  # an unreadable file stays a sample, so that it is reported
@@ -75,6 +76,20 @@ def sample_files(folder: Path, images: bool, others: Collection[Path] = ()) -> F
     extras |= _grids_and_unnamed_copies(pictures, [file for file in sizes if file not in extras])
     reasons: dict[str, str] = {str(file): NotASample(f"is not a sample but {what}") for file, what in extras.items()}
     return FolderFiles([file for file in listing.files if file not in extras], listing.left_out | reasons)
+
+
+def _without_previews(folder: Path, listing: FolderFiles, others: Collection[Path]) -> FolderFiles:
+    """Leave out the images that are previews of videos. If there are no other images, the previews stay, since the user
+    has asked for images."""
+    previews = previews_among([folder / file for file in listing.files], video_files(folder, others))
+    samples = [file for file in listing.files if folder / file not in previews]
+    if not samples:
+        return listing
+    left_out = dict(listing.left_out)
+    for file in listing.files:
+        if video := previews.get(folder / file):
+            left_out[str(file)] = NotASample(f"is not a sample but the preview of {video.name}")
+    return FolderFiles(samples, left_out)
 
 
 class _Pictures:

@@ -14,8 +14,11 @@ from typing import Any, TypeVar
 
 import numpy as np
 
-from pdmd.media import Frames, read_through, read_video
+from pdmd.errors import warn
+from pdmd.media import Frames, frame_files, read_through, read_video
 from pdmd.media.pixels import as_pixels, samples_of
+
+from ..samples.folder_files import is_folder_of_frames
 
 T = TypeVar("T")
 
@@ -28,6 +31,8 @@ def measure_clip(clip: Any, measure: Callable[[Frames, Fraction | None], T], mov
     clip or image.
     """
     if is_file(clip):
+        if frame_files(Path(clip)) and not is_folder_of_frames(Path(clip)):
+            warn(f"{clip} has videos, but its numbered images are measured as one clip; name the file of a video")
         return read_through(Path(clip), lambda video: measure(video, video.fps), moving)
     return measure(_pixels(clip, "the clip"), None)
 

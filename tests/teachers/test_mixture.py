@@ -62,7 +62,8 @@ def test_what_does_not_fit_a_mixture_is_refused(refused):
 def test_an_option_without_a_use_for_a_mixture_is_named(cli, capsys):
     assert cli("bench", "--model", "mixture", "--limit", 5, "--dtype", "bfloat16") == 0
     out, err = capsys.readouterr()
-    assert err == "note: models of the teacher mixture have no use for --limit, --dtype\n"
+    assert err.startswith("warning: --limit, --dtype have no effect")
+    assert err.count("\n") == 1
     assert "% of the samples are in the wrong group" in out  # scripts match on these words
     assert "all lie 1.0 times as far from their group's centre as the teacher's" in out
 

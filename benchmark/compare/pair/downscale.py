@@ -70,7 +70,7 @@ def media_of(saved: SavedResult, path: Path) -> SampleFolder:
         samples=saved.samples,
         prompts=saved.result.expected,
         seeds=len(generation.get("suite", {}).get("seeds", [])),
-        clips=any(row["frames"] not in ("0", "1") for row in saved.items),  # whether any sample has several frames
+        clips=saved.has_clips,
         record={**generation, "model": {"matched": "by its own record", **model, "path": str(saved.home.resolve())}},
         left_out=left_out,
     )

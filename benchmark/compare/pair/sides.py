@@ -22,7 +22,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from pdmd.errors import UserError, warn
+from pdmd.errors import UserError
 from pdmd.io.terminal import log
 
 from ...features.dis import dis_version
@@ -39,6 +39,7 @@ from ...results.stored_user_metrics import user_metrics_of
 from ...samples.folder_files import has_numbered_folders, has_videos
 from ...samples.matching.file_names import listed
 from ...samples.sample_folder import SampleFolder, read_record
+from ...samples.unread_videos import suite_for_folders
 from ...suites import DIVERSITY, MIXTURE, UNCONDITIONAL, Suite, get_suite
 from .folders import pair_and_check
 
@@ -123,8 +124,6 @@ def pair(
     if name_patterns and not inputs.folders:
         raise UserError("--names is for folders that are not measured yet; give it to pdmd bench --media instead")
     if not (inputs.unmeasured or downscale):
-        if flow and any(flow_of(side) != flow for side in inputs.saved.values()):
-            warn(f"--flow {flow} has no effect, since these results have no clips to measure again")
         return Sides(paths)
 
     # Decide how to measure. From here on, the samples of an outdated result stand for that result.
@@ -314,15 +313,13 @@ def _choose_suite(paths: Sequence[Path], inputs: _Inputs, requested: str | None,
             raise UserError("--downscale needs pairs, which a result without prompts lacks; leave it out")
         folder, *_ = inputs.unmeasured.values()
         raise UserError(f"{folder} is not a result; a result without prompts needs another from pdmd bench --model")
-    had_clips = any(map(_has_clips, inputs.replaced.values()))
+    had_clips = any(side.has_clips for side in inputs.replaced.values())
     suite = get_suite(name, clips or (had_clips and name == DIVERSITY.name))
+    if all(side.has_clips for side in inputs.saved.values()):  # a result of images can only be compared with images
+        suite = suite_for_folders(suite, inputs.folders)
     if not requested and suite.frames == 1 and any(map(has_numbered_folders, inputs.folders)):
         log("numbered images count as single ones; if each folder has the frames of a clip, add --suite motion")
     return suite
-
-
-def _has_clips(saved: SavedResult) -> bool:
-    return any(row["frames"] not in ("0", "1") for row in saved.items)
 
 
 def _results_folder(out: Path | None, suite: Suite, inputs: _Inputs) -> Path:

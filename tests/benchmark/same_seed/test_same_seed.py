@@ -246,7 +246,9 @@ def test_no_sample_is_dropped_in_silence() -> None:
 def test_a_sample_without_a_reference_is_named_and_keeps_the_released_exit_code(cli, capsys) -> None:
     sides = folder("base", count=2, images=True), folder("new", unchanged, count=3, images=True)
     assert cli("compare", *sides, "--same-seed", "--fail-if-undecided") == 0
-    assert f"exit code is 0 although there is no reference for {FILMS[2].stem}" in capsys.readouterr().err
+    out, err = capsys.readouterr()
+    assert FILMS[2].stem in out
+    assert "--fail-if-undecided has no effect" in err
 
 
 @pytest.mark.parametrize(("allow", "code", "tag"), [([], 1, "failure"), (["--allow=missing"], 0, "skipped")])

@@ -1,0 +1,198 @@
+"""Which options of `pdmd compare` and `pdmd.compare` each kind of input ignores (../running/ignored_options.py)."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from pdmd.errors import warn
+
+from ..features.weights import SOURCES
+from ..judging.align.estimators import flow_of
+from ..metrics.table import spec
+from ..results.causes import causes_of
+from ..results.saved import SavedResult, bench_command, is_result, read_saved
+from ..running.ignored_options import (
+    MANIFESTS,
+    NO_FLOW,
+    Case,
+    Table,
+    ignored_in,
+    measures_flow,
+    option_name,
+    warn_of_ignored,
+    warn_of_ignored_weights,
+)
+from ..samples.unread_videos import has_manifest
+from ..suites import DIVERSITY, SUITES
+from .pair.sides import Sides
+
+RESULTS = Case("stored results are read as they are")
+NOTHING_MEASURED = Case("stored results need no measuring")
+NO_NEW_RESULT = Case("stored results give no new result or page", "to get a page, add --html FILE")
+NO_CLIPS = Case("these results have no clips to measure again")
+FOLDERS = Case("a comparison samples no model")
+SAME_SEED = Case("samples from the same seed get no suite's metrics")
+SAME_SEED_RESULTS = Case("stored results have paired their samples already")
+NO_NETWORK = Case("this check runs no network", "to measure LPIPS, add --same-seed and --fetch")
+NEVER_UNDECIDED = Case("samples from the same seed either pass or fail")
+SETS = Case("the images are compared as sets, without prompts or seeds", "to get pairs, see --names")
+OWN_PAGE = Case("this comparison stores only a page, which --html names")
+NO_FILES = Case("pdmd.compare stores nothing for this kind of comparison")
+NO_BLIND_PAGE = Case("there is no page to vote on", "add --blind FILE")
+ACCEPT = Case("--accept stores the result as it is", "leave that to pdmd bench, or to a comparison without --accept")
+NO_OLD_BASELINE = Case("there was no baseline that the result could be compared with")
+
+_UNPAIRED = (RESULTS, SAME_SEED_RESULTS, SETS, ACCEPT)
+_NO_MODEL = (FOLDERS, NOTHING_MEASURED, SAME_SEED, SETS)
+
+IGNORED: Table = {
+    # How folders are read and measured
+    "suite": _UNPAIRED,
+    "clips": _UNPAIRED,
+    "prompts": _UNPAIRED,
+    "name_patterns": (SAME_SEED_RESULTS, MANIFESTS),
+    "weights": (RESULTS, ACCEPT),
+    "fetch": (RESULTS, ACCEPT),
+    "flow": (NO_FLOW, NO_CLIPS, SAME_SEED, SETS),
+    "device": (NOTHING_MEASURED, NO_NETWORK, ACCEPT),
+    "out": (NO_NEW_RESULT, OWN_PAGE, NO_FILES, ACCEPT),
+    "downscale": (ACCEPT,),
+    # How the sides are judged
+    "gates": (NO_OLD_BASELINE,),
+    "other_noise": (SETS, NO_OLD_BASELINE),
+    "ballots": (ACCEPT,),
+    "fail_if_undecided": (NEVER_UNDECIDED, ACCEPT),
+    # Where the answer goes
+    "question": (NO_BLIND_PAGE,),
+    **dict.fromkeys(("markdown", "junit", "json"), (NO_OLD_BASELINE,)),
+    # Only in Python
+    **dict.fromkeys(("domain", "limit"), _UNPAIRED),
+    "first_frames": (RESULTS, SAME_SEED, SETS),
+    "dynamic_degree": (RESULTS, NO_FLOW, SAME_SEED, SETS),
+    **dict.fromkeys(("base", "command", "shard"), (NOTHING_MEASURED, SAME_SEED, SETS)),
+    **dict.fromkeys(("batch_size", "codec", "media_first"), _NO_MODEL),
+    # These take effect, or are refused
+    **dict.fromkeys(("same_seed", "tolerance", "allow", "as_sets", "needs_pairs", "most_must_pair"), ()),
+    **dict.fromkeys(("metrics", "same_noise", "html", "blind", "accept", "reason", "quiet", "without_fidelity"), ()),
+}
+#: The defaults that are not empty.
+DEFAULTS = {"device": "cpu", "dynamic_degree": "pdmd"}
+
+
+def warn_of_settings(settings: Mapping[str, Any], *cases: Case) -> None:
+    """Name the `settings` that are set, although one of the `cases` ignores them."""
+    warn_of_ignored(IGNORED, _given(settings), cases)
+
+
+def _given(settings: Mapping[str, Any]) -> list[str]:
+    return [name for name, value in settings.items() if value and value != DEFAULTS.get(name)]
+
+
+def without_satisfied(settings: Mapping[str, Any], results: Sequence[SavedResult]) -> dict[str, Any]:
+    """Return the settings without those that only state what holds for all `results`, such as their suite."""
+    is_satisfied = {
+        "suite": all(saved.result.suite == settings.get("suite") for saved in results),
+        "clips": all(saved.has_clips for saved in results),
+        "flow": all(flow_of(saved) == settings.get("flow") for saved in results),
+    }
+    return {name: value for name, value in settings.items() if not is_satisfied.get(name)}
+
+
+def warn_for_sides(sides: Sides, settings: Mapping[str, Any]) -> None:
+    """Name the settings that a comparison by prompts ignores."""
+    stored = [path for path in sides.paths if path.resolve() not in sides.to_measure and is_result(path)]
+    if sides.request is None:
+        warn_for_results(stored, settings)
+        return
+    warn_of_settings(settings, FOLDERS)
+    if not measures_flow(sides.request.suite):
+        warn_of_settings(settings, NO_FLOW)
+    if all(map(has_manifest, sides.request.media)):
+        warn_of_settings(settings, MANIFESTS)
+    if sides.request.weights:
+        from ..running.networks import networks_of_metrics  # slow to import
+
+        used = networks_of_metrics(sides.request, list(sides.to_measure.values()))
+        warn_of_ignored_weights(sides.request.weights, used)
+    if settings.get("fetch") or settings.get("weights"):
+        for path in stored:
+            _warn_of_missing_networks(read_saved(path), settings)
+
+
+def warn_for_results(paths: Sequence[Path], settings: Mapping[str, Any]) -> None:
+    """Name the settings that stored results ignore, with the commands that measure their samples that way."""
+    if not any(IGNORED[name] for name in _given(settings)):
+        return
+    results = [read_saved(path) for path in paths]
+    settings = without_satisfied(settings, results)
+    of_measuring = ignored_in(IGNORED, _given(settings), RESULTS)
+    if of_measuring:
+        advice = _how_to_measure_again(results, {name: settings[name] for name in of_measuring})
+        warn_of_ignored(IGNORED, of_measuring, [RESULTS], advice)
+    warn_of_settings(settings, NOTHING_MEASURED, NO_NEW_RESULT, NO_CLIPS)
+
+
+def warn_for_accept(new: Path, settings: Mapping[str, Any]) -> None:
+    """Name the settings that --accept ignores. If `new` is no result, the command is about to be refused."""
+    if _given(settings) and is_result(new):
+        warn_of_settings(without_satisfied(settings, [read_saved(new)]), ACCEPT)
+
+
+def _warn_of_missing_networks(saved: SavedResult, settings: Mapping[str, Any]) -> None:
+    """Warn if only the folder gets a network of the paper's metrics, so that the comparison cannot use that network.
+    RAFT is not meant, since the stored result chooses the estimator of flow."""
+    for metric in causes_of(saved.result).no_weights:
+        network = spec(metric).network or ""
+        if spec(metric).of_flow or network not in SOURCES or not SOURCES[network].required:
+            continue
+        if settings.get("fetch") or network in settings["weights"]:
+            options = {name: settings[name] for name in ("weights", "fetch") if settings.get(name)}
+            problem = f"no effect on the stored result {saved.path.parent}, which lacks {metric}"
+            warn(f"{' and '.join(map(option_name, options))}: {problem}; {_how_to_measure_again([saved], options)}")
+            return
+
+
+def _how_to_measure_again(results: Sequence[SavedResult], options: Mapping[str, Any]) -> str:
+    """Return advice with the commands that measure the results' samples with further `options`."""
+    arguments = shlex.join(_as_arguments(options))
+    only_adds_networks = options.keys() <= {"weights", "fetch"}
+    commands = []
+    for saved in results:
+        same_command = bench_command(saved.result) if only_adds_networks else ""  # it reuses the samples
+        if not (same_command or all(map(_can_measure_again, results))):
+            return f"repeat the benchmark that made {saved.path.parent}, with {arguments}"
+        commands.append(f"{same_command or _command_for_samples(results, options)} {arguments}")
+    return f"first run {' && '.join(dict.fromkeys(commands))} and then compare its results"
+
+
+def _can_measure_again(saved: SavedResult) -> bool:
+    return saved.result.suite in SUITES and any((saved.home / row["file"]).exists() for row in saved.items)
+
+
+def _command_for_samples(results: Sequence[SavedResult], options: Mapping[str, Any]) -> str:
+    """Return a command that measures the results' samples into a new folder, without sampling a model."""
+    suite = options.get("suite", results[0].result.suite)
+    words = ["pdmd", "bench"]
+    if "suite" not in options:
+        words += ["--suite", suite]
+    if suite == DIVERSITY.name and results[0].has_clips and "clips" not in options:
+        words.append("--clips")
+    for home in dict.fromkeys(saved.home for saved in results):
+        words += ["--media", str(home)]
+    return shlex.join([*words, "--out", f"bench/{suite}-again"])
+
+
+def _as_arguments(options: Mapping[str, Any]) -> list[str]:
+    words = []
+    for name, value in options.items():
+        if name == "weights":
+            for network, file in value.items():
+                words += ["--weights", f"{network}={file}"]
+        elif value is True:
+            words.append(option_name(name))
+        else:
+            words += [option_name(name), str(value)]
+    return words

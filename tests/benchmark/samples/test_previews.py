@@ -1,0 +1,95 @@
+"""Videos among images: ComfyUI's Video Combine saves a PNG of the first frame beside each clip, and its copy with sound
+as NAME-audio. Its own nodes write NAME_00001_.mp4, .webm or .webp. A verdict must rest on the clips."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+import numpy as np
+import pytest
+from PIL import Image
+
+import pdmd
+from pdmd.benchmark.samples.folder_files import has_videos, media_files
+from pdmd.benchmark.samples.matching.prompts import match
+from pdmd.benchmark.samples.not_samples import sample_files
+from pdmd.benchmark.samples.unread_videos import suite_for_folders, warn_of_unread_videos
+from pdmd.benchmark.suites import DIVERSITY, MOTION
+from pdmd.media import write_png, write_video
+
+PIXELS = np.random.default_rng(0).integers(0, 256, (4, 32, 32, 3), np.uint8)
+FRAMES = [f"fox/{number}.png" for number in range(5)]
+
+
+def save(folder: Path, *names: str) -> Path:
+    for name in names:
+        path = folder / name
+        path.parent.mkdir(parents=True, exist_ok=True)
+        images = [Image.fromarray(frame) for frame in PIXELS]
+        if path.suffix == ".webp":
+            images[0].save(path, save_all=True, append_images=images[1:], duration=100)
+        elif path.suffix == ".png":
+            write_png(path, PIXELS[0])
+        else:
+            write_video(path, PIXELS, 8)
+    return folder
+
+
+@pytest.mark.parametrize(
+    ("clips", "others"),
+    [
+        (["fox/wan_00001.mp4", "fox/wan_00002.mp4"], ["fox/wan_00001.png", "fox/wan_00002.png"]),
+        (["fox/wan_00001.mp4"], ["fox/wan_00001-audio.mp4", "fox/wan_00001.png", "fox/wan_00002.png"]),
+        (["fox/ComfyUI_00001_.webp", "fox/ComfyUI_00002_.webp"], []),
+        (["frame_00001_.webp", "frame_00002_.webp"], []),
+        (["fox/video/ComfyUI_00001_.mp4"], ["fox/ComfyUI_00001_.png", "fox/ComfyUI_00002_.png"]),
+        (["boat.mp4", "fox/out.mp4"], FRAMES),
+    ],
+)
+def test_numbered_images_hide_no_clips(tmp_path, clips, others) -> None:
+    save(tmp_path, *clips, *others)
+    assert [str(file) for file in media_files(tmp_path, images=False).files] == clips
+    assert has_videos(tmp_path)
+
+
+def test_previews_are_no_samples(tmp_path) -> None:
+    save(tmp_path, "a.png", "a-audio.mp4", "b.mp4.png", "b.mp4", "c.png", "d.png")
+    listing = sample_files(tmp_path, images=True)
+    assert [str(file) for file in listing.files] == ["c.png", "d.png"]
+    assert listing.left_out.keys() == {"a.png", "b.mp4.png"}
+    assert suite_for_folders(DIVERSITY, [tmp_path]) == DIVERSITY
+    (tmp_path / "d.png").unlink()
+    assert suite_for_folders(DIVERSITY, [tmp_path]).frames is None
+
+
+@pytest.mark.parametrize(
+    ("suite", "files", "manifest", "cause"),
+    [
+        (DIVERSITY, ["a.png", "b.png"], False, "--clips"),
+        (MOTION, FRAMES, False, "frames"),
+        (MOTION, ["a.mp4"], True, "manifest.jsonl"),
+    ],
+)
+def test_a_video_that_is_not_measured_is_named(tmp_path, capsys, suite, files, manifest, cause) -> None:
+    save(tmp_path, *files)
+    if manifest:
+        (tmp_path / "manifest.jsonl").write_text(json.dumps({"id": "a", "seed": 0, "file": "a.mp4"}) + "\n")
+    warn_of_unread_videos(match(tmp_path, suite), suite, [], None)
+    assert not capsys.readouterr().err
+    save(tmp_path, "fox/out.mp4")
+    warn_of_unread_videos(match(tmp_path, suite), suite, [], None)
+    (line,) = capsys.readouterr().err.splitlines()
+    assert "fox/out.mp4" in line
+    assert cause in line
+
+
+@pytest.mark.integration
+def test_diversity_is_measured_on_the_clips(tmp_path, cli) -> None:
+    names = [f"{prompt}_seed{seed}{ending}" for prompt in "ab" for seed in (0, 1) for ending in (".png", ".mp4")]
+    base, student = save(tmp_path / "base", *names), save(tmp_path / "student", *names)
+    assert cli("bench", "--suite", "diversity", "--media", base, "--out", tmp_path / "bench") == 0
+    pdmd.compare(tmp_path / "bench" / "base", student, out=tmp_path / "bench")
+    samples = pdmd.results(tmp_path / "bench")
+    assert len(samples) == 8
+    assert {Path(file).suffix for file in samples["file"]} == {".mp4"}
