@@ -220,13 +220,18 @@ def _new_identities_by_old(generation: Generation, wanted: Mapping[str, tuple[Pr
     """Map each identity that an earlier version of pdmd may have given a wanted sample to today's identity."""
     model: Any = generation.model
     new_identities = {}
+    has_peft_configs = "peft_configs" in (model.identity.get("fine_tune") or {})
     # An old identity may differ from today's in two ways: some entries had other values, or the configuration was left
     # out. Both are tried. The loop starts with {}, for an old identity that only lacked the configuration.
     for earlier_values in ({}, *model.earlier_identities()):
         model_identity = model.identity | earlier_values
         without_configuration = {key: value for key, value in model_identity.items() if key != CONFIGURATION}
+        # Without the record of PEFT's configuration, this is also today's identity of a LoRA whose configuration is
+        # missing. Those samples have another scale.
+        may_have_other_scale = has_peft_configs and "fine_tune" in earlier_values
         for new_identity, (prompt, seed) in wanted.items():
-            new_identities[generation.identity(prompt, seed, model_identity)] = new_identity
+            if not may_have_other_scale:
+                new_identities[generation.identity(prompt, seed, model_identity)] = new_identity
             new_identities[generation.identity(prompt, seed, without_configuration)] = new_identity
     return new_identities
 

@@ -15,6 +15,7 @@ import contextlib
 import os
 import sys
 from collections.abc import Iterator, Mapping
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -32,6 +33,7 @@ from pdmd.teachers.sources.built_in import BUILT_IN_MODULES
 from pdmd.teachers.sources.model_files import has_student
 from pdmd.teachers.sources.model_source import ModelSource, find_planned
 from pdmd.teachers.sources.name_checks import NEEDS_NO_GPU, check_planned
+from pdmd.teachers.sources.recorded_loras import RecordedLoras
 from pdmd.teachers.sources.run_layout import CHECKPOINTS, RUNS, STUDENT
 
 if TYPE_CHECKING:
@@ -317,6 +319,7 @@ def _dry_run_of_a_resumed_run(folder: Path, changes: Mapping[str, Any], gpus: in
     stored_config, content = read_config(folder, teacher=changes.get("teacher", ""))
     config = with_changes(folder, stored_config, changes)
     source = find_planned(config.teacher, teacher_pin(content))  # at the hub commit that the run's config.json records
+    source = replace(source, recorded_loras=RecordedLoras.of_run(content.get("made_of")))
     is_finished = has_student(folder / STUDENT)
     done = stored_config.generator_steps if is_finished else last_step(folder / CHECKPOINTS)
     total = config.generator_steps

@@ -19,6 +19,7 @@ The terminal
     warning_signals.py  treats a cluster scheduler's warning signals like SIGTERM
     progress.py         progress bars
     terminal.py         log lines and other text for people
+    once.py             prints a line only once in a command
 The caller's Python program
     arguments.py        converts the arguments of pdmd's public functions
     modes.py            protects the caller's torch modes and global random generators

@@ -27,6 +27,7 @@ Networks:
 Prompts and batches:
     training_prompts.py    reads the training prompts, and encodes them once
     prompt_images.py       reads the images that come with the prompts, and sets the shape of the samples
+    trigger_words.py       says if the prompts lack the trigger word of a teacher's LoRA
     sizes.py               reads the sizes of the samples, and picks the size that a step trains on
     batches.py             makes the samples that a training step starts from
     pool.py                caches the samples of earlier phases, from which a later phase starts
