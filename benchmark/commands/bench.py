@@ -52,7 +52,7 @@ from ..suites import (
     load_prompts,
     suites_for,
 )
-from .bench_checks import check_models_exist, checked_suites
+from .bench_checks import advise_on_bench_device, check_models_exist, checked_suites
 from .bench_dry_run import lacks_gpu, print_cost
 from .bench_ignored import warn_for_requests
 from .bench_options import Options
@@ -189,6 +189,8 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Meas
 
     # 3. Make a request for each suite, and load the models.
     requests = _requests(options, suites, command, call)  # refuses bad input before a model is loaded
+    if sources and requests[0].shard.rank == 0:
+        advise_on_bench_device(options, sources, _compute(options).dtype, is_from_python)
     if names_to_load and not (options.quiet or options.dry_run):
         show(f"loading {', '.join(names_to_load)}")  # it can take minutes
     models = _models_to_measure(options, sources, call, is_from_python) if sources else []

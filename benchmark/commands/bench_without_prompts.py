@@ -21,6 +21,7 @@ from pdmd.errors import UserError, check_number, visible
 from pdmd.io.files import check_place, named_files
 from pdmd.io.modes import ordinary_modes
 from pdmd.teachers import compute_in, faster_dtype
+from pdmd.teachers.device_advice import advise_on_device
 from pdmd.teachers.sources.model_source import ModelSource
 
 from ..running.ignored_options import Case, warn_of_ignored
@@ -63,8 +64,11 @@ def bench_unconditional(options: Options, sources: Sequence[ModelSource]) -> Mea
         return Measured({}, [])
     from ..unpaired import report, unconditional
 
+    # On CUDA the default is bfloat16 even where it is emulated, as in the benchmark of any other model.
+    default_dtype = "bfloat16" if options.device.startswith("cuda") else faster_dtype(options.device)
+    compute = compute_in(options.device, options.dtype or default_dtype)
+    advise_on_device(compute.device, compute.dtype, quiet=options.quiet)
     encoder = features.load("dinov2", weights, options.device, fetch=True)  # nothing can be measured without it
-    compute = compute_in(options.device, options.dtype or faster_dtype(options.device))
     images = options.limit or unconditional.IMAGES
     batch_size = options.batch_size or BATCH_SIZE
     comparison = unconditional.bench(

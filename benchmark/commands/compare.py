@@ -147,9 +147,7 @@ def compare(
             "page.  [bench/SUITE]",
         ),
     ] = None,
-    device: Annotated[
-        str, typer.Option(help="Where the metrics' networks run: cpu, cuda, or a particular GPU such as cuda:1.")
-    ] = "cpu",
+    device: Annotated[str, typer.Option(help=f"Where the metrics' networks run: {shared.DEVICES}.")] = "cpu",
     weights: shared.Weights = None,
     fetch: shared.Fetch = False,
     flow: shared.Flow = None,

@@ -22,6 +22,8 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from pdmd.commands.job import run_job
+from pdmd.commands.shared_options import DEVICES
+from pdmd.commands.training.preflight import advise_on_training_device
 from pdmd.commands.training.request import Job, warn_on_rank_0
 from pdmd.errors import INTERRUPTED, Interrupted, UserError, visible
 from pdmd.io.files import as_json, check_no_checkpoint
@@ -85,9 +87,7 @@ def train(
             "trains a LoRA.  [set by the recipe; lora for large teachers]",
         ),
     ] = None,
-    device: Annotated[
-        str | None, typer.Option(help="Where to train: cpu, cuda, or a particular GPU such as cuda:1.  [cpu]")
-    ] = None,
+    device: Annotated[str | None, typer.Option(help=f"Where to train: {DEVICES}.  [cpu]")] = None,
     set_: Annotated[
         list[str] | None,
         typer.Option(
@@ -268,6 +268,7 @@ def _dry_run(source: ModelSource, config: Config, gpus: int, resumed: bool = Fal
         raise UserError(NEEDS_NO_GPU.format(source.name))
     if small_batch_warning := processes.check_batch_split(config.batch, config.context, gpus):
         warn_on_rank_0(small_batch_warning)
+    advise_on_training_device(config)
     return DRY_RUNS[source.kind](source, config, gpus, resumed)
 
 

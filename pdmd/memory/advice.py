@@ -447,7 +447,7 @@ def dry_run(size: Size, config: Config, processes: int, resumed: bool = False) -
     if processes > 1:
         lines += ["", processes_advice(processes)]
     if config.teacher in HUB_IDS:
-        lines += ["", f"To train, leave out --dry-run and set --teacher {HUB_IDS[config.teacher]} --device cuda"]
+        lines += ["", "To train, leave out --dry-run and set --device cuda"]
     return "\n".join(lines)
 
 

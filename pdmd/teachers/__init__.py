@@ -14,6 +14,7 @@ adapter_files.py    reads such a file as changes of parameters
 adapter_report.py   tells the user the rank and the scale of such a file
 layer_names.py      finds the parameters that the layer names in such a file stand for
 original_names.py   the layer names in the original code of Stable Diffusion, FLUX.1 and SD3
+device_advice.py    names an idle GPU, and a GPU that only emulates bfloat16
 solvers.py          the noise of a seed, and the Euler steps of a teacher and of a student
 prompt_text.py      warns of prompts that are too long, or that use a web UI's syntax
 compat.py           what programs and runs of earlier versions need

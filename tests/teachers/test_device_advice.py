@@ -1,5 +1,6 @@
 """An idle GPU and emulated bfloat16 are named before the work starts, and `auto` avoids the emulation."""
 
+import shlex
 from pathlib import Path
 
 import pytest
@@ -72,7 +73,7 @@ def test_the_advice_names_the_option(gpus, capsys, capabilities, device: str, dt
 @pytest.mark.parametrize(
     "line",
     [
-        "sample sprites --prompt circle --steps 1",
+        "sample sprites --prompt 'a red circle' --steps 1",
         "bench --suite motion --model wan2.1-1.3b --dry-run",
         "train --teacher wan2.1-1.3b --dry-run",
     ],
@@ -82,5 +83,5 @@ def test_each_command_names_an_idle_gpu(cli, capfd, monkeypatch, line: str) -> N
     from pdmd.teachers import device_advice
 
     monkeypatch.setattr(device_advice, "has_gpu", lambda: True)
-    assert cli(*line.split()) == 0
+    assert cli(*shlex.split(line)) == 0
     assert capfd.readouterr().err.count("a GPU stands idle") == 1

@@ -10,6 +10,7 @@ All ranks call these functions, and must reach `broadcast`, `any_rank` and `all_
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -18,6 +19,7 @@ from pdmd.commands.training.request import Job, warn_on_rank_0
 from pdmd.errors import UserError
 from pdmd.libraries.requirements import require
 from pdmd.teachers import MIXTURE, MODULE, check_device
+from pdmd.teachers.device_advice import advise_on_device
 from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.public_students import needs_few_steps
 from pdmd.teachers.sources.run_layout import RUNS
@@ -94,8 +96,8 @@ def before_loading(job: Job, config: Config, source: ModelSource, is_new: bool, 
         config = on_teachers_experts(config, size.bounds)
         if memory_warning := advice.check(size, config, resumed=not is_new):
             warn_on_rank_0(memory_warning)
-    if is_new and config.device == "cpu" and not is_tiny and torch.cuda.is_available():
-        job.log("a GPU stands idle: add --device cuda to train on it")
+    if not is_tiny:
+        advise_on_training_device(config, job.quiet, is_from_python=isinstance(job.overrides, Mapping))
     if is_new and size:
         _show_costs(job, config, source, size)
 
@@ -110,6 +112,15 @@ def before_loading(job: Job, config: Config, source: ModelSource, is_new: bool, 
             config = replace(config, keep_attention=True)
             job.log("there is room to keep attention's output: training with keep_attention=true")
     return Checked(config, size, should_tune)
+
+
+def advise_on_training_device(config: Config, quiet: bool = False, is_from_python: bool = False) -> None:
+    """Say on rank 0 if the run would leave a GPU idle, or compute in emulated bfloat16."""
+    from pdmd.distributed import processes
+
+    remedies = ('device="cuda"', 'dtype="float32"') if is_from_python else ("--device cuda", "--set dtype=float32")
+    if processes.rank() == 0:
+        advise_on_device(config.device, config.compute.dtype, *remedies, quiet=quiet)
 
 
 def _teacher_size(config: Config, source: ModelSource) -> Size | None:
