@@ -103,9 +103,9 @@ def test_a_finished_run_is_returned_or_extended(tmp_path):
 @pytest.mark.parametrize(
     ("changed", "what"),
     [
-        (images(seeded(seed=1)), "teacher .the sha256"),
-        (images(guidance=3.0), "teacher .the guidance"),
-        (images(shift=3.0), "teacher .the shift"),
+        (images(seeded(seed=1)), "teacher .sha256 was"),
+        (images(guidance=3.0), "teacher .guidance was"),
+        (images(shift=3.0), "teacher .shift was"),
         (images(prompts=CLASSES[:2]), "prompts"),
     ],
 )
