@@ -359,7 +359,7 @@ def _with_default_batch_size(request: Request, models: Sequence[LazyModel]) -> R
     from ..running.batch_size import default_batch_size
 
     sizes = request.shard.gather(default_batch_size(models, request.suite.frames, request.device))
-    return replace(request, batch_size=min(sizes))
+    return replace(request, batch_size=min(sizes), prefers_earlier_batch_size=True)
 
 
 def _with_base(request: Request, sources: Sequence[ModelSource], is_dry_run: bool) -> Request:
