@@ -30,6 +30,7 @@ from .judging.gate_files import Gates, read_gates
 from .render.result_report.overview import Overview
 from .report import overview_of, write_joint_report, write_report
 from .result import make_result, write_result
+from .results.recorded_gates import with_recorded_gates
 from .results.stale import delete_reports
 from .running.networks import same_seed_rule
 from .running.request import Request
@@ -84,6 +85,8 @@ def make_results(request: Request, folders: Sequence[SampleFolder], gates: Gates
                     with session.scoring(folder, bar) as (scorer, progress):
                         scored = score(folder, scorer, progress)
                         result = make_result(folder, scorer, scored, out, session.base_folder)
+                        if request.gates and gates:  # only `pdmd bench` has a file in its request
+                            result = with_recorded_gates(result, gates.source, gates.content)
                         write_result(result, scored, out)
                         if request.reports and work.is_final(folder.name):
                             write_report(result, out)

@@ -25,7 +25,9 @@ from ..judging.votes import Ballots
 from ..metrics.table import DIS
 from ..render.verdict.headline import with_summary
 from ..results.causes import causes_of
+from ..results.recorded_gates import recorded_gates, with_recorded_gates
 from ..results.saved import SavedResult, is_result, locate, read_saved
+from ..results.schema import load, save
 from ..results.stale import STALE, why_stale
 from ..results.stored_user_metrics import user_metrics_of
 from .ignored import warn_for_sides
@@ -95,6 +97,8 @@ def results_of(sides: Sides) -> list[Path]:
         new_results = dict(zip(sides.to_measure, results, strict=True))
     for folder, old_result in sides.replaced.items():
         _copy_stale_mark(old_result.path, new_results[folder])
+        if recorded := recorded_gates(old_result.result):
+            save(with_recorded_gates(load(new_results[folder]), *recorded), new_results[folder])
     return [new_results.get(path.resolve(), locate(path)) for path in sides.paths]
 
 

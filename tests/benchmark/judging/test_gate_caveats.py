@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shlex
 from pathlib import Path
 
 import numpy as np
@@ -13,6 +14,8 @@ from pdmd.benchmark.features.weights import RELEASED_TRUNKS
 from pdmd.benchmark.judging.comparison import Comparison
 from pdmd.benchmark.render.comparison_report.comparison_reporter import ComparisonReporter
 from pdmd.benchmark.render.formats.markdown_text import escape
+from pdmd.media import write_video
+from tests.support.panning_clips import picture
 from tests.support.result_folders import write
 
 EXTENDS = 'extends = "default"\n'
@@ -97,3 +100,26 @@ def test_a_pass_by_vgg_is_called_lenient(trunk: str) -> None:
     checksum = next(start for start, name in RELEASED_TRUNKS.items() if name == trunk)
     comparison = judged("[gate.lpips]\nmargin = 0.035", provenance={"lpips": {"sha256": checksum}}, lpips=0.99)
     assert bool(caveats_with(comparison, "VGG-16")) == (trunk == "vgg")
+
+
+@pytest.mark.integration
+def test_a_result_remembers_its_gates_and_the_printed_command_gives_its_verdict(cli, capsys) -> None:
+    for side, speed in ("base", 4), ("my student", 3):
+        for seed, name in enumerate(("cat", "dog", "cow", "hen", "pig", "ant")):
+            frames = [np.roll(picture(seed), speed * frame, axis=1) for frame in range(4)]
+            write_video(Path(side, f"{name}.mp4"), np.stack(frames), 8)
+    gates = Path("my gates.toml")
+    gates.write_text(EXTENDS + "[gate.optical_flow]\nmargin = 0.1")
+    assert cli("bench", "--suite", "motion", "--media", "base", "--media", "my student", "--gates", gates) == 0
+    (line,) = [line for line in capsys.readouterr().out.splitlines() if "pdmd compare" in line]
+    _, _, base, student, *options = shlex.split(line)
+    assert options == ["--gates", str(gates)]
+    assert cli("compare", base, student, *options) == 1
+    assert "other gates" not in capsys.readouterr().out
+
+    assert caveats_with(pdmd.compare(base, student), "other gates", "--gates 'my gates.toml'")
+    assert caveats_with(pdmd.compare(base, student, flow="dis-1", quiet=True), "other gates")  # measured again
+    gates.write_text(gates.read_text() + "  # a comment changes nothing")
+    assert not caveats_with(pdmd.compare(base, student, gates=gates), "other gates")
+    gates.write_text(EXTENDS)
+    assert caveats_with(pdmd.compare(base, student, gates=gates), "has changed")
