@@ -10,6 +10,7 @@ parallelism).
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Iterable
 from dataclasses import replace
 from pathlib import Path
@@ -18,7 +19,7 @@ import torch
 
 from pdmd.config import Config
 from pdmd.distributed.sharding import check_heads
-from pdmd.errors import UserError
+from pdmd.errors import UserError, visible
 from pdmd.prompt_files.prompt_file import Log
 from pdmd.teachers import PIPELINE, Teacher
 from pdmd.teachers.load import check_sampling_keys
@@ -130,7 +131,7 @@ def check_without_weights(source: ModelSource, config: Config, has_begun: bool, 
         config.lora_files, config.teacher_lora_strength, teacher.pipeline, teacher.name, source.recorded_loras
     )
     if not has_begun:
-        _check_prompts(config, teacher, warn)
+        _check_prompts(config, teacher)
 
 
 def _check_start(config: Config) -> None:
@@ -152,11 +153,11 @@ def _check_start(config: Config) -> None:
         raise UserError(f"start_from {name} {problem}; add --student full")
 
 
-def _check_prompts(config: Config, teacher: Teacher, warn: Log) -> None:
+def _check_prompts(config: Config, teacher: Teacher) -> None:
     """Raise UserError if the file of prompts cannot be used, or if an image that it names is missing.
 
-    If the teacher needs images and the run has no file of prompts, this only warns, because people ask what a run will
-    cost before they collect images.
+    If the teacher needs images and the run has no file of prompts, this only says so, because people ask what a run
+    will cost before they collect images.
     """
     if config.prompts:
         prompts_by_frames = prompts_of(config, teacher, [teacher.frames])
@@ -168,6 +169,6 @@ def _check_prompts(config: Config, teacher: Teacher, warn: Log) -> None:
         try:
             teacher.training_prompts(1, config.seed, False)  # raises if the teacher has no default prompts with images
         except UserError as error:
-            warn(str(error))
+            print(f"note: {visible(str(error))}", file=sys.stderr)
     else:
         advise_on_triggers(config, ())
