@@ -9,6 +9,7 @@ from contextlib import suppress
 from safetensors import SafetensorError
 
 from pdmd.config import Config
+from pdmd.errors import UserError
 from pdmd.io.once import log_once_per_command, warn_once_per_command
 from pdmd.teachers.sources.headers import trigger_phrase
 from pdmd.teachers.sources.sampling import local_lora_file
@@ -18,8 +19,8 @@ def stated_triggers(config: Config) -> dict[str, str]:
     """Return the trigger phrases that the headers of a run's LoRAs state, each with the name of a file that has it."""
     triggers: dict[str, str] = {}
     for name in config.lora_files:
-        file = local_lora_file(name)
-        with suppress(OSError, SafetensorError):  # an unreadable file is reported where its tensors are read
+        with suppress(OSError, SafetensorError, UserError):  # an unreadable file is reported where it is merged
+            file = local_lora_file(name)
             if file and trigger_phrase(file):
                 triggers.setdefault(" ".join(trigger_phrase(file).split()), name)
     return triggers

@@ -141,6 +141,18 @@ def test_samples_of_an_earlier_version_are_reused_only_at_the_models_size(frames
     assert model.sampled == sampled
 
 
+def test_samples_without_pefts_configuration_are_not_reused_once_it_is_there(tmp_path):
+    """Their identity looks like that of the early releases, which did not record the configuration."""
+    suite, fine_tune = Suite("one", {}, ()), {"strength": 1.0, "files": {"adapter_model.safetensors": "0"}}
+    identity = Model().identity | {CONFIGURATION: "0", "fine_tune": fine_tune}
+    for current in identity, identity | {"fine_tune": fine_tune | {"peft_configs": ["1"]}}:
+        model = Model(current)
+        model.frames, model.teacher = 2, SimpleNamespace(size=(16, 32))
+        model.earlier_identities = lambda: [{"fine_tune": fine_tune}]
+        generate(Generation(suite, ONE_PROMPT, model, batch_size=1), tmp_path)
+        assert model.sampled == 1
+
+
 @pytest.mark.parametrize("change", [{}, {"first_sample": "another"}, {"hardware": "another"}, {"denoising_seconds": 1}])
 def test_a_slow_model_keeps_its_earlier_speed_only_for_the_same_samples_and_machine(change, tmp_path, monkeypatch):
     """All samples are there, so timing the model again would cost a batch."""
