@@ -131,6 +131,7 @@ VERSIONS += [
 VERSIONS += ["tests/benchmark/metrics/test_references.py"]
 #: What `nox -s lowest -- --quick` runs, without the tests of other sessions.
 QUICK_VERSIONS = ["tests/libraries", "tests/media", "tests/method", "tests/benchmark/same_seed/test_same_seed.py"]
+QUICK_VERSIONS += ["tests/io/test_downloads.py"]  # the hub's lowest version has another HTTP client
 QUICK_VERSIONS += [f"tests/teachers/test_{name}.py" for name in ("families", "lora")]
 
 

@@ -25,6 +25,7 @@ from pathlib import Path
 from pdmd.errors import UserError, first_line, suggest, warn, warn_once
 from pdmd.io import hub
 from pdmd.io.download import DownloadError, download_file
+from pdmd.io.file_formats import damage_in
 from pdmd.libraries.installed import version_of
 from pdmd.libraries.requirements import FEATURES, FLOORS, LibraryError, advice_on, problem_of, require, unmet
 
@@ -206,6 +207,14 @@ def local_weights(name: str, paths: Mapping[str, Path]) -> Path | None:
     return _cached(source_of(name, paths))
 
 
+def _needs_download(name: str, paths: Mapping[str, Path]) -> bool:
+    """Return whether a network's weights are missing, or the cache has something else in their place."""
+    if name in paths and not _names_alternative(name, paths):
+        return False
+    path = _cached(source_of(name, paths))
+    return path is None or bool(damage_in(path))
+
+
 def find(name: str, paths: Mapping[str, Path], fetch: bool = False) -> Path | None:
     """Return the path of a network's weights, or None if the run has to do without that network.
 
@@ -222,7 +231,7 @@ def find(name: str, paths: Mapping[str, Path], fetch: bool = False) -> Path | No
         require(name)  # raises if a library is missing or too old
     source = source_of(name, paths)
     path = local_weights(name, paths)
-    if path is not None:
+    if path is not None and not (fetch and _needs_download(name, paths)):
         if library_problem := problem_of(name):
             warn_once(f"continuing without {metrics_of(name)}, since {source.what} {library_problem}")
             return None
@@ -263,7 +272,7 @@ def fetch_missing(names: Collection[str], paths: Mapping[str, Path]) -> dict[str
     others are still downloaded before FetchError is raised.
     """
     fetched: dict[str, Path | UserError] = {**_library_errors(names)}
-    missing = [name for name in names if name not in fetched and local_weights(name, paths) is None]
+    missing = [name for name in names if name not in fetched and _needs_download(name, paths)]
     missing.sort(key=lambda name: not SOURCES[name].required)  # the paper's networks come before optional gigabytes
     for name in missing:
         _announce(name, source_of(name, paths))
@@ -349,7 +358,8 @@ def download(name: str, source: WeightsSource | None = None) -> Path:
     try:
         return _download_by_address(source.address) if source.address else _download_from_hub(source)
     except Exception as error:  # no connection, a full disk, another hash, a broken library
-        message = f"cannot fetch the {source.what} weights ({first_line(error)[:300]})"
+        reason = first_line(error) if isinstance(error, UserError) else first_line(error)[:300]
+        message = f"cannot fetch the {source.what} weights ({reason})"
         message += f"; use a copy of yours with --weights {name}=PATH"
         if isinstance(error, DownloadError) and source.alternative:
             other = source.alternative
@@ -405,8 +415,14 @@ def overview() -> list[str]:
     lines = []
     for name, source in SOURCES.items():
         path = _cached(source)
-        lines.append(f"{'ok  ' if path else 'none'}  {name:12} {source.what}, for {metrics_of(name)}")
-        lines.append(f"{'':18} {path or fetch_command(name)}")
+        if path is None:
+            state, detail = "none", fetch_command(name)
+        elif damage := damage_in(path):
+            state, detail = "bad", f"{damage}; replace it: {fetch_command(name)}"
+        else:
+            state, detail = "ok", str(path)
+        lines.append(f"{state:4}  {name:12} {source.what}, for {metrics_of(name)}")
+        lines.append(f"{'':18} {detail}")
     return lines
 
 

@@ -11,9 +11,13 @@ Files
     strict.py           turns parsed JSON and TOML into dataclasses, with one-line errors
     records.py          names what differs between two records, such as the settings of two runs
 Downloads
-    hub.py              the Hugging Face hub: commits, downloads, and what its errors mean
+    hub.py              the Hugging Face hub: commits and downloads
+    hub_failures.py     what the hub's errors mean
+    hub_cache.py        keeps wrong files out of the hub's cache
     download.py         downloads a file from any other server
     retries.py          repeats the requests of both after transient errors
+    proxies.py          names a proxy or a certificate that is at fault
+    file_formats.py     tells a downloaded file from a filter's web page
 The terminal
     command.py          runs a command, and turns errors and signals into exit codes
     warning_signals.py  treats a cluster scheduler's warning signals like SIGTERM

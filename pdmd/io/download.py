@@ -6,15 +6,18 @@ The benchmark uses it for the weights of metrics that are not on the Hugging Fac
 from __future__ import annotations
 
 import zipfile
+import zlib
 from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path
 
 from pdmd.errors import UserError, first_line
 from pdmd.io.checksums import sha256
+from pdmd.io.file_formats import FILTER_ADVICE, format_problem, is_web_page
 from pdmd.io.files import write_atomically
 from pdmd.io.progress import Update, add_bar, progress_bars
-from pdmd.io.retries import is_transient, with_retries
+from pdmd.io.proxies import URLLIB, proxy_fault, setup_fault
+from pdmd.io.retries import is_transient, when_to_retry, with_retries
 
 #: The seconds for which a server may stay silent. The whole download may take any time.
 TIMEOUT = 30
@@ -29,7 +32,7 @@ class DownloadError(UserError):
 
 def download_file(url: str, path: Path, sha256_prefix: str = "") -> None:
     """Download a file to `path`. Nothing appears at `path` unless the file is complete and its sha256 starts with
-    `sha256_prefix`.
+    `sha256_prefix`. Without a hash, the file must have the format that its suffix names.
 
     Raises DownloadError if the server does not deliver the file, and UserError if the file cannot be written.
     """
@@ -38,29 +41,42 @@ def download_file(url: str, path: Path, sha256_prefix: str = "") -> None:
         with_retries(partial(write_atomically, path, write))
     except DownloadError as error:
         if is_transient(error):
-            raise DownloadError(f"{error}; try again later") from error
+            raise DownloadError(f"{error}; {when_to_retry(error)}") from error
         raise
 
 
 def _write_checked(url: str, sha256_prefix: str, part: Path) -> None:
-    """Write the server's file to the temporary file `part`. Raises DownloadError if the file does not arrive, or has
-    another hash."""
+    """Write the server's file to the temporary file `part`. Raises DownloadError if the file does not arrive, or if
+    something else arrives."""
 
     def is_whole() -> bool:
         file.flush()
-        if sha256_prefix:
-            return sha256(part).startswith(sha256_prefix)
-        # The only file that pdmd downloads without a hash is a zip archive. Its index comes last, so a truncated
-        # archive is not recognised.
-        return zipfile.is_zipfile(part)
+        return is_web_page(part) or not _problem_of(part, sha256_prefix)
 
     with part.open("wb") as file, progress_bars() as bars:
         update = add_bar(bars, f"downloading {url.rpartition('/')[2]}, MB")
         for chunk in _chunks(url, update, is_whole):
             file.write(chunk)
-    checksum = sha256(part)
-    if not checksum.startswith(sha256_prefix):
-        raise DownloadError(f"{url} sent another file: its sha256 starts {checksum[:8]}, not {sha256_prefix}")
+    if problem := _problem_of(part, sha256_prefix):
+        raise DownloadError(f"{url} sent another file: {problem}; {FILTER_ADVICE}")
+
+
+def _problem_of(part: Path, sha256_prefix: str) -> str:
+    """Return why this is not the file that was asked for, or "" if nothing shows that."""
+    if sha256_prefix and not is_web_page(part):
+        checksum = sha256(part)
+        return "" if checksum.startswith(sha256_prefix) else f"its sha256 starts {checksum[:8]}, not {sha256_prefix}"
+    if problem := format_problem(part):
+        return f"it is {problem}"
+    return "it is a damaged archive" if zipfile.is_zipfile(part) and not _has_right_checksums(part) else ""
+
+
+def _has_right_checksums(archive: Path) -> bool:
+    try:
+        with zipfile.ZipFile(archive) as members:
+            return members.testzip() is None
+    except (zipfile.BadZipFile, zlib.error, EOFError):
+        return False
 
 
 def _chunks(url: str, update: Update, is_whole: Callable[[], bool]) -> Iterator[bytes]:
@@ -88,4 +104,5 @@ def _chunks(url: str, update: Update, is_whole: Callable[[], bool]) -> Iterator[
         if not states_length and not is_whole():
             raise ConnectionResetError(f"the connection broke after {received} bytes")
     except (OSError, HTTPException, ValueError) as error:
-        raise DownloadError(f"cannot get {url}: {first_line(error)}") from error
+        reason = setup_fault(error, url, URLLIB) or proxy_fault(error, url, URLLIB) or first_line(error)
+        raise DownloadError(f"cannot get {url}: {reason}") from error

@@ -17,18 +17,33 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Callable, Iterable
-from contextlib import suppress
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
+from threading import get_ident
 from typing import Any
 
-from pdmd.errors import UserError, causes, first_line
+from pdmd.errors import UserError, first_line, warn
+from pdmd.io import hub_failures
 from pdmd.io.checksums import SUMS, listed_in
+from pdmd.io.file_formats import format_problem
 from pdmd.io.files import parse_json, write_text
-from pdmd.io.retries import TOO_MANY_REQUESTS, Answer, is_timeout, is_transient, status_of, with_retries
-from pdmd.libraries.differences import has_answer, hub_retries_downloads, server_message
+from pdmd.io.hub_cache import check_arrival, discard, discard_partial_pages
+from pdmd.io.retries import (
+    PAUSES,
+    TOO_MANY_REQUESTS,
+    Answer,
+    asked_wait,
+    is_timeout,
+    is_transient,
+    status_of,
+    wait_in_answer,
+    when_to_retry,
+    with_retries,
+)
+from pdmd.libraries.differences import hub_response_hooks, hub_retries_downloads
 
 WORD = r"[A-Za-z0-9][\w.-]*"
 #: owner/name, or owner/name@revision with a branch, a tag or a commit.
@@ -36,7 +51,7 @@ HUB_ID = re.compile(rf"{WORD}/{WORD}(@{WORD}(/{WORD})*)?", re.ASCII)
 COMMIT = re.compile(r"[0-9a-f]{40}")
 MAIN = "main"
 INDEX, MODULAR_INDEX = "model_index.json", "modular_model_index.json"
-NOT_FOUND = 404
+NOT_FOUND = hub_failures.NOT_FOUND
 #: How a mirror that serves only single files answers a request for the list of files.
 NO_LISTING = (403, NOT_FOUND, 405, 501)
 #: What such a mirror is asked for: at the top of a repository, and in the folder of each part of a pipeline.
@@ -92,9 +107,15 @@ class Snapshot:
         return cache_of(self.repository) / "snapshots" / self.commit
 
     def download(self, files: Iterable[str]) -> None:
-        """Download those of the files that are not in the cache. Raises HubError if one of them does not arrive."""
+        """Download those of the files that are not in the cache, or whose cached copy is something else, such as a web
+        page. Raises HubError if one of them does not arrive."""
+        can_download = not (self.failure or is_offline())
         for file in files:
-            if not (self.folder / file).is_file():
+            path = self.folder / file
+            if can_download and path.is_file() and (problem := format_problem(path)):
+                warn(f"{path} is {problem}, so it is downloaded again")
+                discard(path)
+            if not path.is_file():
                 download_file(self.repository, file, self.commit)
 
     def keep_for_offline_use(self) -> None:
@@ -146,17 +167,28 @@ def cache_variable() -> str:
 
 
 def download_file(repository: str, file: str, revision: str = MAIN) -> None:
-    """Download one file of a repository into the hub's cache. Raises HubError if it does not arrive."""
+    """Download one file of a repository into the hub's cache. Raises HubError if it does not arrive, or if something
+    else arrives in its place, which is not kept."""
     from huggingface_hub import hf_hub_download
 
+    what = f"{file} of {repository}"
     request = partial(hf_hub_download, repository, file, revision=revision)
-    _ask(repository, f"{file} of {repository}", request, _should_retry_download)
+    try:
+        path = Path(_ask(repository, what, request, _should_retry_download))
+    except HubError:
+        discard_partial_pages(cache_of(repository))
+        raise
+    if problem := check_arrival(path):
+        discard(path)
+        raise HubError(f"cannot get {what}: {problem}")
 
 
 def _should_retry_download(error: Exception) -> bool:
     """Return whether a download has failed transiently, in a way that huggingface_hub has not retried already."""
     from huggingface_hub.errors import LocalEntryNotFoundError
 
+    if asked_wait(error) is not None:
+        return True
     # Recent versions of huggingface_hub retry three kinds of failure themselves: a timeout, a rate limit, and a failed
     # request for the file's metadata. They report the last as LocalEntryNotFoundError, "not in the cache".
     lacks_metadata = isinstance(error.__cause__, LocalEntryNotFoundError)
@@ -165,11 +197,16 @@ def _should_retry_download(error: Exception) -> bool:
     return is_transient(error)
 
 
-def look_up(name: str) -> Snapshot:
-    """Ask the hub for the snapshot that a hub id stands for now. Raises HubError if it refuses or does not answer."""
+def look_up(name: str, cache_suffices: Callable[[], bool] = lambda: False) -> Snapshot:
+    """Ask the hub for the snapshot that a hub id stands for now. Raises HubError if it refuses or does not answer.
+
+    `cache_suffices` tells whether the caller could do without the hub. A long wait is then not worth it.
+    """
     repository, revision = split(name)
 
     def should_retry(error: Exception) -> bool:
+        if (asked_wait(error) or 0) > sum(PAUSES) and cache_suffices():
+            return False
         # A timeout is not retried if the model is cached, since the caller can use the cache. Behind a firewall that
         # drops all packets, every command would otherwise wait for all attempts to time out.
         return is_transient(error) and not (is_timeout(error) and in_cache(name))
@@ -312,57 +349,43 @@ def _ask(
 
     def attempt() -> Answer:
         try:
-            return request()
-        except (MemoryError, ImportError, AttributeError):  # these say nothing about the hub
-            raise
+            with _without_own_waits():
+                return request()
         except Exception as error:  # huggingface_hub also passes on the errors of its HTTP client and of the disk
-            reason, status = _reason(repository, error)
+            explanation = hub_failures.explain(repository, error, cache_variable())
+            if explanation is None:
+                raise
+            reason, status = explanation
             raise HubError(f"cannot get {what}: {reason}", status) from error
 
     try:
         return with_retries(attempt, should_retry)
     except HubError as error:
         if is_transient(error):
-            raise HubError(f"{error}; try again later", error.status) from error
+            raise HubError(f"{error}; {when_to_retry(error)}", error.status) from error
         raise
 
 
-def _reason(repository: str, error: Exception) -> tuple[str, int | None]:
-    """Return why a request failed, with advice, and the `status` for its HubError.
+@contextmanager
+def _without_own_waits() -> Iterator[None]:
+    """End a request with an error as soon as an answer says how long to wait, so that `with_retries` does the waiting.
 
-    huggingface_hub reports most failures as a file that is not in the cache. It keeps the hub's answer as the cause of
-    that error, so the causes are searched for an answer.
+    huggingface_hub would wait without any limit, or else ask again too early, depending on its version and the header.
     """
-    for cause in causes(error):
-        if has_answer(cause):
-            return _reason_in_answer(repository, cause)
-    return _reason_without_answer(error), None
+    from huggingface_hub.utils import hf_raise_for_status
 
+    thread = get_ident()  # other threads of the caller's program may share the client
 
-def _reason_in_answer(repository: str, answer: Any) -> tuple[str, int | None]:
-    """Return the reason and the status for an HTTP error that holds the hub's response."""
-    from huggingface_hub import constants, errors
+    def stop_if_asked_to_wait(response: Any, **_: Any) -> None:
+        if get_ident() == thread and wait_in_answer(response.status_code, response.headers) is not None:
+            try:
+                hf_raise_for_status(response)
+            except Exception as error:  # huggingface_hub would catch its own class
+                raise RuntimeError("the hub asks to wait") from error
 
-    if isinstance(answer, errors.GatedRepoError):
-        return f"it is gated; accept its terms at {constants.ENDPOINT}/{repository}, then log in: hf auth login", None
-    if isinstance(answer, errors.RepositoryNotFoundError):
-        return "there is no such folder, and no public model on the hub; for a private one, log in: hf auth login", None
-    if isinstance(answer, errors.RevisionNotFoundError):
-        return "the hub has no such branch, tag or commit", NOT_FOUND
-    status = answer.response.status_code
-    return f"the hub answered {status} ({server_message(answer)[:200]})", status
-
-
-def _reason_without_answer(error: Exception) -> str:
-    """Return the reason for a request that got no answer: an invalid name, offline mode, the disk or the network."""
-    from huggingface_hub import constants, errors
-
-    if isinstance(error, errors.HFValidationError):
-        return "it is neither a folder here nor a valid hub id (owner/name)"
-    if is_offline():
-        return "it is not in the cache, and the hub cannot be reached while HF_HUB_OFFLINE is set"
-    if isinstance(error, OSError) and error.errno and not isinstance(error, ConnectionError):
-        return f"{error.strerror} in {constants.HF_HUB_CACHE}; {cache_variable()} moves that cache"
-    root_cause = list(causes(error))[-1]
-    advice = "" if is_transient(error) else "; check the connection, and try again"
-    return f"the hub cannot be reached, or the connection broke ({first_line(root_cause)}){advice}"
+    hooks = [] if is_offline() else hub_response_hooks()
+    hooks.append(stop_if_asked_to_wait)
+    try:
+        yield
+    finally:
+        hooks.remove(stop_if_asked_to_wait)

@@ -119,6 +119,20 @@ def autocast_without_weights() -> Iterator[None]:
 # huggingface_hub
 
 
+def hub_uses_requests() -> bool:
+    """Return whether the hub's HTTP client is requests, as before version 1, and not httpx."""
+    return is_before("huggingface-hub", "1")
+
+
+def hub_response_hooks() -> list[Any]:
+    """Return the list of functions that the hub's HTTP client calls with each response."""
+    from huggingface_hub import get_session
+
+    session: Any = get_session()
+    hooks: list[Any] = session.hooks["response"] if hub_uses_requests() else session.event_hooks["response"]
+    return hooks
+
+
 def has_answer(error: BaseException) -> bool:
     """Return whether an error carries a response from the hub. Before version 1, the error's class does not tell."""
     return getattr(error, "response", None) is not None
@@ -135,7 +149,7 @@ def server_message(error: Any) -> str:
 
     Before version 1, huggingface_hub uses requests and not httpx, and the two have different names for that phrase.
     """
-    phrase = error.response.reason if is_before("huggingface-hub", "1") else error.response.reason_phrase
+    phrase = error.response.reason if hub_uses_requests() else error.response.reason_phrase
     return str(getattr(error, "server_message", None) or phrase)
 
 

@@ -3,21 +3,33 @@
 from __future__ import annotations
 
 import hashlib
+import os
+import re
+import shutil
 import socket
+import ssl
+import subprocess
+import time
+import traceback
 from collections.abc import Iterator
+from email.utils import formatdate
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from threading import Thread
 
+import numpy as np
 import pytest
 from huggingface_hub import constants
+from safetensors.numpy import save
 
 from pdmd.errors import UserError
 from pdmd.io import download, hub
 from pdmd.io.download import DownloadError, download_file
-from pdmd.io.retries import PAUSES
-from tests.support.hub import CUT, SILENCE, Hub, serving
+from pdmd.io.retries import LONGEST_WAIT, PAUSES
+from pdmd.libraries.differences import hub_response_hooks, hub_uses_requests
+from pdmd.libraries.installed import version_of
+from tests.support.hub import CUT, FILTER, FLIP, PAGE, SILENCE, Hub, close_session, serving
 
-CONTENT = b"weights" * 100
+CONTENT = save({"weights": np.arange(100.0)})
 HASH = hashlib.sha256(CONTENT).hexdigest()[:8]
 HANG_UP, CUT_CHUNK, CUT_WITHOUT_LENGTH = "hang up", "cut chunk", "cut without length"
 ATTEMPTS = len(PAUSES) + 1
@@ -26,12 +38,13 @@ MODEL = "maker/model"
 
 
 class FileServer(ThreadingHTTPServer):
-    """Serves CONTENT at its `url`. Each of its `faults` spoils one request."""
+    """Serves CONTENT at its `url`. Each of its `faults` spoils one request; bytes are a whole answer."""
 
     def __init__(self) -> None:
         super().__init__(("127.0.0.1", 0), FileHandler)
         self.url = f"http://127.0.0.1:{self.server_port}/net.pth"
-        self.faults: list[int | str] = []
+        self.faults: list[int | str | bytes] = []
+        self.refusal_headers: dict[str, str] = {}
         self.requests = 0
 
 
@@ -48,12 +61,19 @@ class FileHandler(BaseHTTPRequestHandler):
         elif fault == CUT_WITHOUT_LENGTH:
             self.wfile.write(b"HTTP/1.1 200 OK\r\n\r\nwei")
         elif isinstance(fault, int):
-            self.send_error(fault)
+            self.send_response(fault)
+            for name, value in self.server.refusal_headers.items():
+                self.send_header(name, value)
+            self.end_headers()
+        elif isinstance(fault, bytes):
+            self.wfile.write(fault)
         elif fault != HANG_UP:
             self.send_response(200)
             self.send_header("Content-Length", str(len(CONTENT)))
             self.end_headers()
             self.wfile.write(CONTENT[:10] if fault == CUT else CONTENT)
+
+    do_CONNECT = do_HEAD = do_GET  # noqa: N815 - so it can play a proxy that refuses
 
     def log_message(self, *args: object) -> None:
         pass
@@ -89,7 +109,7 @@ def test_a_transient_error_is_retried(server, fault, tmp_path, monkeypatch, caps
 
 def test_the_retries_end_and_leave_no_file(server, pauses, tmp_path) -> None:
     server.faults = [CUT] * 99
-    with pytest.raises(DownloadError, match=r"net\.pth: the connection broke after 10 of 700 bytes; try again later$"):
+    with pytest.raises(DownloadError, match=rf"net\.pth: .* broke after 10 of {len(CONTENT)} bytes; try again later$"):
         download_file(server.url, tmp_path / "net.pth")
     assert (server.requests, tuple(pauses)) == (ATTEMPTS, PAUSES)
     assert not list(tmp_path.iterdir())
@@ -181,3 +201,174 @@ def test_a_silent_hub_is_retried_unless_the_cache_has_the_model(model_hub, monke
     model_hub.faults = {"/api/": [SILENCE]}
     with pytest.raises(hub.HubError, match="timed out"):
         hub.look_up(MODEL)
+
+
+# What arrives is checked
+
+
+@pytest.mark.parametrize("head", [b"200 OK", b"200 OK\r\nContent-Length: %d" % len(PAGE), b"203 Changed"])
+@pytest.mark.parametrize(("name", "promised"), [("net.npz", ""), ("net.pth", HASH)])
+def test_a_filters_page_is_not_kept(server, head, name, promised, tmp_path) -> None:
+    server.faults = [b"HTTP/1.1 %s\r\n\r\n%s" % (head, PAGE)]
+    with pytest.raises(DownloadError, match="it is a web page; a filter"):
+        download_file(server.url, tmp_path / name, promised)
+    assert not list(tmp_path.iterdir())
+
+
+def test_an_archive_is_checked_although_its_length_is_right(server, tmp_path) -> None:
+    np.savez(tmp_path / "sound.npz", weights=np.zeros(100))
+    sound = (tmp_path / "sound.npz").read_bytes()
+    for content, problem in (b"blocked", "not a whole archive"), (sound[:500] + b"x" + sound[501:], "damaged archive"):
+        server.faults = [b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s" % (len(content), content)]
+        with pytest.raises(DownloadError, match=problem):
+            download_file(server.url, tmp_path / "net.npz")
+    assert not (tmp_path / "net.npz").exists()
+
+
+@pytest.mark.parametrize(
+    ("faults", "cause"),
+    [
+        ({"/api/": FILTER}, "not that of a hub; a filter"),
+        ({"safetensors": FILTER}, "is a web page; a filter"),
+        ({"GET .*safetensors": FILTER}, "another size .* a filter"),
+        ({"GET .*safetensors": FLIP}, "arrived damaged"),
+    ],
+)
+def test_a_wrong_file_from_the_hub_is_not_kept(model_hub, faults, cause, tmp_path) -> None:
+    model_hub.faults = faults
+    with pytest.raises(hub.HubError, match=cause):
+        fetch_model()
+    assert not list(tmp_path.glob("cache/models--*/blobs/*"))
+    model_hub.faults = {}
+    assert fetch_model() == CONTENT
+
+
+def test_a_page_in_the_hubs_cache_is_replaced(model_hub, capsys) -> None:
+    fetch_model()
+    (hub.look_up(MODEL).folder / "model.safetensors").write_bytes(PAGE)
+    assert fetch_model() == CONTENT
+    assert "is a web page" in capsys.readouterr().err
+
+
+# The server says how long to wait
+
+
+@pytest.fixture(params=["server", "/api/", "HEAD .*safetensors", "GET .*safetensors"])
+def refused_once(request, server, model_hub, tmp_path, pauses):
+    """A function that downloads CONTENT, while one request gets a status with these headers."""
+
+    def fetch(status: int, headers: dict[str, str]) -> bytes:
+        server.refusal_headers = model_hub.refusal_headers = headers
+        if request.param != "server":
+            model_hub.faults = {request.param: [status]}
+            return fetch_model()
+        server.faults = [status]
+        download_file(server.url, tmp_path / "net.pth", HASH)
+        return (tmp_path / "net.pth").read_bytes()
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("time.sleep", pauses.append)  # in place of the hub's stand-in
+        yield fetch
+
+
+@pytest.mark.parametrize("form", ["seconds", "date", "limit"])
+def test_the_wait_is_as_long_as_the_server_says(refused_once, form, pauses, capsys) -> None:
+    status, headers = {
+        "seconds": (429, {"Retry-After": "100"}),
+        "date": (503, {"Retry-After": formatdate(time.time() + 100, usegmt=True)}),
+        "limit": (429, {"RateLimit": '"pages";r=7;t=290, "api";r=0;t=100'}),
+    }[form]
+    assert refused_once(status, headers) == CONTENT
+    assert pauses == [pytest.approx(100, abs=5)]
+    assert f"retrying in {pauses[0]} s, as the server asks" in capsys.readouterr().err
+    assert not hub_response_hooks()
+
+
+def test_a_wait_past_the_limit_is_stated(refused_once, pauses) -> None:
+    with pytest.raises(UserError, match=f"429.* wait 3600 s .* at most {LONGEST_WAIT} s"):
+        refused_once(429, {"Retry-After": "3600"})
+    assert not pauses
+
+
+def test_the_limit_holds_for_all_waits_together(server, pauses, tmp_path) -> None:
+    server.faults, server.refusal_headers = [429] * 99, {"Retry-After": "250"}
+    with pytest.raises(DownloadError, match="wait 250 s"):
+        download_file(server.url, tmp_path / "net.pth")
+    assert pauses == [250, 250]
+
+
+def test_a_header_that_is_no_time_gets_the_usual_pause(server, pauses, tmp_path) -> None:
+    server.faults, server.refusal_headers = [429], {"Retry-After": "soon", "RateLimit": "none"}
+    download_file(server.url, tmp_path / "net.pth", HASH)
+    assert pauses == [PAUSES[0]]
+
+
+# Proxies and certificates
+
+
+@pytest.fixture
+def both_fail(server, model_hub, tmp_path):
+    """A function that sets only these variables, asks the file's server and the hub, and returns both errors."""
+
+    def ask(scheme: str = "http", **variables: str) -> list[UserError]:
+        with pytest.MonkeyPatch.context() as patch:
+            for name in list(os.environ):
+                if name.lower().endswith(("_proxy", "_ca_bundle")) or name.startswith("SSL_CERT"):
+                    patch.delenv(name)
+            for name, value in variables.items():
+                patch.setenv(name, value)
+            patch.setattr("urllib.request._opener", None)  # both clients remember the proxies
+            close_session()
+            patch.setattr(constants, "ENDPOINT", model_hub.address.replace("http", scheme))
+            with pytest.raises(DownloadError) as from_server:
+                download_file(server.url.replace("http", scheme), tmp_path / "net.pth")
+            with pytest.raises(hub.HubError) as from_hub:
+                hub.look_up(MODEL)
+        return [from_server.value, from_hub.value]
+
+    return ask
+
+
+@pytest.mark.parametrize("scheme", ["http", "https"])
+@pytest.mark.parametrize(
+    ("start", "fault", "remedy"),
+    [
+        ("http://jo:s3cret", 407, "USER:PASSWORD@127.0.0.1"),
+        ("http://jo:s3cret", 403, "NO_PROXY"),
+        ("http://jo:s3cret", HANG_UP, "NO_PROXY"),
+        ("http://jo:s3cret#/1", 407, "login|not a valid address"),
+        ("socks://jo:s3cret", HANG_UP, "begins with http://|pip install"),
+    ],
+)
+def test_a_proxy_is_named_without_its_password(both_fail, server, scheme, start, fault, remedy, capsys) -> None:
+    server.faults = [fault] * 99
+    variable = f"{scheme}_proxy"
+    for error in both_fail(scheme, **{variable: f"{start}@127.0.0.1:{server.server_port}"}):
+        assert re.search(f"the proxy .*in {variable}.*({remedy})", str(error))
+        assert "s3cret" not in "".join(traceback.format_exception(error)) + capsys.readouterr().err
+
+
+def test_a_socks_proxy_names_the_missing_package(both_fail, server) -> None:
+    package = "pysocks" if hub_uses_requests() else "socksio"
+    if version_of(package):
+        pytest.skip(f"{package} is installed")
+    server.faults = [404]  # urllib ignores ALL_PROXY
+    from_server, from_hub = both_fail(ALL_PROXY=f"socks5://127.0.0.1:{server.server_port}")
+    assert "proxy" not in str(from_server)
+    assert f"pip install {package}, or unset ALL_PROXY" in str(from_hub)
+
+
+@pytest.mark.skipif(not shutil.which("openssl"), reason="needs the program openssl")
+def test_a_certificate_at_fault_names_the_variable_of_its_client(both_fail, server, model_hub, tmp_path) -> None:
+    command = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -subj /CN=filter"
+    subprocess.run([*command.split(), "-keyout", "key", "-out", "own"], cwd=tmp_path, check=True, capture_output=True)
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(tmp_path / "own", tmp_path / "key")
+    for host in server, model_hub:
+        host.get_request = lambda host=host: (context.wrap_socket(host.socket.accept()[0], server_side=True), None)
+    variables = "SSL_CERT_FILE", "REQUESTS_CA_BUNDLE" if hub_uses_requests() else "SSL_CERT_FILE"
+    for variable, error in zip(variables, both_fail("https"), strict=True):
+        assert re.search(f"not trusted .*signed.* set {variable} to", str(error))
+    missing = dict.fromkeys(variables, str(tmp_path / "missing"))
+    for variable, error in zip(variables, both_fail("https", **missing), strict=True):
+        assert f"cannot read certificates from {variable}=" in str(error)

@@ -16,13 +16,15 @@ import pytest
 from huggingface_hub import constants, file_download, utils
 
 close_session = getattr(utils, "close_session", None) or utils.reset_sessions  # its name before version 1
-GATE, CUT, SILENCE = "gate", "cut", "silence"
+GATE, CUT, SILENCE, FILTER, FLIP = "gate", "cut", "silence", "filter", "flip"
+PAGE = b"<!DOCTYPE html><html>This site is blocked.</html>"
 REQUEST = re.compile(r"(?:/api/models)?/([^/]+/[^/]+)/(revision|resolve)/([^/]+)/?(.*)")
 
 
 class Hub(ThreadingHTTPServer):
     """`requests` has each request so far, such as "GET /owner/name/resolve/main/file". `faults` maps a regular
-    expression for requests to a status, GATE, CUT or SILENCE. A list of these holds for one request each. A `mirror`
+    expression for requests to a status, GATE, CUT, SILENCE, FILTER (a web page in place of the answer) or FLIP (a
+    changed last byte). A list of these holds for one request each. Every refusal has the `refusal_headers`. A `mirror`
     sends none of the hub's error codes.
 
     A model that is not published yet is published from the folder that `folder_of` returns for its name.
@@ -35,6 +37,7 @@ class Hub(ThreadingHTTPServer):
         self.main: dict[str, str] = {}
         self.requests: list[str] = []
         self.faults: dict[str, int | str | list[int | str]] = {}
+        self.refusal_headers: dict[str, str] = {}
         self.mirror = False
         self.publishing = Lock()
 
@@ -85,12 +88,18 @@ class Handler(BaseHTTPRequestHandler):
         self.send_response(status)
         if code and not self.server.mirror:
             self.send_header("X-Error-Code", code)
+        for name, value in self.server.refusal_headers.items():
+            self.send_header(name, value)
         self.send_header("Content-Length", "0")
         self.end_headers()
 
     def answer(self, content: bytes, commit: str) -> None:
         if self.fault == CUT and (self.command == "HEAD" or "/resolve/" in self.path):
             return  # without a word, since huggingface_hub resumes for ever as long as some bytes arrive
+        if self.fault == FILTER:
+            content = PAGE
+        if self.fault == FLIP:
+            content = content[:-1] + bytes([content[-1] ^ 1])
         self.send_response(200)
         self.send_header("X-Repo-Commit", commit)
         self.send_header("ETag", f'"{hashlib.sha256(content).hexdigest()}"')

@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 from diffusers import DDPMPipeline, DDPMScheduler, UNet2DModel, WanPipeline
 from huggingface_hub import constants
+from safetensors.torch import save_file
 
 from pdmd.benchmark.features import weights
 from pdmd.config import make_config
@@ -25,7 +26,7 @@ from pdmd.teachers import Lora
 from pdmd.teachers.load import load_teacher, save_student
 from pdmd.teachers.sources.model_source import find_model
 from tests.support import stock_pipelines, tiny_pipelines
-from tests.support.hub import CUT, GATE, Hub, serving
+from tests.support.hub import CUT, GATE, Hub, close_session, serving
 from tests.support.versions import needs
 
 MODEL = "maker/model"
@@ -204,6 +205,28 @@ def test_the_cache_serves_only_if_it_has_all_that_is_needed(hub, wan_folder, tmp
     assert "warning" not in capfd.readouterr().err
 
 
+def test_only_a_model_that_is_not_cached_whole_waits_for_the_hub(hub, wan_folder, capfd) -> None:
+    hub.publish(MODEL, wan_folder)
+    find_model(MODEL)  # gets no weights
+    hub.refusal_headers = {"Retry-After": "100"}
+    for message in "retrying in 100 s", "wait 100 s.*from the cache":
+        hub.faults = {"/api/": [429]}
+        find_model(MODEL).downloaded()
+        assert re.search(message, capfd.readouterr().err)
+
+
+def test_a_cached_model_loads_although_the_proxy_cannot_be_used(hub, wan_folder, capfd) -> None:
+    hub.publish(MODEL, wan_folder)
+    find_model(MODEL).downloaded()
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("no_proxy", "")
+        patch.delenv("NO_PROXY")
+        patch.setenv("http_proxy", hub.address.replace("http", "socks"))
+        close_session()
+        find_model(MODEL).downloaded()
+    assert re.search("warning: .*http_proxy.*from the cache", capfd.readouterr().err)
+
+
 @pytest.mark.integration
 def test_a_student_is_known_by_its_id(hub, tiny, tmp_path, monkeypatch) -> None:
     """A fully fine-tuned student, and LoRA files whose base is on the hub, too, with its weights in several files."""
@@ -235,8 +258,9 @@ def test_a_stock_pipeline_on_the_hub_takes_settings_from_a_folder(hub, tmp_path)
 @needs("qwen_vl")
 def test_half_of_a_metrics_network_does_not_count_as_fetched(hub, tmp_path) -> None:
     (tmp_path / "judge").mkdir()
-    for file in "config.json", "model.safetensors", "tokenizer.json":
+    for file in "config.json", "tokenizer.json":
         (tmp_path / "judge" / file).write_text("{}")
+    save_file({}, tmp_path / "judge" / "model.safetensors")
     hub.publish(weights.SOURCES["qwen_vl"].repositories[0], tmp_path / "judge")
     hub.faults = {"tokenizer": 503}
     assert "503" in str(weights.fetch_missing(["qwen_vl"], {})["qwen_vl"])

@@ -8,11 +8,12 @@ repository, with the list of its files.
 from __future__ import annotations
 
 import os
+from functools import partial
 from pathlib import Path
 
 from pdmd.errors import UserError, warn, warn_once
 from pdmd.io import hub
-from pdmd.io.checksums import SUMS
+from pdmd.io.checksums import SUMS, listed_in
 from pdmd.io.files import parse_json
 from pdmd.teachers.sources.headers import NEEDS_SPARSE_ATTENTION, SPARSE_GATE
 from pdmd.teachers.sources.model_files import CARD, SETTINGS_FILE, STUDENT_FILE, STUDENT_MARK
@@ -41,7 +42,7 @@ def small_files(name: str, pin: str = "") -> tuple[hub.Snapshot, PipelineFolder]
     pinned_name = hub.pinned(name, pin)
     snapshot = None
     try:
-        snapshot = hub.look_up(pinned_name)
+        snapshot = hub.look_up(pinned_name, cache_suffices=partial(_is_cached_whole, pinned_name))
         return snapshot, _download(snapshot)
     except hub.HubError as error:
         if cached := _in_cache(pinned_name, snapshot, error):
@@ -101,6 +102,17 @@ def _download(snapshot: hub.Snapshot) -> PipelineFolder:
     if not hub.in_cache(f"{snapshot.repository}@{snapshot.revision}"):
         snapshot.keep_for_offline_use()
     return folder
+
+
+def _is_cached_whole(name: str) -> bool:
+    """Return whether the cache has a pipeline with the weights of all its parts, or a student with all its files."""
+    snapshot = hub.in_cache(name)
+    if snapshot is None:
+        return False
+    if SUMS in snapshot.files:
+        return set(listed_in(snapshot.folder / SUMS)) <= set(snapshot.files)
+    folder = PipelineFolder.read(snapshot.folder, snapshot.files)
+    return bool(folder.index) and not folder.lacking(weights=True)
 
 
 def _in_cache(name: str, on_hub: hub.Snapshot | None, error: UserError) -> tuple[hub.Snapshot, PipelineFolder] | None:

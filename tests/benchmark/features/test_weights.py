@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 import json
 import pickle
+import re
 import zipfile
 from pathlib import Path
 from typing import get_type_hints
@@ -23,7 +24,7 @@ from pdmd.benchmark.features.raft import Raft
 from pdmd.errors import UserError
 from pdmd.io.checksums import sha256
 from pdmd.libraries.installed import is_before
-from tests.support.hub import serving
+from tests.support.hub import PAGE, serving
 from tests.support.versions import skip_without
 
 
@@ -105,7 +106,7 @@ def test_the_overview_says_where_weights_are_or_how_to_get_them(tmp_path, monkey
     monkeypatch.setattr(huggingface_hub.constants, "HF_HUB_CACHE", str(tmp_path / "hf"))
     raft = tmp_path / "hub" / "checkpoints" / str(weights.SOURCES["raft"].torch_file)
     raft.parent.mkdir(parents=True)
-    raft.touch()
+    torch.save({}, raft)
     lines = [line.split() for line in weights.overview()]
     assert [line[:2] for line in lines[:6:2]] == [["ok", "raft"], ["none", "dinov3"], ["none", "dinov2"]]
     assert lines[1] == [str(raft)]
@@ -136,6 +137,15 @@ def test_what_is_found_nowhere_is_fetched_once_into_its_librarys_cache(released,
     released.unlink()
     assert weights.find("lpips_trunk", {}, fetch=True) == path  # it is there by now
     assert weights.find("raft", {"raft": tmp_path / "mine.pth"}, fetch=True) == tmp_path / "mine.pth"
+
+
+def test_a_page_in_the_cache_is_not_called_ok_and_fetch_replaces_it(released) -> None:
+    path = weights.find("lpips_trunk", {}, fetch=True)
+    for fetch in (lambda: weights.find("lpips_trunk", {}, True)), (lambda: weights.fetch_missing(["lpips_trunk"], {})):
+        path.write_bytes(PAGE)
+        assert re.search(r"bad +lpips_trunk.*\n.* is a web page.*--fetch lpips_trunk", "\n".join(weights.overview()))
+        fetch()
+        assert sha256(path) == sha256(released)
 
 
 def test_the_suggested_command_fetches_one_network(released, cli, refused, capfd) -> None:
