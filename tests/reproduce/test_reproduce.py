@@ -331,6 +331,14 @@ def test_every_table_from_end_to_end(tiny, tmp_path, cli) -> None:
     assert "the same, bit for bit? Yes." in (tmp_path / "out" / "freeze.md").read_text()
 
 
+def test_all_names_the_tables_that_it_leaves_out(cli, capfd, monkeypatch) -> None:
+    monkeypatch.setattr("pdmd.reproduce.command._make_tables", lambda *_: None)
+    assert cli("reproduce", "all") == 0
+    (note,) = capfd.readouterr().err.splitlines()
+    assert "pdmd reproduce fast-motion" in note
+    assert "pdmd reproduce paper-baselines" in note
+
+
 def test_learning_rates_need_enough_prompts_or_are_given(tmp_path) -> None:
     assert learning_rates(ReproduceOptions(overrides=("lr=1e-3",)), ["dmd", "phased"]) == {"dmd": 1e-3, "phased": 1e-3}
     with pytest.raises(UserError, match="--limit 4 or more"):

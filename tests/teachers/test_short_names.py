@@ -49,4 +49,4 @@ def test_a_run_records_the_hub_id_and_takes_its_command_again(published, tmp_pat
     capfd.readouterr()
     assert cli(*command) == 0
     assert "recorded that the teacher" not in capfd.readouterr().out
-    assert cli("sample", SHORT, "--prompt", "a fox", "--steps", "1") == 0
+    assert cli("sample", SHORT, "--prompt", "a red circle", "--steps", "1") == 0
