@@ -34,6 +34,7 @@ from pdmd.flow_model import FlowModel
 from pdmd.io.checksums import json_sha256
 from pdmd.io.files import as_json, named_files, parse_json, write_text
 from pdmd.io.function_name import FUNCTION_NAME
+from pdmd.io.once import one_command
 from pdmd.io.outputs import json_output
 from pdmd.teachers import Compute, compute_in
 from pdmd.teachers.sources.model_source import FUNCTION, ModelSource, MovedTeacher
@@ -127,7 +128,7 @@ def run_bench(options: Options, call: Call | None = None) -> list[Path]:
     """
     from ..results.stale import marking_stale
 
-    with json_output(options.json) as write:
+    with one_command(options.quiet), json_output(options.json) as write:
         suites = checked_suites(options)
         with marking_stale(_result_folders(options, suites), options.json, options.has_several_rows):
             measured = _bench(options, suites, call)
