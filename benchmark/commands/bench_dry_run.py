@@ -33,12 +33,16 @@ def print_cost(options: Options, requests: Sequence[Request], models: Sequence[L
 
     from ..judging.gate_files import read_gates
     from ..running.like_base import with_chosen_flow
+    from ..samples.unread_videos import warn_of_unread_videos
     from .dry_run.cost import dry_run
 
     planned = [model.load() for model in models]  # in a dry run this returns a PlannedModel, and reads no weights
     gates = read_gates(options.gates) if options.gates else None
     planned_requests = []
     for request in requests:  # the estimator of optical flow decides whether RAFT's time and download count
-        planned_requests.append(with_chosen_flow(replace(request, models=planned), request.match_media(), gates))
+        folders = request.match_media()
+        planned_requests.append(with_chosen_flow(replace(request, models=planned), folders, gates))
+        for media in folders:
+            warn_of_unread_videos(media, request.suite, request.media, request.limit)
     for line in dry_run(planned_requests, options.device, options.dtype or "bfloat16"):
         print_for_people(Text(visible(line)))

@@ -6,7 +6,6 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from pdmd.domains import domain_of
 from pdmd.errors import UserError, warn
 
 from ..suites import DIVERSITY
@@ -19,6 +18,8 @@ if TYPE_CHECKING:
 
 def warn_of_single_images(requests: Sequence[Request], sources: Sequence[ModelSource]) -> None:
     """Name --clips if a suite of images is about to sample a video student that was not trained on images."""
+    from pdmd.domains import domain_of  # imports numpy, which `pdmd --help` does not wait for
+
     of_images = [request for request in requests if request.suite.frames == 1]
     if not of_images or of_images[0].shard.rank > 0:
         return
@@ -35,7 +36,7 @@ def warn_of_single_images(requests: Sequence[Request], sources: Sequence[ModelSo
             problem = f"{source.name} was trained only on clips, unless its run set image_every"
         else:
             continue
-        suites = " and ".join(request.suite.name for request in of_images)
+        suites = " and suite ".join(request.suite.name for request in of_images)
         advice = "add --clips" if len(requests) == 1 and suites == DIVERSITY.name else "use --suite diversity --clips"
         warn(f"{problem}, but suite {suites} will judge its single images; to compare its clips, {advice}")
         return

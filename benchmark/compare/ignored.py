@@ -151,7 +151,8 @@ def _warn_of_missing_networks(saved: SavedResult, settings: Mapping[str, Any]) -
         if settings.get("fetch") or network in settings["weights"]:
             options = {name: settings[name] for name in ("weights", "fetch") if settings.get(name)}
             problem = f"no effect on the stored result {saved.path.parent}, which lacks {metric}"
-            warn(f"{' and '.join(map(option_name, options))}: {problem}; {_how_to_measure_again([saved], options)}")
+            names = " and ".join(map(option_name, options))
+            warn(f"{names} will have {problem}; {_how_to_measure_again([saved], options)}")
             return
 
 
@@ -175,13 +176,14 @@ def _can_measure_again(saved: SavedResult) -> bool:
 def _command_for_samples(results: Sequence[SavedResult], options: Mapping[str, Any]) -> str:
     """Return a command that measures the results' samples into a new folder, without sampling a model."""
     suite = options.get("suite", results[0].result.suite)
+    here = Path.cwd()
     words = ["pdmd", "bench"]
     if "suite" not in options:
         words += ["--suite", suite]
     if suite == DIVERSITY.name and results[0].has_clips and "clips" not in options:
         words.append("--clips")
-    for home in dict.fromkeys(saved.home for saved in results):
-        words += ["--media", str(home)]
+    for home in dict.fromkeys(saved.home.resolve() for saved in results):
+        words += ["--media", str(home.relative_to(here) if home.is_relative_to(here) else home)]
     return shlex.join([*words, "--out", f"bench/{suite}-again"])
 
 
