@@ -15,6 +15,7 @@ adapter_report.py   tells the user the rank and the scale of such a file
 layer_names.py      finds the parameters that the layer names in such a file stand for
 original_names.py   the layer names in the original code of Stable Diffusion, FLUX.1 and SD3
 device_advice.py    names an idle GPU, and a GPU that only emulates bfloat16
+frame_rate.py       warns if the frame rate of a pipeline's clips is a guess
 solvers.py          the noise of a seed, and the Euler steps of a teacher and of a student
 prompt_text.py      warns of prompts that are too long, or that use a web UI's syntax
 compat.py           what programs and runs of earlier versions need

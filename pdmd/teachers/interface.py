@@ -266,6 +266,8 @@ class Teacher(protocol.Teacher, Protocol):
     pin: str = ""
     #: Whether pdmd can choose the fastest attention backend for the whole network by timing just one of its blocks.
     tunable: bool = False
+    #: Whether it runs only at the size at which it was loaded, so that `at_size` cannot be used.
+    has_fixed_size: bool = False
     #: Whether each prompt needs an image. It is a clip's first frame or, despite the name, the image to edit.
     first_frames: bool = False
     #: Whether a prompt may have several images.

@@ -30,7 +30,7 @@ from pdmd.rollout import simulate
 from pdmd.teachers import Cond, Prompts, Teacher, expert_at
 from pdmd.train import pool
 from pdmd.train.pool import Pool
-from pdmd.train.prompt_images import Cropped
+from pdmd.train.prompt_images import Cropped, crops_images
 from pdmd.train.sizes import Bucket, parse_sizes, size_of_step
 from pdmd.train.training_prompts import EncodedPrompts, LazyConditions, checksum, encode_prompts, prompts_of
 from pdmd.trainer import Trainer
@@ -71,10 +71,10 @@ class Batches:
     def _encode(self, prompts: Prompts, sized_teacher: Teacher, show_progress: bool) -> EncodedPrompts:
         """Return the encoded prompts of a bucket.
 
-        Buckets with equal prompts usually share one encoding. But if the prompts have images and the run sets `sizes`,
-        the images are cropped to each bucket's size, so each bucket is encoded by itself.
+        Buckets with equal prompts usually share one encoding. But if the prompts have first frames and the run sets
+        `sizes`, these are cropped to each bucket's size, so each bucket is encoded by itself.
         """
-        if prompts.images and self.config.sizes:
+        if prompts.images and crops_images(self.config, self.teacher):
             cropped = Cropped(prompts.images, *sized_teacher.size)
             return encode_prompts(sized_teacher, Prompts(prompts.texts, cropped), show_progress)
         for encoded in self.encoded_prompts.values():
@@ -221,6 +221,8 @@ def frame_counts(config: Config, teacher: Teacher) -> list[int]:
 
 def teachers_at_sizes(config: Config, teacher: Teacher) -> list[Teacher]:
     """Return the teacher at each of the run's `sizes`, or only the teacher as it is if the run sets no sizes."""
+    if teacher.has_fixed_size:  # it was loaded at the run's only size
+        return [teacher]
     return [teacher.at_size(*size) for size in parse_sizes(config)] or [teacher]
 
 

@@ -22,6 +22,7 @@ from pdmd.distributed.sharding import check_heads
 from pdmd.errors import UserError, visible
 from pdmd.prompt_files.prompt_file import Log
 from pdmd.teachers import PIPELINE, Teacher
+from pdmd.teachers.frame_rate import frame_rate_warning
 from pdmd.teachers.load import check_sampling_keys
 from pdmd.teachers.sources.model_source import ModelSource, find_model
 from pdmd.teachers.sources.name_checks import check_name
@@ -115,6 +116,8 @@ def check_without_weights(source: ModelSource, config: Config, has_begun: bool, 
     first_size = size_settings(config, source)[0]
     teacher = planned_teacher(source, first_size | guidance)  # has no weights
     check_aspect_ratio(config, teacher)
+    if warning := frame_rate_warning(source, config.frames):
+        warn(warning)
     if has_own_code(source):  # pdmd has dedicated code for this family of models, as it has for Wan
         check_samples(config, teacher)
         fit_to_teacher(config, teacher)  # only for its errors

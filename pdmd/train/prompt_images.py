@@ -83,6 +83,11 @@ class Cropped(Sequence[References]):
         return image[top : top + height, left : left + width]
 
 
+def crops_images(config: Config, teacher: Teacher) -> bool:
+    """Return whether the run crops its images to its `sizes`. An unmodified editing pipeline gets them whole."""
+    return bool(config.sizes) and not (teacher.edits and teacher.has_fixed_size)
+
+
 def image_files(rows: Sequence[Row], folder: Path, edits: bool = False) -> ImageFiles:
     """Return the images or clips that the rows of a prompt file name, with paths relative to `folder`.
 
@@ -134,7 +139,7 @@ def _quoted(columns: Sequence[str]) -> str:
 def check_aspect_ratio(config: Config, teacher: Teacher) -> None:
     """Raise UserError if `aspect_ratio` is set for a teacher that does not edit images."""
     if config.aspect_ratio and not teacher.edits:
-        raise UserError(f"teacher {teacher.name} edits no images: leave out aspect_ratio, and set a size in pdmd.json")
+        raise UserError(f"teacher {teacher.name} edits no images: leave out aspect_ratio, and use --set sizes")
 
 
 def in_shape_of_images(config: Config, teacher: Teacher, resumed: bool, warn: Log | None) -> Config:
@@ -167,7 +172,7 @@ def _aspect_ratios(config: Config, teacher: Teacher) -> dict[str, float]:
 
 def _warn_of_other_shapes(ratios: dict[str, float], config: Config, teacher: Teacher, warn: Log) -> None:
     """Warn, for each size that the run trains on, about the images that have another aspect ratio."""
-    outcome = "pdmd crops them at their centre" if config.sizes else MAY_STRETCH
+    outcome = "pdmd crops them at their centre" if crops_images(config, teacher) else MAY_STRETCH
     for size in parse_sizes(config) or [teacher.size]:
         if warning := shape_warning(ratios, size, outcome):
             warn(warning)

@@ -11,11 +11,12 @@ import math
 import re
 from bisect import bisect
 from itertools import accumulate
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from pdmd.config import Config
 from pdmd.errors import UserError
 from pdmd.teachers import PIPELINE
+from pdmd.teachers.sources.kinds import LENGTH_ARGUMENTS
 from pdmd.teachers.sources.model_source import ModelSource
 
 #: The fractional parts of this number's multiples cover the interval from 0 to 1 evenly, and have no period.
@@ -64,23 +65,34 @@ def size_of_step(config: Config, step: int) -> int:
     return bisect(borders, position)
 
 
-def size_settings(config: Config, source: ModelSource) -> list[dict[str, int]]:
+def size_settings(config: Config, source: ModelSource) -> list[dict[str, Any]]:
     """Return for each of the run's sizes the settings that give the teacher this size, with the keys of a pdmd.json.
 
     An example is [{"height": 480, "width": 832, "frames": 33}]. The result is [{}] if the run sets neither `sizes` nor
-    `frames`. Raises UserError for bad sizes, and for a teacher that cannot change its size.
+    `frames`. Raises UserError for bad sizes, and for a teacher that cannot have these sizes.
     """
     length = {"frames": config.frames} if config.frames else {}
     sizes = [{"height": height, "width": width} | length for height, width in parse_sizes(config)]
     size_shares(config)  # raises if the shares do not match the sizes
-    if (sizes or length) and not has_own_code(source):
-        advice = "set one size in its pdmd.json" if source.kind == PIPELINE else "leave it out"
-        setting = "sizes" if sizes else "frames"
+    if not (sizes or length) or has_own_code(source):
+        return sizes or [length]
+    if source.kind != PIPELINE:
+        raise UserError(f"teacher {source.name} takes no {'sizes' if sizes else 'frames'}; leave it out")
+    if len(sizes) > 1:
         raise UserError(
-            f"teacher {source.name} takes no {setting}, which is for the families with their "
-            f"own code (docs/supported-models.md); {advice}"
+            f"teacher {source.name} trains at one size, since only the families with their own code take several "
+            f"(docs/supported-models.md); keep one, as in --set 'sizes=[{config.sizes[0]}]'"
         )
-    return sizes or [length]
+    return [_in_place_of_call(sizes[0] if sizes else length, source)]
+
+
+def _in_place_of_call(size: dict[str, int], source: ModelSource) -> dict[str, Any]:
+    """Return the settings that give a stock teacher this size, even if the "call" in its pdmd.json has another."""
+    call = source.pipeline.settings.get("call") or {}
+    replaced = {*size, *(LENGTH_ARGUMENTS if "frames" in size else ())}
+    if replaced.isdisjoint(call):
+        return size
+    return {**size, "call": {name: value for name, value in call.items() if name not in replaced}}
 
 
 def has_own_code(source: ModelSource) -> bool:

@@ -63,7 +63,7 @@ def test_ti2v_as_published_points_to_its_remedy(tmp_path, refused) -> None:
     folder = tiny_pipelines.wan_5b(tmp_path / "ti2v")
     write_settings(folder, domain="open", frames=5, height=32, width=32)
     write_png(tmp_path / "first.png", WIDE)
-    remedy = "TI2V-5B from an image, see docs/train.md#images"
+    remedy = "TI2V-5B from an image, name it wan2.2-ti2v-5b-i2v"
     assert remedy in refused("sample", folder, "--prompt=a", "--image=first.png")
     assert remedy in refused("bench", "--suite=motion-i2v", "--model", folder)
     rows = [("line 2", {"text": "a", "image": "first.png"})]

@@ -206,7 +206,7 @@ def published_names() -> str:
     """Return the table of the published teachers' names."""
     rows = []
     for name, model in PUBLISHED.items():
-        hub_id = f"`{model.hub_id}`" if model.hub_id else "a copy of the model above"
+        hub_id = f"`{model.hub_id}`" if model.hub_id else "the model above"
         source = "an image and a prompt" if "ImageToVideo" in model.blueprint.pipeline else "a prompt"
         rows.append([f"`{name}`", hub_id, f"{'clips' if model.settings.frames > 1 else 'images'} from {source}"])
     return table(["short name", "hub id", "makes"], rows)

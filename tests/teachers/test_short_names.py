@@ -5,7 +5,6 @@ import shutil
 
 import pytest
 
-from pdmd.errors import UserError
 from pdmd.teachers.sources.model_source import find_model, find_planned
 from pdmd.teachers.sources.published import HUB_IDS
 from tests.support.hub import serving
@@ -27,8 +26,6 @@ def test_a_short_name_finds_the_model_on_the_hub(published, tmp_path) -> None:
     (tmp_path / "alias").mkdir()
     (tmp_path / "alias" / "pdmd.json").write_text(json.dumps({"base": SHORT}))
     assert find_model("alias").spec == HUB_IDS[SHORT]
-    with pytest.raises(UserError, match="dry run"):
-        find_model("wan2.2-ti2v-5b-i2v")
 
 
 def test_a_local_folder_wins_also_in_a_dry_run(published, tmp_path, wan_folder) -> None:

@@ -106,11 +106,9 @@ def test_bad_sizes_are_one_line(refused, teacher, setting, says):
 
 @pytest.mark.long
 @pytest.mark.parametrize("options", [(), ("--dry-run",)])
-def test_a_stock_pipeline_refuses_sizes(refused, tmp_path, options):
+def test_a_stock_pipeline_refuses_several_sizes(refused, tmp_path, options):
     folder = stock_pipelines.save(stock_pipelines.sd15, tmp_path / "sd")
-    assert "set one size in its pdmd.json" in refused(
-        "train", "--teacher", folder, "--method=sgts", "--set", SIZES, *options
-    )
+    assert "trains at one size" in refused("train", "--teacher", folder, "--method=sgts", "--set", SIZES, *options)
 
 
 def test_each_size_trains_on_first_frames_of_its_own_shape(tiny, tmp_path):

@@ -19,7 +19,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from pdmd.errors import OptionError, UserError, explained
+from pdmd.errors import OptionError, UserError, explained, warn_once
 from pdmd.io import hub
 from pdmd.io.python_imports import source_of
 from pdmd.memory.sampling import network_calls
@@ -32,6 +32,7 @@ from pdmd.teachers import MODULE, Compute
 from pdmd.teachers.families.stock import arguments
 from pdmd.teachers.families.stock.teacher import StockTeacher
 from pdmd.teachers.fine_tune import report_planned
+from pdmd.teachers.frame_rate import frame_rate_warning
 from pdmd.teachers.interface import AS_PIPELINE
 from pdmd.teachers.load_planned import planned_teacher
 from pdmd.teachers.sources.kinds import TAKES_IMAGE
@@ -83,6 +84,8 @@ def plan_model(source: ModelSource, compute: Compute) -> PlannedModel:
             raise OptionError(f"{source.name} samples by its own code, so it takes no {' or '.join(source.options)}")
         return _plan_function(source)
     record = resolve(source, downloads=False)
+    if warning := frame_rate_warning(source):
+        warn_once(warning)
     is_student = source.student and not source.teacher_of  # `teacher_of` is set if it serves as a student's teacher
     identity: dict[str, Any] = {"kind": "student" if is_student else "teacher"}
     identity |= {"spec": source.spec, "lora": list(record.lora)}  # they stand for the checksums of its weights

@@ -47,7 +47,7 @@ def teacher_of_run(job: Job, run: Run, config: Config) -> ModelSource:
     if config.teacher == run.config.teacher:
         source = find_teacher(config.teacher, recorded_teacher(run.content), run.folder, moved=None)
     else:  # the user has named a new place, so an error is about that name
-        source = find_model(config.teacher, teacher_pin(run.content))
+        source = find_model(config.teacher, teacher_pin(run.content)).as_recorded(recorded_teacher(run.content))
     check_fine_tune_is_there(run.folder, config)
     source = replace(source, recorded_loras=RecordedLoras.of_run(run.begun_with))
     return teacher_as_begun(source, run.begun_with.get("teacher"))  # with the default settings that the run began with

@@ -13,6 +13,7 @@ A model's folder:
 pipeline_folder.py      diffusers' files in the folder: which of them are loaded, and their checksums
 model_files.py          pdmd's own files in the folder: student.json and pdmd.json
 kinds.py                what kind of model a pipeline is, judged by its classes
+ti2v.py                 lets Wan2.2 TI2V-5B start from an image
 licence.py              reads the licence that the folder states
 
 Safetensors files:

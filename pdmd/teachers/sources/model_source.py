@@ -44,7 +44,7 @@ from pdmd.io.hub import HUB_ID, INDEX, MODULAR_INDEX
 from pdmd.io.python_file import function_in
 from pdmd.libraries.requirements import FEATURES, LibraryError, require
 from pdmd.teachers.interface import EMBEDDED, MIXTURE, MODULE, PIPELINE, UNCONDITIONAL
-from pdmd.teachers.sources import single_file
+from pdmd.teachers.sources import single_file, ti2v
 from pdmd.teachers.sources.built_in import (
     BUILT_IN,
     BUILT_IN_MODULES,
@@ -327,6 +327,14 @@ class ModelSource:
     def loras(self) -> list[str]:
         return self.options.get("lora", [])
 
+    def from_image(self) -> ModelSource:
+        """Return Wan2.2 TI2V-5B as a model that starts from an image. Any other model stays the same."""
+        return replace(self, files=ti2v.from_image(self.files), alias_of=self.alias_of and self.alias_of.from_image())
+
+    def as_recorded(self, recorded: Mapping[str, Any]) -> ModelSource:
+        """Return a teacher with the pipeline that a run or a student has `recorded` for it."""
+        return self.from_image() if ti2v.took_image(recorded) else self
+
     def unpacked(self) -> ModelSource:
         """Return the model as a folder. A single-file checkpoint is converted to diffusers' layout once, and cached."""
         if not self.folder.is_file():
@@ -345,7 +353,7 @@ class ModelSource:
     def needs_download(self) -> bool:
         """Whether some of the model's large files are still to be fetched from the hub."""
         if self.planned:  # it has no files, so look for the published model in the hub's cache
-            cached = hub.in_cache(HUB_IDS.get(self.spec, self.spec))
+            cached = hub.in_cache(ti2v.HUB_ID if self.spec == ti2v.FROM_IMAGE else HUB_IDS.get(self.spec, self.spec))
             if cached is None:
                 return True
             files = PipelineFolder.read(cached.folder, cached.files)
@@ -421,9 +429,9 @@ def find_teacher(name: str, recorded: Mapping[str, Any], student: object, moved:
     Raises UserError if the teacher is not found. The message names the `student`, and says how to name a new place.
     """
     if moved and moved.has_weights(recorded.get("sha256")):
-        return replace(moved.source, moved_teacher=moved)
+        return replace(moved.source.as_recorded(recorded), moved_teacher=moved)
     try:
-        return replace(find_model(name, str(recorded.get(PIN, ""))), moved_teacher=moved)
+        return replace(find_model(name, str(recorded.get(PIN, ""))).as_recorded(recorded), moved_teacher=moved)
     except LibraryError:
         raise
     except UserError as error:
@@ -550,6 +558,8 @@ def _alias(base: ModelSource, name: str, keys: Mapping[str, Any]) -> ModelSource
     The hub id of a public LoRA is an alias too (see `_read_alias`). Messages then call its settings official.
     """
     overrides, sampling = split_keys(keys)  # the keys for both training and sampling, and those for sampling only
+    if overrides.get("image") and ti2v.is_ti2v(base.files):
+        base, overrides = base.from_image(), ti2v.other_settings(overrides)
     alias = replace(base, name=name, student=None, alias_of=base, overrides=overrides)
     is_public_lora = not Path(name).exists()  # every other alias is a folder
     origin = Origin.OFFICIAL if is_public_lora else Origin.YOUR_FILE
@@ -578,6 +588,8 @@ def _find(name: str, pin: str) -> ModelSource:
 
 
 def _find_on_hub(name: str, pin: str) -> ModelSource:
+    if name == ti2v.FROM_IMAGE:
+        return replace(_find_on_hub(ti2v.HUB_ID, pin), name=name).from_image()
     hub_id = full_name(name)
     _require_for_hub_id(hub_id)
     snapshot, files = small_files(hub_id, pin)
@@ -623,6 +635,8 @@ def _source_in_folder(name: str, spec: str, files: PipelineFolder) -> ModelSourc
     settings, sampling = split_keys(read_overrides(files.path) if takes_settings else {})
     if "base" in settings:
         raise UserError(f"{name} is a model itself, so its {SETTINGS_FILE} cannot name a base; remove that key")
+    if settings.get("image") and ti2v.is_ti2v(files):
+        files, settings = ti2v.from_image(files), ti2v.other_settings(settings)
     if student and student.lora:
         student = _with_stated_size(student, settings, files.path)
     return ModelSource(name, spec, kind, files, student, settings, layers=(Layer(Origin.OWN_FILE, sampling),))
@@ -681,6 +695,8 @@ def _read_alias(name: str) -> tuple[str, dict[str, Any]] | None:
         )
     if base not in SHIPPED and (folder / with_home(base)).exists():
         return str(folder / with_home(base)), overrides
+    if base == ti2v.FROM_IMAGE:
+        return ti2v.HUB_ID, overrides | {"image": True}
     base = HUB_IDS.get(base, base)
     if base not in SHIPPED and not HUB_ID.fullmatch(base):
         raise UserError(f"{folder / SETTINGS_FILE}: its base {base} is neither a hub id nor a path from {folder}")

@@ -19,7 +19,7 @@ from pdmd.teachers.sources.built_in import (
     BUILT_IN_MODULES,
     is_built_in,
 )
-from pdmd.teachers.sources.published import HUB_IDS, PUBLISHED, TI2V_ADVICE
+from pdmd.teachers.sources.published import HUB_IDS, PUBLISHED
 from pdmd.teachers.sources.run_layout import (
     RUNS,
 )
@@ -42,10 +42,8 @@ def check_name(name: str) -> None:
 
     A hub id is owner/name. If the owner is "runs" or a local folder, the name is taken for a mistyped path instead.
     """
-    if name in BUILT_IN or name in HUB_IDS or Path(name).exists():
+    if name in BUILT_IN or name in PUBLISHED or Path(name).exists():
         return
-    if name in PUBLISHED:  # a second use of a published model, which has no repository
-        raise UserError(f"the hub has no model {name}, so that name only serves a dry run{TI2V_ADVICE}")
     if FUNCTION_NAME.fullmatch(name):
         raise UserError(f"{name} is Python code, which runs only if you name it yourself, with --teacher or --model")
     if HUB_ID.fullmatch(name):
@@ -106,14 +104,12 @@ def check_sampled(name: str) -> None:
 def check_planned(name: str) -> None:
     """Check the name of a teacher for a dry run. Raises UserError, with suggestions.
 
-    A dry run takes every key of PUBLISHED, even a key without a hub id. It refuses the smallest built-in teachers,
-    unless a local model's folder of the same name takes their place.
+    A dry run refuses the smallest built-in teachers, unless a local model's folder of the same name takes their place.
     """
     if name in (MIXTURE, *BUILT_IN_MODULES) and is_built_in(name):
         raise UserError(NEEDS_NO_GPU.format(name))
     try:
-        if name not in PUBLISHED:
-            check_name(name)
+        check_name(name)
     except UserError as error:
         raise UserError(f"{error}; or a published size: {', '.join(PUBLISHED)}") from error
 

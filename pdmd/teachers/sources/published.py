@@ -17,7 +17,7 @@ from pdmd.teachers.sources.model_files import Settings
 
 #: Advice to append to the message that a video model takes no input image. Wan2.2 TI2V-5B can start from an image, but
 #: it is published with a text-to-video pipeline, so its users get that message.
-TI2V_ADVICE = "; to start Wan2.2 TI2V-5B from an image, see docs/train.md#images"
+TI2V_ADVICE = '; to start Wan2.2 TI2V-5B from an image, name it wan2.2-ti2v-5b-i2v, or give its pdmd.json "image": true'
 
 
 def build_part(config: dict[str, Any]) -> Any:

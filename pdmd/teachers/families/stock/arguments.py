@@ -68,7 +68,7 @@ def default_settings(pipeline: Any) -> Settings:
     settings = Settings(
         domain="open",
         frames=0,
-        fps=_default_fps(pipeline_class),
+        fps=default_fps(pipeline_class),
         height=0,
         width=0,
         guidance=_default_guidance(pipeline),
@@ -92,12 +92,17 @@ def default_of_argument(pipeline_class: Any, name: str | None) -> Any:
     return None if parameter is None or parameter.default is parameter.empty else parameter.default
 
 
-def _default_fps(pipeline_class: Any) -> int:
+def fps_in_call(pipeline_class: Any) -> int:
+    """Return the default frame rate in the stock call, or 0 if the call has none."""
+    return int(default_of_argument(pipeline_class, "frame_rate") or default_of_argument(pipeline_class, "fps") or 0)
+
+
+def default_fps(pipeline_class: Any) -> int:
     """Return the default frame rate in the stock call, or else the rate in its docstring's example. Images have 1."""
     if not length_argument(pipeline_class):
         return 1
-    if fps := default_of_argument(pipeline_class, "frame_rate") or default_of_argument(pipeline_class, "fps"):
-        return int(fps)
+    if fps := fps_in_call(pipeline_class):
+        return fps
     example = re.search(r"fps=(\d+)", pipeline_class.__call__.__doc__ or "")
     return int(example[1]) if example else DEFAULT_FPS
 

@@ -207,7 +207,5 @@ def _with_actual_size(settings: Settings, loop: Loop, example: Condition) -> Set
     for key, actual in size.items():
         asked = getattr(settings, key)
         if asked not in (0, actual):
-            raise ValueError(
-                f"asked for {key} = {asked}, it makes {actual}; give a size in {SETTINGS_FILE} that it keeps"
-            )
+            raise ValueError(f"asked for {key} = {asked}, it makes {actual}; give a size that it keeps")
     return replace(settings, **size)  # type: ignore[arg-type]

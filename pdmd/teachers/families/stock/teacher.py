@@ -75,6 +75,7 @@ class StockTeacher(PipelineTeacher):
 
     family = "stock"
     tunable = False  # one block does not show what works for an unknown network
+    has_fixed_size = True
     stock_dtype = "torch.bfloat16"
     #: `check_parity` sets these two: the survey for clips of the teacher's own length, and the encoder of prompts.
     survey: Survey
