@@ -123,6 +123,15 @@ def test_samples_count_only_if_the_run_would_reuse_them(in_models, sampled, dry_
     assert existing() == "0"
 
 
+def test_it_says_why_samples_would_be_set_aside(in_models, sampled, cli, capfd) -> None:
+    """The user learns it before the hours of sampling are booked."""
+    sampled(f"{FEW} --model=wan --scheduler=euler --steps=2 --batch-size=2")
+    for options, expected in ("--steps=2", ""), ("--steps=3 --batch-size=4", "give --steps 2 --batch-size 2"):
+        capfd.readouterr()
+        assert cli("bench", "--dry-run", *f"{FEW} --model=wan --scheduler=euler {options}".split()) == 0
+        assert capfd.readouterr().err.partition("to reuse them, ")[2].strip() == expected
+
+
 def test_wan_is_priced_by_the_trainers_estimate_without_a_gpu_or_a_download(dry_run, tmp_path) -> None:
     with serving(tmp_path / "hub") as hub:
         printed = dry_run(f"--model={WAN} --model=lightx2v/Wan2.2-Lightning --device=cuda --fetch")
