@@ -252,7 +252,9 @@ def _short_caveats(opening: str, remarks: Sequence[Remark]) -> tuple[str, Sequen
 def _undecided(comparison: Comparison) -> Headline:
     """Say what was seen, and why that decides nothing. Visible artefacts come before the estimate of a loss."""
     estimates = ranked_estimates(comparison)
-    if leading := leading_count(comparison):
+    leading = leading_count(comparison)
+    only_lacks_network = comparison.needs_network and len(open_checks(comparison)) == 1  # so prompts are not too few
+    if leading and not only_lacks_network:
         check, count = leading
         return _undecided_with_count(check, count, estimates, comparison)
     if estimates:
