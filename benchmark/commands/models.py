@@ -246,7 +246,7 @@ def _rows_of_pipeline(source: ModelSource, overrides: SamplingOptions) -> list[R
     """Return the pipeline with the overrides, as one row for each LoRA strength. A row is named after the pipeline and
     its --lora files. In a sweep of strengths, the name ends in "-strength-0.5" or the like."""
     if overrides.lora or source.loras:  # record the base, which --with-teacher may add later
-        source = replace(source, alias_of=source.alias_of or source)
+        source = replace(source, alias_of=source.without_alias)
     source = source.with_options(lora=overrides.lora, scheduler=overrides.scheduler, **overrides.spacing)
     name = "-".join([Path(source.name).name, *dict.fromkeys(map(short_name, overrides.lora))])
     strengths: list[float | None] = list(dict.fromkeys(overrides.strengths)) if source.loras else []

@@ -13,7 +13,7 @@ models.py calls `untrained_rows`. A dry run loads no teacher, and calls only `pl
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from torch import Tensor
 
@@ -21,7 +21,6 @@ from pdmd.errors import OptionError
 from pdmd.io.terminal import log
 from pdmd.sample import WARM_UP_STEPS, Guided, expert_flow
 from pdmd.teachers import Cond, expert_at
-from pdmd.teachers.sources.sampling_record import SamplingRecord
 
 from ..suites import SOLVERS, UNGUIDED, UNTRAINED_SOLVERS
 from ..unpaired.ladder import rung
@@ -34,8 +33,8 @@ class Unguided(Guided):
     """The teacher's Euler steps without CFG. That is what a student samples before its first update."""
 
     @property
-    def record(self) -> SamplingRecord:
-        return replace(super().record, guidance=1.0)
+    def guidance(self) -> float:
+        return 1.0
 
     @property
     def network_calls(self) -> int:
@@ -75,7 +74,7 @@ def untrained_rows(teacher: Guided, calls: Sequence[int] = (), solvers: Sequence
         else:
             model = rung(teacher, row.solver, row.steps)  # a sampler with CFG, and with this solver and these steps
         model.name, model.untrained = row.name, True
-        model.resolved = replace(model.resolved, prompt_suffix=teacher.resolved.prompt_suffix)
+        model.prompt_suffix = teacher.prompt_suffix
         models.append(model)
     return models
 

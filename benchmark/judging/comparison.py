@@ -365,7 +365,8 @@ def origin_of(saved: SavedResult) -> ResultOrigin:
     """Return a result's model, path, date, commit and sampling settings, as the reports show them."""
     provenance, sampling = saved.result.provenance, saved.result.sampling
     git = provenance.get("git") or {}
-    settings = [f"{key} {value}" for key, value in sampling.values("sampler", "steps", "guidance").items()]
+    shown = {"sampler": sampling.sampler, "steps": sampling.steps, "guidance": sampling.guidance}
+    settings = [f"{key} {value}" for key, value in shown.items() if value is not None]
     return ResultOrigin(
         model=saved.result.model,
         path=str(saved.path),

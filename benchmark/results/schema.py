@@ -20,7 +20,6 @@ from pdmd.errors import UserError, first_line
 from pdmd.io.files import name_on_disk, parse_json, refuse_pointers, relative_path, write_text
 from pdmd.io.strict import CountOr0, read
 from pdmd.teachers.interface import AS_PIPELINE
-from pdmd.teachers.sources.sampling_record import SamplingRecord
 
 from .. import stats
 from ..metrics.common.spec import Direction
@@ -41,6 +40,17 @@ HOW_TO_COMPLETE = "repeat its benchmark without --until-decided, which reuses th
 #: help: the first if the samples' files are unusable, and the second if an optional network has failed.
 CORRECT_FILES = "none: correct the files that Problems lists"
 MEND_NETWORK = "none: remove that cause, and repeat the command"
+
+
+@dataclass(frozen=True)
+class StoredSampling:
+    """The main sampling settings that a result has recorded. They are all None for the files of another program."""
+
+    sampler: str | None
+    steps: int | None
+    shift: float | None
+    guidance: float | list[float] | None
+    noise: str | None  # the order in which a seed's noise fills a latent
 
 
 @dataclass(frozen=True)
@@ -151,13 +161,13 @@ class Result:
         return "prompts" if self.has_prompts else "groups of samples"
 
     @property
-    def sampling(self) -> SamplingRecord:
-        """The settings with which the model was sampled. They are all None for the files of another program."""
+    def sampling(self) -> StoredSampling:
+        """The settings with which the model was sampled."""
         model = self.generation.get("model", {})
         settings = {key: model.get(key) for key in ("sampler", "steps", "shift", "guidance")}
         # Version 0.4.0 recorded no kind of noise. If it called a pipeline, it left the noise to that pipeline.
         default_noise = AS_PIPELINE if "call" in model else None
-        return SamplingRecord(**settings, noise=self.generation.get("noise", default_noise))
+        return StoredSampling(**settings, noise=self.generation.get("noise", default_noise))
 
     @property
     def speed(self) -> Speed | None:

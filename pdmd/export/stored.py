@@ -66,8 +66,8 @@ def without_weights(
     Without `download_weights`, only the small files of a model on the hub are downloaded. `overrides` change the
     model's settings, with the keys of a pdmd.json. Raises UserError if the files cannot be read.
     """
-    overrides = {**source.overrides, **(overrides or {})}
-    source = (source.alias_of or source).unpacked()  # an alias is a folder whose pdmd.json names another model
+    overrides = {**source.teacher_settings, **(overrides or {})}
+    source = source.without_alias.unpacked()
     student = source.student
     if student and student.lora:
         teacher = base_of(source, download_weights).as_student(source, overrides)

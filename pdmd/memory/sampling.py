@@ -13,7 +13,7 @@ from pdmd.io.modes import ordinary_modes
 from pdmd.memory.machine import HOUR, SHORT_RUN_FLOPS, duration, speed
 from pdmd.memory.sizes import Size, read_size
 from pdmd.teachers.interface import Guidance
-from pdmd.teachers.sources.sampling_record import uses_guidance
+from pdmd.teachers.sources.sampling_settings import uses_guidance
 
 #: Frames of a clip for each frame of its latent, after the first.
 FRAMES_PER_LATENT = 4
@@ -70,6 +70,7 @@ def _size_of(model: Any) -> Size | None:
     # Other models are sampled by their own pipeline. Some of them run fine although their sizes cannot be read, so
     # `read_size` gets a function that drops its warning.
     if source := getattr(model, "source", None):
-        options = model.record.options("guidance", "height", "width")
-        return read_size(source, lambda reason: None, {**model.record.overrides, **options})
+        requested = model.settings.requested
+        changes = {**requested.teacher_settings, **requested.pick_sampling_only("guidance", "height", "width")}
+        return read_size(source, lambda reason: None, changes)
     return None

@@ -9,12 +9,12 @@ code that reads a stored run.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.run_layout import STUDENT
+from pdmd.teachers.sources.sampling import Origin
 
 #: In earlier versions a user's recipe had to be complete, and was used without the teacher's recipe. That still holds
 #: for a user's recipe that sets each of these keys that the teacher's recipe sets.
@@ -45,7 +45,7 @@ def has_default_for_images(teacher: ModelSource) -> bool:
     That holds for teachers that make only images. The exception is an earlier student that the user names by its run's
     folder. Released versions gave such a teacher the general default, and the same command must keep its method.
     """
-    model = teacher.alias_of or teacher
+    model = teacher.without_alias
     is_named_by_run = Path(model.name, STUDENT) == model.folder
     return teacher.makes_only_images and not is_named_by_run
 
@@ -92,4 +92,4 @@ def teacher_as_begun(teacher: ModelSource, identity: Any) -> ModelSource:
             defaults[key] = recorded[key]
     if model.files.class_name == "ZImagePipeline" and identity.get("guidance_off") == 0 and "guidance" in defaults:
         defaults["guidance"] += 1  # the run recorded the pipeline's guidance_scale, which counts from 0 and not from 1
-    return replace(teacher, overrides={**teacher.overrides, **defaults})
+    return teacher.with_teacher_settings(Origin.TRAINING, defaults)

@@ -1,12 +1,13 @@
 """Generates samples from any model, for `pdmd sample`, for the benchmark and for Python programs. Start at load.py.
 
-load.py       loads any model by its name
-resolve.py    decides how a model is sampled, from the options, the pdmd.json files and the LoRAs
-samplers.py   samples a teacher with CFG in many steps, and a student in a few
-foreign/      samples the models that pdmd did not train, as their official implementations do
-schedule.py   describes the timesteps and the guidance that a network really got
-stopwatch.py  times the text encoder, the denoising steps and the decoder
-modes.py      measures and plots how samples of the toy teacher `mixture` spread over its modes
+load.py          loads any model by its name
+resolve.py       decides how a model is sampled, from the options, the pdmd.json files and the LoRAs
+expert_files.py  the same for a student whose experts are given as LoRA files
+samplers.py      samples a teacher with CFG in many steps, and a student in a few
+foreign/         samples the models that pdmd did not train, as their official implementations do
+schedule.py      describes the timesteps and the guidance that a network really got
+stopwatch.py     times the text encoder, the denoising steps and the decoder
+modes.py         measures and plots how samples of the toy teacher `mixture` spread over its modes
 """
 
 from pdmd.sample.load import load_model, load_source

@@ -7,17 +7,6 @@ latents:
 Guided              the teacher, with CFG and Euler steps
 PredictorCorrector  the teacher, with CFG and a second-order solver
 Student             a distilled student, without guidance
-
-A sampler describes itself in four ways:
-
-resolved  the sampling settings that were chosen before loading, such as the steps; None stands for the default
-record    those settings, with the loaded teacher's defaults filled in
-identity  a dictionary of the record's main settings and the weights' checksums. Samples are reused only if it matches
-sampling  the record in words, for the user
-
-A grid is a list of noise levels, with one level more than there are steps. A model's denoising networks are its
-experts, and each expert covers a range of noise levels. A teacher's `kind` says what it is: a diffusers pipeline
-(PIPELINE), a user's torch module (MODULE), or else a model that ignores prompts.
 """
 
 from __future__ import annotations
@@ -44,12 +33,13 @@ from pdmd.sample.stopwatch import DECODER, DENOISING, TEXT_ENCODER, Stopwatch
 from pdmd.teachers import MODULE, PIPELINE, Compute, Cond, Pictured, References, Teacher
 from pdmd.teachers.families.module import ModuleTeacher
 from pdmd.teachers.families.module_fingerprint import coarse_sha256, weights_sha256
-from pdmd.teachers.interface import CONFIGURATION, Images, TokenLimit, each_image, shape_warning
+from pdmd.teachers.interface import CONFIGURATION, Guidance, Images, TokenLimit, each_image, shape_warning
 from pdmd.teachers.prompt_text import prompt_warnings
 from pdmd.teachers.solvers import expert_flow, guided_flow, noise
 from pdmd.teachers.sources.built_in import BUILT_IN
 from pdmd.teachers.sources.sampling import EULER
-from pdmd.teachers.sources.sampling_record import SamplingRecord, in_brief, in_words
+from pdmd.teachers.sources.sampling_settings import RequestedSettings, SamplingSettings
+from pdmd.teachers.sources.settings_in_words import in_brief, in_words
 
 #: A teacher warms up with this many steps: all of them could take minutes.
 WARM_UP_STEPS = 2
@@ -112,6 +102,35 @@ def speed_up_decoder(teacher: Teacher) -> None:
         weight.data = weight.data.to(memory_format=layouts.get(weight.ndim, torch.preserve_format))
 
 
+def guided_settings(teacher: Teacher, requested: RequestedSettings) -> SamplingSettings:
+    """Return the complete settings of a teacher that was loaded as `requested`."""
+    steps = requested.get("steps") or teacher.steps
+    return requested.completed(
+        **_format_of(teacher),
+        sampler=requested.get("sampler") or EULER,
+        steps=steps,
+        grid=_grid_if_it_fits(requested.get("grid"), steps),
+        guidance=teacher.guidance,
+        negative_prompt=teacher.negative_prompt_text,
+    )
+
+
+def student_settings(teacher: Teacher, requested: RequestedSettings, grid: Sequence[float]) -> SamplingSettings:
+    """Return the complete settings of a student with the noise levels `grid`, which runs on this teacher."""
+    return requested.completed(**_format_of(teacher), sampler=EULER, steps=len(grid) - 1, grid=list(grid), guidance=1.0)
+
+
+def _format_of(teacher: Teacher) -> dict[str, Any]:
+    """Return the settings that describe a teacher's prompts, samples and noise."""
+    height, width = teacher.size
+    noise = teacher.noise_order if teacher.kind == PIPELINE else None
+    return dict(domain=teacher.domain, frames=teacher.frames, fps=teacher.fps, height=height, width=width, noise=noise)
+
+
+def _grid_if_it_fits(grid: Sequence[float] | None, steps: int) -> Sequence[float] | None:
+    return grid if grid and len(grid) == steps + 1 else None
+
+
 class Sampler(ABC):
     """What a guided teacher and a student share: the way from prompts and seeds to pixels.
 
@@ -120,17 +139,16 @@ class Sampler(ABC):
 
     progress   is called at each sampling step
     stopwatch  times the text encoder, the denoising and the decoder
-    resolved   the sampling settings that resolve.py has chosen, in which None stands for the teacher's default
     """
 
     progress: Update | None = None
     stopwatch: Stopwatch | None = None
-    resolved = SamplingRecord(EULER)
     has_warned_of_shape = False
 
-    def __init__(self, teacher: Teacher, name: str) -> None:
+    def __init__(self, teacher: Teacher, name: str, settings: SamplingSettings) -> None:
         self.teacher = teacher
         self.name = name
+        self.settings = settings
         self.domain = teacher.domain
         self.first_frames = teacher.first_frames
         self.fps = teacher.fps
@@ -148,12 +166,6 @@ class Sampler(ABC):
         """Return what identifies the weights and the way of sampling."""
 
     @property
-    def record(self) -> SamplingRecord:
-        """Return the `resolved` settings, completed by what only the loaded teacher knows."""
-        noise_order = self.noise_order if self.teacher.kind == PIPELINE else None
-        return replace(self.resolved, height=self.size[0], width=self.size[1], noise=noise_order)
-
-    @property
     def is_from_pdmd(self) -> bool:
         """Return whether the model is a student or a built-in teacher.
 
@@ -165,10 +177,12 @@ class Sampler(ABC):
     @property
     def sampling(self) -> str:
         """Return the settings in words, such as "Euler, 4 steps, no guidance, 64 x 64"."""
-        return self._in_words(self.record)
+        return self._in_words(self.settings)
 
-    def _in_words(self, record: SamplingRecord) -> str:
-        return in_brief(record) if self.is_from_pdmd else in_words(record)
+    def _in_words(self, settings: SamplingSettings) -> str:
+        height, width = self.size  # a model that edits images follows the aspect ratio of its input
+        settings = replace(settings, height=height, width=width)
+        return in_brief(settings) if self.is_from_pdmd else in_words(settings)
 
     @property
     def size(self) -> tuple[int, int]:
@@ -292,11 +306,11 @@ class Sampler(ABC):
     @property
     def prompt_suffix(self) -> str:
         """Return the text that is appended to each prompt."""
-        return self.resolved.prompt_suffix or ""
+        return self.settings.prompt_suffix
 
     @prompt_suffix.setter
     def prompt_suffix(self, suffix: str) -> None:
-        self.resolved = replace(self.resolved, prompt_suffix=suffix)
+        self.settings = replace(self.settings, prompt_suffix=suffix)
 
     def _with_suffix(self, prompts: Sequence[str]) -> Sequence[str]:
         return [prompt + self.prompt_suffix for prompt in prompts] if self.prompt_suffix else prompts
@@ -322,35 +336,46 @@ class Sampler(ABC):
 
 
 class Guided(Sampler):
-    """The teacher, sampled with guidance in Euler steps. By default it takes its own number of steps.
+    """The teacher, sampled with guidance in Euler steps.
 
-    The benchmark sets `untrained` if it samples the teacher in fewer steps, as the undistilled teacher of a student.
+    Without `settings`, it keeps its defaults. `steps` then replaces its number of steps. The benchmark sets `untrained`
+    if it samples the teacher in fewer steps, as the undistilled teacher of a student.
     """
 
     untrained = False
 
-    def __init__(self, teacher: Teacher, steps: int | None = None, compute: Compute | None = None) -> None:
-        super().__init__(teacher, teacher.name)
+    def __init__(
+        self,
+        teacher: Teacher,
+        steps: int | None = None,
+        compute: Compute | None = None,
+        *,
+        settings: SamplingSettings | None = None,
+    ) -> None:
+        super().__init__(
+            teacher, teacher.name, settings or guided_settings(teacher, RequestedSettings({"steps": steps}))
+        )
         self.compute = compute or Compute()
-        self.steps = steps or teacher.steps
 
     @property
-    def record(self) -> SamplingRecord:
-        teacher = self.teacher
-        record = replace(super().record, steps=self.steps, shift=teacher.shift, grid=self._student_grid(self.steps))
-        return replace(record, guidance=teacher.guidance, negative_prompt=teacher.negative_prompt_text)
+    def steps(self) -> int:
+        return self.settings.steps
+
+    @property
+    def guidance(self) -> Guidance:
+        return self.teacher.guidance
 
     @property
     def identity(self) -> dict[str, Any]:
         """Return what identifies the weights and the way of sampling.
 
-        The optional entries appear only if they are set. If the user's code makes the samples, `first_sample` is the
-        checksum of one sample, which reveals a change in that code. `compute` adds settings such as the dtype.
+        The shift and the guidance are read from the teacher, which a caller may have changed in memory. If the user's
+        code makes the samples, `first_sample` is the checksum of one sample, which reveals a change in that code.
         """
-        weights, record = self.teacher.identity(), self.record
-        sampler = record.values("sampler", "steps", "shift", "guidance")
+        weights = self.teacher.identity()
+        sampler = self.settings.pick("sampler", "steps") | {"shift": self.teacher.shift, "guidance": self.guidance}
         optional = {"untrained": self.untrained, "first_sample": self.teacher.first_sample}
-        optional |= record.values("prompt_suffix", "grid")
+        optional |= self.settings.pick("prompt_suffix", "grid")
         optional = {key: value for key, value in optional.items() if value}
         return weights | sampler | self.compute.stated_with(weights) | optional
 
@@ -358,8 +383,10 @@ class Guided(Sampler):
     def sampling(self) -> str:
         """Return the settings in words. The shift is left out if it does not describe the noise levels, as under a
         scheduler that stretches them."""
-        shift = self.resolved.shift or self.teacher.shift
-        return self._in_words(replace(self.record, shift=shift if self.follows_shift(shift) else None))
+        shift = self.settings.shift or self.teacher.shift
+        if not self.follows_shift(shift):
+            shift = 0.0
+        return self._in_words(replace(self.settings, shift=shift, guidance=self.guidance))
 
     @property
     def noise_levels(self) -> Sequence[float]:
@@ -371,15 +398,8 @@ class Guided(Sampler):
         return follows_shift([TRAINING_TIMESTEPS * t for t in self.noise_levels], self.steps, shift)
 
     def _grid(self, steps: int) -> Sequence[float]:
-        return self._student_grid(steps) or self.teacher.grid(steps)
-
-    def _student_grid(self, steps: int) -> Sequence[float] | None:
-        """Return the grid of a pdmd student, if the user has merged that student's LoRA into the teacher.
-
-        Returns None if there is no such student, or if it has another number of steps.
-        """
-        has_these_steps = len(self.resolved.grid or ()) == steps + 1
-        return self.resolved.grid if has_these_steps else None
+        """Return the teacher's noise levels, or those of a pdmd student whose LoRA is merged into the teacher."""
+        return _grid_if_it_fits(self.settings.grid, steps) or self.teacher.grid(steps)
 
     def flow(self, x: Tensor, cond: Cond) -> Tensor:
         return self._euler_steps(x, cond, self.steps, self.progress)
@@ -412,7 +432,7 @@ class PredictorCorrector(Guided):
         self, teacher: Teacher, steps: int, compute: Compute | None = None, shrink: float | None = SHRINK
     ) -> None:
         super().__init__(teacher, steps, compute)
-        self.resolved = SamplingRecord("predictor-corrector")
+        self.settings = replace(self.settings, sampler="predictor-corrector")
         self.shrink = shrink
 
     @property
@@ -454,13 +474,14 @@ class Student(Sampler):
         teacher: Teacher,
         name: str,
         experts: Sequence[nn.Module],
-        grid: Sequence[float],
         expert_of_step: Sequence[int],
+        settings: SamplingSettings,
         identity: dict[str, Any],
     ) -> None:
-        super().__init__(teacher, name)
+        super().__init__(teacher, name, settings)
+        assert settings.grid
         self._experts = experts
-        self.grid = grid
+        self.grid = settings.grid
         self.expert_of_step = expert_of_step
         self._identity = identity
         #: The checksum of the experts as they were loaded. It is None until a caller reads or sets `experts`.
@@ -494,12 +515,8 @@ class Student(Sampler):
         return json_sha256(states)
 
     @property
-    def record(self) -> SamplingRecord:
-        return replace(super().record, steps=len(self.expert_of_step), grid=list(self.grid), guidance=1.0)
-
-    @property
     def identity(self) -> dict[str, Any]:
-        identity = self._identity | self.record.values("sampler", "steps", "grid", "guidance")
+        identity = self._identity | self.settings.pick("sampler", "steps", "grid", "guidance")
         caller_had_access = bool(self._loaded_sha256)
         if caller_had_access:  # the caller may have changed the experts
             sha256 = self._experts_sha256()
@@ -535,7 +552,7 @@ def unread_text(model: Model, prompts: Sequence[tuple[str, str]]) -> list[str]:
     These are prompts that exceed its token limit, and prompts with a web UI's syntax for weights, such as "(fox:1.3)".
     The negative prompt is checked too. Each item of `prompts` is a label and a prompt: ("prompt m003", "a red fox").
     """
-    settings = getattr(model, "record", model)  # a model without a record may have the negative prompt itself
+    settings = getattr(model, "settings", model)  # a user's own class may have the negative prompt itself
     limits = model.token_limits() if hasattr(model, "token_limits") else []
     negative_prompt = getattr(settings, "negative_prompt", None) or ""
     return prompt_warnings(prompts, limits, negative_prompt)

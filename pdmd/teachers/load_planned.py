@@ -29,7 +29,7 @@ def planned_teacher(source: ModelSource, overrides: Mapping[str, Any]) -> Pipeli
     if model.planned:  # a published model
         pipeline = _empty_pipeline(family, model.planned)
         return family(pipeline, model.name, Path(), family.settings_for(pipeline, {**model.settings, **overrides}))
-    student = (source.alias_of or source).student
+    student = source.without_alias.student
     if not student:
         return empty_teacher(model, family, overrides)
     # A student may have more networks ("experts") than its pipeline has transformers. The guidance may have one scale

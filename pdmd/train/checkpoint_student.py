@@ -42,6 +42,7 @@ from pdmd.teachers.sources.model_source import (
 )
 from pdmd.teachers.sources.recorded_loras import RecordedLoras
 from pdmd.teachers.sources.run_layout import STUDENT, run_of_checkpoint
+from pdmd.teachers.sources.sampling import Origin
 from pdmd.train import checkpoints
 from pdmd.train.networks import first_experts
 from pdmd.train.run import is_same_teacher
@@ -137,7 +138,7 @@ def _load_teacher(
     if has_moved:
         # The run may have named its teacher by a folder that changes the model's settings, such as its size. The new
         # place may be the bare model, so apply the settings that the run has recorded.
-        source = replace(source, overrides={**source.overrides, **recorded_teacher(content).get("settings", {})})
+        source = source.with_teacher_settings(Origin.TRAINING, recorded_teacher(content).get("settings", {}))
     check_fine_tune_is_there(run, config)
     source = replace(source, recorded_loras=RecordedLoras.of_run(begun_with))
     try:

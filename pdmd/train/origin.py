@@ -12,14 +12,6 @@ A "run" is the output folder of a training. If a student still lies in its run, 
 teacher and its fine-tune are. A student that has left its run records only names and checksums, so its teacher is
 looked for on the hub, in the working folder, and beside the student. In both cases the user can name the teacher's new
 place with --teacher.
-
-Models are described by a ModelSource, and no weights are loaded here. These of its fields are set here:
-
-    overrides   changes to the model's own settings, such as its size
-    layers      options for sampling, in groups of which a later one overrides an earlier one. `layer.only(KEYS)` drops
-                a group's other options. Each group has a label for messages, such as `Origin.TRAINING`; that class has
-                nothing to do with the origin of a model
-    teacher_of  for a student's teacher, that student
 """
 
 from __future__ import annotations
@@ -73,7 +65,7 @@ def origin_of(source: ModelSource) -> ModelSource:
     except (AttributeError, TypeError, ValueError) as error:
         raise UserError(f"{source.folder / STUDENT_FILE} is damaged; export or train the student again") from error
     if teacher.kind != PIPELINE:  # only a diffusers pipeline takes options for sampling
-        return replace(teacher, layers=(), teacher_of=None)
+        return replace(teacher.without_options(), teacher_of=None)
     return teacher
 
 
@@ -91,16 +83,16 @@ def _teacher_of(source: ModelSource, student: StudentFile) -> ModelSource:
     setup = _setup_from_run(run, student) if run else _setup_from_student(source, student)
     teacher = find_teacher(setup.name, student.teacher, source.name, source.moved_teacher)
 
-    overrides = teacher.overrides
+    teacher = teacher.without_options()
     is_named_by_run = run is not None and teacher.name == setup.name
     if not is_named_by_run:
         # The teacher in training may have been a folder of settings on top of this model. Loading the teacher by the
         # run's name would apply those settings, but it was found in another way. So apply the student's record of them.
-        overrides = {**overrides, **recorded_overrides(student)}
+        teacher = teacher.with_teacher_settings(Origin.TRAINING, recorded_overrides(student))
     lora_settings = {"lora": setup.loras, "lora_strength": setup.lora_strength} if setup.loras else {}
     merged_loras = Layer(Origin.TRAINING, lora_settings)
-    teacher = replace(teacher, overrides=overrides, layers=(merged_loras,), teacher_of=source)
-    teacher = replace(teacher, recorded_loras=_recorded_loras(source))
+    layers = (*teacher.layers, merged_loras)
+    teacher = replace(teacher, layers=layers, teacher_of=source, recorded_loras=_recorded_loras(source))
 
     negative_prompt = None if setup.negative_prompt is None else str(setup.negative_prompt)
     return teacher.with_options(
@@ -135,7 +127,7 @@ def with_loras_of_start(teacher: ModelSource, config: Config) -> ModelSource:
         recorded = _recorded_in_run(run) if run else None
     else:
         start = find_planned(name)
-        recorded = _recorded_loras(start.alias_of or start)
+        recorded = _recorded_loras(start.without_alias)
     return replace(teacher, recorded_loras=replace(recorded, is_only_start=True)) if recorded else teacher
 
 
@@ -169,11 +161,11 @@ def _setup_from_student(source: ModelSource, student: StudentFile) -> _TrainingS
 
 def _base_of(source: ModelSource) -> ModelSource:
     """Return the base of a model, set to make samples of the same size from the same prompts as that model."""
-    base = source.alias_of or source  # `alias_of` is the model that a folder of settings names
+    base = source.without_alias
 
     # The settings of the model itself. "call" holds arguments for its pipeline, which may state the size too.
-    overrides = {key: value for key, value in source.overrides.items() if key in SHARED_WITH_BASE}
-    call = source.overrides.get("call") or {}
+    overrides = {key: value for key, value in source.teacher_settings.items() if key in SHARED_WITH_BASE}
+    call = source.teacher_settings.get("call") or {}
     size_arguments = {name: value for name, value in call.items() if name in ("height", "width", *LENGTH_ARGUMENTS)}
     if size_arguments:
         overrides["call"] = {**(base.settings.get("call") or {}), **size_arguments}
@@ -181,11 +173,12 @@ def _base_of(source: ModelSource) -> ModelSource:
     # The options for sampling: the base's scheduler, but the prompt suffix, the noise and the size of `source`. If
     # `source` is a published few-step model that pdmd knows, its official prompt suffix applies too.
     public_student = recognise_public_student(base.name, base.files.class_name, source.loras)
-    layers = [layer.only("scheduler", "timesteps") for layer in base.layers]
+    layers = [layer.only("scheduler", "timesteps") for layer in base.option_layers]
     if public_student:
         layers += [layer.only("prompt_suffix") for layer in public_student.layers]
-    layers += [layer.only("prompt_suffix", "noise", *SIZE_KEYS) for layer in source.layers]
-    return replace(base, student=None, alias_of=base, overrides=overrides, layers=tuple(layers))
+    layers += [layer.only("prompt_suffix", "noise", *SIZE_KEYS) for layer in source.option_layers]
+    alias = replace(base, student=None, alias_of=base, layers=tuple(layers))
+    return alias.with_teacher_settings(Origin.YOUR_FILE, overrides)
 
 
 def check_unchanged(teacher: Teacher, origin: ModelSource) -> None:

@@ -31,8 +31,7 @@ def read_teacher_option(teacher: FlowModel | str | None) -> tuple[ModelSource | 
     except UserError as error:
         raise type(error)(f"--teacher {teacher}: {error}") from error
     if source.kind == PIPELINE:
-        # A folder may hold only settings for another model. `alias_of` is then that model.
-        model = source.alias_of or source
+        model = source.without_alias
         if not source.files.index and not model.student:
             raise UserError(f"--teacher {teacher} has no model_index.json; name the folder of the model itself")
         return None, MovedTeacher(source, has_weights=source.may_have_weights)

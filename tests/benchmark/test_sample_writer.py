@@ -24,7 +24,7 @@ from pdmd.benchmark.suites import get_suite, load_prompts
 from pdmd.errors import UserError
 from pdmd.io.progress import no_progress
 from pdmd.media import LOSSLESS, read_video
-from pdmd.sample.foreign.function_model import FunctionModel
+from pdmd.sample.foreign.function_model import of_function
 from pdmd.teachers import Compute
 from tests.support.folder_contents import contents
 from tests.support.forks import DONE, KILLED, Process
@@ -49,7 +49,7 @@ def generation_of(on_call: Callable[[int], object] = lambda number: None) -> Gen
     make.fps = 8
     prompts = load_prompts(SUITE, "open")
     prompts = replace(prompts, prompts=prompts.prompts[:SAMPLES])
-    return Generation(SUITE, prompts, FunctionModel(make, "mine", Compute()), batch_size=1, codec=LOSSLESS)
+    return Generation(SUITE, prompts, of_function(make, Compute()), batch_size=1, codec=LOSSLESS)
 
 
 def before_each_write(monkeypatch, action: Callable[[int], object]) -> None:

@@ -14,7 +14,7 @@ import torch
 
 from pdmd.errors import UserError
 from pdmd.sample import Guided, load_model
-from pdmd.sample.foreign import pipeline_model
+from pdmd.sample.foreign import pipeline_loader
 from pdmd.teachers import load_teacher
 from tests.support import stock_pipelines, tiny_pipelines
 from tests.support.foreign_models import write_lora, write_settings
@@ -131,7 +131,7 @@ def test_guidance_that_is_not_the_cards_guidance_scale_is_explained(tmp_path, ca
 
 @pytest.mark.integration
 def test_only_one_model_is_in_memory(sd, bench, tmp_path, monkeypatch):
-    networks, whole_pipeline = [], pipeline_model.whole_pipeline
+    networks, whole_pipeline = [], pipeline_loader.whole_pipeline
 
     def read_and_watch(*arguments):
         assert [network for network in networks if network()] == []
@@ -139,7 +139,7 @@ def test_only_one_model_is_in_memory(sd, bench, tmp_path, monkeypatch):
         networks.append(weakref.ref(pipeline.unet))
         return pipeline
 
-    monkeypatch.setattr(pipeline_model, "whole_pipeline", read_and_watch)
+    monkeypatch.setattr(pipeline_loader, "whole_pipeline", read_and_watch)
     folders = [write_settings(tmp_path / f"sd-{steps}", base=str(sd), steps=steps) for steps in (1, 2)]
     gc.disable()  # the benchmark must not wait for the collector
     try:

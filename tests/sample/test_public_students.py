@@ -197,8 +197,8 @@ def test_what_the_user_states_replaces_the_makers_settings(tmp_path):
     assert fewer.sampling.startswith("LCMScheduler (official settings); 2 steps, guidance 1.5")
     assert "timesteps" not in fewer.identity
     one_step = write_settings(tmp_path / "one", base="../sdxl", lora=f"../{lora.name}", timesteps=[399])
-    record = load_model(str(one_step)).record
-    assert (record.sampler, record.steps, record.guidance) == ("LCMScheduler", 1, 0)
+    settings = load_model(str(one_step)).settings
+    assert (settings.sampler, settings.steps, settings.guidance) == ("LCMScheduler", 1, 0)
 
 
 def test_files_in_the_hubs_cache_are_known_by_their_repository():

@@ -64,15 +64,14 @@ def _model_downloads(model: PlannedModel) -> list[Download]:
     """Return the downloads for a model and its LoRAs. A student that is a LoRA also needs the pipeline that it was
     trained on."""
     needed = []
-    # An alias only names another model and changes its settings, so it is that other model which is downloaded.
-    source: ModelSource = model.source.alias_of or model.source
+    source: ModelSource = model.source.without_alias
     if source.student and source.student.lora:
         if source.needs_download:
             needed.append(_unsized_download(source.spec))
-        source = source.base.alias_of or source.base
+        source = source.base.without_alias
     if source.needs_download:
         needed.append(_pipeline_download(source.spec, model.architecture))
-    return needed + [_unsized_download(lora) for lora in model.record.lora if local_lora_file(lora) is None]
+    return needed + [_unsized_download(lora) for lora in model.requested.loras if local_lora_file(lora) is None]
 
 
 def _metric_downloads(request: Request, device: str) -> list[Download]:

@@ -39,7 +39,7 @@ from pdmd.teachers.sources.kinds import TAKES_IMAGE
 from pdmd.teachers.sources.model_files import Settings
 from pdmd.teachers.sources.model_source import FUNCTION, SIZE_KEYS, ModelSource
 from pdmd.teachers.sources.sampling import EULER, LEVELS
-from pdmd.teachers.sources.sampling_record import SamplingRecord
+from pdmd.teachers.sources.sampling_settings import RequestedSettings
 
 from ...running.first_frames import UNKNOWN_PARAMETERS
 from ...suites import PREDICTOR_CORRECTOR, UNGUIDED
@@ -55,7 +55,6 @@ class PlannedModel:
     first_frames   whether each prompt comes with an input image
     frames, size   a sample's length, and its height and width; 0 where only the loaded model knows them
     one_at_a_time  whether it takes no batches
-    record         the sampling settings that its files and the options state
     network_calls  the NFE of one sample, or None if it is not known
     architecture   its sizes and its counts of operations, or None if they are not known
     unknown        why the architecture is not known, as words for the user
@@ -70,7 +69,7 @@ class PlannedModel:
     frames: int = 0
     size: tuple[int, int] = (0, 0)
     one_at_a_time: bool = False
-    record: SamplingRecord = field(default_factory=SamplingRecord)
+    requested: RequestedSettings = field(default_factory=RequestedSettings)
     network_calls: int | None = None
     architecture: Size | None = None
     unknown: str = ""
@@ -83,14 +82,13 @@ def plan_model(source: ModelSource, compute: Compute) -> PlannedModel:
         if source.options:
             raise OptionError(f"{source.name} samples by its own code, so it takes no {' or '.join(source.options)}")
         return _plan_function(source)
-    record = resolve(source, downloads=False)
+    requested = resolve(source, downloads=False)
     if warning := frame_rate_warning(source):
         warn_once(warning)
-    is_student = source.student and not source.teacher_of  # `teacher_of` is set if it serves as a student's teacher
-    identity: dict[str, Any] = {"kind": "student" if is_student else "teacher"}
-    identity |= {"spec": source.spec, "lora": list(record.lora)}  # they stand for the checksums of its weights
+    identity: dict[str, Any] = {"kind": "student" if source.is_sampled_as_student else "teacher"}
+    identity |= {"spec": source.spec, "lora": list(requested.loras)}  # they stand for the checksums of its weights
     identity |= {key: compute.stated.get(key) for key in ("dtype", "device")}
-    model = PlannedModel(source.short_name, source, identity, record=record)
+    model = PlannedModel(source.short_name, source, identity, requested=requested)
     return _plan_module(model) if source.kind == MODULE else _plan_pipeline(model)
 
 
@@ -155,10 +153,10 @@ def _text_assigned(statement: ast.stmt, target: str) -> str:
 
 def _plan_module(model: PlannedModel) -> PlannedModel:
     """Return the stand-in completed with a module's steps and guidance. A module's cost is not estimated."""
-    source, record, module = model.source, model.record, model.source.module
+    source, requested, module = model.source, model.requested, model.source.module
     assert module
-    steps = record.steps or module.steps
-    guidance = module.guidance if record.guidance is None else record.guidance
+    steps = requested.get("steps") or module.steps
+    guidance = requested.values.get("guidance", module.guidance)
     return replace(
         model,
         name=model.name if source.student else module.name,
@@ -175,15 +173,15 @@ def _plan_pipeline(model: PlannedModel) -> PlannedModel:
     Both come from building the pipeline as a teacher without weights. A pipeline that cannot be a teacher may still be
     sampled by its own call. It then gets the defaults of that call, and its architecture stays unknown.
     """
-    record = model.record
-    source = _source_for_teacher(model.source, record)
-    takes_euler_steps = record.sampler == EULER
+    requested = model.requested
+    source = _source_for_teacher(model.source, requested)
+    takes_euler_steps = requested.get("sampler") == EULER
     # `changes` are the settings that replace those of the pipeline's own file of settings, pdmd.json.
-    changes = {**record.overrides, **record.values("guidance", "shift", "negative_prompt", *SIZE_KEYS)}
+    changes = {**requested.teacher_settings, **requested.pick("guidance", "shift", "negative_prompt", *SIZE_KEYS)}
     # That file may list arguments for the pipeline under "call". `resolve` has turned some into settings, for example
-    # num_inference_steps into steps. Pass on only the remaining arguments, which are the record's "call".
-    if "call" in {**source.pipeline.settings, **record.overrides}:
-        changes |= record.values("call")
+    # num_inference_steps into steps. Pass on only the remaining arguments, which are the requested "call".
+    if "call" in {**source.pipeline.settings, **requested.teacher_settings}:
+        changes |= requested.pick("call")
     try:
         if source.pipeline.folder.is_file():  # caught below, where the message becomes `unknown`
             raise UserError("a single file would have to be converted first")
@@ -195,23 +193,23 @@ def _plan_pipeline(model: PlannedModel) -> PlannedModel:
         refuses_setting = isinstance(error, OptionError) and takes_euler_steps
         if isinstance(error, hub.HubError) or refuses_setting:
             raise
-        report_planned(record.lora, record.lora_strength, None, model.name, model.source.recorded_loras)
-        model = _with_settings(model, _defaults_of_call(source, record))
+        report_planned(requested.loras, requested.lora_strength, None, model.name, model.source.recorded_loras)
+        model = _with_settings(model, _defaults_of_call(source, requested))
         return replace(model, unknown=str(error))
-    report_planned(record.lora, record.lora_strength, teacher.pipeline, model.name, model.source.recorded_loras)
+    report_planned(requested.loras, requested.lora_strength, teacher.pipeline, model.name, model.source.recorded_loras)
     settings = replace(teacher.settings, image=teacher.first_frames, frames=teacher.frames or architecture.frames)
     # Predict the time shift that the loaded model will report. FastWan, a public few-step Wan, has its own scheduler.
-    if record.sampler == FastWanScheduler.__name__:
+    if requested.get("sampler") == FastWanScheduler.__name__:
         settings = replace(settings, shift=0.0)  # 0 stands for the scheduler's shift
     elif takes_euler_steps and not isinstance(teacher, StockTeacher):
         settings = replace(settings, shift=teacher.shift)
     return _with_settings(replace(model, architecture=architecture), settings)
 
 
-def _source_for_teacher(source: ModelSource, record: SamplingRecord) -> ModelSource:
+def _source_for_teacher(source: ModelSource, requested: RequestedSettings) -> ModelSource:
     """Return the source from which to build the teacher. It differs only for FastWan, whose folder names a pipeline
     that diffusers lacks. FastWan has Wan's networks, so it is planned as a WanPipeline."""
-    if record.pipeline_class is not FastWanPipeline:
+    if requested.pipeline_class is not FastWanPipeline:
         return source
     files = source.pipeline.files
     return replace(source.pipeline, files=replace(files, index={**files.index, "_class_name": "WanPipeline"}))
@@ -219,15 +217,15 @@ def _source_for_teacher(source: ModelSource, record: SamplingRecord) -> ModelSou
 
 def _with_settings(model: PlannedModel, settings: Settings) -> PlannedModel:
     """Return a pipeline's stand-in with the size, steps and NFE that follow from these settings."""
-    record, architecture = model.record, model.architecture
-    steps = record.steps or settings.steps
-    takes_euler_steps = record.sampler == EULER
+    requested, architecture = model.requested, model.architecture
+    steps = requested.get("steps") or settings.steps
+    takes_euler_steps = requested.get("sampler") == EULER
     ignores_guidance = model.source.pipeline.files.index.get("is_distilled") and not takes_euler_steps
     has_cfg = not ignores_guidance and (architecture is None or architecture.guided)
     identity = model.identity | {"steps": steps}
     is_student = identity["kind"] != "teacher"
     if not is_student:
-        identity |= _sampling_identity(model.source, record, settings)
+        identity |= _sampling_identity(model.source, requested, settings)
     return replace(
         model,
         identity=identity,
@@ -241,10 +239,10 @@ def _with_settings(model: PlannedModel, settings: Settings) -> PlannedModel:
     )
 
 
-def _defaults_of_call(source: ModelSource, record: SamplingRecord) -> Settings:
+def _defaults_of_call(source: ModelSource, requested: RequestedSettings) -> Settings:
     """Return the settings of a pipeline that cannot be built as a teacher. A setting that is not stated gets the
     default from the signature of the pipeline's call. Steps and sizes are 0 if they are not known."""
-    pipeline_class = record.pipeline_class
+    pipeline_class = requested.pipeline_class
     steps = guidance = None
     if pipeline_class:
         steps = arguments.default_of_argument(pipeline_class, "num_inference_steps")
@@ -254,21 +252,25 @@ def _defaults_of_call(source: ModelSource, record: SamplingRecord) -> Settings:
     defaults = Settings(
         "open", frames, fps=0, height=0, width=0, guidance=guidance or 1.0, steps=steps or 0, image=takes_image
     )
-    return replace(defaults, **record.values("domain", "guidance", "negative_prompt", "image", *SIZE_KEYS))
+    return replace(defaults, **requested.pick("domain", "guidance", "negative_prompt", "image", *SIZE_KEYS))
 
 
-def _sampling_identity(source: ModelSource, record: SamplingRecord, settings: Settings) -> dict[str, Any]:
+def _sampling_identity(source: ModelSource, requested: RequestedSettings, settings: Settings) -> dict[str, Any]:
     """Return the entries of the identity that say how a model is sampled. The model must not be a student.
 
     "untrained" is set only for the undistilled teachers of `with_untrained_rows`. "noise" is the order in which a
     seed's random numbers fill the latent, and is left out if that is the pipeline's own order.
     """
     _, own_scheduler = source.pipeline.files.parts.get("scheduler", ("", ""))
-    identity = {key: getattr(record, key) for key in ("scheduler", "prompt_suffix", *LEVELS)}
+    identity = {key: requested.get(key) for key in ("scheduler", "prompt_suffix", *LEVELS)}
     identity |= {key: getattr(settings, key) for key in ("guidance", "shift", "negative_prompt")}
-    identity |= {"sampler": record.sampler or own_scheduler, "call": record.call or {}, "untrained": None}
-    if record.sampler != EULER:
-        order = noise_order(source, record.pipeline_class, replace(record, image=settings.image))
+    identity |= {
+        "sampler": requested.get("sampler") or own_scheduler,
+        "call": requested.get("call") or {},
+        "untrained": None,
+    }
+    if requested.get("sampler") != EULER:
+        order = noise_order(source, requested, takes_image=bool(settings.image))
         identity["noise"] = None if order == AS_PIPELINE else order
     return identity
 

@@ -40,7 +40,7 @@ def find_without_weights(name: str, moved: MovedTeacher | None = None) -> ModelS
     if FUNCTION_NAME.fullmatch(name):
         return find_sampled(name)
     source = find_planned(name)
-    model = source.alias_of or source  # an alias only adds settings to another model, which has the files
+    model = source.without_alias
     # If a published model is on this machine after all, its real files are used.
     has_files = model.planned and (Path(model.name).exists() or hub.in_cache(full_name(model.name)))
     return replace(find_model(name) if has_files else source, moved_teacher=moved)
@@ -61,5 +61,5 @@ def _checkpoint_source(checkpoint: Path, moved: MovedTeacher | None) -> ModelSou
     student = StudentFile(list(plan.grid), list(plan.experts), teacher, adapters)
     # Start from the teacher's source without its sampling options and its commit on the hub, and make it the student's.
     source = find_teacher(config.teacher, teacher, checkpoint, moved)
-    source = replace(source.alias_of or source, layers=(), snapshot=None, moved_teacher=moved)
+    source = replace(source.without_alias.without_options(), snapshot=None, moved_teacher=moved)
     return replace(source, name=str(checkpoint), spec=str(checkpoint), student=student, checkpoint=checkpoint)

@@ -212,7 +212,7 @@ def _warn_of_distilled_teacher(config: Config, source: ModelSource) -> None:
     """Warn if the teacher, or a LoRA that is merged into it, is a few-step model already."""
     distilled = []
     if source.is_distilled and not source.module:
-        distilled.append((source.alias_of or source).name)
+        distilled.append(source.without_alias.name)
     distilled += [name for name in config.lora_files if needs_few_steps(name)]
     for model in distilled:
         warn_on_rank_0(f"{model} is distilled already and needs few steps; distil its base model instead")

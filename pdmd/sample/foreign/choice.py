@@ -5,10 +5,6 @@ They have their own module because they need diffusers, which is slow to import.
 1. Whose loop samples the pipeline: pdmd's Euler steps (EULER), as in training, or the pipeline's own.
 2. What the arguments in `call` mean. A model's settings file, pdmd.json, may have the key `call` with further arguments
    for the pipeline. Some of these stand for one of pdmd's settings: `num_inference_steps` is `steps`, for example.
-
-A model's settings can come from several places, such as its pdmd.json and pdmd's defaults. A `Layer` holds the settings
-from one place, with the name of that place as its origin. "Levels" are explicit lists of timesteps or sigmas. `public`
-is the published few-step model, such as FastWan, that pdmd has recognised the model as, if any.
 """
 
 from __future__ import annotations
@@ -55,7 +51,7 @@ def sampler_of(source: ModelSource, values: Mapping[str, Any], public: PublicStu
     as_stated = Layer(Origin.DEFAULT, {})
 
     # Some models leave no choice.
-    is_student = (source.alias_of or source).student  # an alias is a pdmd.json that names another model as its base
+    is_student = source.without_alias.student
     if is_student and (scheduler not in (None, EULER) or has_levels):
         raise OptionError(f"{source.name} is based on a student of pdmd, which takes no other scheduler or timesteps")
     if public is FASTWAN:

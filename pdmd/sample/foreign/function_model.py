@@ -1,7 +1,6 @@
 """Wraps the user's own function `make(prompt, seed)` as a model that pdmd can sample and benchmark.
 
 This serves whatever pdmd cannot load itself, such as caching, quantisation, and engines other than diffusers.
-`pdmd.sample.load` calls `of_function` for a function object, and `of_file` for a name such as mine.py:make.
 """
 
 from __future__ import annotations
@@ -25,7 +24,8 @@ from pdmd.media.pixels import as_pixels
 from pdmd.sample.stopwatch import WHOLE_SAMPLE, Stopwatch
 from pdmd.teachers import Compute, References
 from pdmd.teachers.interface import CONFIGURATION, Images
-from pdmd.teachers.sources.model_source import FUNCTION
+from pdmd.teachers.sources.model_source import FUNCTION, ModelSource
+from pdmd.teachers.sources.sampling_settings import RequestedSettings, SamplingSettings
 
 #: The frame rate of clips if the function states none.
 DEFAULT_FPS = 16
@@ -47,11 +47,19 @@ class FunctionModel:
     stopwatch: Stopwatch | None = None
     directory: Path | None = None  # where its calls run, if its file has changed the working directory
 
-    def __init__(self, make: Callable[..., Any], name: str, compute: Compute, file: Path | None = None) -> None:
+    def __init__(
+        self,
+        make: Callable[..., Any],
+        name: str,
+        settings: SamplingSettings,
+        compute: Compute,
+        file: Path | None = None,
+    ) -> None:
         """Wrap `make`. `compute` says where the function runs, and `file` is its source file, if it has one.
 
         Raises UserError unless the function takes a prompt and a seed, or if its `fps` is not a frame rate.
         """
+        self.settings = settings
         self.make = make
         self.name = name
         self.compute = compute
@@ -59,9 +67,9 @@ class FunctionModel:
         self.device = torch.device(compute.device)
         self.parameters = _parameter_names(make, name)
         self.first_frames = "image" in self.parameters  # whether each prompt needs an input image
-        self.domain = str(getattr(make, "domain", "open"))
+        self.domain = settings.domain
         self.states_fps = hasattr(make, "fps")
-        self.fps = getattr(make, "fps", DEFAULT_FPS)
+        self.fps = settings.fps
         if not isinstance(self.fps, int | float) or not 0 < self.fps <= 1000:
             raise UserError(f"{name}: its fps is {self.fps!r}; give the frames of a second, such as 16")
         self.code_sha256 = sha256(file) if file else None
@@ -141,20 +149,29 @@ def of_function(make: Callable[..., Any], compute: Compute) -> FunctionModel:
     name = getattr(make, "__name__", type(make).__name__).strip("<>")
     code = getattr(make, "__code__", None)
     file = Path(code.co_filename) if code and Path(code.co_filename).is_file() else None
-    return FunctionModel(make, name, compute, file)
+    return FunctionModel(make, name, _settings_of(make, RequestedSettings()), compute, file)
 
 
-def of_file(file: Path, function: str, compute: Compute) -> FunctionModel:
-    """Run a Python file, and return the model of one of its functions.
+def load_function(source: ModelSource, requested: RequestedSettings, compute: Compute) -> FunctionModel:
+    """Run the file of a source such as mine.py:make, and return the model of its function.
 
     Raises UserError if the file fails, or has no such function.
     """
+    file, function = source.folder, source.spec
     with keeping_directory(file):
         make = function_in(file, function)
         directory = Path.cwd()  # the file may have changed it
-    model = FunctionModel(make, f"{file.stem}-{function}", compute, file)
+    model = FunctionModel(make, f"{file.stem}-{function}", _settings_of(make, requested), compute, file)
     model.directory = directory_of_calls(file, directory)
     return model
+
+
+def _settings_of(make: Callable[..., Any], requested: RequestedSettings) -> SamplingSettings:
+    """Return the settings of a function, which can state only its domain and its frame rate."""
+    domain, fps = str(getattr(make, "domain", "open")), getattr(make, "fps", DEFAULT_FPS)
+    return requested.completed(
+        sampler=FUNCTION, domain=domain, fps=fps, frames=0, height=0, width=0, steps=0, guidance=1
+    )
 
 
 def _parameter_names(make: Callable[..., Any], name: str) -> set[str]:

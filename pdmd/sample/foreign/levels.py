@@ -2,7 +2,7 @@
 
 `levels` is a dictionary such as {"timesteps": [999, 749, 499, 249]} or {"sigmas": [1.0, 0.5]}. There are two ways to
 make a pipeline follow it. If the pipeline's call takes the levels faithfully, they are passed as arguments. Otherwise
-its scheduler is changed, so that `set_timesteps` always uses them. pipeline_model.py is the caller.
+its scheduler is changed, so that `set_timesteps` always uses them.
 
 A "flow" is a flow-matching model. Its scheduler usually shifts the noise levels that it is given (the time shift).
 """

@@ -28,21 +28,20 @@ from pdmd.teachers.interface import AS_PIPELINE, AS_PIXELS, AS_TOKENS
 from pdmd.teachers.load_pipeline import own_family
 from pdmd.teachers.sources.kinds import call_parameters, length_argument
 from pdmd.teachers.sources.model_source import ModelSource
-from pdmd.teachers.sources.sampling_record import SamplingRecord
+from pdmd.teachers.sources.sampling_settings import RequestedSettings
 
 
-def noise_order(source: ModelSource, pipeline_type: Any, record: SamplingRecord) -> str:
+def noise_order(source: ModelSource, requested: RequestedSettings, takes_image: bool) -> str:
     """Return the order of the noise that a pipeline starts from, which is usually the order of its students.
 
-    The pipeline keeps its own order if its sampling settings in `record` say so, or if it mixes an image into its first
-    latents.
+    The pipeline keeps its own order if that is requested, or if it mixes an image into its first latents.
     """
+    pipeline_type = requested.pipeline_class
     # A pipeline with an argument for the length is image-to-video, and a pipeline with "strength" is img2img.
-    mixes_image = record.image and (length_argument(pipeline_type) or "strength" in call_parameters(pipeline_type))
-    asks_for_own_noise = bool(record.noise)
-    if asks_for_own_noise or mixes_image or not hasattr(pipeline_type, "prepare_latents"):
+    mixes_image = takes_image and (length_argument(pipeline_type) or "strength" in call_parameters(pipeline_type))
+    if requested.get("noise") or mixes_image or not hasattr(pipeline_type, "prepare_latents"):
         return AS_PIPELINE
-    family = own_family(source.pipeline, record.overrides)  # pdmd's hand-written teacher class for it, if any
+    family = own_family(source.pipeline, requested.teacher_settings)
     return family.noise_order if family else noise_order_of(pipeline_type)
 
 

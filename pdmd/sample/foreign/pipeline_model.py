@@ -1,16 +1,5 @@
 """Wraps a diffusers pipeline as a model. The pipeline runs its own loop, and makes one sample at a time.
 
-`pdmd.sample.load` calls `load_pipeline_model` with a `SamplingRecord`, which holds the settings that the user or the
-model's files have stated. The function loads the pipeline, applies these settings, and fills the gaps in the record
-with the pipeline's defaults. `PipelineModel` then turns the record into the arguments of each call.
-
-Three things here hold settings. `stated` is the record as it arrives, with None for what nobody has stated. `record` is
-the completed record. `settings` is a `Settings`, the part of the record that a pipeline has defaults for, such as the
-size and the steps. The setting `call` holds further arguments for the pipeline's call.
-
-"Levels" are stated timesteps or sigmas, and a "flow" is a flow-matching model. A model's `identity` is a dict that
-describes its weights and settings. Samples are reused only for the same identity.
-
 If the pipeline also makes audio, that is neither saved nor measured.
 """
 
@@ -19,8 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, fields, replace
-from pathlib import Path
+from dataclasses import dataclass, replace
 from typing import Any
 
 import numpy as np
@@ -33,38 +21,30 @@ from pdmd.io.arguments import as_request
 from pdmd.io.modes import sampling_modes
 from pdmd.io.progress import Update
 from pdmd.media.pixels import as_pixels
-from pdmd.sample.foreign import modular
-from pdmd.sample.foreign.differences import MAX_FINAL_SIGMA, differences
-from pdmd.sample.foreign.fastwan import FastWanScheduler
-from pdmd.sample.foreign.levels import check_steps, moves_levels, passes_levels, stops_at_last_sigma, with_levels
+from pdmd.sample.foreign.differences import differences
+from pdmd.sample.foreign.levels import passes_levels
 from pdmd.sample.foreign.loading import (
-    convert_for_autoencoder,
-    fill_modular_pipeline,
-    move_to,
     save_memory,
-    whole_pipeline,
 )
 from pdmd.sample.foreign.meter import Meter
-from pdmd.sample.foreign.noise import noise_order, starting_from
-from pdmd.sample.foreign.schedulers import chosen_scheduler, is_flow, scheduler_class
+from pdmd.sample.foreign.noise import starting_from
+from pdmd.sample.foreign.schedulers import is_flow
 from pdmd.sample.samplers import warn_of_shape
 from pdmd.sample.schedule import Schedule
 from pdmd.sample.stopwatch import Stopwatch
-from pdmd.teachers import Compute, References, check_device
+from pdmd.teachers import Compute, References
 from pdmd.teachers.families.pipeline import LONGEST_PROMPT
 from pdmd.teachers.families.stock import arguments
 from pdmd.teachers.families.stock.prompts import takes_several_references
-from pdmd.teachers.fine_tune import identity_of, merge
-from pdmd.teachers.interface import AS_PIPELINE, CONFIGURATION, Images, TokenLimit, each_image, only_image
-from pdmd.teachers.load_pipeline import hide_bars
+from pdmd.teachers.interface import AS_PIPELINE, Images, TokenLimit, each_image, only_image
 from pdmd.teachers.prompt_text import pipeline_limits
 from pdmd.teachers.sources.kinds import call_parameters, length_argument
-from pdmd.teachers.sources.model_files import SETTINGS_FILE, Settings
 from pdmd.teachers.sources.model_source import ModelSource
-from pdmd.teachers.sources.pipeline_folder import PipelineFolder
-from pdmd.teachers.sources.published import with_overrides
-from pdmd.teachers.sources.sampling import LEVELS, lora_file
-from pdmd.teachers.sources.sampling_record import SamplingRecord, in_words, uses_guidance
+from pdmd.teachers.sources.sampling import LEVELS
+from pdmd.teachers.sources.sampling_settings import (
+    SamplingSettings,
+)
+from pdmd.teachers.sources.settings_in_words import in_words
 
 #: The names of the parts that denoise.
 DENOISER = re.compile(r"(.+_)?(unet|transformer)(_\d)?")
@@ -73,11 +53,6 @@ DENOISER = re.compile(r"(.+_)?(unet|transformer)(_\d)?")
 GLOBAL_SEED_MASK = 0x5EED_5EED
 #: SANA-Sprint's default `intermediate_timesteps` fits only this number of steps.
 SPRINT_STEPS = 2
-#: Up to version 0.9.0, pdmd let a flow's scheduler shift the stated levels. Today they are used as they are stated. If
-#: that makes a difference to a model, its identity gets this entry, so that the old samples are not reused.
-UNSHIFTED = {"levels": "as stated"}
-#: The fields of a SamplingRecord that a pipeline has defaults for.
-SETTINGS = tuple(field.name for field in fields(Settings) if field.name != "base")
 
 
 @dataclass
@@ -85,7 +60,6 @@ class PipelineModel:
     """A loaded pipeline that generates samples with fixed settings.
 
     source         the model's files, and where they came from
-    record         all settings, with the defaults filled in
     compute        the dtype and the device
     weights        the entries of the identity that describe the weights and the scheduler's options
     network_calls  the NFE of the last sample; None before the first, or if the pipeline has no U-Net or transformer
@@ -97,7 +71,7 @@ class PipelineModel:
     pipeline: Any
     source: ModelSource
     name: str
-    record: SamplingRecord
+    settings: SamplingSettings
     compute: Compute
     weights: Mapping[str, Any]
     network_calls: int | None = None
@@ -109,11 +83,10 @@ class PipelineModel:
     has_warned_of_shape = False
 
     def __post_init__(self) -> None:
-        settings = Settings(**self.record.values(*SETTINGS))
-        self.settings = settings
-        self.levels = self.record.values(*LEVELS)  # the stated "timesteps" or "sigmas"; usually empty
-        self.sampling = in_words(self.record)
-        self.noise_order = self.record.noise or AS_PIPELINE  # how a seed's random numbers fill the latent (noise.py)
+        settings = self.settings
+        self.levels = settings.pick(*LEVELS)  # the stated "timesteps" or "sigmas"; usually empty
+        self.sampling = in_words(settings)
+        self.noise_order = settings.noise or AS_PIPELINE  # how a seed's random numbers fill the latent (noise.py)
         self.size = settings.height, settings.width  # 0 where only the pipeline's call knows them
         self.device = torch.device(self.compute.device)
         self.pin = self.source.pin  # the model's commit on the hub
@@ -139,17 +112,17 @@ class PipelineModel:
     @property
     def prompt_suffix(self) -> str:
         """Return the text that is appended to each prompt."""
-        return self.record.prompt_suffix or ""
+        return self.settings.prompt_suffix
 
     @prompt_suffix.setter
     def prompt_suffix(self, suffix: str) -> None:
-        self.record = replace(self.record, prompt_suffix=suffix)
+        self.settings = replace(self.settings, prompt_suffix=suffix)
 
     @property
     def identity(self) -> dict[str, Any]:
         """What determines the samples: the weights, the settings, the arguments of the call, and `compute`."""
-        sampler = self.record.values("sampler", "steps", "guidance")
-        stated = self.record.values("shift", "negative_prompt", "prompt_suffix", *LEVELS)
+        sampler = self.settings.pick("sampler", "steps", "guidance")
+        stated = self.settings.pick("shift", "negative_prompt", "prompt_suffix", *LEVELS)
         stated = {key: value for key, value in stated.items() if value}
         if self.noise_order != AS_PIPELINE:
             stated["noise"] = self.noise_order
@@ -235,7 +208,7 @@ class PipelineModel:
         is_first = self.schedule is None
         self.network_calls, self.schedule = meter.calls or None, meter.schedule
         if is_first and self.schedule:
-            for difference in differences(self.record, self.schedule, is_flow(scheduler)):
+            for difference in differences(self.settings, self.schedule, is_flow(scheduler)):
                 warn(f"{self.name} {difference}")
 
     def _call(self, prompt: str, seed: int, frames: int | None, images: References | None, output_type: str) -> Any:
@@ -268,7 +241,7 @@ class PipelineModel:
         call = {name: value for name, value in optional.items() if name in parameters}
         call |= self._arguments_from_settings(frames) | {"prompt": prompt + self.prompt_suffix}
         levels_are_in_scheduler = self.levels and not passes_levels(self.pipeline, self.levels)
-        if levels_are_in_scheduler:  # `_set_scheduler` has put them there
+        if levels_are_in_scheduler:  # the loader has put them there
             call = {name: value for name, value in call.items() if name not in LEVELS}
         if images is not None:
             call["image"] = self._as_pil(images)
@@ -336,168 +309,3 @@ def _default_frames(pipeline_type: Any) -> int:
     if not length:
         return 1
     return arguments.default_of_argument(pipeline_type, length) or 0
-
-
-def _has_scheduler(pipeline: Any) -> bool:
-    return getattr(pipeline, "scheduler", None) is not None
-
-
-def load_pipeline_model(source: ModelSource, stated: SamplingRecord, compute: Compute) -> PipelineModel:
-    """Load a pipeline, apply the `stated` settings, and return it as a model with a complete record.
-
-    Raises UserError if the pipeline cannot be loaded, or cannot follow a setting. A mistake that shows without the
-    weights is refused before they are downloaded.
-    """
-    check_device(compute.device)
-    hide_bars()
-    name = Path(source.name).name
-    dtype = getattr(torch, compute.dtype)
-    _check_arguments(stated.pipeline_class, name, stated)
-    lora_files = [str(lora_file(lora)) for lora in stated.lora]
-
-    # Read the weights, and merge the LoRAs into them.
-    files = source.pipeline.downloaded().files
-    pipeline, identity = _read_pipeline(files, stated.pipeline_class, dtype, source.name)
-    settings = with_overrides(arguments.default_settings(pipeline), stated.values(*SETTINGS))
-    if lora_files:
-        merge(pipeline, denoisers(pipeline), lora_files, stated.lora_strength, name, settings)
-        identity["fine_tune"] = identity_of(lora_files, stated.lora_strength)
-
-    # Set the scheduler and the guidance.
-    if stated.sampler == FastWanScheduler.__name__:  # it has its own time shift; a shift of 0 means that none is set
-        settings = replace(settings, shift=0.0)
-        pipeline.scheduler = FastWanScheduler()
-    stated, scheduler_identity = _set_scheduler(pipeline, name, stated, settings)
-    identity |= scheduler_identity
-    settings = _set_guidance(pipeline, name, stated, settings)
-
-    pipeline.set_progress_bar_config(disable=True)
-    move_to(pipeline, torch.device(compute.device), name)
-    if any("audio" in part or "vocoder" in part for part in files.parts):
-        warn(f"{name} also makes sound, which pdmd neither saves nor measures")
-
-    # Complete the record.
-    sampler = type(pipeline.scheduler if _has_scheduler(pipeline) else pipeline).__name__
-    record = replace(stated, sampler=sampler, **settings.stated)
-    record = replace(record, noise=noise_order(source, stated.pipeline_class, record))
-    return PipelineModel(pipeline, source, name, record, compute, identity | record.values("scheduler"))
-
-
-def _read_pipeline(
-    files: PipelineFolder, pipeline_type: Any, dtype: torch.dtype, name: str
-) -> tuple[Any, dict[str, Any]]:
-    """Read a pipeline from its downloaded folder. Returns the pipeline, and what identifies its files."""
-    origin = {"kind": "teacher", "family": pipeline_type.__name__, "path": str(files.path), "sha256": files.sha256}
-    if files.is_modular:
-        pipeline = modular.empty_pipeline(files)
-        origin["other_parts"] = fill_modular_pipeline(pipeline, files, dtype, name)
-    else:
-        pipeline = whole_pipeline(files, pipeline_type, dtype, name)
-    identity: dict[str, Any] = {**origin, CONFIGURATION: files.configuration_sha256, **files.options}
-    if convert_for_autoencoder(pipeline, dtype):
-        identity["autoencoder"] = "float32"
-    return pipeline, identity
-
-
-def _check_arguments(pipeline_type: Any, name: str, stated: SamplingRecord) -> None:
-    """Raise UserError for a setting that the pipeline has no argument for, and for an unknown scheduler."""
-    if "prompt" not in call_parameters(pipeline_type):
-        advice = "sample it with a function: --model mine.py:make"
-        raise UserError(f"{name}, a {pipeline_type.__name__}, takes no prompt; {advice}")
-    for key, value in stated.values("height", "width", "steps", "negative_prompt").items():
-        if value and key not in arguments.argument_names(pipeline_type):
-            is_from_option = bool(stated.options(key))
-            where = "" if is_from_option else f" of {SETTINGS_FILE}"
-            setting = key.replace("_", " ")
-            raise OptionError(f"{name}: {pipeline_type.__name__} takes no {setting}; leave it out{where}")
-    if (stated.frames or 1) > 1 and not length_argument(pipeline_type):
-        raise OptionError(f"{name}: {pipeline_type.__name__} makes single images; leave out frames")
-    if stated.scheduler:
-        scheduler_class(stated.scheduler)  # called only for its errors: an unknown class or option
-
-
-def _set_scheduler(
-    pipeline: Any, name: str, stated: SamplingRecord, settings: Settings
-) -> tuple[SamplingRecord, dict[str, str]]:
-    """Give a pipeline the stated scheduler, time shift and levels. Raises UserError if it cannot follow them.
-
-    Returns the record, whose sigmas may have gained a final 0, and the entries to add to the model's identity. These
-    are UNSHIFTED if the scheduler would have shifted the stated levels, had they not been fixed, and otherwise none.
-    """
-    levels = stated.values(*LEVELS)
-    if not _has_scheduler(pipeline):
-        if stated.scheduler or settings.shift or levels:
-            raise OptionError(f"{name} has no scheduler to change; remove scheduler, shift and timesteps")
-        return stated, {}
-    try:
-        # The hidden warnings are about options of the pipeline's original scheduler.
-        with explained("its scheduler cannot be made"), without_logged_warnings():
-            chosen = chosen_scheduler(pipeline.scheduler, stated.scheduler, settings.shift)
-            pipeline.scheduler = chosen
-            stated = _with_final_zero(stated, chosen, name, settings.steps)
-            levels = stated.values(*LEVELS)
-            if levels:
-                pipeline.scheduler = with_levels(pipeline, levels)
-            check_steps(pipeline, settings.steps, levels)
-    except UserError as error:
-        raise type(error)(f"{name}: {error}") from error
-    if levels and moves_levels(chosen, pipeline.scheduler, levels):
-        return stated, UNSHIFTED
-    return stated, {}
-
-
-def _with_final_zero(stated: SamplingRecord, scheduler: Any, name: str, steps: int) -> SamplingRecord:
-    """Return the record with a 0 appended to its sigmas, if the scheduler needs that.
-
-    Euler, for a model that is not a flow, takes the last sigma as the end of the last step. With only one sigma for
-    each step, it would leave out the last step, and noise would remain.
-    """
-    sigmas = stated.sigmas or ()
-    # A last sigma up to MAX_FINAL_SIGMA is so small that sampling may end there.
-    if not sigmas or len(sigmas) != steps or sigmas[-1] <= MAX_FINAL_SIGMA or is_flow(scheduler):
-        return stated
-    if not stops_at_last_sigma(scheduler, sigmas):
-        return stated
-    warn(f"{name} has {steps} sigmas for {steps} steps, so pdmd adds the 0 at which the last step ends")
-    return replace(stated, sigmas=[*sigmas, 0.0])
-
-
-def _set_guidance(pipeline: Any, name: str, stated: SamplingRecord, settings: Settings) -> Settings:
-    """Apply the stated guidance to a pipeline. Raises UserError if the pipeline cannot follow it.
-
-    Most pipelines get their guidance as an argument of the call. Some have a guider component instead, which gets its
-    weight here. Returns the settings, which lose their negative prompt if guidance is off.
-    """
-    if problem := arguments.lora_scale_problem(settings):
-        raise OptionError(f"{name}: {problem}")
-    if stated.guidance is not None and not isinstance(settings.guidance, Sequence):  # one scale, not one per expert
-        guiders = arguments.stock_parts(pipeline, settings.guidance)
-        takes_guidance = guiders or arguments.guidance_argument(type(pipeline))
-        if uses_guidance(settings.guidance) and not takes_guidance:
-            raise OptionError(f"{name}: {type(pipeline).__name__} takes no guidance; leave it out")
-        for part, guider in guiders.items():
-            setattr(pipeline, part, guider)
-    _warn_of_ignored_scale(pipeline, name, settings)
-    if uses_guidance(settings.guidance):
-        return settings
-    if stated.negative_prompt:
-        warn(f"{name} samples without guidance, so its negative prompt has no effect; set a guidance above 1")
-    return replace(settings, negative_prompt="")
-
-
-def _warn_of_ignored_scale(pipeline: Any, name: str, settings: Settings) -> None:
-    """Warn if `call` has a `guidance_scale` that the network ignores.
-
-    Some pipelines, such as Qwen-Image's, do CFG with the argument `true_cfg_scale`. Their `guidance_scale` is only an
-    input for a guidance-distilled network, and a network with `guidance_embeds=False` ignores it.
-
-    There is no warning if the user wants no guidance anyway: both that scale and the setting `guidance` turn it off.
-    """
-    scale = (settings.call or {}).get("guidance_scale")
-    if scale is None:
-        return
-    configs = [getattr(net, "config", {}) for net in denoisers(pipeline)]
-    is_ignored = any(config.get("guidance_embeds") is False for config in configs)
-    if is_ignored and (uses_guidance(scale) or uses_guidance(settings.guidance)):
-        advice = 'to set its CFG, use --guidance or the key "guidance"'
-        warn(f"{name} is not guidance-distilled, so the guidance_scale in its call has no effect; {advice}")

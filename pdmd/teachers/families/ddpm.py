@@ -340,7 +340,7 @@ def blank(source: ModelSource, compute: Compute) -> Ddpm:
 
 def _unet_folder(source: ModelSource, compute: Compute) -> Path:
     """Return the folder of a teacher's U-Net. Raises UserError for a student, or if it cannot run as `compute` says."""
-    if (source.alias_of or source).student:  # a folder that only has settings is an alias of the model that it names
+    if source.without_alias.student:
         raise UserError(
             f"{source.name} is a student and only works at its own steps; to train it further, name its teacher and "
             f"add --set {quote(f'start_from={source.name}')}"

@@ -1,7 +1,15 @@
 """Finds out where a model comes from and what it is, before any weights are loaded. Start with model_source.py.
 
+Terms of this package:
+alias      a folder with only a pdmd.json, which names another model as `base` and changes that model's settings
+layer      the settings that one origin states, such as the command line or a pdmd.json
+pin        owner/name@commit. Runs and students record the pin of their teacher, to find the same weights again
+published  a well-known model, such as Wan2.1, whose architecture and default settings are in the table PUBLISHED
+public     a few-step model or LoRA that others have published, and whose official settings pdmd knows
+
 From a name to a model:
 model_source.py         resolves a model's name into a `ModelSource`, which the loaders and the commands take
+aliases.py              reads a pdmd.json that names another model as its base
 name_checks.py          refuses a name that cannot be a model, and suggests others
 built_in.py             the names of the built-in teachers
 run_layout.py           where a training run keeps its student and its checkpoints
@@ -26,7 +34,8 @@ student_header.py       reads the header of a student's LoRA file: its steps, an
 
 How a model is sampled:
 sampling.py             the settings that only sampling follows, and LoRA files on the disk or the hub
-sampling_record.py      the record of how a model is sampled, with the origin of each value
+sampling_settings.py    what was requested for a model, and the complete settings with which it runs
+settings_in_words.py    describes those settings, with the origin of each value
 published.py            the architectures and official sampling settings of published teachers
 public_students.py      how the makers of published few-step models sample them
 """

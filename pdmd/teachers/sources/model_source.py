@@ -11,16 +11,8 @@ A name may stand for:
 - the short name of a published model, such as "wan2.1-1.3b", which stands for its hub id;
 - a student that pdmd has trained, or its finished run (the folder that training wrote). A LoRA student holds only
   adapters. The model that they were trained on is its "base";
-- an "alias": a folder with only a pdmd.json, which names another model as `base` and changes that model's settings;
+- an alias;
 - the user's Python code, as FILE.py:FUNCTION. Only `find_module` and `find_sampled` accept such a name.
-
-Other terms:
-
-pdmd.json     an optional file of settings, such as the size of the samples
-student.json  describes a student, and records its teacher
-pin           owner/name@commit. Runs and students record the pin of their teacher, to find the same weights again
-published     a well-known model, such as Wan2.1, whose architecture and default settings are in the table PUBLISHED
-module        a torch network wrapped in a FlowModel, in place of a diffusers pipeline
 """
 
 from __future__ import annotations
@@ -38,13 +30,14 @@ from pdmd.errors import OptionError, UserError, explained, warn
 from pdmd.flow_model import FlowModel
 from pdmd.io import hub
 from pdmd.io.checksums import SUMS, check_student, listed_in
-from pdmd.io.files import refuse_pointers, with_home
+from pdmd.io.files import refuse_pointers
 from pdmd.io.function_name import FUNCTION_NAME
-from pdmd.io.hub import HUB_ID, INDEX, MODULAR_INDEX
+from pdmd.io.hub import HUB_ID, INDEX
 from pdmd.io.python_file import function_in
 from pdmd.libraries.requirements import FEATURES, LibraryError, require
-from pdmd.teachers.interface import EMBEDDED, MIXTURE, MODULE, PIPELINE, UNCONDITIONAL
+from pdmd.teachers.interface import MIXTURE, MODULE, PIPELINE, UNCONDITIONAL
 from pdmd.teachers.sources import single_file, ti2v
+from pdmd.teachers.sources.aliases import read_alias
 from pdmd.teachers.sources.built_in import (
     BUILT_IN,
     BUILT_IN_MODULES,
@@ -65,7 +58,7 @@ from pdmd.teachers.sources.model_files import (
 from pdmd.teachers.sources.moved_files import relocated, teacher_places_in_run
 from pdmd.teachers.sources.name_checks import check_name, check_sampled, full_name
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder, read_table
-from pdmd.teachers.sources.public_students import lora_by_hub_id, needs_few_steps
+from pdmd.teachers.sources.public_students import needs_few_steps
 from pdmd.teachers.sources.published import HUB_IDS, PUBLISHED, Blueprint
 from pdmd.teachers.sources.recorded_loras import RecordedLoras
 from pdmd.teachers.sources.run_layout import (
@@ -73,7 +66,7 @@ from pdmd.teachers.sources.run_layout import (
     names_checkpoint,
     run_of_checkpoint,
 )
-from pdmd.teachers.sources.sampling import Layer, Origin, check_lora, merge_layers, split_keys
+from pdmd.teachers.sources.sampling import LEVELS, Layer, Origin, check_lora, merge_layers, split_keys
 
 #: The classes of pipelines that make images without a prompt, with a U-Net.
 UNET_PIPELINES = ("DDPMPipeline", "DDIMPipeline")
@@ -81,6 +74,8 @@ UNET_PIPELINES = ("DDPMPipeline", "DDIMPipeline")
 FUNCTION = "function"
 #: The settings that say how large a sample is.
 SIZE_KEYS = ("height", "width", "frames", "fps")
+#: For each setting, the arguments in `call` that state it too.
+IN_CALL = {"steps": ("num_inference_steps", *LEVELS), "guidance": ("guidance_scale", "true_cfg_scale")}
 SCHEDULER_CONFIG = "scheduler/scheduler_config.json"
 #: The configuration files of a Blueprint, in the order of its fields.
 BLUEPRINT_FILES = ("transformer/config.json", "vae/config.json", SCHEDULER_CONFIG, "text_encoder/config.json")
@@ -127,16 +122,9 @@ class ModelSource:
                    or FUNCTION (the user's function that makes samples)
     files          the model's folder, and the files that are loaded from it
     snapshot       its commit on the hub; None for a local model
-
-    Settings are of two sorts. Some, such as the size, hold for both training and sampling:
-
-    settings       those in the pdmd.json of the model's own folder
-    overrides      those that replace them, such as the keys of an alias's pdmd.json. `pipeline` merges the two
-
-    The others, such as LoRAs, hold only for sampling:
-
-    layers         one Layer for each place that states some: first the pdmd.json files, then the user's options.
-                   `options` merges them, and a later Layer takes precedence
+    settings       those in the pdmd.json of the model's own folder, as far as training follows them
+    layers         all further settings, by their origins: first the pdmd.json files, then the user's options. A later
+                   layer takes precedence
 
     The remaining fields are set only for some models:
 
@@ -161,7 +149,6 @@ class ModelSource:
     settings: Mapping[str, Any] = field(default_factory=dict)
     snapshot: hub.Snapshot | None = None
     alias_of: ModelSource | None = None
-    overrides: Mapping[str, Any] = field(default_factory=dict)
     planned: Blueprint | None = None
     needed_by: tuple[str, ...] = ()
     layers: tuple[Layer, ...] = ()
@@ -190,6 +177,16 @@ class ModelSource:
     @property
     def takes_prompts(self) -> bool:
         return self.kind in (PIPELINE, FUNCTION)
+
+    @property
+    def without_alias(self) -> ModelSource:
+        """The model that has the files: the base of an alias, or else this model itself."""
+        return self.alias_of or self
+
+    @property
+    def is_sampled_as_student(self) -> bool:
+        """Whether it is a student with fixed steps. A student that serves as the teacher of another student is not."""
+        return bool(self.student and not self.teacher_of)
 
     @cached_property
     def base(self) -> ModelSource:
@@ -223,7 +220,7 @@ class ModelSource:
 
         Returns True for weights that are not downloaded yet. They are checked later, if they are ever loaded.
         """
-        model = self.alias_of or self
+        model = self.without_alias
         return model.needs_download or model.downloaded().files.has_sha256(sha256)
 
     @cached_property
@@ -233,11 +230,11 @@ class ModelSource:
         That is usually this model itself. For an alias or a LoRA student, it is the base.
         """
         if self.alias_of:
-            model, overrides = self.alias_of.pipeline, self.overrides
+            model, overrides = self.alias_of.pipeline, self.teacher_settings
         elif self.student and self.student.lora:
             model, overrides = self.base.pipeline, recorded_overrides(self.student)
-        elif self.overrides:
-            model, overrides = self, self.overrides
+        elif self.teacher_settings:
+            model, overrides = self, self.teacher_settings
         else:
             return self
         return replace(model, settings={**model.settings, **overrides})
@@ -265,7 +262,7 @@ class ModelSource:
     @property
     def is_distilled(self) -> bool:
         """Whether it needs few steps already: it is a student of pdmd, or its name or model_index.json says so."""
-        model = self.alias_of or self
+        model = self.without_alias
         return bool(model.student or self.files.index.get("is_distilled")) or needs_few_steps(model.name)
 
     @cached_property
@@ -318,10 +315,28 @@ class ModelSource:
         stated = {key: value for key, value in options.items() if value is not None}
         return replace(self, layers=(*self.layers, Layer(origin, stated))) if stated else self
 
+    def with_teacher_settings(self, origin: str, settings: Mapping[str, Any]) -> ModelSource:
+        """Return the model with further keys of a pdmd.json, which replace its settings for training and sampling."""
+        return replace(self, layers=(*self.layers, Layer(origin, settings, for_training=True)))
+
+    def without_options(self) -> ModelSource:
+        """Return the model without the settings that only sampling follows."""
+        return replace(self, layers=tuple(layer for layer in self.layers if layer.for_training))
+
+    @property
+    def option_layers(self) -> list[Layer]:
+        """The layers that only sampling follows."""
+        return [layer for layer in self.layers if not layer.for_training]
+
     @property
     def options(self) -> dict[str, Any]:
-        """The sampling settings of all `layers`, merged."""
-        return merge_layers(self.layers)
+        """The settings that only sampling follows, such as --steps and a scheduler."""
+        return merge_layers(self.option_layers)
+
+    @property
+    def teacher_settings(self) -> dict[str, Any]:
+        """The settings that replace the model's own, in training as well as in sampling."""
+        return merge_layers([layer for layer in self.layers if layer.for_training])
 
     @property
     def loras(self) -> list[str]:
@@ -334,6 +349,22 @@ class ModelSource:
     def as_recorded(self, recorded: Mapping[str, Any]) -> ModelSource:
         """Return a teacher with the pipeline that a run or a student has `recorded` for it."""
         return self.from_image() if ti2v.took_image(recorded) else self
+
+    @property
+    def user_settings(self) -> dict[str, Any]:
+        """The keys of the pdmd.json files that count as the user's choice.
+
+        With LoRAs, these are only the keys of the user's file. The settings in a base's own folder are meant for that
+        base, and not for a LoRA on it.
+        """
+        return self.teacher_settings if self.loras else dict(self.pipeline.settings)
+
+    def user_states(self, key: str) -> bool:
+        """Return whether the `user_settings` have a key. An argument in `call` counts too, and timesteps count as
+        stating the steps."""
+        settings = self.user_settings
+        in_call = any(name in (settings.get("call") or {}) for name in IN_CALL.get(key, ()))
+        return key in settings or in_call or (key == "steps" and bool(self.options.get("timesteps")))
 
     def unpacked(self) -> ModelSource:
         """Return the model as a folder. A single-file checkpoint is converted to diffusers' layout once, and cached."""
@@ -403,7 +434,7 @@ def find_model(name: str, pin: str = "", module: FlowModel | None = None) -> Mod
     the model. It also refuses training checkpoints and unfinished runs; `find_trained` resolves those.
     """
     check_name(name)
-    if alias := _read_alias(name):
+    if alias := read_alias(name):
         base, keys = alias
         source = _alias(_find(base, pin), name, keys)
     else:
@@ -461,7 +492,7 @@ def _local_model_with_weights(recorded: Mapping[str, Any], name: str) -> ModelSo
     with suppress(UserError):  # a damaged model does not have those weights
         model = find_model(name, pin)
         if not model.needs_download and model.may_have_weights(recorded.get("sha256")):
-            return model.alias_of or model
+            return model.without_alias
     return None
 
 
@@ -536,7 +567,7 @@ def find_planned(name: str, pin: str = "") -> ModelSource:
     A published model is described by its entry in PUBLISHED, so nothing is downloaded. It may be named by its hub id or
     by its key, such as "wan2.1-1.3b". Any other name is resolved by `find_model`.
     """
-    base, overrides = _read_alias(name) or (name, {})
+    base, overrides = read_alias(name) or (name, {})
     published_keys = {key: key for key in PUBLISHED} | {hub_id: key for key, hub_id in HUB_IDS.items()}
     # The keys "call" (further arguments for the pipeline) and "image" make pdmd run the pipeline's own sampling loop
     # in place of pdmd's code for that model. Such a model is resolved from its files, even if it is published.
@@ -555,12 +586,12 @@ def find_planned(name: str, pin: str = "") -> ModelSource:
 def _alias(base: ModelSource, name: str, keys: Mapping[str, Any]) -> ModelSource:
     """Return the alias `name`, which is the model `base` with these keys of a pdmd.json.
 
-    The hub id of a public LoRA is an alias too (see `_read_alias`). Messages then call its settings official.
+    The hub id of a public LoRA is an alias too (see `read_alias`). Messages then call its settings official.
     """
     overrides, sampling = split_keys(keys)  # the keys for both training and sampling, and those for sampling only
     if overrides.get("image") and ti2v.is_ti2v(base.files):
         base, overrides = base.from_image(), ti2v.other_settings(overrides)
-    alias = replace(base, name=name, student=None, alias_of=base, overrides=overrides)
+    alias = replace(base, name=name, student=None, alias_of=base).with_teacher_settings(Origin.YOUR_FILE, overrides)
     is_public_lora = not Path(name).exists()  # every other alias is a folder
     origin = Origin.OFFICIAL if is_public_lora else Origin.YOUR_FILE
     return alias.with_options(origin, **sampling)
@@ -668,38 +699,3 @@ def _kind_of(files: PipelineFolder, student: StudentFile | None) -> str:
             files.config(f"{folder}config.json").get("_class_name") == "UNet2DModel" for folder in ("", "unet/")
         )
     return UNCONDITIONAL if is_unet else PIPELINE
-
-
-def _read_alias(name: str) -> tuple[str, dict[str, Any]] | None:
-    """Return the name of an alias's base, and the other keys of its pdmd.json. Returns None if `name` is no alias.
-
-    The base is a hub id, a built-in teacher, or a path relative to the alias's folder.
-
-    One kind of alias has no folder: the hub id of a public LoRA that pdmd knows. A LoRA cannot run alone, so its id is
-    read as if it were a pdmd.json with {"base": the LoRA's base, "lora": the LoRA's files}.
-
-    Raises UserError if the base is missing.
-    """
-    folder = Path(name)
-    public = None if folder.exists() else lora_by_hub_id(name)
-    if public:
-        return public.base, {"lora": public.loras}
-    is_model = any((folder / file).exists() for file in (INDEX, MODULAR_INDEX, STUDENT_FILE))
-    if name in EMBEDDED or is_model or not (folder / SETTINGS_FILE).is_file():
-        return None
-    overrides = read_overrides(folder)
-    base = overrides.pop("base", None)
-    if not base:
-        raise UserError(
-            f'{folder} has no model_index.json, so its {SETTINGS_FILE} must name a model: {{"base": "owner/name"}}'
-        )
-    if base not in SHIPPED and (folder / with_home(base)).exists():
-        return str(folder / with_home(base)), overrides
-    if base == ti2v.FROM_IMAGE:
-        return ti2v.HUB_ID, overrides | {"image": True}
-    base = HUB_IDS.get(base, base)
-    if base not in SHIPPED and not HUB_ID.fullmatch(base):
-        raise UserError(f"{folder / SETTINGS_FILE}: its base {base} is neither a hub id nor a path from {folder}")
-    if public := lora_by_hub_id(base):  # the base is a public LoRA, so take that LoRA's base, and apply the LoRA first
-        return public.base, overrides | {"lora": [*public.loras, *overrides.get("lora", ())]}
-    return base, overrides

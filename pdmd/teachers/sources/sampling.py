@@ -1,20 +1,13 @@
-"""The settings for sampling a model, such as its scheduler and its LoRAs, and the files of those LoRAs.
+"""The layers in which settings are stated, the settings that only sampling follows, and the files of LoRAs.
 
-`pdmd sample` and `pdmd bench` follow these settings. Training does not.
-
-A setting can be stated in several places, such as the command line, or a file called pdmd.json in the model's folder.
-The settings from one place form a `Layer`, which remembers its `Origin` so that pdmd can tell the user where each value
-comes from. `merge_layers` combines the layers.
-
-A LoRA is named by a path, or as owner/name or owner/name/FILE.safetensors on the hub. `lora_file` turns such a name
-into a file on the disk.
+A LoRA is named by a path, or as owner/name or owner/name/FILE.safetensors on the hub.
 """
 
 from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import StrEnum
 from itertools import pairwise
 from pathlib import Path, PurePosixPath
@@ -74,13 +67,17 @@ class Origin(StrEnum):
 
 @dataclass(frozen=True)
 class Layer:
-    """The settings that one source states, by their keys in a pdmd.json. `origin` names that source to the user."""
+    """The settings that one origin states, by their keys in a pdmd.json.
+
+    Most layers hold only for sampling. A layer `for_training` changes the teacher itself, as a size in an alias does.
+    """
 
     origin: str
     values: Mapping[str, Any]
+    for_training: bool = False
 
     def only(self, *keys: str) -> Layer:
-        return Layer(self.origin, {key: value for key, value in self.values.items() if key in keys})
+        return replace(self, values={key: value for key, value in self.values.items() if key in keys})
 
 
 def merge_layers(layers: Sequence[Layer]) -> dict[str, Any]:

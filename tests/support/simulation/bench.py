@@ -34,11 +34,12 @@ from pdmd.memory.sizes import build_encoder
 from pdmd.sample import Guided, Model, Student
 from pdmd.sample.foreign.loading import convert_for_autoencoder, move_to
 from pdmd.sample.foreign.pipeline_model import PipelineModel
+from pdmd.sample.samplers import student_settings
 from pdmd.teachers import Compute, Lora
 from pdmd.teachers.families.pipeline import LONGEST_PROMPT, PipelineTeacher
 from pdmd.teachers.sources.model_source import find_planned
 from pdmd.teachers.sources.published import PUBLISHED, QWEN25_VL_7B
-from pdmd.teachers.sources.sampling_record import SamplingRecord
+from pdmd.teachers.sources.sampling_settings import RequestedSettings
 from tests.support.published_networks import musiq_shapes
 from tests.support.simulation.card import SimulatedGenerator
 from tests.support.simulation.cuda import GPU
@@ -94,7 +95,8 @@ def student(name: str, size: float) -> float:
         teacher = loaded_teacher(name, DEVICE)
         adapters = [Lora(f"expert_{k}", config.student_rank, config.student_alpha, k) for k in range(STEPS)]
         experts = [teacher.network(1.0, adapter).requires_grad_(False) for adapter in adapters]
-        generate_one_batch(Student(teacher, name, experts, teacher.grid(STEPS), range(STEPS), {}))
+        settings = student_settings(teacher, RequestedSettings(), teacher.grid(STEPS))
+        generate_one_batch(Student(teacher, name, experts, range(STEPS), settings, {}))
     return meter.peak
 
 
@@ -112,8 +114,9 @@ def pipeline(name: str, size: float) -> float:
         teacher.pipeline.set_progress_bar_config(disable=True)
         convert_for_autoencoder(teacher.pipeline, torch.bfloat16)
         move_to(teacher.pipeline, GPU, name)
-        record = SamplingRecord(**teacher.settings.stated | {"steps": STEPS}, pipeline_class=type(teacher.pipeline))
-        generate_one_batch(PipelineModel(teacher.pipeline, find_planned(name), name, record, COMPUTE, {}))
+        requested = RequestedSettings({"steps": STEPS}, pipeline_class=type(teacher.pipeline))
+        settings = requested.completed(**teacher.settings.stated | requested.values, sampler="its own")
+        generate_one_batch(PipelineModel(teacher.pipeline, find_planned(name), name, settings, COMPUTE, {}))
     return meter.peak
 
 

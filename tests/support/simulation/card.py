@@ -21,7 +21,7 @@ from torch.distributed.checkpoint import filesystem
 from torch.overrides import TorchFunctionMode
 from torch.utils._python_dispatch import TorchDispatchMode
 
-import pdmd.sample.foreign.pipeline_model  # noqa: F401 - the libraries that it imports would set up a card that they find
+import pdmd.sample.foreign.pipeline_loader  # noqa: F401 - the libraries that it imports would set up a card that they find
 from tests.support.simulation.cuda import (
     CPU,
     DEVICE,

@@ -1,0 +1,122 @@
+"""Decides how to sample a pdmd student whose experts are given as LoRA files, as in `--lora expert_1.safetensors`.
+
+Each file's header records how the student was trained.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+from pdmd.errors import warn
+from pdmd.teachers.sources.model_source import ModelSource
+from pdmd.teachers.sources.sampling import AS_STUDENT, EULER, Layer, local_lora_file, lora_file
+from pdmd.teachers.sources.sampling_settings import uses_guidance
+from pdmd.teachers.sources.student_header import Header, by_transformer, read_header
+
+
+@dataclass(frozen=True)
+class ExpertFiles:
+    """How LoRA files are sampled.
+
+    options          the user's options, completed by the settings of the student's training
+    layers           what the headers have contributed
+    boundaries       the noise levels between the experts; empty unless the experts take turns
+    copies_denoiser  whether the experts share one denoiser, so that each needs a copy of it
+    """
+
+    options: dict[str, Any]
+    layers: list[Layer] = field(default_factory=list)
+    boundaries: Sequence[float] = ()
+    copies_denoiser: bool = False
+
+
+def as_trained(grid: Sequence[float], origin: str) -> Layer:
+    """Return the settings of a pdmd student with these noise levels: Euler steps, without guidance."""
+    return Layer(origin, {"scheduler": EULER, "steps": len(grid) - 1, "guidance": 1.0, "grid": grid})
+
+
+def read_headers(loras: Sequence[str], downloads: bool) -> list[Header]:
+    """Return the headers of those LoRA files that pdmd wrote.
+
+    Without `downloads`, the list is empty as soon as any of the files is not on the disk.
+    """
+    headers = []
+    for name in loras:
+        file = lora_file(name) if downloads else local_lora_file(name)
+        if file is None:
+            return []
+        if header := read_header(file):
+            headers.append(header)
+    return headers
+
+
+def expert_files(source: ModelSource, headers: Sequence[Header]) -> ExpertFiles:
+    """Return how to sample a model's LoRA files, which have these `headers`.
+
+    Usually the files are all the experts of one student, and the user has changed nothing. Each expert then makes its
+    own steps. In any other case, a warning says that the model is not sampled as the student was trained.
+    """
+    trained = as_trained(headers[0].grid, "the LoRA's header")
+    options = _trained_options(source, trained)
+    values = source.teacher_settings | options
+    steps = trained.values["steps"]
+    takes_euler_steps = values["scheduler"] == EULER
+    keeps_grid = takes_euler_steps and not values.get("shift")
+
+    # A LoRA is merged into a transformer's weights. So the experts can take turns only if none is missing, and each has
+    # a transformer of its own. Two experts of a model with one transformer need a copy of it, or they would be summed.
+    has_all_experts = _cover_all_steps(headers, steps)
+    share_transformer = len({header.base_transformer for header in headers}) < len(headers)
+    needs_copies = has_all_experts and share_transformer
+    copies_denoiser = needs_copies and takes_euler_steps and _can_copy_denoiser(source, headers)
+    experts_take_turns = has_all_experts and (copies_denoiser or not share_transformer)
+
+    if copies_denoiser:
+        warn(f"{source.name}: each expert gets its own copy of the transformer; to save that memory, {AS_STUDENT}")
+    if not experts_take_turns:
+        problem = "these LoRA files are not one student's experts with its Euler steps"
+        warn(f"{source.name}: {problem}, so a transformer gets the sum of its files at every step; {AS_STUDENT}")
+    elif not keeps_grid or values.get("steps") != steps or uses_guidance(values.get("guidance", 1.0)):
+        warn(f"{source.name}: its LoRA is a student of {steps} Euler steps without guidance, but is sampled otherwise")
+
+    if not keeps_grid:
+        del options["grid"]
+    keeps_boundaries = copies_denoiser or (keeps_grid and experts_take_turns)
+    boundaries = headers[0].boundaries if keeps_boundaries else ()
+    strengths = Layer("in the order of the LoRAs' headers", options).only("lora_strength")
+    return ExpertFiles(options, [trained, strengths], boundaries, copies_denoiser)
+
+
+def _trained_options(source: ModelSource, trained: Layer) -> dict[str, Any]:
+    """Return the user's options, completed by the settings that a LoRA was `trained` with. The LoRA files and their
+    strengths are put in the order in which the transformers take them."""
+    defaults = {key: value for key, value in trained.values.items() if not source.user_states(key)}
+    options = defaults | source.options
+    if not source.options.get("scheduler"):
+        # The default is pdmd's Euler steps. They cannot follow stated timesteps, which need the pipeline's scheduler.
+        options["scheduler"] = None if options.get("timesteps") else EULER
+    options["lora"], options["lora_strength"] = by_transformer(source, source.loras, options.get("lora_strength", 1.0))
+    return options
+
+
+def _cover_all_steps(headers: Sequence[Header], steps: int) -> bool:
+    """Return whether each of a student's steps belongs to exactly one of these LoRA files."""
+    covered_steps: list[int] = []
+    for header in headers:
+        covered_steps += header.steps_of_this_expert
+    return sorted(covered_steps) == list(range(steps))
+
+
+def _can_copy_denoiser(source: ModelSource, headers: Sequence[Header]) -> bool:
+    """Return whether each expert can get a copy of the model's denoiser.
+
+    The model must have a single denoiser, and must not be a student itself. The LoRAs must be just the experts of one
+    student, and must leave the text encoders alone.
+    """
+    from pdmd.teachers.fine_tune import changes_encoders  # loads diffusers
+
+    has_one_denoiser = not source.without_alias.student and "transformer_2" not in source.pipeline.files.parts
+    are_only_experts = len(source.loras) == len(headers) == len(headers[0].boundaries) + 1
+    return has_one_denoiser and are_only_experts and not any(changes_encoders(lora_file(name)) for name in source.loras)

@@ -1,0 +1,205 @@
+"""Loads a diffusers pipeline, and gives it the requested LoRAs, scheduler and guidance."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import torch
+
+from pdmd.errors import OptionError, UserError, explained, warn, without_logged_warnings
+from pdmd.sample.foreign import modular
+from pdmd.sample.foreign.differences import MAX_FINAL_SIGMA
+from pdmd.sample.foreign.fastwan import FastWanScheduler
+from pdmd.sample.foreign.levels import check_steps, moves_levels, stops_at_last_sigma, with_levels
+from pdmd.sample.foreign.loading import (
+    convert_for_autoencoder,
+    fill_modular_pipeline,
+    move_to,
+    whole_pipeline,
+)
+from pdmd.sample.foreign.noise import noise_order
+from pdmd.sample.foreign.pipeline_model import PipelineModel, denoisers
+from pdmd.sample.foreign.schedulers import chosen_scheduler, is_flow, scheduler_class
+from pdmd.teachers import Compute, check_device
+from pdmd.teachers.families.stock import arguments
+from pdmd.teachers.fine_tune import identity_of, merge
+from pdmd.teachers.interface import CONFIGURATION
+from pdmd.teachers.load_pipeline import hide_bars
+from pdmd.teachers.sources.kinds import call_parameters, length_argument
+from pdmd.teachers.sources.model_files import SETTINGS_FILE, Settings
+from pdmd.teachers.sources.model_source import ModelSource
+from pdmd.teachers.sources.pipeline_folder import PipelineFolder
+from pdmd.teachers.sources.published import with_overrides
+from pdmd.teachers.sources.sampling import LEVELS, lora_file
+from pdmd.teachers.sources.sampling_settings import (
+    KEYS_WITH_DEFAULTS,
+    RequestedSettings,
+    SamplingSettings,
+    uses_guidance,
+)
+
+#: Up to version 0.9.0, pdmd let a flow's scheduler shift the stated levels. Today they are used as they are stated. If
+#: that makes a difference to a model, its identity gets this entry, so that the old samples are not reused.
+UNSHIFTED = {"levels": "as stated"}
+
+
+def load_pipeline_model(source: ModelSource, requested: RequestedSettings, compute: Compute) -> PipelineModel:
+    """Load a pipeline as a model.
+
+    Raises UserError if the pipeline cannot be loaded, or cannot follow a setting. A mistake that shows without the
+    weights is refused before they are downloaded.
+    """
+    check_device(compute.device)
+    hide_bars()
+    name = Path(source.name).name
+    dtype = getattr(torch, compute.dtype)
+    _check_arguments(name, requested)
+    lora_files = [str(lora_file(lora)) for lora in requested.loras]
+
+    # Read the weights, and complete the settings with the pipeline's defaults.
+    files = source.pipeline.downloaded().files
+    pipeline, identity = _read_pipeline(files, requested.pipeline_class, dtype, source.name)
+    settings = _complete_settings(source, pipeline, requested)
+
+    # Give the pipeline its LoRAs, its scheduler and its guidance.
+    if lora_files:
+        merge(pipeline, denoisers(pipeline), lora_files, settings.lora_strength, name, settings)
+        identity["fine_tune"] = identity_of(lora_files, settings.lora_strength)
+    settings, scheduler_identity = _set_scheduler(pipeline, name, settings)
+    identity |= scheduler_identity | settings.pick("scheduler")
+    _set_guidance(pipeline, name, settings)
+
+    pipeline.set_progress_bar_config(disable=True)
+    move_to(pipeline, torch.device(compute.device), name)
+    if any("audio" in part or "vocoder" in part for part in files.parts):
+        warn(f"{name} also makes sound, which pdmd neither saves nor measures")
+    return PipelineModel(pipeline, source, name, settings, compute, identity)
+
+
+def _complete_settings(source: ModelSource, pipeline: Any, requested: RequestedSettings) -> SamplingSettings:
+    values = with_overrides(arguments.default_settings(pipeline), requested.pick(*KEYS_WITH_DEFAULTS)).stated
+    if requested.get("sampler") == FastWanScheduler.__name__:
+        values["shift"] = 0.0  # this scheduler has its own time shift
+    if not uses_guidance(values["guidance"]):
+        values["negative_prompt"] = ""
+    noise = noise_order(source, requested, takes_image=bool(values.get("image")))
+    return requested.completed(**values, sampler=requested.get("sampler") or type(pipeline).__name__, noise=noise)
+
+
+def _read_pipeline(
+    files: PipelineFolder, pipeline_type: Any, dtype: torch.dtype, name: str
+) -> tuple[Any, dict[str, Any]]:
+    """Read a pipeline from its downloaded folder. Returns the pipeline, and what identifies its files."""
+    origin = {"kind": "teacher", "family": pipeline_type.__name__, "path": str(files.path), "sha256": files.sha256}
+    if files.is_modular:
+        pipeline = modular.empty_pipeline(files)
+        origin["other_parts"] = fill_modular_pipeline(pipeline, files, dtype, name)
+    else:
+        pipeline = whole_pipeline(files, pipeline_type, dtype, name)
+    identity: dict[str, Any] = {**origin, CONFIGURATION: files.configuration_sha256, **files.options}
+    if convert_for_autoencoder(pipeline, dtype):
+        identity["autoencoder"] = "float32"
+    return pipeline, identity
+
+
+def _check_arguments(name: str, requested: RequestedSettings) -> None:
+    """Raise UserError for a setting that the pipeline has no argument for, and for an unknown scheduler."""
+    pipeline_type = requested.pipeline_class
+    if "prompt" not in call_parameters(pipeline_type):
+        advice = "sample it with a function: --model mine.py:make"
+        raise UserError(f"{name}, a {pipeline_type.__name__}, takes no prompt; {advice}")
+    for key, value in requested.pick("height", "width", "steps", "negative_prompt").items():
+        if value and key not in arguments.argument_names(pipeline_type):
+            where = "" if key in requested.sampling_only else f" of {SETTINGS_FILE}"
+            setting = key.replace("_", " ")
+            raise OptionError(f"{name}: {pipeline_type.__name__} takes no {setting}; leave it out{where}")
+    if (requested.get("frames") or 1) > 1 and not length_argument(pipeline_type):
+        raise OptionError(f"{name}: {pipeline_type.__name__} makes single images; leave out frames")
+    if scheduler := requested.get("scheduler"):
+        scheduler_class(scheduler)  # called only for its errors: an unknown class or option
+
+
+def _set_scheduler(pipeline: Any, name: str, settings: SamplingSettings) -> tuple[SamplingSettings, dict[str, str]]:
+    """Give a pipeline its scheduler, time shift and levels. Raises UserError if it cannot follow them.
+
+    Returns the settings with the scheduler's class as their sampler, and with any final sigma that it needs. The second
+    result has the entries to add to the model's identity: UNSHIFTED if the scheduler would have shifted the levels.
+    """
+    if settings.sampler == FastWanScheduler.__name__:
+        pipeline.scheduler = FastWanScheduler()
+    if getattr(pipeline, "scheduler", None) is None:
+        if settings.scheduler or settings.shift or settings.pick(*LEVELS):
+            raise OptionError(f"{name} has no scheduler to change; remove scheduler, shift and timesteps")
+        return settings, {}
+    try:
+        # The hidden warnings are about options of the pipeline's original scheduler.
+        with explained("its scheduler cannot be made"), without_logged_warnings():
+            chosen = chosen_scheduler(pipeline.scheduler, settings.scheduler, settings.shift)
+            pipeline.scheduler = chosen
+            settings = _with_final_zero(settings, chosen, name)
+            levels = settings.pick(*LEVELS)
+            if levels:
+                pipeline.scheduler = with_levels(pipeline, levels)
+            check_steps(pipeline, settings.steps, levels)
+    except UserError as error:
+        raise type(error)(f"{name}: {error}") from error
+    is_unshifted = levels and moves_levels(chosen, pipeline.scheduler, levels)
+    return replace(settings, sampler=type(pipeline.scheduler).__name__), UNSHIFTED if is_unshifted else {}
+
+
+def _with_final_zero(settings: SamplingSettings, scheduler: Any, name: str) -> SamplingSettings:
+    """Return the settings with a 0 appended to their sigmas, if the scheduler needs that.
+
+    Euler, for a model that is not a flow, takes the last sigma as the end of the last step. With only one sigma for
+    each step, it would leave out the last step, and noise would remain.
+    """
+    sigmas, steps = settings.sigmas or (), settings.steps
+    # A last sigma up to MAX_FINAL_SIGMA is so small that sampling may end there.
+    if not sigmas or len(sigmas) != steps or sigmas[-1] <= MAX_FINAL_SIGMA or is_flow(scheduler):
+        return settings
+    if not stops_at_last_sigma(scheduler, sigmas):
+        return settings
+    warn(f"{name} has {steps} sigmas for {steps} steps, so pdmd adds the 0 at which the last step ends")
+    return replace(settings, sigmas=[*sigmas, 0.0])
+
+
+def _set_guidance(pipeline: Any, name: str, settings: SamplingSettings) -> None:
+    """Apply the requested guidance to a pipeline. Raises UserError if the pipeline cannot follow it.
+
+    Most pipelines get their guidance as an argument of the call. Some have a guider component instead, which gets its
+    weight here.
+    """
+    if problem := arguments.lora_scale_problem(settings):
+        raise OptionError(f"{name}: {problem}")
+    requested = settings.requested
+    if "guidance" in requested.values and not isinstance(settings.guidance, Sequence):  # one scale, not one per expert
+        guiders = arguments.stock_parts(pipeline, settings.guidance)
+        takes_guidance = guiders or arguments.guidance_argument(type(pipeline))
+        if uses_guidance(settings.guidance) and not takes_guidance:
+            raise OptionError(f"{name}: {type(pipeline).__name__} takes no guidance; leave it out")
+        for part, guider in guiders.items():
+            setattr(pipeline, part, guider)
+    _warn_of_ignored_scale(pipeline, name, settings)
+    if requested.get("negative_prompt") and not uses_guidance(settings.guidance):
+        warn(f"{name} samples without guidance, so its negative prompt has no effect; set a guidance above 1")
+
+
+def _warn_of_ignored_scale(pipeline: Any, name: str, settings: Settings) -> None:
+    """Warn if `call` has a `guidance_scale` that the network ignores.
+
+    Some pipelines, such as Qwen-Image's, do CFG with the argument `true_cfg_scale`. Their `guidance_scale` is only an
+    input for a guidance-distilled network, and a network with `guidance_embeds=False` ignores it.
+
+    There is no warning if the user wants no guidance anyway: both that scale and the setting `guidance` turn it off.
+    """
+    scale = (settings.call or {}).get("guidance_scale")
+    if scale is None:
+        return
+    configs = [getattr(net, "config", {}) for net in denoisers(pipeline)]
+    is_ignored = any(config.get("guidance_embeds") is False for config in configs)
+    if is_ignored and (uses_guidance(scale) or uses_guidance(settings.guidance)):
+        advice = 'to set its CFG, use --guidance or the key "guidance"'
+        warn(f"{name} is not guidance-distilled, so the guidance_scale in its call has no effect; {advice}")
