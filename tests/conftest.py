@@ -16,6 +16,7 @@ from pdmd._startup._allocator import reuse_freed_memory
 from pdmd.libraries.requirements import FEATURES, LibraryError, unmet
 from tests.support import installation, sandbox
 from tests.support.preloaded import preloaded_python
+from tests.support.trackers import LOCAL_TRACKERS
 
 # pytest shows the values in a failed assertion only in the modules that it rewrites.
 WITH_ASSERTIONS = "against_paper github_action html_pages overviews parallel_runs stand_in_network stock_outputs"
@@ -31,6 +32,7 @@ def pytest_configure():
     """Hide the machine's GPUs, also from the processes that a test starts, so that all machines run the same code. CUDA
     reads the variable when it is first asked, which a test module's imports may do."""
     os.environ["CUDA_VISIBLE_DEVICES"] = ""
+    os.environ |= LOCAL_TRACKERS
     os.environ.pop("COLUMNS", None)  # which would narrow the tables that tests read from a pipe
     reuse_freed_memory()  # as the program does
     gc.set_threshold(YOUNG_OBJECTS)

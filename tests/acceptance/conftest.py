@@ -13,6 +13,7 @@ import pytest
 
 from tests.support.hub import Hub
 from tests.support.preloaded import preloaded_python, write_program
+from tests.support.trackers import LOCAL_TRACKERS
 
 from .manual import SHORT_CONSTANTS
 from .stand_ins import MODELS
@@ -69,6 +70,7 @@ def environment(programs: Path, hub: Hub, tmp_path_factory) -> dict[str, str]:
         "HF_ENDPOINT": hub.address,
         "HF_HUB_DISABLE_TELEMETRY": "1",
         "ORT_DISABLE_TELEMETRY": "1",  # some of the manual's programs import onnxruntime without pdmd
+        **LOCAL_TRACKERS,
         "OMP_NUM_THREADS": "1",
         "CUDA_VISIBLE_DEVICES": "",
     }
