@@ -17,6 +17,13 @@ Plumbing:                      libraries/ (the user's versions), _startup/, _com
 Experiments:                   reproduce/ (the paper's claims), gpu_test/ (the first minutes on a GPU)
 The benchmark:                 pdmd.benchmark, which is the folder benchmark/ of a checkout
 
+Terms of the trainer's code:
+
+    stage       the phases that are trained together, with one critic and one set of optimisers; usually one phase
+    warm start  a first stage without a critic, which trains the student by regression on the teacher
+    fake        the critic, or fake score network, in names such as `has_fake`
+    bounds      the noise levels at which a teacher with several networks, such as Wan2.2, switches between them
+
 The modules `compat`, `_imports` and `_benchmark_compat` are imported for their side effect: each installs import hooks.
 So is `_telemetry`, which sets an environment variable.
 """

@@ -1,8 +1,4 @@
-"""The entry point of the program `pdmd`, which is also started by `python -m pdmd`.
-
-It tunes the process for speed, and then runs the command line of cli.py inside `run_command`, which turns errors and
-signals into exit codes.
-"""
+"""The entry point of the program `pdmd` and of `python -m pdmd`. It tunes the process for speed, and runs cli.py."""
 
 import atexit
 import gc

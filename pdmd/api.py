@@ -1,7 +1,6 @@
 """The Python functions `pdmd.distill`, which trains a student, and `pdmd.load_student`, which loads a trained student.
 
-`distill` converts its arguments into a Job, and runs it with commands/job.py, just as `pdmd train` does. The heavy
-modules are imported inside the functions, so that `import pdmd` does not load torch.
+The heavy modules are imported inside the functions, so that `import pdmd` does not load torch.
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
-"""Builds the typer app of the program `pdmd` from its commands. `__main__.py` runs it.
+"""Builds the typer app of the program `pdmd` from its commands.
 
-Each command is a function with its own file in commands/ or in benchmark/commands/. The exit codes are 0 when a command
-is done, 1 if a gate (a limit on how much worse a metric may get) has failed, 2 for bad input, 3 for a defect in pdmd,
-and 130 if the command was interrupted and has saved its state.
+The exit codes are 0 when a command is done, 1 if a gate has failed, 2 for bad input, 3 for a defect in pdmd, and 130 if
+the command was interrupted and has saved its state.
 """
 
 from __future__ import annotations

@@ -1,10 +1,4 @@
-"""Draws everything that is random in a training update: where the rollouts stop, the noise levels t, and the noise.
-
-The trainer calls `draw` once for each update of the student or the critic, and gets a `Batch`. A rollout is the
-student's run through the steps of one phase (plan.py). Its samples then get the noise `eps` up to the level t, where
-the teacher and the critic (the fake score network) are compared. A Plan lists a method's phases, and each Phase covers
-some consecutive steps of the sampler.
-"""
+"""Draws everything that is random in a training update: where the rollouts stop, the noise levels t, and the noise."""
 
 from __future__ import annotations
 
@@ -119,7 +113,6 @@ def draw_t(
 
 
 def draw_noise(like: Tensor, rng: torch.Generator) -> Tensor:
-    """Return standard normal noise in the shape of `like`, on its device."""
     return torch.randn(like.shape, generator=rng, device=rng.device).to(like.device)
 
 

@@ -1,8 +1,6 @@
 """pdmd's exceptions, and helpers for writing their messages and for warnings.
 
-Anything that the user can mend is raised as a UserError with a message of one line. The command line prints that line
-without a traceback (io/command.py). `during` and `explained` turn the errors of libraries into such errors, and the
-`check_` functions raise them for bad names and numbers.
+Anything that the user can mend is raised as a UserError. The command line prints its one line without a traceback.
 """
 
 from __future__ import annotations
@@ -45,8 +43,6 @@ OUT_OF_MEMORY_ADVICE = {
 
 
 class OutOfMemory(UserError):  # noqa: N818 - says what happened
-    """The memory ran out during an `activity`."""
-
     def __init__(self, activity: str) -> None:
         super().__init__(f"out of memory during: {activity}; {OUT_OF_MEMORY_ADVICE.get(activity, 'free some memory')}")
         self.activity = activity
@@ -185,7 +181,6 @@ def _visible_character(character: str) -> str:
 
 
 def warn(text: str) -> None:
-    """Print a warning on standard error."""
     print(f"warning: {visible(text)}", file=sys.stderr)
 
 

@@ -1,13 +1,11 @@
-"""Selects the network that takes a step of a phase, for the rollouts in rollout.py.
+"""Selects the expert that takes a step of a phase.
 
-A phase is a run of consecutive sampling steps of the student. An "expert" is one of the student's networks, and
-`phase.experts` has the index of the expert for each step. A phase with a `boundary` changes to a second expert there.
+Usually a phase has one expert, and the argument `expert` is simply that network. If several experts train together, it
+is an `Experts`. A user may also pass a plain nn.ModuleDict, which can hold either experts or one network's layers.
 
-Usually a phase has one expert, and the argument `expert` of the functions here is simply that network. If several
-experts train together, `Trainer` passes them as `Experts`.
-
-A user who calls pdmd from Python may also pass a plain nn.ModuleDict. That can be a dict of experts, or one network
-that keeps its layers in a dict, so the functions here have to tell which.
+There are two rules to tell these apart, and released programs need both. `velocity_at` tries the dict as one network,
+because shapes can mislead: layers may have equal shapes, and experts may have different ones. `network_of` is not given
+a function to try, so it has to go by the shapes.
 """
 
 from __future__ import annotations

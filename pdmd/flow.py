@@ -3,8 +3,8 @@
 Rectified flow: x_t = alpha_t x0 + sigma_t eps with alpha_t = 1 - t, sigma_t = t, t in [0, 1]; t = 1 is
 noise. Networks predict the velocity v = eps - x0.
 
-A phase of the student's steps ends at a noise level s, so its samples are x_s and not x0. The "subinterval" is (s, 1):
-there, x_s is noised to x_t, and the critic (the fake score network) learns the velocity of these x_t.
+A phase ends at a noise level s, so its samples are x_s and not x0. The "subinterval" is (s, 1): there, x_s is noised to
+x_t, and the critic learns the velocity of these x_t.
 
 Every function takes `s` and `t` as numbers, or as tensors (n,) with one entry per sample x (n, ...). Inputs may have
 any float dtype; results are float32.

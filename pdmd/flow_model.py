@@ -1,7 +1,4 @@
-"""Defines `pdmd.FlowModel`, with which a user describes their own torch module as a teacher for `pdmd.distill`.
-
-This file only holds the description, and converts and checks its arguments. teachers/families/module.py runs it.
-"""
+"""Defines `pdmd.FlowModel`, with which a user describes their own torch module as a teacher for `pdmd.distill`."""
 
 from __future__ import annotations
 

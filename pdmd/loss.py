@@ -1,10 +1,7 @@
-"""The losses of the critic (the fake score network) and of the student.
+"""The losses of the critic and of the student.
 
-Noise levels run from 1, pure noise, down to 0. A `Phase` is a range of the student's sampling steps that ends at the
-noise level s. A `Rollout` has the student's samples x_s at that level, and its estimate x0 of the clean samples. Adding
-the noise eps to x_s gives x_t, at a higher level t. In equations, T is the guided teacher's velocity at x_t, and F is
-the critic's. The `Plan` describes the method: its `target` selects the critic's loss, and its `weight` selects the
-student's gradient.
+The student's samples x_s are at the noise level s where the phase ends. Adding the noise eps gives x_t, at a higher
+level t. In equations, T is the guided teacher's velocity at x_t, and F is the critic's.
 """
 
 from __future__ import annotations

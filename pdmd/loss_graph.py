@@ -1,9 +1,4 @@
-"""Examines the autograd graph of a user's own loss for the student.
-
-overrides.py uses these functions to warn if the terms that a user has added to DMD's loss have no gradient, and so no
-effect. x_s are the student's samples, through which the loss should reach the student's weights. The "plain" gradient
-is that of DMD's loss alone.
-"""
+"""Examines the autograd graph of a user's loss, to find terms that have no gradient and so no effect on the student."""
 
 from __future__ import annotations
 
@@ -56,7 +51,7 @@ def on_gradient(loss: Tensor, x_s: Tensor, receive: Callable[[Tensor], None]) ->
 
 
 def factor_between(gradient: Tensor, plain_gradient: Tensor) -> float | None:
-    """Return the factor by which a gradient is a multiple of the plain one, or None if it has another direction."""
+    """Return the factor by which a gradient is a multiple of DMD's gradient, or None if it has another direction."""
     users = gradient.cpu().double()
     plain = plain_gradient.cpu().double()
     factor = float((users * plain).sum() / plain.square().sum()) if plain.any() else 1.0  # by least squares

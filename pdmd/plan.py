@@ -1,17 +1,5 @@
 """The methods as data. A method is a function that returns a Plan, and the trainer never branches on its name.
 
-A student makes a sample in N steps, from the noise level 1 down to 0. Running these steps in training is a rollout.
-
-    phase       a run of consecutive steps, from the noise level `start` down to s
-    expert      one of the student's networks. Usually each phase has its own; `with_two_networks` splits a phase
-    stage       the phases that are trained together. Usually that is one phase, and the stages follow each other
-    critic      the fake score network that most methods train, called `fake` in names
-    warm start  regression on the teacher before a method with a critic begins, as in CausVid (arXiv 2412.07772)
-    SGTS        stochastic gradient truncation: a rollout stops at a random step, and jumps to the phase's end
-
-A teacher may have several networks too, each for a range of noise levels, as Wan2.2 does. In this file they are called
-the teacher's networks, and an "expert" is always the student's. The levels at which the teacher switches are `bounds`.
-
 In the table, t is the noise level at which the student's samples are compared with the teacher's. The critic's target
 is "exact" for Phased DMD's score matching above s, and "x0" for TDM's regression on the student's x0 (loss.py).
 
@@ -62,7 +50,7 @@ DEFAULT_SHIFT = 5.0
 
 @dataclass(frozen=True)
 class Phase:
-    """Consecutive steps of the sampling trajectory, and how they are trained.
+    """A phase's steps, and how they are trained.
 
     `times` are the phase's noise levels, from the end of the previous phase down to its own end s. The student's
     samples are compared with the teacher's at noise levels t, which are drawn between `low` and `high`. A t below
@@ -118,9 +106,10 @@ def by_expert(phases: Sequence[Phase]) -> list[Phase]:
 
 @dataclass(frozen=True)
 class WarmStart:
-    """A number of `updates` by regression before a plan's phases. Every expert starts from the resulting weights.
+    """A number of `updates` by regression before a plan's phases, as in CausVid (arXiv 2412.07772).
 
-    `method` is the plan of a method without a critic. `regression.warm_start_plan` replaces its phases.
+    Every expert starts from the resulting weights. `method` is the plan of a method without a critic, whose phases are
+    not used.
     """
 
     updates: int
@@ -166,7 +155,6 @@ class Plan:
 
     @property
     def has_fake(self) -> bool:
-        """Whether the method trains a critic."""
         return self.points == 0
 
     @property
@@ -190,7 +178,6 @@ class Plan:
         return sorted({part.expert for part in by_expert(self.stages[stage])})
 
     def before(self, phase: Phase) -> tuple[Phase, ...]:
-        """Return the phases that run before this phase."""
         return self.phases[: self.phases.index(phase)]
 
     def rollout_steps(self, phase: Phase, of_fake: bool = False) -> float:
@@ -302,8 +289,7 @@ def stepwise(*, steps: int = 4, shift: float = DEFAULT_SHIFT) -> Plan:
 
 
 def sgts(*, steps: int = 4, shift: float = DEFAULT_SHIFT) -> Plan:
-    """Return the plan of DMD with SGTS, with N steps in one phase. A rollout stops after a random number of steps and
-    jumps to the end; only the jump carries gradient."""
+    """Return the plan of DMD with SGTS, with N steps in one phase."""
     return Plan(split(steps, 1, shift, random_stop=True))
 
 

@@ -1,8 +1,4 @@
-"""What the trainer needs from a teacher. `pdmd.teachers.load_teacher` returns such a teacher for any model.
-
-The noise level t runs from 1, pure noise, to 0, clean data. A student consists of one or more "experts": copies of the
-teacher's network that each make some of its steps.
-"""
+"""What the trainer needs from a teacher. `pdmd.teachers.load_teacher` returns such a teacher for any model."""
 
 from __future__ import annotations
 

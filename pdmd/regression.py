@@ -1,11 +1,8 @@
 """The methods without a critic, `trajectory` and `path`, and the warm start that they give to the other methods.
 
 Each of the student's steps is regressed on the guided teacher's mean velocity over that step. `trajectory` takes that
-mean along the student's straight step, and `path` along the teacher's own path. A warm start trains a student in this
-way before another method takes over. DMD, SGTS and Phased DMD themselves need nothing from this file.
-
-A `Plan` describes a method. It splits the student's steps into phases, and a phase's `times` are the noise levels at
-which its steps begin and end. An expert is one of the student's networks, which makes some of the steps.
+mean along the student's straight step, and `path` along the teacher's own path. DMD, SGTS and Phased DMD themselves
+need nothing from this file.
 """
 
 from __future__ import annotations
@@ -45,7 +42,6 @@ def follow_teacher(
 
     Each sampling step gets one optimiser step, and the next starts from the student's own output, without gradient. The
     batch is split into `parts` micro-batches, and `before_part` is called before each, so that a run can be stopped.
-    A group is a set of micro-batches that all pass through one network before any passes through the next.
 
     Returns the mean squared error of the velocities, averaged over the steps, and the largest gradient norm.
     """

@@ -1,8 +1,4 @@
-"""Rollouts: the student's steps from noise to the samples x_s at the end of a phase.
-
-A phase (plan.py) is a range of the student's steps, and ends at the noise level s. An expert is the network that takes
-these steps. `velocity` evaluates a network at x and t.
-"""
+"""Rollouts: the student's steps from noise to the samples x_s at the end of a phase."""
 
 from __future__ import annotations
 
@@ -38,9 +34,9 @@ class Rollout:
 def rollout(velocity: Velocity, expert: nn.Module, phase: Phase, x: Tensor, cond: Cond, stop: int) -> Rollout:
     """Run `stop` steps of the phase from x (n, ...) at `phase.start`. The last step jumps to `phase.end`.
 
-    Usually only the last step carries gradient, as in stochastic gradient truncation (SGTS; Self-Forcing, arXiv
-    2506.08009). With `phase.full_graph` all steps do. With `phase.each_step` or under torch.no_grad no graph is kept
-    here, and `jumps` can recompute the steps with gradient later.
+    Usually only the last step carries gradient, as in SGTS. With `phase.full_graph` all steps do. With
+    `phase.each_step` or under torch.no_grad no graph is kept here, and `jumps` can recompute the steps with gradient
+    later.
     """
     times = (*phase.times[:stop], phase.end)
     needs_graph, inputs = torch.is_grad_enabled() and not phase.each_step, []

@@ -1,4 +1,4 @@
-"""Decides which known name to offer for an unknown one. Every "did you mean" in pdmd comes from `likely_meant`.
+"""Decides which known name to offer for an unknown one.
 
 People follow a suggestion without looking it up, so it must mean what they meant. A name that merely looks similar,
 as `negative_prompt` does for `validation_prompt`, is never offered.

@@ -1,13 +1,7 @@
 """The two updates between which the trainer alternates: `update_student` and `update_critic`.
 
-The critic is DMD's fake score network, which learns the distribution of the student's samples. Nothing here depends on
-a method's name: the `Plan` says what differs. A `Phase` is the range of the student's steps that is being trained. It
-ends at the noise level s, where the student's samples are x_s. Adding the batch's noise to them gives x_t.
-
-Each update accumulates its gradient over `parts` micro-batches, each weighted by its `share` of the batch.
-`before_part` is called before each micro-batch, and may raise to stop the run. A group is a list of micro-batches that
-all pass through one network before the next (trainees.py). Micro-batches and groups only save memory, and do not change
-the result.
+Each update accumulates its gradient over `parts` micro-batches. `before_part` is called before each, and may raise to
+stop the run. Micro-batches and their groups only save memory, and do not change the result.
 """
 
 from __future__ import annotations
@@ -103,7 +97,7 @@ def score_difference(
     nets: Nets, plan: Plan, phase: Phase, batch: Batch, sample: Rollout, gradient_of: StudentGradient | None = None
 ) -> ScoreDifference:
     """Add noise to the samples, and compare the velocities of the guided teacher and of the critic at x_t.
-    `gradient_of` replaces the plan's gradient. `finite` raises an error if a tensor has a NaN or an infinity."""
+    `gradient_of` replaces the plan's gradient."""
     x_t = renoise(finite("sample", sample.x_s), batch.eps, phase.end, batch.t)
     teacher_v = finite("teacher", nets.teacher.guided(x_t, batch.t, batch.cond))
     critic_v = nets.critic_velocity(x_t, batch.t, batch.cond)

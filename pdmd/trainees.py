@@ -1,13 +1,4 @@
-"""The containers that the updates in step.py work with, and how micro-batches pass through the networks.
-
-A `Trainee` is a network with its optimiser, and `Nets` holds the teacher, the student and the critic of one update.
-`Update` is what a student update returns. A student or a teacher may consist of several experts, which are networks for
-one range of noise levels each. A phase is a range of the student's steps that is trained together.
-
-A batch is split into micro-batches, and these are arranged in groups (`in_groups`). Usually each micro-batch is a group
-of its own, and goes forward and backward through all networks before the next one starts. If a run offloads the
-teacher, all micro-batches form one group, so that the teacher is moved to the device only once.
-"""
+"""The networks of an update, and the order in which micro-batches pass through them."""
 
 from __future__ import annotations
 
@@ -27,7 +18,7 @@ __all__ = ["Nets", "NotFinite", "Trainee"]
 
 #: Gradients are clipped to this norm.
 CLIP = 1.0
-#: Called before each micro-batch, which names in this file also call a "part". It may raise to stop the run.
+#: Called before each micro-batch. It may raise to stop the run.
 BeforePart = Callable[[], None]
 
 
@@ -66,7 +57,6 @@ class Trainee:
         self.optimizer.zero_grad(set_to_none=True)
 
     def backward(self, loss: Tensor) -> None:
-        """Add the gradient of a loss to the network's gradient."""
         (self.loss_scale * loss).backward()
 
     def step(self, name: str, unit: bool = False) -> Tensor:

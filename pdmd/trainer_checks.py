@@ -1,11 +1,6 @@
 """Checks the arguments of a `Trainer` (trainer.py), so that a mistake is refused instead of training a wrong student.
 
-Users build trainers, plans and even teachers by hand in Python, where nothing else would check them. A Plan describes a
-method of distillation (plan.py): its `grid` has the student's noise levels, its `phases` are ranges of these levels,
-and its `experts` say which of the student's networks takes each step. In a plan, "fake" means the critic.
-
-A new trainer calls `check_arguments`, and `load_state_dict` calls `check_state`. Every `check_` function returns
-nothing, and raises UserError or prints a warning if something is wrong.
+Users build trainers, plans and even teachers by hand in Python, where nothing else would check them.
 """
 
 from __future__ import annotations
@@ -46,7 +41,6 @@ def _check_positive(name: str, number: Any) -> None:
 
 
 def check_arguments(trainer: Any) -> None:
-    """Check all arguments of a new Trainer."""
     plan = trainer.plan
     loss = vars(trainer).get("loss", dmd_loss)  # the argument loss=, and not a subclass's method
     check_plan(plan)
@@ -179,11 +173,6 @@ def check_plan(plan: Plan) -> None:
 
 
 def _check_phase(phase: Phase) -> None:
-    """Check a phase of a plan.
-
-    Its `times` are its noise levels, from `start` down to `end`. Training draws noise levels between `low` and `high`,
-    and raises them to at least `floor`. With a `boundary`, the next expert takes over after that many steps.
-    """
     name = f"the phase {phase.times}"
     descends = phase.steps > 0 and all(t > s for t, s in pairwise(phase.times))
     require(descends and phase.start <= HIGHEST_T, f"{name} needs noise levels that fall, from at most 1")

@@ -1,9 +1,4 @@
-"""The tools that keep users' programs for earlier versions of pdmd working.
-
-Two decorators, `also_accepts` and `earlier_keywords`, let a function take the arguments that it took earlier. The
-import hook `EarlierNames` lets a program import modules and names from where they were earlier. Its tables are in
-compat.py and in benchmark/compat.py.
-"""
+"""The tools that keep users' programs for earlier versions of pdmd working."""
 
 from __future__ import annotations
 

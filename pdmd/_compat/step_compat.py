@@ -1,19 +1,10 @@
 """The functions and classes that pdmd.step and its neighbours had in earlier versions, written in terms of today's.
 
-Users' programs reach them under their earlier names through the table MOVED_NAMES in compat.py. pdmd's own code uses
-none of them. Their signatures were released, and must not change.
+pdmd's own code uses none of them. Their signatures were released, and must not change.
 
 Some functions kept their name but changed their arguments, so one name has to serve two signatures. The decorator
 `also_accepts` does that. For example, `fit_fake(nets, ...)` runs `fit_fake` itself, whereas version 0.1.0's call
 `fit_fake(teacher, ...)` is handed to `first_fit_fake`. Each `first_NAME` is NAME as version 0.1.0 had it.
-
-The earlier words mean:
-
-    fake          the critic. Its "error" is its loss, and its "gap" says how far it lags behind the student (loss.py)
-    expert        the student, which `update_generator` calls the generator
-    generator     as an argument, a random generator
-    parts, count  the number of micro-batches
-    start, stop   the samples at which the student's rollouts begin, and the number of steps that they take
 """
 
 from __future__ import annotations

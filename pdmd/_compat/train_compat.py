@@ -1,9 +1,4 @@
-"""Provides `pdmd.train.prepare` and `pdmd.train.train` for users' programs, with the arguments of every release.
-
-Both are today's functions, wrapped by the decorators of earlier_names.py: `prepare` also accepts three keywords under
-their earlier names, and `train` also accepts separate callbacks in place of a Reporter. The table MOVED_NAMES in
-compat.py makes them importable from pdmd.train.
-"""
+"""Provides `pdmd.train.prepare` and `pdmd.train.train` for users' programs, with the arguments of every release."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Installs two import hooks as a side effect of being imported. pdmd/__init__.py imports it before it needs them.
+"""Installs two import hooks as a side effect of being imported.
 
 The first hook is needed only in a checkout of the repository, where it makes `import pdmd.benchmark` find the top-level
 folder benchmark/. The second hook makes torchvision importable beside a CPU-only torch (see _torchvision.py).

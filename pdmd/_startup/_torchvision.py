@@ -22,8 +22,8 @@ SCHEMAS = {
 
 
 class DeclareOperators:
-    """An import hook for `sys.meta_path`, which _imports.py installs. It declares the missing operators just before the
-    first import of torchvision, and leaves the import itself to Python.
+    """An import hook for `sys.meta_path`. It declares the missing operators just before the first import of
+    torchvision, and leaves the import itself to Python.
 
     Waiting for that import avoids importing torch early, which takes seconds. `library` keeps the declarations alive.
     """

@@ -1,8 +1,5 @@
 """Connects the processes of a run under torchrun, lets them exchange values, and splits a batch among them.
 
-The file has four parts: joining the process group (`joined`, `meet`), collective operations (`any_rank`, `broadcast`
-and so on), checks of the disks that ranks share, and the split of a batch (`RowSplit`). A row is one sample of a batch.
-
 Every rank draws the same global batch and computes its own rows, so the result does not depend on the world size. In a
 single process, everything here is a no-op. docs/teachers.md explains how to start a distributed run.
 """
@@ -41,12 +38,10 @@ T = TypeVar("T")
 
 
 def world_size() -> int:
-    """Return the number of processes in this run."""
     return dist.get_world_size() if dist.is_initialized() else 1
 
 
 def rank() -> int:
-    """Return this process's rank, counted from 0."""
     return dist.get_rank() if dist.is_initialized() else 0
 
 
@@ -203,7 +198,6 @@ def any_rank(flag: bool) -> bool:
 
 
 def barrier() -> None:
-    """Wait until every rank has called this."""
     if world_size() > 1:
         dist.barrier()
 

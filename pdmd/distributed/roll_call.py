@@ -1,8 +1,8 @@
 """Finds out whether all ranks of a torchrun job are running this command.
 
-The benchmark asks this before it shares the measuring of files among ranks. torchrun's environment variables alone do
-not tell: a training job may have started the benchmark on only some of its ranks, which would then wait in vain for the
-others. So each rank writes its name into the job's key-value store, and waits a short time for the rest.
+torchrun's environment variables alone do not tell: a training job may have started the benchmark on only some of its
+ranks, which would then wait in vain for the others. So each rank writes its name into the job's key-value store, and
+waits a short time for the rest.
 """
 
 from __future__ import annotations

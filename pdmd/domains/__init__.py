@@ -1,8 +1,9 @@
 """What a model's prompts are about: the open world, or a test world in which the truth about each sample is known.
 
-A test world, such as `sprites`, is a small synthetic data set whose prompts follow a grammar, and whose samples a
-program can read. Every other model belongs to the open domain. A `Domain` gives the trainer and the benchmark what
-depends on this choice, such as the default training prompts and the reader of samples. Open open.py first.
+A test world, such as `sprites`, is a small synthetic data set. Its scenes are described by factors, such as colour or
+motion. A prompt states the values of some factors, and the world's reader reads them back from a sample's pixels. Every
+other model belongs to the open domain. A `Domain` gives the trainer and the benchmark what depends on this choice, such
+as the default training prompts. Open open.py first.
 
 open.py      the open domain, and the interface of a test world
 sprites.py   the test world `sprites`

@@ -61,7 +61,6 @@ T = TypeVar("T")
 
 @cache
 def read_scenes() -> list[Scene]:
-    """Return the scenes of prompts/scenes.txt."""
     scenes: list[Scene] = []
     for line in files("pdmd.prompts").joinpath("scenes.txt").read_text(encoding="utf-8").splitlines():
         if line.startswith("=="):

@@ -1,7 +1,6 @@
 """The default training prompts of earlier versions of pdmd.
 
-A run that began with these prompts also resumes with them; train/training_prompts.py recognises such a run by the
-checksum of its prompts. New runs get their prompts from captions.py.
+A run that began with these prompts also resumes with them.
 """
 
 from __future__ import annotations

@@ -1,10 +1,4 @@
-"""The class `Domain`, which says what a model's prompts are about, and the interfaces that a test world implements.
-
-`Domain` itself is the open domain of real models: any prompt is allowed, and no code can tell what a sample shows. A
-test world, such as `sprites`, is a small synthetic data set with a subclass of `Domain`. Its scenes are described by
-factors, such as colour or motion, and a prompt states the values of some factors. The world's `Reader` reads the
-factors back from pixels, so the benchmark can tell exactly whether a sample shows what its prompt asked for.
-"""
+"""The class `Domain`, which says what a model's prompts are about, and the interfaces that a test world implements."""
 
 from __future__ import annotations
 

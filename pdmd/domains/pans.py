@@ -1,8 +1,4 @@
-"""Connects the test world in pdmd/pans/, a camera that pans over a landscape, to the trainer and the benchmark.
-
-The classes implement the interfaces in open.py, which explains their methods. A scene is described by factors, such as
-its land and its season. The reader reads these factors, and the camera's motion, from the pixels of a clip.
-"""
+"""Connects the test world in pdmd/pans/, a camera that pans over a landscape, to the trainer and the benchmark."""
 
 from __future__ import annotations
 
@@ -20,7 +16,6 @@ class PansReader:
 
     name = reader.NAME
     size = (scenery.SIZE, scenery.SIZE)
-    # The reader's name in results of diversity. It has to change whenever the factors in `choices` change.
     choices_name = f"{reader.NAME} with direction and speed"
 
     def stated(self, prompt: str) -> dict[str, str]:

@@ -1,8 +1,4 @@
-"""Connects the test world in pdmd/sprites/, coloured shapes that move, to the trainer and the benchmark.
-
-The classes implement the interfaces in open.py, which explains their methods. A scene is described by factors, such as
-colour, shape and motion. The reader reads these factors from pixels, and the renderer draws a scene that has them.
-"""
+"""Connects the test world in pdmd/sprites/, coloured shapes that move, to the trainer and the benchmark."""
 
 from __future__ import annotations
 

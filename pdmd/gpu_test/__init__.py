@@ -10,5 +10,5 @@ blank.py     teachers with random weights
 
 A part is a function that is called with four keyword arguments, and ignores those that it does not need: `part` (its
 name), `device`, `tiny` (whether to use tiny sizes) and `seconds` (its time limit). It yields the rows of a table as
-dicts. The first key of each row is `what`, the row's label.
+dicts. The first key of each row is `what`, the row's label. A row that has the key `passed` is a check, which can fail.
 """

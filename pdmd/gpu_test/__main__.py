@@ -17,12 +17,8 @@ examples:
   python -m pdmd.gpu_test --device cpu --tiny
 """
 
-# The test consists of the PARTS below. A part is a function that yields the rows of a table. For each part, this
-# program starts itself again with `--rows-of NAME`, so that a part that crashes or hangs does not stop the others. The
-# child process prints each row as a line of JSON, and the parent collects these lines for the report. A row is a dict
-# that begins with the key "what". A row that also has the key "passed" is a check; the others only report measurements.
-#
-# In `rows_of`, `part` is a part's name. Further down it is the part's entry in the report, which `run_part` describes.
+# For each part, this program starts itself again with `--rows-of NAME`, so that a part that crashes or hangs does not
+# stop the others. The child process prints each row as a line of JSON.
 
 from __future__ import annotations
 
@@ -125,7 +121,7 @@ def _run_with_time_limit(command: Sequence[str], seconds: float) -> tuple[list[s
 
 
 def passed(part: Mapping[str, Any]) -> bool:
-    """Return whether a part ran to its end and all its checks passed. A check is a row that has the key `passed`."""
+    """Return whether a part ran to its end and all its checks passed."""
     return not part["error"] and all(row.get("passed", True) for row in part["rows"])
 
 

@@ -1,8 +1,7 @@
 """Builds teachers that have the architecture of a published pipeline, such as Wan, but random weights.
 
 The time and memory of a training step do not depend on the weights, so the GPU test can measure them without any
-download. The architecture comes from a `Blueprint`, which holds the configs of the pipeline's networks. Stand-ins
-replace the tokenizer and the text encoder.
+download. Stand-ins replace the tokenizer and the text encoder.
 """
 
 from __future__ import annotations
@@ -67,7 +66,6 @@ def blank_teacher(spec: str, blueprint: Blueprint, compute: Compute) -> Pipeline
     """
     family = FAMILIES[blueprint.pipeline]  # the class that adapts this kind of pipeline
     dtype = getattr(torch, compute.dtype)
-    # An expert is a transformer for one range of noise levels. Most pipelines have only one.
     experts = [in_dtype(build_part(blueprint.transformer), dtype) for _ in range(blueprint.experts)]
     second_expert = {"transformer_2": experts[1]} if len(experts) > 1 else {}
     pipeline = family.pipeline_class(

@@ -2,7 +2,7 @@
 
 The job's model has the weights of the tiny built-in teacher `sprites`, but it has the scheduler of a published Wan, and
 accepts any prompt. So the job runs the same code as Wan does: adapters in bfloat16, the unmodified pipeline with UniPC,
-and a merged LoRA. __main__.py calls `whole_job`, and puts the rows that it yields into the report.
+and a merged LoRA.
 """
 
 from __future__ import annotations
@@ -30,8 +30,7 @@ from .parts import Measurement, attempt, timed
 SETTINGS = {"domain": "open", "frames": 9, "fps": 8, "height": 64, "width": 64, "guidance": 3.0, "steps": 8}
 TINY_SETTINGS = SETTINGS | {"frames": 5, "height": 32, "width": 32, "steps": 2}
 SHORT_TRAINING = "generator_steps=2", "batch=2", "accumulate=2", "pool=2", "prompt_count=4", "ema=0"
-#: A gate is a condition that `pdmd compare` checks. Any speed-up passes this gate, but times that cannot be compared
-#: fail it.
+#: Any speed-up passes this gate, but times that cannot be compared fail it.
 GATES = "min_speedup = 1e-6\n"
 BENCH = "bench --suite motion --limit 4 --with-teacher --quiet"
 
@@ -40,7 +39,7 @@ def whole_job(device: str, tiny: bool, **_: object) -> Iterator[Measurement]:
     """Run the job in a temporary folder, and yield a row for each command.
 
     The rows of train, sample, export and bench have their seconds and their peak memory. `tiny` chooses smaller clips
-    and fewer steps. All parts of the GPU test get the same keywords, and this part ignores the others.
+    and fewer steps.
     """
     settings = " ".join(f"--set {setting}" for setting in SHORT_TRAINING)
     commands = {

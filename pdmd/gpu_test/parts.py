@@ -1,8 +1,4 @@
-"""Three parts of the GPU test, which checks and times pdmd on a user's GPU, and the helpers that all parts share.
-
-A part is a function that __main__.py runs in a separate process. It yields the rows of a table in the report, and uses
-tiny sizes if `tiny` is set. It ignores the keyword arguments that it does not need. The parts here are `kernels`,
-`networks` and `student`.
+"""The parts of the GPU test that time kernels, check the benchmark's networks and train a student, and shared helpers.
 
 Each part imports what it needs when it runs. So the first part answers within seconds, and a missing package stops only
 the parts that need it.
@@ -30,8 +26,7 @@ from pdmd.errors import first_line
 from pdmd.memory.machine import peak_flops
 from pdmd.teachers import check_device
 
-#: A row of the report, or some of its cells, by the name of the column. `what` is the row's label. A row that has the
-#: column `passed` is a check, which can fail. Any other row only reports numbers.
+#: A row of the report, or some of its cells, by the name of the column.
 Measurement = dict[str, Any]
 
 #: The side of the square matrices that are multiplied.
@@ -182,9 +177,8 @@ def _same_as_on_cpu(outputs_on: Callable[[str], np.ndarray], device: str) -> Mea
 def student(device: str, tiny: bool, seconds: float, **_: object) -> Iterator[Measurement]:
     """Train the default student of the built-in teacher `sprites`, and run the benchmark's motion suite on it.
 
-    `sprites` is a small test model that comes with pdmd. The student gets fewer training steps if the part's time limit
-    of `seconds` is too short for all of them. For comparison, the last row has the stored result of a student that was
-    trained on a CPU.
+    The student gets fewer training steps if the part's time limit of `seconds` is too short for all of them. For
+    comparison, the last row has the stored result of a student that was trained on a CPU.
     """
     from pdmd.benchmark.results import schema
     from pdmd.benchmark.run import run_suite

@@ -1,14 +1,7 @@
-"""The parts of the GPU test that train. A part is a function that yields the rows of a table; __main__.py runs it.
+"""The parts of the GPU test that train.
 
-A row is a `Measurement`, which is a dict of cells. `attempt` makes a row from a function, and turns an exception into a
-failed row. Training settings are written as for `pdmd train --set`.
-
-`losses`, `compiled` and `two_processes` check correctness. They train the tiny built-in teacher `sprites` for a few
-steps in two ways, such as on the GPU and on the CPU, and compare what the two runs log. `within` makes the row that
-says whether the two agree closely enough.
-
-`first_minute` and `training_step` measure the time and memory that a published model needs. Its networks have random
-weights, because the cost of a step does not depend on them. With `tiny`, `sprites` stands in for the published model.
+The checks train `sprites` for a few steps in two ways, such as on the GPU and on the CPU, and compare what the two runs
+log. The measurements of time and memory use a published model with random weights, or `sprites` with `tiny`.
 """
 
 from __future__ import annotations
@@ -81,8 +74,7 @@ SPRITES = SHIPPED["sprites"]
 README_COMMAND = ("batch=1", "accumulate=1", "prompt_count=4", "probe_every=0")
 #: The settings of `training_step`: one update of each network, on one clip.
 ONE_CLIP = ("dtype=bfloat16", "checkpointing=true", "batch=1", "fits=1", "prompt_count=1")
-#: Settings in the order in which they are tried until a step fits into memory. The first is the paper's setting. `fake`
-#: is the critic, which the report calls F.
+#: Settings in the order in which they are tried until a step fits into memory. The first is the paper's setting.
 MEMORY_SAVINGS: tuple[tuple[str, ...], ...] = (("fake=full",), ("fake=lora",), ("fake=lora", "offload=true"))
 
 

@@ -1,7 +1,6 @@
 """Hides the differences between the supported versions of diffusers, transformers, huggingface_hub, torch and PyAV.
 
-The rest of pdmd calls these functions instead of testing versions itself. Each function names the version at which the
-library changed, so that it can be removed once pdmd requires that version.
+Each function names the version at which the library changed, so that it can be removed once pdmd requires that version.
 
 Two differences are not hidden. Wan's UniPC scheduler has other noise levels before diffusers 0.37, and Z-Image's
 pipeline has other noise levels before 0.39. pdmd's own Euler steps have the same noise levels in all versions.

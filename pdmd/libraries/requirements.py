@@ -1,7 +1,6 @@
 """Lists the libraries that each feature of pdmd needs, and refuses a feature whose libraries are missing or too old.
 
-A feature's code calls `require` when the feature is used, so an old library stops only the features that need it. `pdmd
-doctor` reads the same table, FEATURES.
+A feature's code calls `require` when the feature is used, so an old library stops only the features that need it.
 """
 
 from __future__ import annotations

@@ -1,7 +1,4 @@
-"""Reads and writes an image or a clip in numpy's .npy format.
-
-The array may have any layout that `as_pixels` accepts, such as (H, W, 3) or (frames, 3, H, W).
-"""
+"""Reads and writes an image or a clip in numpy's .npy format."""
 
 from __future__ import annotations
 

@@ -1,8 +1,7 @@
 """Works out how a lossy file was compressed, so that other frames can be given the same loss.
 
-The same-seed check tests that a model still makes the frames of a reference file. If the reference is a JPEG, a GIF, a
-WebP or a video, its compression alone makes it differ from the new frames. The check then calls
-`compression_of(reference)`, and applies the result to the new frames before it compares again.
+If a reference is a JPEG, a GIF, a WebP or a video, its compression alone makes it differ from new frames of the same
+seed. So the new frames are compressed in the same way before the two are compared.
 
 Each function named `_through_...` saves frames in some way and reads them back, as uint8 (F, H, W, 3).
 """

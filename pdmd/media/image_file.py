@@ -1,7 +1,6 @@
 """Decodes images with Pillow, as a viewer shows them: upright, in sRGB, and on white where they are transparent.
 
-Animated GIF, PNG, WebP and AVIF files are read as clips. reading.py first calls `image_times` to check a file and learn
-when its frames appear, and then `image_frames` for the pixels.
+Animated GIF, PNG, WebP and AVIF files are read as clips.
 """
 
 from __future__ import annotations

@@ -1,8 +1,4 @@
-"""Tells what a path holds, and whether it may be opened.
-
-The benchmark uses `kind_of` to find the samples among a user's files, and reading.py uses the `holds_...` functions to
-choose a decoder. A clip may also be a folder of numbered images, which `frame_files` recognises.
-"""
+"""Tells what a path holds, and whether it may be opened."""
 
 from __future__ import annotations
 

@@ -1,8 +1,7 @@
 """Limits the size of pictures, and converts their colours to what a usual screen (sRGB) shows.
 
-The decoders call `check_picture` for every image and frame. An image states its colours with an ICC profile, which
-`in_srgb` applies. A video states them with two codes from ITU-T H.273, which `on_screen` applies: `transfer` names the
-curve between pixel values and light, and `primaries` names the gamut.
+An image states its colours with an ICC profile. A video states them with two codes from ITU-T H.273: `transfer` names
+the curve between pixel values and light, and `primaries` names the gamut.
 """
 
 from __future__ import annotations

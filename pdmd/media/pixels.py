@@ -1,8 +1,7 @@
 """Turns tensors, arrays, PIL images and the outputs of diffusers pipelines into pixels, uint8 (frames, H, W, 3).
 
-`as_pixels` converts whatever a pipeline or a user's function returns, and the samples that users pass to the
-benchmark from Python. The messages of its errors are clauses such as "its pixels are int64", to which the caller adds
-the name of the model or the sample. This module does not import torch.
+The messages of its errors are clauses such as "its pixels are int64", to which the caller adds the name of the model or
+the sample. This module does not import torch.
 """
 
 from __future__ import annotations

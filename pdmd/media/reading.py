@@ -1,10 +1,6 @@
 """Reads a sample as frames, whether it is a video, an image, an animation, a .npy file or a folder of frames.
 
-`read_video` returns all frames as one array. `read_through` lends a function a `Clip`, which decodes its frames while
-the function iterates over them, so that a long clip needs little memory.
-
-Both give the frames at a constant rate. If a file stores a frame once but shows it for longer, the frame is repeated.
-In the code below, an "index" counts the frames of the clip, and a "number" counts the frames that the file stores.
+The frames come at a constant rate. If a file stores a frame once but shows it for longer, the frame is repeated.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
 """Writes an image or a clip in the format that its file's name asks for, without loss where that format allows.
 
-`write_sample` stores reference samples, with which later samples from the same seed are compared. Clips are stored in
-RGB. Chromium plays such a .webm, but shows an .mp4 in wrong colours; VLC and mpv play all formats.
+Clips are stored in RGB. Chromium plays such a .webm, but shows an .mp4 in wrong colours; VLC and mpv play all formats.
 """
 
 from __future__ import annotations

@@ -1,8 +1,6 @@
 """Resamples a clip to a constant frame rate.
 
-GIFs and some videos show a frame for longer instead of repeating it. Metrics of motion need evenly spaced frames, so
-reading.py calls `resample_evenly` to learn which stored frame is on the screen at each time. This module sees only
-timestamps, and no pixels.
+GIFs and some videos show a frame for longer instead of repeating it, but metrics of motion need evenly spaced frames.
 
 A "gap" is the time from one stored frame to the next, and the "step" is the duration of one frame after resampling.
 Both are measured in the file's own unit of time.

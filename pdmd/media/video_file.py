@@ -1,9 +1,5 @@
 """Decodes videos with FFmpeg, as a player shows them: upright, with square pixels, in sRGB and over white.
 
-reading.py first calls `stated_times`, which reads the timestamps from a file's packets and checks that the file is
-complete. It then calls `video_frames` for the pixels. If the decoded frames turn out to have other timestamps, it
-starts again with `seen_times`.
-
 PyAV is slow to import, and images and saved results do not need it. So each function imports it itself.
 """
 

@@ -1,7 +1,6 @@
 """Writes arrays as video and PNG files, and arranges frames into contact sheets.
 
-pdmd writes its videos with one of two codecs: CODEC is H.264 in MP4, and LOSSLESS is FFV1 in Matroska. Both are set up
-so that the same frames give the same bytes. Every file is written whole or not at all.
+The codecs are set up so that the same frames give the same bytes. Every file is written whole or not at all.
 """
 
 from __future__ import annotations
@@ -52,7 +51,6 @@ class Codec:
 
     @property
     def options(self) -> dict[str, str]:
-        """Return FFmpeg's options for the encoder."""
         options: dict[str, object] = {"crf": self.crf, "preset": self.preset, "threads": self.threads}
         if self.codec == "libx264" and cv2.checkHardwareSupport(AVX512):
             options["x264-params"] = "asm=AVX2"  # with AVX-512, x264 writes different bytes on each run

@@ -1,9 +1,7 @@
 """The decoder of the test world `pans`, from latents to pixels. It takes the place of a VAE, and has no learnt weights.
 
-A clip shows a camera that turns in front of a circular panorama. Its latent has a row for each frame, with a bright
-spot where the camera points. A last row selects the scene, with a one-hot code for each of the scene's properties,
-which are called factors (see world.py). The decoder looks up the scene's panorama, and shifts it to the spot's position
-in each frame.
+A latent has a row for each frame, with a bright spot where the camera points, and a last row that selects the scene.
+The decoder looks up the scene's panorama, and shifts it to the spot's position in each frame.
 
 Imperfect latents give imperfect pixels. A wide or faint spot blurs the frame, a second spot adds a ghost, and an
 unclear code mixes several scenes.

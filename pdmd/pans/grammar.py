@@ -1,7 +1,7 @@
-"""Writes and parses the prompts of the test world `pans`, in which a camera pans over a landscape.
+"""Writes and parses the prompts of the test world `pans`.
 
-A scene is described by four factors: land, sky, season and time. A prompt names the scene, as in "a pan over dunes on a
-clear summer evening". It may also give the heading at which the camera starts, but it never says how the camera moves.
+A prompt names the scene, as in "a pan over dunes on a clear summer evening". It may also give the heading at which the
+camera starts, but it never says how the camera moves.
 """
 
 from __future__ import annotations

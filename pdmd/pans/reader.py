@@ -1,8 +1,7 @@
 """Reads from the pixels of a clip of the test world `pans` which scene it shows, and how the camera moves.
 
 Each frame of this world is one of a fixed set of circular panoramas, shifted sideways to where the camera points. The
-reader finds the nearest panorama, and then its shift in each frame. It reports the result as factors, such as {"land":
-"dunes", "direction": "left"}, which the benchmark compares with the prompt and between seeds.
+reader finds the nearest panorama, and then its shift in each frame.
 """
 
 from __future__ import annotations

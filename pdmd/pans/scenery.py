@@ -1,8 +1,7 @@
-"""Paints the landscapes of the test world `pans`, in which a camera pans over a circular panorama.
+"""Paints the landscapes of the test world `pans`.
 
 Each scene, a combination of land, sky, season and time of day, has one fixed panorama: a sky with a sun or moon and
-clouds, and three ridges in front of it. The world's decoder turns latents into frames by shifting these panoramas, and
-its reader, which scores clips, recognises the panoramas in them. All colours are RGB from 0 to 1.
+clouds, and three ridges in front of it. All colours are RGB from 0 to 1.
 """
 
 from __future__ import annotations

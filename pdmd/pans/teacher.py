@@ -1,11 +1,7 @@
 """The built-in teacher `pans`: a small MLP, trained by flow matching on the latents of a camera that pans (world.py).
 
-`load` returns the teacher with the weights that ship with pdmd. `python -m pdmd.pans.teacher` trains these weights
-again, in a minute. The teacher has no text encoder: its condition has a 1 for each word of the prompt that states a
-property ("factor") of the scene, such as "dunes" or "night".
-
-The camera moves round a ring of CELLS positions. A latent has a row of that length for each frame, and one more row for
-the scene, so its SHAPE is (FRAMES + 1, CELLS).
+`python -m pdmd.pans.teacher` trains the shipped weights again, in a minute. The teacher has no text encoder: its
+condition has a 1 for each word of the prompt that states a factor, such as "dunes" or "night".
 """
 
 from __future__ import annotations

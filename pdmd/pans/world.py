@@ -1,7 +1,5 @@
 """The latents of the test world `pans`, in which a camera pans over a circular panorama.
 
-This module draws the true latents that the teacher is trained on, and reads the speed and blur of a model's latents.
-
 A clip's latent has the shape (FRAMES + 1, CELLS). Each of the first FRAMES rows is a ring of cells, with a bright spot
 where the camera points in that frame. The last row holds the scene, as a one-hot code for each of its factors: land,
 sky, season and time. The motion is independent of the scene.

@@ -1,8 +1,17 @@
 """`pdmd reproduce TABLE`, which tests the claims of the Phased DMD paper on pdmd's small built-in teachers.
 
 A table is one experiment: it trains students, measures them, and writes a Markdown page with its verdicts. The
-measurements are saved and committed in reports/paper/results, so a page can be redrawn without training. Open
-command.py first, which chooses among the four groups below.
+measurements are saved and committed in reports/paper/results, so a page can be redrawn without training.
+
+    row        a model that a table compares: the teacher, or a method with settings, with a student per training seed
+    part       one comparison of a table: some rows, on one kind of samples
+    claim      which of two rows should be better, such as "phased > sgts"
+    ordering   the test of a claim on one metric
+    lead       by how much a claim's first row beats the second; for flow it is a difference of logarithms
+    fidelity   prompt accuracy: how well samples show what their prompts ask for
+    replicate  one repetition of a whole experiment, with its own training seed and its own sampling noise
+
+Open command.py first, which chooses among the four groups below.
 
 The main table, `fast-motion`, on the teacher `pans`:
 fast_motion.py    writes the page

@@ -1,11 +1,6 @@
 """The command `pdmd reproduce TABLE`, which tests the claims of the Phased DMD paper on the small built-in teachers.
 
-A table is one experiment, which trains students, measures them, and writes a Markdown page. Most tables are described
-as data, in TABLES. The others have modules of their own: those in BY_PROTOCOL, `figure2` (the paper's Figure 2), and
-`modes` (the modes of a Gaussian mixture).
-
-This module checks the options, and calls the module that makes the table. It imports those modules late, so that
-`pdmd --help` stays quick.
+The modules that make the tables are imported late, so that `pdmd --help` stays quick.
 """
 
 from __future__ import annotations

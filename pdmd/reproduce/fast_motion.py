@@ -1,23 +1,7 @@
 """Writes the page of `pdmd reproduce fast-motion`: how much motion does each distillation method keep?
 
-The teacher is `pans`, a test world whose camera pans quickly, and whose true speed and blur can be read from the
-latents. Motion is a model's mean speed in percent of its teacher's. Blur matters too, because a student that has learnt
-little keeps all motion. The table of methods in the project's README comes from this page.
-
-A "row" is a distillation method with its settings, such as PHASED (Phased DMD) or SGTS (DMD with stochastic gradient
-truncation). The MAIN rows get the statistical tests, and the CHALLENGERS are further rows that might beat Phased DMD.
-A "trial" is one student, and a row has a trial for each training seed. A "world" is `pans` or a variant of it.
-
-`make` has the page's outline, and most other functions return one of its Markdown tables. Their argument `judged` lists
-the students that the page reports: `judged.trials(row)` are a row's students at the learning rate chosen for that row.
-
-Three imported functions give the numbers. The first two train and measure any model that has no saved values yet:
-
-    outcome     the motion and the blur of some models, as arrays with a value for each model
-    measured    a dict of values for each model, read from its latents or, with DIS or RAFT, from its optical flow
-    saved_line  one model's saved record, with its values and commit; None if there is none
-
-pans_protocol.py defines the rows, pans_trials.py trains and measures the students, and pans_pictures.py draws them.
+Motion is a model's mean speed in percent of its teacher's. Blur matters too, because a student that has learnt little
+keeps all motion. The table of methods in the project's README comes from this page.
 """
 
 from __future__ import annotations
@@ -225,8 +209,8 @@ def ablations(judged: JudgedStudents, trains: bool) -> str:
 def main_table(judged: JudgedStudents) -> str:
     """Return the table of the teacher and the main rows: true motion, blur, and the motion suite's metrics.
 
-    The motion suite is the benchmark's test of motion, which sees only pixels. It estimates optical flow with OpenCV's
-    DIS for all models, and with RAFT for the teacher and the students of the first training seeds.
+    Optical flow is estimated with OpenCV's DIS for all models, and with RAFT for the teacher and the students of the
+    first training seeds.
     """
     options = judged.options
     by_label: dict[str, Sequence[Subject]] = {"teacher, 80 NFE": [TEACHER], "undistilled, 4 NFE": [UNDISTILLED]}

@@ -1,15 +1,11 @@
 """The additional section of `pdmd reproduce freeze`: does a longer second phase change what a clip shows?
 
 The paper on Phased DMD claims that it changes only the detail, and not the composition. To test that, two students
-share their first expert, the network of the first phase. The "long" student gets four times as many updates in its
-second phase as the "short" student. Both are trained with several seeds.
-
-The clips are from `sprites`, a built-in test world so simple that a program, its reader, can tell what a clip shows:
-its factors, such as colour and motion, and the objects' track. This module compares the saved readings of clips that
-have the same prompt and noise.
+share their first expert. The "long" student gets four times as many updates in its second phase as the "short" student.
+Their clips from the same prompt and noise are compared.
 
 Composition is measured by the share of equal factors, and by the distance between the objects. Detail is measured by a
-clip's distance from a clean render of what was read in it. The base model, which is the teacher, serves as a reference.
+clip's distance from a clean render of what was read in it.
 """
 
 from __future__ import annotations

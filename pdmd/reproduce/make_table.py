@@ -1,18 +1,4 @@
-"""Makes the tables of `pdmd reproduce` that tables.py defines as data.
-
-A table consists of parts. Each part compares some rows, which are variants of distillation methods, with each other and
-with their teacher, the base model. A row has one student for each training seed. A part's `samples` names what its
-models generate, such as "images", and its claims say which row should beat which.
-
-Results are saved. `find_result` only looks for a model's saved result, whereas `results_of` also measures the models
-that have none.
-
-command.py makes tables in two steps:
-
-1. `prepare` chooses each method's learning rate in a small sweep. It then trains and measures the students that have
-   no saved result.
-2. `make` reads the results, tests the table's claims, and writes its page and pictures.
-"""
+"""Makes the tables of `pdmd reproduce` that tables.py defines as data."""
 
 from __future__ import annotations
 
@@ -162,7 +148,6 @@ def prepare(parts: Sequence[Part], options: ReproduceOptions) -> dict[str, float
     unmeasured: dict[StudentRun, list[Part]] = {}  # for each student, the parts that still lack its result
     for part in parts:
         for student in chain.from_iterable(students_of(part, options, rates).values()):
-            # A part `with_readings` needs a result that also stores what was recognised in each clip.
             if not find_result(options, part.samples, student, part.with_readings):
                 unmeasured.setdefault(student, []).append(part)
 

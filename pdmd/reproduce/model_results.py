@@ -1,20 +1,8 @@
-"""Measures the models of `pdmd reproduce` with the benchmark's suites, and saves their results. See `results_of` first.
-
-`pdmd reproduce` trains small students of a built-in teacher, and prints tables that compare them. A "model" here is
-such a student, or the teacher with guidance, which is the base model that students are compared with. The parameter
-`samples` is a name for what the models generate, such as "images" or "motion". It selects the suite, which is a set of
-prompts and metrics, and the file of the results.
+"""Measures the models of `pdmd reproduce` with the benchmark's suites, unless their results are saved.
 
 Training a student takes minutes to hours, but its result is only a few kilobytes. So results are saved and committed,
 as one line of JSON per model in OUT/results/SAMPLES.jsonl. A saved line is used if it names the same teacher and the
 same settings. Each line ends with the sha256 of its content, so that an edited line is noticed.
-
-Three pairs of functions write and read these lines, and each pair builds on the next:
-
-    save_result, find_result  a benchmark's result, which must also have the right prompts
-    save_line, find_line      any content, for a model with the right teacher and settings. Tables that do without the
-                              benchmark call these too, and `samples` then only names their file
-    write_line, read_line     any content, by name alone
 
 The repository has these files compressed, as SAMPLES.jsonl.gz. A compressed file is only read, and only while there is
 no SAMPLES.jsonl. The first new result writes SAMPLES.jsonl with all lines.

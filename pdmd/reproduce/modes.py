@@ -1,20 +1,9 @@
 """The table `pdmd reproduce modes`: how well does each method preserve the weights of a mixture's 16 modes?
 
 The teacher is a Gaussian mixture, whose score is exact. A student is measured by TV, the total variation between its
-modes' shares of the samples and the modes' true weights. `make` trains a student for each of the ROWS, which are
-variants of the methods, tests the CLAIMS about them, and writes the page. The row "base" is the teacher itself.
+modes' shares of the samples and the modes' true weights.
 
-A row's label names a method ("dmd", "few-step", "sgts", "phased" or "stepwise"), and how its settings differ from the
-usual ones. A label without a method is a variant of "phased". SGTS is stochastic gradient truncation, which stops each
-rollout at a random step. These are the differences:
-
-4 x           four times the student updates
-finished      the critic learns only from finished samples
-normalised    the student's gradient is weighted as in DMD
-both          finished and normalised
-after step k  the first phase ends after step k, instead of step 2
-naive         the critic has the naive, biased target
-disjoint      each phase trains only on its own range of noise levels
+A row's label names a method, and how its settings differ from the usual ones. NOTE below explains the labels.
 
 Students of the mixture train in seconds to minutes, so every comparison has five training seeds.
 """

@@ -10,7 +10,7 @@ exact  on x_s, with the paper's exact target
 naive  on x_s, with the naive target eps - x_s
 
 Each network is sampled from the same noise down to t = s, and compared with the true flow of the data, which is known
-in closed form. The page calls that flow the "exact flow". `make` runs the experiment and writes the page.
+in closed form. The page calls that flow the "exact flow".
 """
 
 from __future__ import annotations

@@ -1,8 +1,4 @@
-"""Draws the two plots and the animation of the page `pdmd reproduce fast-motion`, for fast_motion.py.
-
-The page compares distillation methods on `pans`, a test world whose camera pans quickly. The plots take `MotionAndBlur`
-values, which have an entry for each training seed: the student's speed in percent of its teacher's, and its blur.
-"""
+"""Draws the two plots and the animation of the page `pdmd reproduce fast-motion`."""
 
 from __future__ import annotations
 

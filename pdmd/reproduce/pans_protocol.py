@@ -1,13 +1,7 @@
 """Says which students `pdmd reproduce fast-motion` compares, and chooses their learning rates.
 
-That command writes a page of results on how much motion each distillation method keeps. It uses `pans`, a small test
-world whose camera pans quickly. The protocols in reports/paper fixed the experiment in advance, and this module says
-the same in code. The methods include Phased DMD, and SGTS, which is DMD with stochastic gradient truncation.
-
-A "row" of the page's tables is a method with its settings, a world is `pans` or a variant of it, and a `Trial` is one
-student. The rows are first tuned: `choose_rates` tries three learning rates on two training seeds. `JudgedStudents`
-then lists the students that the page reports, which have the chosen rates and fresh seeds. pans_trials.py trains and
-measures all students.
+The protocols in reports/paper fixed the experiment in advance, and this module says the same in code. Each row is first
+tried at three learning rates. The page then reports students with the chosen rates and fresh training seeds.
 """
 
 from __future__ import annotations
@@ -105,7 +99,6 @@ def all_tuning_trials(options: ReproduceOptions, sweeps: Sweeps) -> list[Trial]:
 
 def are_saved(options: ReproduceOptions, trials: Sequence[Trial]) -> bool:
     """Return whether the motion and blur of all these students are saved, so that none has to be trained."""
-    # LATENTS stands for the exact measurement from a student's latents.
     return all(saved_line(options, trial, LATENTS) for trial in trials)
 
 

@@ -1,12 +1,7 @@
 """Measures the diversity of a model of the test world `pans`: how much do the clips of one prompt differ?
 
-reports/paper/protocol-diversity.md defines the measures, and pans_trials.py calls this module for each model. A clip of
-`pans` shows a camera that pans round a landscape. Its latents give the camera's true path, a position on a ring of
-cells for each frame, so the true diversity is known. The paper's measures, LPIPS and DINOv2's similarity, look at the
-middle frames of the decoded clips instead.
-
-A latent has a row for each frame, and a last row that encodes the scene. In a "perfect" frame, the row is one clean
-spot at the camera's position. A clip's blur is the distance of its rows from perfect rows.
+reports/paper/protocol-diversity.md defines the measures. The latents give the camera's true path, so the true diversity
+is known. The paper's measures, LPIPS and DINOv2's similarity, look at the middle frames of the decoded clips instead.
 """
 
 from __future__ import annotations

@@ -1,19 +1,7 @@
 """Trains and measures the models of the pages `fast-motion` and `diversity`, as their protocols in reports/paper say.
 
-These pages compare distillation methods on `pans`, a test world whose camera pans quickly. Its latents hold the
-camera's path, so a clip's "true" speed, blur and diversity can be read from them, without an estimator.
-
-A model, or `Subject`, is either a `Teacher` or a `Trial`, which is one student. The parameter `way` says how a model is
-measured:
-
-    LATENTS        its true speed and blur
-    DIS, RAFT      its motion by the benchmark's motion suite, with this estimator of optical flow
-    LPIPS, DINOV2  its diversity by this network. LPIPS also measures the true diversity
-
-The entry point is `measured`, which returns saved values, and trains and measures whatever is missing. Each measurement
-is a line in OUT/results/PAGE.jsonl, so a later run continues with the missing measurements, and several processes can
-share the work. A line also records its "identity", which is the teacher and the settings behind its values. The line is
-only reused while these stay the same.
+Each measurement is saved as a line in OUT/results/PAGE.jsonl, so a later run continues with the missing measurements,
+and several processes can share the work. A line is only reused while its teacher and its settings stay the same.
 """
 
 from __future__ import annotations
@@ -55,9 +43,10 @@ from .tables import FAST_MOTION
 CLIPS = 2400
 #: The blur is also read after this share of the updates, to see whether it has settled.
 EARLIER_SHARE = 5 / 6
-#: The ways to measure a model's motion.
+#: The measurements of motion: the true speed and blur from the latents, and the motion suite with either estimator of
+#: optical flow.
 LATENTS, DIS, RAFT = "latents", "dis", "raft"
-#: The ways to measure a model's diversity. Each is also the name of its network.
+#: The measurements of diversity, each with the name of its network. LPIPS also measures the true diversity.
 LPIPS, DINOV2 = "lpips_trunk", "dinov2"
 PANS_DIVERSITY = "diversity"  # the name of the page on diversity, and of its file of results
 #: The metrics that are kept of a run of the motion suite.

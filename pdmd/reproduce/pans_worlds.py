@@ -1,8 +1,6 @@
 """The teachers of `pdmd reproduce fast-motion`: the built-in teacher `pans`, and variants of it.
 
-`pans` is a small MLP that generates clips of a camera that pans over a landscape. A `World` describes a variant:
-another top speed of the camera, a transformer instead of the MLP, other prompts, or another CFG scale. The variants
-show when a method loses motion. `teacher_of` returns a world's teacher, and trains it if necessary.
+The variants show when a method loses motion.
 """
 
 from __future__ import annotations

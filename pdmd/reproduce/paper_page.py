@@ -1,13 +1,4 @@
-"""Writes the page of a table of `pdmd reproduce` in Markdown, the CSV file with its tests, and its row in README.md.
-
-The module that makes a table builds a list of `Section`s, and passes it to `publish`. A section has text and orderings.
-An ordering (verdict.py) is a tested claim about one metric, such as "phased > sgts" in optical flow, with the size of
-the lead, a p-value and a verdict. LEGEND below explains how the pages show these.
-
-The models that a table compares are called its rows, and have labels such as "phased". The row BASE is the teacher.
-Every other row is trained several times, with different training seeds. A table consists of one or more such
-comparisons, its "parts". "Fidelity" is prompt accuracy: how well the samples show what their prompts ask for.
-"""
+"""Writes the page of a table of `pdmd reproduce` in Markdown, the CSV file with its tests, and its row in README.md."""
 
 from __future__ import annotations
 

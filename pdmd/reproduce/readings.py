@@ -1,10 +1,6 @@
 """Turns a model's clips into readings that can be saved as JSON, for the table `freeze` of `pdmd reproduce`.
 
-The clips come from `sprites`, a built-in test world of simple moving shapes, whose `reader` recognises what a clip
-shows. A reading has the clip's factors, such as colour and motion, and the track of its objects.
-
-The table compares the clips of different students with each other. model_results.py saves the readings with each
-model's result, so the table can be redrawn without the clips and without the students.
+The readings are saved with each model's result, so the table can be redrawn without the clips and without the students.
 """
 
 from __future__ import annotations
@@ -45,10 +41,9 @@ Clips = dict[str, ClipReading]
 
 @dataclass(frozen=True)
 class Readings:
-    """What was read in a model's clips, and the checksum of its first expert, the network of a student's first phase.
+    """What was read in a model's clips, and the checksum of its first expert.
 
-    The checksum shows whether two students have the same first expert. It is None for the base model, which is the
-    teacher.
+    The checksum shows whether two students have the same first expert. It is None for the teacher.
     """
 
     clips: Clips

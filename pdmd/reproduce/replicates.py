@@ -1,11 +1,7 @@
 """Trains and measures the models of `pdmd reproduce three-methods` and `pdmd reproduce paper-baselines`.
 
-Both commands compare distillation methods at equal training compute on the built-in teacher `sprites`, as their written
-protocols in reports/paper say. A row is one model of the comparison: a student, the teacher, or an undistilled
-teacher. A replicate is one repetition of the whole experiment, with its own training seed and its own sampling noise.
-
-three_methods.py calls `measured_replicates`, which returns the values of all replicates. Each row of each replicate is
-saved as a line in OUT/results/three-methods.jsonl, so a later run continues with the missing rows, on any machine.
+The models have equal training compute, as the protocols in reports/paper say. Each row of each replicate is saved as a
+line in OUT/results/three-methods.jsonl, so a later run continues with the missing rows, on any machine.
 """
 
 from __future__ import annotations

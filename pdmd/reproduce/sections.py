@@ -1,18 +1,4 @@
-"""The additional sections that some tables of `pdmd reproduce` have, below their usual comparisons.
-
-make_table.py looks a table up in SECTIONS, at the end of this file, and calls the function there. The function gets a
-`PartResult` for each of the table's comparisons ("parts"), and returns sections for the page: other guidance scales,
-verdicts on subsets of the prompts, or curves. verdict.py has the statistical tests.
-
-Terms:
-
-    row        one model's values: for each metric, a data frame (training seeds, prompts)
-    base       the teacher. The other rows are students, named after their methods, such as "phased" and "sgts"
-    claim      which of two models should be better, such as "phased > sgts". An Ordering is its test on one metric
-    lead       by how much the claim's first model beats the second. For flow it is a difference of logarithms
-    fidelity   prompt accuracy. Diversity and motion get a verdict only between models of about equal fidelity
-    FLOW_READ  the optical flow of the objects in a clip. It is missing if no object is legible, that is, recognisable
-"""
+"""The additional sections that some tables of `pdmd reproduce` have, below their usual comparisons."""
 
 from __future__ import annotations
 

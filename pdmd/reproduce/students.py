@@ -1,12 +1,7 @@
 """Trains the students that the tables of `pdmd reproduce` compare, and defines that command's options.
 
-A `StudentRun` names one training run: a variant (a method with settings), a teacher, a learning rate and a seed. These
-decide the run's folder, so a student is trained once, however many tables it is in. `train` skips finished students,
-resumes stopped students, and lets several processes share the work.
-
-The teacher is usually `sprites`, pdmd's small built-in model of moving shapes. For the table `modes` it is `mixture`, a
-Gaussian mixture with an exact score. A recipe is a file of training settings. The tables have their own recipes, but a
-variant may ask for the default recipe that users get.
+A student's variant, teacher, learning rate and seed decide its folder, so it is trained once, however many tables it is
+in.
 """
 
 from __future__ import annotations

@@ -1,13 +1,4 @@
-"""Defines most tables of `pdmd reproduce` as data. make_table.py trains their students and writes their pages.
-
-Each of the TABLES at the end of this file tests a claim on the built-in teacher `sprites`. A `Table` is one page, and
-consists of parts. A `Part` compares several rows on one kind of samples. Each row is a `Variant`, which is a
-distillation method with settings, and the teacher is always added as the row "base". A claim such as "phased > sgts"
-says which row should lead. The tables `figure2` and `modes` are not here, but in one_dimension.py and modes.py.
-
-A student takes its steps in one or more phases, which are trained one after the other. The method `phased` has two
-phases by default. `sgts` has one, and stops each training rollout after a random number of steps. `stepwise` trains
-each step by itself. These methods also train a critic, the fake score network, whereas `trajectory` needs none.
+"""Defines the tables of `pdmd reproduce` that compare variants of the methods on the teacher `sprites`, as data.
 
 `pdmd --help` reads the names of the tables here, so this module has no slow imports.
 """
@@ -21,8 +12,8 @@ from itertools import product
 BASE = "base"  # the row of the base model
 THREE_METHODS, PAPER_BASELINES = "three-methods", "paper-baselines"  # the tables of three_methods.py
 FAST_MOTION, ABLATIONS = "fast-motion", "ablations"  # the table of fast_motion.py, and a section of its page
-#: The mean flow of a clip's objects, in pixels per frame. It comes from the "reader", which recognises the objects in a
-#: sample of `sprites`. It is a column of the benchmark's items.csv, and is empty if no object is legible.
+#: The mean flow of a clip's objects, in pixels per frame. It is a column of the benchmark's items.csv, and is empty if
+#: no object is legible.
 FLOW_READ = "flow_read"
 # The benchmark's metrics that a part compares.
 DIVERSITY = ("dinov3_similarity", "lpips", "sprites_similarity", "sprites_distance", "factor_diversity")
@@ -51,7 +42,7 @@ def pairs_of(claims: str, rows: Iterable[str]) -> Pairs:
 
 @dataclass(frozen=True)
 class Variant:
-    """A distillation method with settings that override a recipe, which is a file of training settings.
+    """A method with settings that override a recipe.
 
     name            appears in the name of the student's folder
     settings        key=value, as for `--set`

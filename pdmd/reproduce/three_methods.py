@@ -1,13 +1,7 @@
 """Writes the pages of `pdmd reproduce three-methods` and `pdmd reproduce paper-baselines`.
 
-Both pages compare DMD, SGTS (DMD with stochastic gradient truncation) and Phased DMD at equal training compute on the
-built-in teacher `sprites`. A protocol in reports/paper fixed each page's tests in advance.
-
-A "row" is one model, such as "phased" or the teacher. A "replicate" is one repetition of the experiment with another
-training seed. replicates.py trains and measures the models. This module tests the differences between rows over the
-replicates, and formats the tables and the plot.
-
-What the code calls "fidelity", the pages call "prompt accuracy": how well samples show what their prompts ask for.
+Both pages compare DMD, SGTS and Phased DMD at equal training compute on `sprites`. A protocol in reports/paper fixed
+each page's tests in advance.
 """
 
 from __future__ import annotations

@@ -1,16 +1,12 @@
 """The statistical tests with which `pdmd reproduce` decides whether one model leads another. Pure functions.
 
-An ordering is a claim about one metric, such as "phased > sgts": the method `phased` has more optical flow than `sgts`.
-Its evidence is the leads: the differences between the two models for each training seed and prompt. Start with
-`judge_part`, which tests all claims of a Part, one comparison in a table of results.
-
 Each ordering is tested twice. The test over prompts averages over training seeds, and asks whether the lead would hold
 for new prompts. The test over training seeds averages over prompts, and asks whether it would hold for new students. An
 ordering needs both tests, so its p-value is the larger of the two. With one training seed there is no second test and
 no verdict.
 
 Samples that miss their prompt can pass for diversity and motion. So diversity and motion are judged only between models
-of about equal fidelity (prompt accuracy). Their fidelity must also be near that of their teacher, the base model.
+of about equal fidelity. Their fidelity must also be near the base's.
 """
 
 from __future__ import annotations
@@ -35,8 +31,7 @@ ALPHA = 0.05
 NEAR_EACH_OTHER, NEAR_BASE = 0.02, 0.05
 ROUNDING = 1e-9  # smaller differences are rounding errors
 
-#: The values of one model, which is a row of a table, by metric. Each DataFrame is (training seeds, prompt ids), with
-#: NaN where a prompt has no value.
+#: A row's values by metric. Each DataFrame is (training seeds, prompt ids), with NaN where a prompt has no value.
 Row = Mapping[str, pd.DataFrame]
 
 

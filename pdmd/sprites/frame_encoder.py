@@ -1,6 +1,5 @@
-"""A small network that embeds a frame of the test world `sprites`, in which coloured shapes move over a background.
+"""A small network that embeds a frame of the test world `sprites`.
 
-The benchmark uses the network for this world's metrics of similarity and distance (benchmark/features/sprites.py).
 Commit 6b742af has the program that trained it.
 
 The network was trained so that one linear layer on the embedding, `heads`, predicts three things:

@@ -1,7 +1,6 @@
 """Writes and parses the prompts of the test world `sprites`, and draws random prompts for training.
 
-`sprites` is a built-in synthetic domain of moving shapes. A scene is described by factors, such as colour and motion,
-and a prompt states the values of some of them. `prompt` and `parse` convert between the two forms:
+`prompt` and `parse` convert between the two forms:
 
     {"count": "two", "size": "small", "colour": "red", "shape": "circle",
      "motion": "left", "speed": "quickly", "ground": "sand"}

@@ -1,8 +1,6 @@
 """Reads from pixels what a clip of the test world `sprites` shows: one or two equal shapes that move over a ground.
 
-The result is a value for each "factor", a property that a prompt can state: count, size, colour, shape, motion, speed
-and ground, which is the background. The benchmark compares these values with the prompt, and between seeds. `read` uses
-plain image processing, and no network:
+`read` uses plain image processing, and no network:
 
 1. The ground is the nearest of the four grounds. The colour is the object colour that is nearest to the other pixels.
 2. A pixel's place between these two colours says what share of the pixel an object covers.

@@ -1,8 +1,6 @@
 """The test world `sprites`: one or two coloured shapes that move over a textured ground.
 
-The built-in teacher `sprites` was trained on clips of this world. A scene is described by factors, such as colour and
-motion, which a prompt can state. `sample_scene` draws a random `Scene`, and `render`, a pure function of the scene,
-turns it into pixels.
+`sample_scene` draws a random `Scene`, and `render`, a pure function of the scene, turns it into pixels.
 
 Lengths are in pixels of a 64 x 64 frame, x to the right and y downwards. Speeds are in pixels per frame.
 """
