@@ -72,7 +72,7 @@ def _is_reporting_process(parsed: Mapping[str, Any]) -> bool:
 def _occurrences(parameters: Sequence[Any], words: Sequence[str]) -> Iterator[Occurrence]:
     """Yield the options among the `words` that another occurrence could override. typer keeps only the last value, and
     its parser is private, so the words are read again here."""
-    by_spelling = {}
+    by_spelling: dict[str, Any] = {}
     for parameter in parameters:
         if parameter.param_type_name == "option":
             by_spelling |= dict.fromkeys([*parameter.opts, *parameter.secondary_opts], parameter)

@@ -2,7 +2,7 @@
 
 A checkpoint is "regular" if the settings ask for it: after every `checkpoint_every` updates, and at the end of a stage.
 A run keeps its newest `keep` regular checkpoints. Any other checkpoint, such as a timed save or a save at a signal,
-serves only for resuming, and stays until there is a newer checkpoint.
+never displaces them. It stays while it is the newest checkpoint, or while the run has no more than `keep` in all.
 
 A checkpoint records whether it is regular, because a resumed run may have another `checkpoint_every` or length.
 """
@@ -35,4 +35,6 @@ def steps_to_keep(regular: Mapping[int, bool | None], keep: int, config: Config 
     if not regular:
         return set()
     counted = sorted((step for step in regular if regular[step] is not False), key=priority)
-    return {*counted[-keep:], max(regular)}
+    others = sorted(regular.keys() - counted)
+    by_priority = [*others, *counted]
+    return {*by_priority[-keep:], max(regular)}

@@ -26,9 +26,9 @@ def timed_save_after_each_update(monkeypatch):
 
 
 def test_only_regular_checkpoints_count_also_after_their_interval_has_changed(tmp_path):
-    """The first phase ends at step 5."""
+    """The first phase ends at step 5. The timed save of step 6 stays only while a place is free."""
     run = run_once(tmp_path / "run", *SETTINGS, "keep=4", stop_at=7)
-    assert steps_in(run) == [4, 5, 7]
+    assert steps_in(run) == [4, 5, 6, 7]
     run_job(Job(None, None, None, {"checkpoint_every": 9}, run.folder, resume=True, quiet=True))
     assert steps_in(run) == [4, 5, 9, 10]
 
