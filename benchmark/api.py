@@ -426,7 +426,6 @@ def free_networks() -> None:
 
 @cache
 def _cached_loader(name: str) -> Callable[[str, Path | None, bool], Any]:
-    """Return a function that loads the network of this name (features/weights.py), and caches its latest result."""
     return lru_cache(maxsize=1)(partial(_load, name))
 
 

@@ -54,8 +54,8 @@ def generate(
 
     In a distributed run, each rank (`shard`) generates a share of the batches, and only rank 0 returns all samples.
 
-    With --until-decided, a benchmark adds prompts in rounds, and calls this function for each round. `continues` says
-    that this process has run an earlier round. A model that `is_warm` needs no warm-up before it is timed.
+    `continues` says that this process has run an earlier round of --until-decided. A model that `is_warm` needs no
+    warm-up before it is timed.
 
     A model may be a user's Python function. Its old samples are checked before they are reused, unless this call
     `continues`. Raises UserError if a file cannot be written.

@@ -1,19 +1,10 @@
-"""Judges a student's result against a base's result. The verdict is "passed", "undecided" or "failed".
+"""Step 5 of a benchmark, judge: a student's result and its base's result become a verdict.
 
-This is step 5 of a benchmark (run.py lists the steps). The base is the reference: the teacher, or a baseline, which is
-an earlier result that the user has accepted. Before this step, judging/align/ reads both results' CSV files and pairs
-each metric's values prompt by prompt. That gives an `Aligned`, with a `PairedValues` for each metric.
-
-A gate tests whether the student's loss in a metric stays within a margin. The default margins are in gates/SUITE.toml;
-for example, the optical flow may lose 20 %. An ordinary ("not-worse") gate fails if the loss is shown to exceed the
-margin, and a "non-inferior" gate fails unless the loss is shown to be within it. Further rules count missing samples
-and visible artefacts. A check is the finding of one gate or count, and the status of the worst check is the verdict.
-
-With --until-decided, a student is sampled in rounds that each add prompts. A round is early if more can follow.
+The gates judge each metric's values, which judging/align/ has paired prompt by prompt. Further rules count missing
+samples and visible artefacts. The worst status of all is the verdict. judging/gates.py lists the rules.
 
 A false alarm is a failure of a student that is in fact good enough. The gates' confidence `level`, such as 0.95, sets
-the chance of one at 5 %, which the gates, the rounds and the baselines divide among themselves. judging/gates.py lists
-all rules, with their error rates.
+the chance of one at 5 %, which the gates, the rounds and the baselines divide among themselves.
 """
 
 from __future__ import annotations
@@ -165,7 +156,6 @@ def apply_rules(aligned: Aligned, gates: Gates) -> Comparison:
     gates_for_size = for_small_frames(gates) if results.has_small_frames else gates
     outcomes = decide(gates_for_size, by_metric, unjudged_gates(gates, results))
     outcomes = tuple(_judged_both_ways(outcome, gates_for_size, aligned) for outcome in outcomes)
-    # A metric is inflated if it has risen so far that artefacts may be the reason. `inflated` has a check for each.
     changes, inflated = mark_inflated(changes_of(aligned, outcomes, gates.level), results)
     timing = speedup(results.base.result.speed, results.student.result.speed)
     checks = [outcome.as_check() for outcome in (*outcomes, *decide_speed(gates, timing))]
@@ -200,8 +190,7 @@ def decide(gates: Gates, paired: Mapping[str, PairedValues], unjudged: Mapping[s
     """Return the outcome of every gate, in the order of the gates file.
 
     `paired` holds the values of the metrics that both results have. A gate fails if its values have a `problem`, or if
-    `unjudged` gives a reason why it has no comparable values. Any other gate without values is NOT_MEASURED. The
-    remaining gates are tested. Each has one or two rows, which are ways of measuring its loss, with an interval each.
+    `unjudged` gives a reason why it has no comparable values. Any other gate without values is NOT_MEASURED.
 
     A not-worse gate fails if the lower end of any row's interval exceeds the margin. So all these rows split the rate
     of false alarms: at a level of 0.95, five rows get 1 % each. `gates.share` halves that if there are two baselines.
@@ -223,8 +212,7 @@ def decide(gates: Gates, paired: Mapping[str, PairedValues], unjudged: Mapping[s
             outcome = Outcome(gate.metric, gate.margin, gate.require, NOT_MEASURED, "not both results have it")
         else:
             outcome = decide_gate(gate, paired[gate.metric], (lower_tail, upper_tail), gates.is_early)
-            # A secondary metric is a side check, and not the subject of the suite. If its gate is undecided but shows
-            # no loss, it should not block a pass, and `counts=False` takes it out of the verdict. It stays in if no
+            # An undecided secondary gate that shows no loss should not block a pass. It stays in the verdict if no
             # primary metric was measured, or if it may well fail in a later round.
             may_be_skipped = has_primary and not (gates.is_early and may_fail_later(outcome))
             if may_be_skipped and is_secondary_without_loss(outcome, paired[gate.metric]):
@@ -236,10 +224,7 @@ def decide(gates: Gates, paired: Mapping[str, PairedValues], unjudged: Mapping[s
 def decide_gate(gate: Gate, paired: PairedValues, tails: tuple[float, float], is_early: bool) -> Outcome:
     """Return the outcome of one gate, which is that of its worst row.
 
-    A row is one measure of the loss, with its interval. Most metrics have one row. The flow, for example, has two: the
-    loss of its arithmetic mean, which the fast clips dominate, and the loss of its geometric mean. Both are shares of
-    the base's flow, like the margin. The intervals are over prompts (judging/paired_tests.py), and `tails` are the
-    chances that the true loss lies below or above them.
+    `tails` are the chances that the true loss lies below and above each row's interval.
 
     A non-inferior gate fails instead of staying undecided, unless the round `is_early` and more prompts can follow.
     """

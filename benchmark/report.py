@@ -5,9 +5,7 @@
                          as table.csv and table.tex
     write_comparison     `pdmd compare`: the terminal, a pull-request comment, JUnit XML and JSON
 
-render/ has the words, tables, plots and templates that all of them share. Of several results, the first is the base,
-which the others are compared with. A verdict says whether a model passes against the base. A label is the name under
-which a report shows a model.
+Of several results, the first is the base. A label is the name under which a report shows a model.
 """
 
 from __future__ import annotations
@@ -82,11 +80,7 @@ def _write_tables(tables: Mapping[str, str], out: Path) -> None:
 def write_comparison(
     reporter: Reporter[Any], markdown: Path | None, junit: Path | None, write_json: Callable[[str], None]
 ) -> None:
-    """Print a comparison, and write it as Markdown and JUnit XML if their paths are given. `write_json` gets the JSON.
-
-    The `reporter` renders the comparison in each format. There are reporters for three kinds of comparison: prompt by
-    prompt (render/comparison_report/), of samples from the same seed, and of unpaired sets.
-    """
+    """Print a comparison, and write it as Markdown and JUnit XML if paths are given. `write_json` gets the JSON."""
     reporter.show()
     if markdown:
         write_output(markdown, reporter.markdown(), COMPARISON)

@@ -36,9 +36,8 @@ from .scoring.scorer import Scorer
 def make_result(folder: SampleFolder, scorer: Scorer, scored: Scored, out: Path, base: Path | None = None) -> Result:
     """Return the result of a scored folder of samples. The result will be saved in `out`.
 
-    `base` is the folder with the result of the base, the model that the others are compared with. That result must
-    exist already, unless `base` is `out`. Raises UserError if nothing could be measured; items.csv then has the reason
-    for each file.
+    `base` is the folder with the base's result, which must exist already, unless `base` is `out`. Raises UserError if
+    nothing could be measured; items.csv then has the reason for each file.
     """
     check_anything_measured(folder, scorer, scored, out)
     warn_of_failures(folder, scored)

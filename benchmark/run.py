@@ -7,11 +7,7 @@
     5. judge.py      two results into a verdict                judging/
     6. report.py     results and verdicts into reports         render/
 
-`pdmd bench` turns its options into a Request, and calls `run_benchmark`. `pdmd compare` (compare/steps.py) pairs the
-files of two folders, and calls `make_results`, `judge` and `write_comparison`. Locks, ranks and rounds are in running/,
-which also loads the metrics' networks, such as RAFT.
-
-The base is the model that the others are compared with. Gates limit how much a model may lose against it.
+Locks, ranks and rounds are in running/, which also loads the metrics' networks, such as RAFT.
 """
 
 from __future__ import annotations

@@ -12,14 +12,7 @@ Each formula is a function, except that `of_flow` is a class with add(pair) and 
 like metrics/optical_flow.py, list its row in metrics/table.py, name it in a suite, and give it a margin in
 gates/SUITE.toml. From outside pdmd, pass --metric FILE.py:NAME.
 
-The scorer (scoring/scorer.py) says which metrics apply to a folder, and holds their networks. A file that cannot be
-read, or a formula's ValueError, becomes a problem of that sample, and the run continues.
-
-An `Item` holds one sample's values and problems. Its `facts` are what the formulas note beside their values. Samples
-are scored in groups, which are one clip or all images of one prompt, and a `PromptScore` holds a group's Items. A
-"view" bundles the inputs of a formula. `record` calls a formula, and stores its value or its problem.
-
-A test world, such as `sprites`, is a small built-in domain with a reader, which recognises what a sample shows.
+A file that cannot be read, or a formula's ValueError, becomes a problem of that sample, and the run continues.
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
 """Confidence intervals and statistical tests over prompts, as pure functions on top of scipy.special.
 
-Scoring uses them for the interval of a metric's mean, and judging for the difference between two models. The unit of
-observation is always the prompt, never a pair of frames or seeds. reports/gates says how often each interval and test
-is right.
+The unit of observation is always the prompt, never a pair of frames or seeds. reports/gates says how often each
+interval and test is right.
 """
 
 from __future__ import annotations

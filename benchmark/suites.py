@@ -7,9 +7,8 @@ To add a suite:
 
 1. Put its prompts into prompts/NAME.jsonl, one {"id": ..., "text": ...} in each line.
 2. Add a Suite to SUITES below.
-3. Give its metrics their gates in gates/NAME.toml, as gates/motion.toml does. A gate says how much worse than its base
-   a model may be. Optical flow comes from either RAFT or DIS, so a metric of flow needs two optional gates: one under
-   its own name for RAFT, and one ending in _dis for DIS.
+3. Give its metrics their gates in gates/NAME.toml, as gates/motion.toml does. Optical flow comes from either RAFT or
+   DIS, so a metric of flow needs two optional gates: one under its own name for RAFT, and one ending in _dis for DIS.
 """
 
 from __future__ import annotations
@@ -94,7 +93,7 @@ def shipped_prompt_files(name: str) -> dict[str, str]:
     return {world: f"{world}/{name}" for world in worlds} | {"open": name}
 
 
-#: The solvers for the undistilled teacher, which is the teacher sampled with few steps; unpaired/ladder.py has them.
+#: The solvers for the undistilled teacher; unpaired/ladder.py has them.
 EULER, PREDICTOR_CORRECTOR = SOLVERS = ("euler", "pc")
 #: A teacher with CFG is also sampled without it, with twice the Euler steps for the same NFE.
 UNGUIDED = "unguided"

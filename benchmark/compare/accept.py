@@ -1,8 +1,5 @@
 """Accepts a new result as the baseline, for `pdmd compare --accept`.
 
-A baseline is a stored result that later students are compared with, for example in CI. A result is a result.json with
-companion files, such as items.csv. A comparison fails if a gate fails, which is a limit on the loss in one metric.
-
 The baseline's result.json records which baseline it replaced, when and why. Its folder has two subfolders:
 
 first/    the first baseline. Students are judged against it too, so that a series of small losses is noticed
@@ -127,7 +124,6 @@ def accept(
 
 
 def _check_not_samples(new: Path) -> None:
-    """Raise UserError if `new` is a folder of samples or of several results, and not a single result."""
     if not new.is_dir() or is_result(new):
         return
     check_not_above_results(new)
@@ -171,7 +167,6 @@ def _check_same_suite(old: schema.Result, old_file: Path, new: SavedResult) -> N
 
 
 def _describe_replaced(old: schema.Result, old_file: Path) -> dict[str, Any]:
-    """Return what the history records about the baseline that is replaced."""
     return {
         "model": old.model,
         "sha256": sha256(old_file),

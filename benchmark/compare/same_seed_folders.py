@@ -1,7 +1,6 @@
-"""Finds the pairs of files in two folders or results, for `pdmd compare --same-seed`. same_seed.py calls `pairs_in`.
+"""Finds the pairs of files in two folders or results, for `pdmd compare --same-seed`.
 
-A pair is one of the student's samples and its reference, which the base made from the same seed. The files are paired
-by their names as in any comparison (pair/folders.py), but no metric of a suite is measured.
+The files are paired by their names as in any comparison (pair/folders.py), but no metric of a suite is measured.
 """
 
 from __future__ import annotations

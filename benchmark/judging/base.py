@@ -1,9 +1,4 @@
-"""Chooses which of several results is the base, the result that all others are judged against.
-
-`pdmd bench` and the report command call `with_base_first` when they put several models into one table. The natural base
-of a distilled student is its teacher. An undistilled teacher, which is the teacher sampled with few steps, is only the
-default base if there is nothing else.
-"""
+"""Chooses which of several results is the base. The natural base of a student is its teacher."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Chooses the pairs of samples for a blind vote between two models, the base and the student.
+"""Chooses the pairs of samples for a blind vote between the base and the student.
 
-render/comparison_report/blind_page.py shows these pairs to people. Each file is named after its hash, so a voter cannot
-tell which model made it. votes.py builds the same pairs again, to trace each vote back to its model.
+Each file is named after its hash, so a voter cannot tell which model made it. The choice has to be repeatable, because
+the same pairs are built again to trace each vote back to its model.
 """
 
 from __future__ import annotations
@@ -50,7 +50,6 @@ def blind_pairs(results: AlignedResults) -> list[BlindPair]:
     """
     pairs: dict[str, BlindPair] = {}
     base = results.base_samples
-    # Each row describes a sample of the base. Its partner is the student's sample that it is compared with.
     for base_row, student_row in zip(base.rows, base.partners, strict=True):
         if base_row["id"] not in pairs:
             pairs[base_row["id"]] = _blind_pair(results, base_row, student_row)
@@ -63,7 +62,6 @@ def blind_pairs(results: AlignedResults) -> list[BlindPair]:
 
 
 def _blind_pair(results: AlignedResults, base_row: Mapping[str, str], student_row: Mapping[str, str]) -> BlindPair:
-    """Return the pair of the two samples that these rows of items.csv describe."""
     base_file = path_inside(results.base.home, base_row["file"])
     student_file = path_inside(results.student.home, student_row["file"])
     base_name, student_name = _anonymous_name(base_file), _anonymous_name(student_file)

@@ -1,14 +1,7 @@
 """Works out what a verdict does not cover, and why, as in "passed, but 3 of 220 prompts were not judged".
 
-judge.py calls `caveats_of` after it has judged the student against the base. Every headline, report and file takes its
-caveats from here. A caveat never changes the verdict or the exit code. Each private generator below looks for one kind
-of gap, and yields nothing if there is none.
-
-The two "sides" are the base's result and the student's. A gate limits how much worse the student may be in one metric.
-`judged` names the metrics whose gates got a status other than "not measured". A result also records each metric's
-version, and the scale on which its loss is judged, such as the plain difference. That record is a `Judging`.
-
-`results`, an AlignedResults, has both sides with their samples paired. `aligned` adds each metric's paired `values`.
+Each private generator looks for one kind of gap, and yields nothing if there is none. `judged` names the metrics whose
+gates got a status other than "not measured".
 """
 
 from __future__ import annotations
@@ -68,7 +61,6 @@ SAME_VERSION = "the checksums of its code or weights differ; raise its version i
 
 
 def caveats_of(aligned: Aligned, gates: Gates, outcomes: Sequence[Outcome]) -> tuple[Caveat, ...]:
-    """Return the caveats of a comparison in which the `gates` had these `outcomes`."""
     results = aligned.results
     judged = [outcome.metric for outcome in outcomes if outcome.status != NOT_MEASURED]
     return (
@@ -114,7 +106,6 @@ def _stale_results(results: AlignedResults) -> Iterator[Caveat]:
 
 
 def _missing_frames(results: AlignedResults) -> Iterator[Caveat]:
-    """Yield a caveat if some of the student's clips are shorter than the base's clips for the same prompts."""
     student = results.student_samples
     lengths, base_lengths = student.column("frames"), student.partner_column("frames")
     is_short = lengths < base_lengths
@@ -126,10 +117,7 @@ def _missing_frames(results: AlignedResults) -> Iterator[Caveat]:
 
 
 def _unmeasured_decay(results: AlignedResults) -> Iterator[Caveat]:
-    """Yield a caveat if only one result has measured how its clips decay over time.
-
-    A result has measured decay if it has the column for the decay of colour.
-    """
+    """Yield a caveat if only one result has measured how its clips decay over time."""
     in_base, in_student = results.base_samples.has(COLOUR.column), results.student_samples.has(COLOUR.column)
     are_clips = all((side.column("frames") > 2).any() for side in results.samples)
     if in_base != in_student and are_clips:
@@ -224,11 +212,7 @@ def why_skipped(gate: Gate, results: AlignedResults) -> str:
 
 
 def _gates_on_less_evidence(aligned: Aligned, judged: Sequence[str]) -> Iterator[Caveat]:
-    """Yield caveats for gates that were judged on less evidence than usual.
-
-    - Diversity was judged only by thumbnails, and not by a network such as LPIPS.
-    - pdmd's own sharpness was judged, but an older result lacks the samples' contrast.
-    """
+    """Yield caveats for gates that were judged on less evidence than usual."""
     results = aligned.results
     if only_thumbnails_judged(results, judged):
         yield Caveat("only thumbnails judged the diversity", "--fetch downloads LPIPS and DINOv3")
@@ -248,10 +232,7 @@ def _lenient_lpips(results: AlignedResults, outcomes: Sequence[Outcome]) -> Iter
 
 
 def _skipped_prompts(results: AlignedResults) -> Iterator[Caveat]:
-    """Yield caveats for the prompts that the student has, but that no gate saw.
-
-    The opposite case, prompts that the student lacks, is handled in missing_samples.py.
-    """
+    """Yield caveats for the prompts that the student has, but that no gate saw."""
     base, student = results.base.by_prompt.keys(), results.student.by_prompt.keys()
     _, readable = results.readable
     prompts_by_cause = {
@@ -268,7 +249,6 @@ def _skipped_prompts(results: AlignedResults) -> Iterator[Caveat]:
 def _prompts_without_values(aligned: Aligned, judged: Sequence[str]) -> Iterator[Caveat]:
     """Yield one caveat for the prompts that have a pair of samples, but no pair of values for some gates.
 
-    A metric's `values.ids` are the prompts that it has on both sides, and `values.left_out` says why others are absent.
     A metric with a `values.problem` needs no caveat, since that problem fails its gate.
     """
     results = aligned.results
@@ -298,9 +278,8 @@ def _changed_definitions(aligned: Aligned, judged: Sequence[str]) -> Iterator[Ca
     base, student = results.base.result, results.student.result
     if is_custom(base, SHARPNESS) != is_custom(student, SHARPNESS) and SHARPNESS not in judged:
         yield Caveat("sharpness was not judged", "only one result has your own metric of that name")
-    # In pdmd's built-in test worlds, `factor_diversity` measures the variety of factors such as colour. If one side was
-    # measured by an older pdmd that knew fewer factors, the other side's value was computed again from only those. That
-    # shows here as a value which differs from the one on disk.
+    # If an older pdmd that knew fewer factors measured one side, the other side's `factor_diversity` was computed again
+    # from only those. That shows here as a value which differs from the one on disk.
     for saved in results.base, results.student:
         on_disk = saved.stored
         if on_disk and on_disk.result.metric("factor_diversity") != saved.result.metric("factor_diversity"):
@@ -317,10 +296,7 @@ def _changed_definitions(aligned: Aligned, judged: Sequence[str]) -> Iterator[Ca
 def _different_definition(
     results: AlignedResults, values: PairedValues, in_base: Judging, in_student: Judging, is_judged: bool
 ) -> Iterator[Caveat]:
-    """Yield a caveat if the two results record different code, versions or scales for a metric.
-
-    For a user's metric, `unreached=True` also counts changes in code and weights that the metric does not seem to use.
-    """
+    """Yield a caveat if the two results record different code, versions or scales for a metric."""
     metric, name = values.metric, title(values.metric)
     is_user_metric = values.user_spec is not None
     if is_user_metric and why_other_code(results, metric):

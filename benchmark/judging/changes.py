@@ -1,12 +1,6 @@
-"""Describes how each metric changed from the base to the student, in the form that the reports show.
+"""Describes how each metric and the tone (contrast, colour and brightness) changed from the base to the student.
 
-judge.py calls `changes_of` once the gates are decided, and `tone_of` for the tone: contrast, colour and brightness. A
-gate limits a metric's loss to a margin, and works on rows. A row is one way of measuring the loss, with its confidence
-interval. Most metrics have one row, whose name is "". Optical flow has two: MEAN compares the arithmetic means, which
-fast clips dominate, and TYPICAL compares the geometric means, in which every prompt weighs the same.
-
-A loss is positive if the student is worse. The reports show changes instead, which are student minus base. `level` is a
-confidence, such as 0.95.
+The gates work with losses, but the reports show changes. `level` is a confidence, such as 0.95.
 """
 
 from __future__ import annotations
@@ -76,8 +70,6 @@ def _rough_interval(values: PairedValues, level: float) -> Interval | None:
 
     It is a plain t interval over the prompts, widened if necessary to include the estimated loss.
     """
-    # `losses.drops` has each prompt's loss on the metric's scale, such as a difference of logarithms. `losses.stated`
-    # converts a drop to the unit of the reports, such as the share that is lost, and `losses.loss` is in that unit.
     losses = values.losses
     # Only `losses.n` prompts are `counted`: clips that stand still in both models are not. With fewer than 2, use all.
     drops = losses.drops[losses.counted] if losses.n > 1 else losses.drops

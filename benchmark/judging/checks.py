@@ -1,11 +1,7 @@
 """Checks, and the verdict and exit code that follow from them.
 
-When pdmd compares a student with a base model, it applies rules, and a `Check` is what one rule has found. One kind of
-rule is a "gate", which limits how much worse the student may be in one metric. Another kind counts the samples that
-have a "fault", which is an artefact such as a blank frame. The verdict is the worst status among the checks.
-
 All three kinds of comparison (prompt by prompt, of unpaired sets, and of samples from the same seed) derive from
-`CheckedResult`, and so share this logic.
+`CheckedResult`. The verdict is the worst status among the checks.
 """
 
 from __future__ import annotations
@@ -50,8 +46,7 @@ class Check:
     evidence     the rule's numbers: an Outcome, an ArtefactCount or a CheckedPair
     would_fail   True if the check passes only because the user's gates allow its fault
     is_repeat    True if another check has a better name for the same fault, so that people are only shown the other
-    since_first  True if it compares the student with the first baseline, and not with the base. A baseline is a result
-                 that the user has accepted for later comparisons
+    since_first  True if it compares the student with the first baseline, and not with the base
     """
 
     name: str

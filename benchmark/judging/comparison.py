@@ -1,15 +1,6 @@
-"""The finished comparison of two results, as data.
+"""The finished comparison of two results, as data. `pdmd.compare` returns it, and the reports are made from it.
 
-judge.py builds a `Comparison` of the student, which is the model being judged, with the base. The reports and the JSON
-are made from it, and `pdmd.compare` returns it. Its checks hold the verdict (checks.py), and it has one `Change` for
-each metric.
-
-A check is the finding of one rule, with a status such as "passed". Most checks come from a gate, which allows a metric
-to get worse by at most a margin, or from a count of the samples that have an artefact. A caveat says what the verdict
-does not cover. A baseline is a result that the user has accepted as the base for later comparisons.
-
-Two signs are in use: a loss is positive if the student is worse, whereas a change is always student minus base. The
-properties `old`, `new` and `odd` are earlier names for `base`, `student` and `faults`.
+The properties `old`, `new` and `odd` are earlier names for `base`, `student` and `faults`.
 """
 
 from __future__ import annotations
@@ -92,10 +83,7 @@ class PromptChange:
 class ChangeRow:
     """One way of measuring a metric's change, which is called a row because the reports' tables give it one.
 
-    Most metrics have one row, without a name. Sharpness has a second row, "at equal contrast". Optical flow has two:
-    "mean" compares arithmetic means, which show a loss in the fast clips, and "typical prompt" compares geometric
-    means, which also show a loss in the slow clips. A geometric mean cannot take zeros, so a flow below a small minimum
-    (FLOW_FLOOR in paired_tests.py) counts as that minimum.
+    Sharpness has a second row, "at equal contrast". Optical flow has the rows "mean" and "typical prompt".
 
     n              the number of prompts that count
     change         student minus base; for a metric that is compared by ratio, as a share of the base
@@ -204,7 +192,7 @@ class ResultOrigin:
 
 @dataclass(frozen=True, repr=False)
 class Comparison(CheckedResult):
-    """Everything that a report of a comparison needs. Comments explain the optional fields.
+    """Everything that a report of a comparison needs.
 
     gates    where the gates came from, such as the name of their file
     level    the confidence of all gates together
@@ -275,10 +263,7 @@ class Comparison(CheckedResult):
 
     @property
     def round(self) -> Round | None:
-        """The round after which the student is judged; None unless it was sampled with --until-decided.
-
-        That option samples the prompts in rounds, and stops once the verdict is decided.
-        """
+        """The round after which the student is judged; None unless it was sampled with --until-decided."""
         return self.results.student.result.round
 
     @property
@@ -362,7 +347,6 @@ class Comparison(CheckedResult):
 
 
 def origin_of(saved: SavedResult) -> ResultOrigin:
-    """Return a result's model, path, date, commit and sampling settings, as the reports show them."""
     provenance, sampling = saved.result.provenance, saved.result.sampling
     git = provenance.get("git") or {}
     shown = {"sampler": sampling.sampler, "steps": sampling.steps, "guidance": sampling.guidance}

@@ -1,7 +1,6 @@
-"""Measures whether the student reaches all modes of the base, the model that it is compared with.
+"""Measures whether the student reaches all modes of the base. This does not affect the verdict.
 
-This is the coverage of Naeem et al. (metrics/sets/coverage.py), on DINOv2's embeddings of both models' samples for the
-same prompts. judge.py adds it to a comparison as information, and it does not affect the verdict.
+It is the coverage of Naeem et al., on DINOv2's embeddings of both models' samples for the same prompts.
 """
 
 from __future__ import annotations

@@ -1,12 +1,7 @@
 """Counts the student's clips that decay: they change colour or lose detail as they go on.
 
-Scoring has stored a curve for each kind of decay, which compares a clip with its own first frame (artefacts/decay.py).
-Good clips change too, so a clip only counts if it decays clearly more than its partner, the base model's clip for the
-same prompt. The difference is called the excess. It is divided by the limit for that kind of decay, so a clip decays if
-its excess is above 1.
-
-judge.py calls `check_artefacts`, which returns the check of decay together with the checks of all other artefacts. A
-check is a finding with a status, such as passed or failed. `gates` are the rules that decide that status.
+Good clips change too, so a clip only counts if it decays clearly more than its partner. The difference is called the
+excess. It is divided by the limit for that kind of decay, so a clip decays if its excess is above 1.
 """
 
 from __future__ import annotations
@@ -116,7 +111,6 @@ def check_artefacts(results: AlignedResults, gates: Gates) -> tuple[Check, ...]:
         return tuple(count.as_check() for count in count_artefacts(results, gates))
     decay = decaying(results.student_samples)
     is_decaying = decay.excess > 0 if decay else np.zeros(1, bool)  # a single False broadcasts to all clips
-    # `is_decaying` keeps a drift in colour from being counted if only the student's clip has it and does not decay.
     counts = count_artefacts(results, gates, is_decaying)
     checks = tuple(count.as_check() for count in counts)
     decay_check = _check_decay(decay, results, gates) if decay else None

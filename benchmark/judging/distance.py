@@ -1,7 +1,7 @@
-"""Measures how far the student's samples are from those of the base, the model that it is compared with.
+"""Measures how far the student's samples are from the base's.
 
-The measure is a kernel distance, as in KID, between DINOv2's embeddings of paired samples. judge.py adds it to a
-comparison as information. It does not affect the verdict, because a good student may have a style of its own.
+The measure is a kernel distance, as in KID, between DINOv2's embeddings of paired samples. It does not affect the
+verdict, because a good student may have a style of its own.
 """
 
 from __future__ import annotations

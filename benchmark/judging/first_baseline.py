@@ -1,13 +1,7 @@
 """Adds the comparison with the first baseline to a comparison with the current one.
 
-A baseline is a stored result that the user has accepted as the reference for later students. Each accepted baseline may
-have lost a little against the one before, and these losses add up. So judge.py also judges a student against the first
-baseline that was ever accepted. It does so with the gates from `gates_for_first_baseline`, and merges the two
-comparisons with `with_first`.
-
-A gate is a rule that limits the loss in one metric, and its margin is the loss that it allows. A check is what one rule
-found: a gate, or a count of faulty samples. A caveat tells the user what the verdict does not cover. `is_early` means
-that the benchmark runs in rounds, and that more prompts can follow.
+Each accepted baseline may have lost a little against the one before, and these losses add up. `is_early` means that the
+benchmark runs in rounds, and that more prompts can follow.
 """
 
 from __future__ import annotations
@@ -64,13 +58,11 @@ def _caveats_on_changed_code(comparison: Comparison, against_first: AlignedResul
 
 
 def without_first(comparison: Comparison, reason: str) -> Comparison:
-    """Return `comparison` with a note and a caveat that the first baseline cannot be compared, for this `reason`."""
     notes = *comparison.notes, f"the first baseline is left out: {reason}"
     return replace(comparison, notes=notes).with_caveats(WITHOUT_FIRST_BASELINE)
 
 
 def _checks_since_first(first: Comparison, is_early: bool) -> list[Check]:
-    """Return the checks against the first baseline, each marked as such, and with whether it counts for the verdict."""
     checks = []
     for check in first.checks:
         decides = check.decides and _counts_for_verdict(check, first, is_early)

@@ -1,18 +1,13 @@
-"""Reads gates files, the TOML files that say how much a student may lose against its base in each metric.
+"""Reads and checks gates files, which are TOML.
 
-A gate is the limit for one metric, and its margin is the loss that it allows. Each suite has a default file in
-benchmark/gates/, and --gates names a user's file. For example:
+Each suite has a default file in benchmark/gates/, and --gates names a user's file. For example:
 
     extends = "default"   # change only what follows (extended_gates.py); without it, the file replaces the defaults
     allow = ["flicker"]   # this artefact may pass
     [gate.optical_flow]
     margin = 0.1          # the student may lose 10 % of the flow
 
-Apart from the gates, a comparison counts the samples that have each artefact, such as flicker. A "count" that has risen
-can fail the student too, unless the file allows that artefact. With --same-seed, samples are also compared pair by
-pair, and a file may set limits for each pair, such as `min_psnr`.
-
-This module only parses and checks such files. judge.py and gates.py apply them.
+A file may also set limits for each pair of samples under --same-seed, such as `min_psnr`.
 """
 
 from __future__ import annotations
@@ -76,7 +71,7 @@ class Gates:
                      artefacts have a separate rate of the same size
     suite            the suite that the file is meant for; None for any
     share            the part of that rate that one comparison may use. It is half if the student is compared twice:
-                     with the base, and with the first result that the user has ever accepted as a baseline
+                     with the base, and with the first baseline
     allow, forbid    the counts of faulty samples that may pass, and those that may not; see `allows`
     min_speedup      if given, the student must denoise this many times as fast as the base
     is_default       whether these are the gates that come with pdmd, or extend them
@@ -263,7 +258,6 @@ def _check_count_names(file: _GatesFile, count_names: Mapping[str, str], where: 
 
 
 def for_small_frames(gates: Gates) -> Gates:
-    """Return the gates with each margin replaced by the margin for small frames, where a gate has one."""
     adapted = [replace(gate, margin=gate.small_frames_margin or gate.margin) for gate in gates.gates]
     return replace(gates, gates=tuple(adapted))
 

@@ -1,8 +1,5 @@
 """Checks that a set of gates fits the two results that it is to judge.
 
-A gate limits how much the student, the model being judged, may lose against the base in one metric. That limit is its
-margin. judge.py asks this module which gates apply by default, which are refused, and which cannot be judged. A suite
-is a named set of prompts, and has default gates. A user's metric is one that was given with --metric.
 
 A gate that somebody asked for must never be skipped silently. If it has no comparable values, either `check_gates`
 refuses it with an error, or `unjudged_gates` makes it fail. The exception is an optional gate. It is skipped if the

@@ -1,9 +1,5 @@
 """The rules that give each gate and each count of faulty samples its status: passed, undecided or failed.
 
-The student is the model being judged, and the base is the model that it is compared with. A gate limits the student's
-loss in one metric to a margin. A count says how many samples of each model have an artefact, such as flicker. judge.py
-applies rules 1 to 3 with the first functions of this file. The later functions decide the counts and the gate on speed.
-
 Gates
 
 1. A row is one way of measuring a metric's loss, with its confidence interval. Most gates have one row. Optical flow
@@ -150,9 +146,6 @@ class Outcome:
 def losses_of(paired: PairedValues) -> dict[str, Difference]:
     """Return the ways in which a metric's loss is measured, by the name of their row. Most metrics have one, named "".
 
-    `paired` has the metric's value for each prompt in both models. A `Difference` holds these values as `first` and
-    `second`, ordered so that a drop from the first to the second is a loss of the student.
-
     For optical flow, the mean shows a loss in the fast clips, and the typical prompt shows a loss in the slow clips.
     Sharpness grows with the square of the contrast, so its second row takes away what added contrast has given.
     """
@@ -223,9 +216,6 @@ def decide_artefacts(gates: Gates, counts: Mapping[str, PairedCounts]) -> dict[s
 
 def decide_with_groups(gates: Gates, counts: Mapping[str, PairedCounts]) -> tuple[dict[str, str], list[str]]:
     """Return the status of each artefact's count (rule 4), and the artefacts that owe their status to a joint count.
-
-    A `PairedCounts` says which samples of each model have an artefact. Its `rise` is the student's share of such
-    samples minus the base's share. `worse` and `better` are the numbers of prompts in which that share rose and fell.
 
     Each artefact is first judged alone. Then the joint count of each group is judged. A group matters only if its
     status is worse than every status so far. Reports list artefacts and not groups, so the group's main artefacts are
@@ -317,8 +307,7 @@ def _status_of_count(
 ) -> str:
     """Return the status of `tested`, the count of the samples that have any of the artefacts `names` (rules 4 and 9).
 
-    `counts` has the counts of all artefacts. A rise is proven by a sign test over prompts, whose p-value is `tested.p`.
-    A rise by nearly all samples is proof too.
+    A rise is proven by a sign test over prompts. A rise by nearly all samples is proof too.
     """
     detector_of = detectors()
     alpha = _false_alarm_rate(names, tested, counts, gates)

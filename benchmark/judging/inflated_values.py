@@ -1,11 +1,8 @@
 """Finds metrics that have risen too far to be believed.
 
 Artefacts can look like gains: blotches multiply the sharpness, and boiling (texture that churns from frame to frame)
-multiplies the optical flow. Such metrics state the largest rise that a good student shows over the base, the model that
-it is compared with (`MetricSpec.max_sound_rise`). A larger rise is "inflated".
-
-A `Change` says how one metric differs between the base and the student. judge.py passes all changes through
-`mark_inflated`, so that an inflated metric is reported as undecided and not as an improvement.
+multiplies the optical flow. A rise beyond `MetricSpec.max_sound_rise` is "inflated", and is reported as undecided and
+not as an improvement.
 """
 
 from __future__ import annotations
@@ -74,10 +71,7 @@ def _is_suspicious(change: Change, all_changes: Sequence[Change], results: Align
 
 
 def _main_row(change: Change) -> ChangeRow:
-    """Return the row with a metric's relative change, whose `change` is 0.5 for a rise of 50 %.
-
-    A row is one way of measuring the change. Most metrics' main row has no name. That of optical flow is named MEAN.
-    """
+    """Return the row with a metric's relative change, whose `change` is 0.5 for a rise of 50 %."""
     return next(row for row in change.rows if row.name in ("", MEAN))
 
 

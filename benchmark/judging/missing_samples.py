@@ -1,8 +1,7 @@
 """Counts the samples that the base has and the student lacks.
 
-The student is the model being judged, and the base is the model that it is compared with. The missing samples may be
-the hard ones, so skipping them could flatter the student. judge.py therefore treats them like an artefact, such as
-flicker: their count fails the comparison, unless the user's file of gates (the limits of a comparison) allows it.
+The missing samples may be the hard ones, so skipping them could flatter the student. Their count therefore fails the
+comparison as an artefact does, unless the gates allow it.
 """
 
 from __future__ import annotations

@@ -1,16 +1,8 @@
 """The statistics of a paired comparison: how much the student has lost against the base, with a confidence interval.
 
-The student is the model being judged, and the base is the model that it is compared with. A "result" has one model's
-measurements, and a "loss" is how much worse the student's are. The file has three parts:
-
-- The scales, `Difference` and its subclasses, turn two arrays of values into a loss and its interval. A scale averages
-  each prompt's "drop", and `stated` converts that average into the loss that users see. On the scale `Ratio`, for
-  example, a fall from 10 to 8 is the drop log(10 / 8), and is stated as a loss of 0.2.
-- `PairedValues` holds one metric's values in both results, prompt by prompt, and chooses the scale for them.
-- `PairedCounts` holds which samples of both results have an artefact.
-
-align/paired_values.py and artefact_counts.py build the last two. gates.py then compares each loss with its "margin",
-which is the largest loss that is allowed.
+A scale (`Difference` and its subclasses) turns two arrays of values into a loss and its interval. It averages each
+prompt's "drop", and converts that average into the loss that users see. On the scale `Ratio`, for example, a fall from
+10 to 8 is the drop log(10 / 8), and the loss 0.2.
 """
 
 from __future__ import annotations

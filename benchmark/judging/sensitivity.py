@@ -1,10 +1,6 @@
 """Estimates what a gate could have shown with its prompts, and how many prompts it would need to be decided.
 
-A "loss" is how much worse the student is than its base model in one metric, and a gate allows a loss of at most
-`margin`. Every gate passes if the confidence interval of the loss lies wholly within the margin. A gate of the kind
-"not-worse" fails only if the interval lies wholly beyond the margin.
-
-gates.py stores these estimates in the gate's outcome. They are advice for the user, and decide nothing.
+These estimates are advice for the user, and decide nothing.
 """
 
 from __future__ import annotations
@@ -61,7 +57,6 @@ class Sensitivity:
         drop = self._on_normal_scale(self.margin) + self._error_below * float(ndtri(POWER) - ndtri(self.tails[0]))
         if self.scale != Ratio.name:
             return drop
-        # `stated` turns the log ratio back into a share of the base.
         return Ratio.stated(drop) if self.direction == "higher" else RisingRatio.stated(drop)
 
     @property

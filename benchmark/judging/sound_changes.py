@@ -1,12 +1,7 @@
-"""Undoes the harmless changes that a good ("sound") student may make to the scene of the base, its reference model.
+"""Undoes the harmless changes that a good ("sound") student may make to the base's scene.
 
-A student may change the tone (brightness, contrast and amount of colour), and it may put things in other places.
-damaged_pairs.py undoes both with `with_tone_of` and `with_things_in_place`, and then judges the differences that
-remain.
-
-The functions work on signatures, not on pixels. A sample's signature holds its key frames (the first, the middle and
-the last) as coarse grids of cells. Each cell has a luma, two chroma values and two logarithmic amounts of detail. A
-cell's "look" is the first four of these numbers. A pair is one of the student's samples with its partner in the base.
+A student may change the tone (brightness, contrast and amount of colour), and it may put things in other places. The
+functions work on signatures, not on pixels. A cell's "look" is its luma, its two chroma values and its detail.
 """
 
 from __future__ import annotations

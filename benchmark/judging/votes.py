@@ -1,10 +1,6 @@
-"""Reads and counts people's votes on whether a student's samples are better than those of the model it is compared
-with, the base.
+"""Reads and counts people's votes on the student's and the base's samples. Votes do not affect the verdict.
 
-A voting page (render/comparison_report/blind_page.py) shows anonymous pairs of samples (blind_pairs.py), and saves each
-person's answers as a JSON file, a ballot. `pdmd compare --votes` reads these files with `read_ballots`. `count_votes`
-then works out the student's share of the votes, with a confidence interval. Votes are only reported, and do not affect
-the verdict.
+The voting page saves each person's answers as a JSON file, a ballot.
 """
 
 from __future__ import annotations
@@ -158,7 +154,6 @@ def count_votes(ballots: Ballots, results: AlignedResults) -> tuple[tuple[Prefer
             )
         for pair, vote in known:
             score_of_left = SCORE_OF_LEFT[vote.choice]
-            # `pair.student` is the anonymous name of the student's sample, and `pair.id` is the prompt's id.
             score = score_of_left if vote.left == pair.student else 1 - score_of_left
             answers.setdefault(ballot.question, []).append((pair.id, ballot.session, score))
     if not answers:

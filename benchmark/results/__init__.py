@@ -1,7 +1,8 @@
 """The stored form of a benchmark's results: how they are written to disk and read back.
 
-A result is one model's measurements on one suite. It is a folder with result.json (the means), items.csv (a row for
-each sample) and a few further files. Start at schema.py, and then read saved.py.
+A result is a folder with result.json (the means), items.csv (a row for each sample) and a few further files. Its
+"provenance" is the part of result.json that says how the samples were measured, and an "estimator" is the network or
+algorithm behind a metric. A "user's metric" is one that was given with --metric. Start at schema.py and saved.py.
 
 schema.py               the content of result.json, and how it is written and read
 saved.py                a result together with its CSV files, and how to find results in a folder

@@ -1,11 +1,10 @@
 """Brings the results that earlier versions of pdmd saved into today's form.
 
 Users keep results for a long time, so every earlier format must still open. Each function here handles one change of
-format, and the readers (mostly schema.py and saved.py) call it while they load a result.
+format.
 
-A parameter `result` is a `schema.Result`, one model's measurements. Its type is given as Any because schema.py imports
-this module. Its `provenance` records what made it: the command, the packages, and the networks that the metrics use. A
-parameter `model` is the result's record of the measured model, `result.generation["model"]`.
+A parameter `result` is a `schema.Result`. Its type is given as Any because schema.py imports this module. A parameter
+`model` is `result.generation["model"]`.
 """
 
 from __future__ import annotations

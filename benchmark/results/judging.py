@@ -1,8 +1,7 @@
 """Records in a result how each of its metrics is to be judged, and reads that record back.
 
-A comparison judges a student's result against the result of a base, the model that the student is compared with. For
-that it needs a few fields of each metric's definition, its MetricSpec. A user's script may define its own metric,
-which a later `pdmd compare` knows nothing about. So a result stores these fields in the provenance of its result.json.
+A user's script may define its own metric, which a later `pdmd compare` knows nothing about. So a result's provenance
+stores the fields of each MetricSpec that a verdict depends on.
 """
 
 from __future__ import annotations
@@ -29,7 +28,7 @@ class Judging:
 
     scale       how two results are compared: by their difference, by their ratio, or as shares of prompts
     version     the version of the metric's formula
-    max_margin  the upper limit of a gate's margin, which is the loss that a comparison allows in this metric
+    max_margin  the upper limit of a gate's margin
     """
 
     scale: Literal["difference", "ratio", "share"]

@@ -1,7 +1,6 @@
 """Collects what a result says about its origin: the versions, the machine, the commit and the command.
 
-`record` returns these facts for result.json. People commit their results and share them, so `without_folders` and
-`without_home` remove the paths of this machine.
+People commit their results and share them, so the paths of this machine are removed.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
 """Finds results on disk, and reads a result together with the CSV files beside it.
 
-A result is one model's measurements on one suite, which is a set of prompts and metrics. Comparisons and reports get it
-as a `SavedResult`, from `read_saved`. Its folder holds:
+A result's folder holds:
 
     result.json   the mean of each metric, and how the samples were made (schema.py)
     items.csv     a row for each sample: its prompt's id, its seed, its file and its values
@@ -9,9 +8,6 @@ as a `SavedResult`, from `read_saved`. Its folder holds:
 
 A benchmark of unconditional models also writes a sets.json, which lists the folders of its models' results. Earlier
 versions wrote only that file, so an older sets.json stands for the results themselves.
-
-A baseline is a result that the user has accepted as the reference for later comparisons. A result's `problems` say what
-was wrong with a sample, a prompt or a file. They map its name to a dict of reasons.
 """
 
 from __future__ import annotations
@@ -87,7 +83,6 @@ class SavedResult:
 
     @property
     def has_clips(self) -> bool:
-        """Whether any sample has several frames."""
         return any(row["frames"] not in ("0", "1") for row in self.items)
 
     def file_of(self, row: Mapping[str, str]) -> Path:
@@ -189,7 +184,6 @@ class SavedResult:
 
     @cached_property
     def by_prompt(self) -> Mapping[str, Sequence[Mapping[str, str]]]:
-        """The rows of items.csv by prompt id."""
         return grouped(self.items, itemgetter("id"))
 
     @cached_property

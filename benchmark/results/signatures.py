@@ -1,8 +1,7 @@
 """Writes and reads signatures.npz, which lies beside result.json and holds a signature for each sample.
 
-A signature is a small summary of a sample, with a tiny preview (artefacts/signature.py). With it, a comparison can
-check a sample against the other model's sample for the same prompt, even if the sample's file is gone. This module
-treats a signature as plain bytes, and stores it under the sha256 of the sample's file.
+With a signature (artefacts/signature.py), a comparison can check a sample even if its file is gone. This module treats
+a signature as plain bytes, and stores it under the sha256 of the sample's file.
 """
 
 from __future__ import annotations

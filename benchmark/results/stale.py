@@ -5,7 +5,7 @@ from an earlier run. That result may have taken hours, so it is kept. But a comp
 model's, so it gets a file stale.txt with the error. An error that is no model's fault marks nothing.
 
 The whole benchmark runs inside `marking_stale`. Within it, the work on each model runs inside `working_on`, which
-attaches the model's name to any error. A comparison asks `why_stale`.
+attaches the model's name to any error.
 """
 
 from __future__ import annotations
@@ -97,8 +97,8 @@ def _results_in(folder: Path) -> list[Path]:
 def _is_outdated(file: Path, suite: str, model: str) -> bool:
     """Return whether the result in `file` is the one that the failed `model` should have replaced.
 
-    A baseline, which the user has accepted as the reference for later comparisons, is never outdated. If the result was
-    measured on a folder of another tool's samples, it is outdated only once some of these samples are gone or changed.
+    A baseline is never outdated. If the result was measured on a folder of another tool's samples, it is outdated only
+    once some of these samples are gone or changed.
     """
     try:
         result = load(file)

@@ -1,14 +1,8 @@
 """What a result records about the user's own metrics, which are given with --metric FILE.py:NAME.
 
-A later command has to judge and show these metrics without their code. So the provenance in result.json stores two
-records for each of them:
-
-- `UserMetricRecord` has fields of the metric's definition, its MetricSpec, such as the words for a better and a worse
-  value, and the margin, which is the loss that a comparison allows.
-- `MetricCode` identifies the code and the weights that computed the values.
-
-A comparison has two sides: the base, which is the reference, and the student. It uses `MetricCode` to find out whether
-both sides were measured with the same code, because their values cannot be compared otherwise.
+A later command has to judge and show these metrics without their code. So the provenance stores each metric's
+definition (`UserMetricRecord`), and what identifies its code and weights (`MetricCode`). Two results' values can only
+be compared if the same code has measured them.
 
 An edit to a file need not change its metric. So the code is divided into the statements that the metric "reaches",
 which it uses directly or indirectly, and the "unreached" rest, such as another metric in the same file. A user can also
@@ -238,7 +232,7 @@ def spec_in(result: Result, name: str) -> MetricSpec:
 
 
 def gate_spec_in(result: Result, name: str) -> MetricSpec:
-    """Return the definition from which a metric's gate, its test of pass or fail, reads fields such as `diagnosis`.
+    """Return the definition from which a metric's gate reads fields such as `diagnosis`.
 
     This differs from `spec_in` only if a user's script has replaced one of pdmd's own metrics. The gate then still gets
     pdmd's original definition.

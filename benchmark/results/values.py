@@ -1,11 +1,5 @@
 """Turns the text in a saved result's CSV files into numbers.
 
-A result consists of result.json with each metric's mean, items.csv with a row for each sample, and perhaps prompts.csv
-with a row for each prompt.
-
-`values` returns one metric's values by sample and by prompt, for comparisons and reports. `sample_frame` returns all
-values as the data frame of `pdmd.results`.
-
 RAFT, the estimator of optical flow, reports motion even in blank frames, where there is nothing to follow. So a result
 also stores each clip's values with blank frames counted as still, and `without_blank` returns these.
 """
@@ -40,7 +34,7 @@ SAME_MEAN = 1e-6  # a smaller difference between two means may come from summing
 
 @dataclass(frozen=True)
 class Values:
-    """One metric of a result. A Key is a prompt's id and a seed.
+    """One metric of a result.
 
     samples   the value of each sample, or of each prompt if the metric belongs to whole prompts, as diversity does
     missing   the reason for each sample whose cell is empty

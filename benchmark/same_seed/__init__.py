@@ -2,7 +2,8 @@
 
 People use this after a change that should not alter the samples, such as another kernel or a lower precision. It needs
 no suite and no statistics, since a single pair decides. artefacts/same_sample.py has the rule that tells harmless drift
-from damage. Start with check.py.
+from damage. A pair is a reference with its new sample, and a Golden (batches.py) is a stored reference with its pairs.
+Start with check.py.
 
 These files serve `pdmd compare` with two files, or with --same-seed:
 

@@ -1,13 +1,5 @@
 """The steps of `pdmd.assert_same_sample`, with which a user's test checks that a model still makes the same samples.
 
-api.py calls `rule_of` and `failure_of`, and raises an AssertionError if the latter returns a message. Each new sample
-is compared with its reference, which is usually a file from an earlier run with the same seed. A Golden (batches.py) is
-one such reference together with its new sample. Its `files` store the reference, and are empty if the reference is in
-memory. Its `new` is None if a batch has more references than samples. Its `pairs` are the comparisons to make: usually
-one, several for a batch in one file, and none if the reference does not exist yet.
-
-A Rule holds the limits of the check. A pair fails if it has `damage`, a list of the differences that break the rule.
-
 If a pair differs, the new sample and a picture of the difference are saved for the user to look at. With
 PDMD_UPDATE_REFERENCES=1, the new sample replaces the reference instead.
 """

@@ -1,9 +1,7 @@
 """Works out which new sample belongs to which reference, from the two arguments of `assert_same_sample`.
 
-That assertion compares a test's new sample with a stored reference. Either argument may be a file, a folder, an array,
-a tensor, a list, or the output of a diffusers pipeline. assertion.py calls `goldens_of` to turn them into Goldens. A
-Golden, as in "golden file", is one reference with its new sample. A reference that does not exist yet is to be written
-from the new sample.
+Either argument may be a file, a folder, an array, a tensor, a list, or the output of a diffusers pipeline. A reference
+that does not exist yet is to be written from the new sample.
 
 The difficulty is that several images may be either the frames of one clip, or a batch of separate samples. Their form
 decides where it can: for example, a reference that is an .mp4 means a clip. Otherwise their content decides, because
@@ -51,8 +49,8 @@ class Golden:
     pairs  the comparisons to make. Usually there is one. A batch in one .npy has several, and a reference that does not
            exist yet has none
 
-    A `Pair` is a name, a reference and a new sample. Within a batch, its name is like "sample 3". If the numbers of
-    references and new samples differ, the last pairs have None for the one that is lacking.
+    Within a batch, a pair's name is like "sample 3". If the numbers of references and new samples differ, the last
+    pairs have None for the one that is lacking.
     """
 
     files: Sequence[Path]

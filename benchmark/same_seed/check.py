@@ -1,18 +1,7 @@
 """Checks whether a new image or clip still shows the same as its reference from the same seed, and says so in words.
 
-`check_pair` takes a Pair and a Rule, and returns a CheckedPair. steps.py calls it for `pdmd compare`, and assertion.py
-for `pdmd.assert_same_sample`.
-
-artefacts/same_sample.py measures many kinds of difference. It returns a Damage for each kind, even if that difference
-is harmless. A Damage has:
-
-    excess  the difference divided by its limit. Above 1, the Damage `fails`. An all-or-nothing difference, such as a
-            missing file, gets the excess CERTAIN, which is 100
-    cause   the broad kind of difference, such as "blur". Users allow differences by their cause
-    fault   the exact kind, which comes with advice for the user. For example, the fault SOFT has the cause "blur"
-
-The user may also set limits, called gates, on the pair's PSNR, SSIM and LPIPS (PAIR_METRICS). A failed gate becomes a
-Damage too, whose cause is the metric's name.
+artefacts/same_sample.py returns a Damage for each kind of difference, even if that difference is harmless. The user may
+also set gates on the pair's PSNR, SSIM and LPIPS. A failed gate becomes a Damage too, whose cause is the metric's name.
 """
 
 from __future__ import annotations
@@ -126,7 +115,6 @@ class CheckedPair:
         return FAULTS[REDRAWN] if self.is_redrawn else self.damage[0].fault
 
     def as_check(self) -> Check:
-        """Return the outcome as a Check, the form from which every comparison computes its verdict and its reports."""
         values = [f"{name} {PAIR_METRICS[name].text(value)}" for name, value in self.metrics.items()]
         details = "; ".join([*map(self.describe, self.damage), *values])
         status, fault = (FAILED, self.fault) if self.damage else (PASSED, None)

@@ -1,9 +1,5 @@
 """Saves the evidence of a failed `assert_same_sample`: the new sample, and a picture of the difference.
 
-assertion.py calls `FailureFiles.keep` for each pair that fails, and adds the returned lines to the assertion's message.
-A pair is a stored reference and the new sample that is compared with it, and a CheckedPair (check.py) is its outcome. A
-Golden (batches.py) holds one reference with its pairs: usually one pair, but several if the reference is a batch.
-
 By default the files are named after the test and the reference, such as test_fox-fox.new.png and
 test_fox-fox.difference.png.
 """

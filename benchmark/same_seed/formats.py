@@ -1,14 +1,4 @@
-"""Supplies the content for the reports of a same-seed comparison, which checks new samples against their references.
-
-`pdmd compare` can write five formats: the terminal, Markdown, JUnit XML, JSON and an HTML page. The base class Reporter
-(render/formats/reporter.py) writes all five. It asks the subclass here for the text and the table (`findings`), the
-test cases (`cases`), the JSON (`record`) and the page's pictures (`exhibits`).
-
-A pair is a new sample and its reference. The comparison has a Check, which is a verdict with its text, for each pair,
-the worst pair first. Each Check's `evidence` is a CheckedPair with the pair's numbers: its `distances` are each frame's
-difference, its `excess` is the largest difference as a multiple of its limit, and its `damage` lists what fails it. The
-comparison's `rule` holds the settings by which the pairs were checked.
-"""
+"""Supplies the content of a same-seed comparison's reports, which the base class Reporter writes in each format."""
 
 from __future__ import annotations
 

@@ -1,11 +1,7 @@
 """Keeps a new sample from failing only because its reference was saved in a lossy format, such as JPEG or H.264.
 
-A pair is a stored sample, the reference, and a new sample from the same seed, which should look the same. Lossy saving
-removes grain and fine colour, so fresh frames seem to have added them. If a pair fails, the new frames are therefore
-compressed as the reference was, and judged again. check.py calls `damage_beyond_compression` for every pair.
-
-An outcome (a Damage, from artefacts/same_sample.py) is the result of one check, such as that for blur. Its `excess` is
-the difference divided by its limit, so an excess above 1 fails.
+Lossy saving removes grain and fine colour, so fresh frames seem to have added them. If a pair fails, the new frames are
+therefore compressed as the reference was, and judged again.
 """
 
 from __future__ import annotations

@@ -1,10 +1,6 @@
 """Lists the pairs of files that a same-seed comparison has to check.
 
-The base is the model that a student is compared with, and its samples are the references. Each reference is paired with
-the student's sample of the same prompt and seed, which is called the "new" sample. steps.py then checks the pairs.
-
-compare/same_seed_folders.py and report.py call this module, either with two saved results of `pdmd bench`, or with a
-JointTable, in which samples/matching/pairing.py has given matching samples the same id.
+The base's samples are the references. Each is paired with the student's "new" sample of the same prompt and seed.
 """
 
 from __future__ import annotations

@@ -1,12 +1,7 @@
 """Writes a new sample as the reference that later runs of `assert_same_sample` compare with.
 
-If the variable PDMD_UPDATE_REFERENCES is set to 1, assertion.py calls `update` for each reference that is missing or
-has failed. A Golden (batches.py) has the reference's files and the new sample. A Rule has the tolerances of the check.
-
 Each file or folder is first written as a draft. Unless it is an .npy, the draft is checked against the new sample,
 since a lossy format might damage the sample. Only then does the draft replace the old reference.
-
-`measure_clip(sample, function)` is used here only to read a sample: it passes the frames and their rate to `function`.
 """
 
 from __future__ import annotations

@@ -1,13 +1,4 @@
-"""The result of a same-seed comparison, as data and in words.
-
-In such a comparison, each new sample of the student is checked against its reference, the base's sample from the same
-seed (check.py). SameSeedComparison collects the outcomes of all these pairs. `pdmd.compare` returns it to the user, and
-formats.py turns it into reports.
-
-A pair fails if it has `damage`, a list of the differences that exceed their limits. Each has a `cause`, such as "blur",
-and a `fault`, a finer kind that comes with advice. If the user has allowed a cause with --allow, its differences are
-listed in `allowed` instead, and do not fail the pair.
-"""
+"""The result of a same-seed comparison, as data and in words. `pdmd.compare` returns it to the user."""
 
 from __future__ import annotations
 
@@ -37,8 +28,7 @@ class SameSeedComparison(CheckedResult):
     """The outcomes of all pairs, the worst first. As a boolean, the comparison is true if it has passed.
 
     `base` and `student` are the names of the two sides, and `rule` has the settings by which the pairs were checked.
-    `of_files` is true if the sides are two single files. The `verdict`, the `caveats` and the `checks` are inherited
-    from CheckedResult. There is a check for each pair, which carries the CheckedPair as its evidence.
+    `of_files` is true if the sides are two single files. Each pair has a check, whose evidence is its CheckedPair.
     """
 
     base: str
@@ -106,8 +96,7 @@ class SameSeedComparison(CheckedResult):
     def next_step(self) -> str:
         """Return the advice for the worst failed pair; empty if the comparison has passed.
 
-        A pair is "redrawn" if its objects merely look different in an otherwise equal scene. Any other failed pair
-        takes precedence over such a pair.
+        A pair that was merely redrawn is only chosen if no other pair has failed.
         """
         if self.passed:
             return ""

@@ -1,7 +1,7 @@
 """Prepares `pdmd compare --downscale`, which measures the larger sample of each pair at the size of the smaller.
 
 Metrics such as optical flow depend on the size, so a base and a student of different sizes cannot be compared as they
-are. folders.py uses this module to choose the sizes. No file is changed.
+are. No file is changed.
 """
 
 from __future__ import annotations
@@ -21,9 +21,7 @@ from ...samples.sample_folder import SampleFolder
 def smaller_sizes(table: JointTable, side: int, formats: Sequence[Formats]) -> dict[str, Size]:
     """Return the size at which to measure each file of one side that is larger than its partner, by file name.
 
-    `table` pairs the base's samples with the student's, and a file's partner is the other model's sample for the same
-    prompt. `side` is 0 for the base and 1 for the student. For each side, `formats` has a function that returns a
-    file's size and frame rate, or None if the file cannot be read.
+    `side` is 0 for the base and 1 for the student.
 
     A file without a partner is downscaled like the other files of its size, so that all of them can be averaged.
     """

@@ -1,14 +1,9 @@
 """Pairs the files of a base and a student by their names, and checks the pairs before anything is measured.
 
 Measuring may take hours, so a comparison that cannot work is refused here, and the log says how the files were paired.
-sides.py calls `pair_and_check`.
 
-All functions take the two sides in the order base, student. Each of the two `paths` is a folder of media or a result,
-which is what an earlier benchmark has stored. `saved` has the results by their paths. `request` describes the benchmark
-that will measure the folders, including its suite, which brings its own prompts.
-
-The outcome of pairing is a JointTable. Its `pairs` are the prompts that both sides have, and `alone` has each side's
-other prompts. Its `readings` tell the user how the file names were understood, and its `doubts` question the pairs.
+Each of the two `paths`, the base's first, is a folder of media or a result. `saved` has the results by their paths.
+`request` describes the benchmark that will measure the folders.
 """
 
 from __future__ import annotations
@@ -63,7 +58,6 @@ def pair_and_check(
     table, folders = pair_folders(paths, saved, request)
     unmeasured_paths = dict.fromkeys(path.resolve() for path in paths if path not in saved)
     to_measure = dict(zip(unmeasured_paths, folders, strict=True))
-    # `formats` has a function for each side, which gives a file's size and frame rate.
     formats = _format_readers(paths, saved, to_measure, are_clips=request.suite.frames != 1)
     sample_folders = [saved[path].home if path in saved else path for path in paths]
     if most_must_pair:
@@ -91,7 +85,6 @@ def pair_and_check(
 
     pair_checks.check_pairs(table, paths, same_noise)
     # Reading a format means decoding the file, so all pairs are read only if a spot check finds a mismatch.
-    # `check_formats` returns a warning if some pairs differ in size or frame rate, and raises if all do.
     spot_check_passes = all(base.fits(student) for base, student in pair_checks.some_format_pairs(table, formats))
     if not spot_check_passes:
         warn(pair_checks.check_formats(pair_checks.format_pairs(table, formats), sample_folders))
@@ -197,5 +190,4 @@ def _without_partner(table: JointTable, names: Sequence[str]) -> list[str]:
 
 
 def _counted(count: int, noun: str) -> str:
-    """Return a phrase such as "1 file" or "3 files"."""
     return f"{count} {noun}" if count == 1 else f"{count} {noun}s"

@@ -1,18 +1,11 @@
 """Finds out what has to be measured before a base and a student can be compared. Nothing is measured here.
 
-The two paths of `pdmd compare` are called its sides: first the base, and then the student that is judged against it. A
-side is one of three things:
+Each of the two paths, or sides, is one of three things:
 
 - A folder of media, which has to be measured.
 - A saved result (a result.json with its CSV files), which is used as it is.
 - An outdated result, which was measured with other estimators than the base, such as another estimator of optical flow.
   Its values are not comparable, so its samples are measured again.
-
-A saved result's `path` is its result.json, and its `home` is the folder of its samples.
-
-`pair` sorts the paths into these kinds, pairs their files (folders.py), and returns the plan as `Sides`.
-compare/steps.py carries it out. The `gates` are the user's limits on how much worse each metric may get, or None for
-the defaults. A suite, such as "motion" or "diversity", says which metrics are measured.
 """
 
 from __future__ import annotations
@@ -85,7 +78,6 @@ class _Inputs:
 
     @property
     def replaced(self) -> dict[Path, SavedResult]:
-        """Return the outdated results, by the resolved path of their samples."""
         return {self.saved[path].home.resolve(): self.saved[path] for path in self.outdated}
 
 

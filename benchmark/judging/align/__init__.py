@@ -1,6 +1,5 @@
-"""Lines up two saved results, so that the gates can compare them prompt by prompt.
+"""Lines up two saved results, so that the gates can compare them prompt by prompt. Start with values.py.
 
-The student is the model that is being judged, and the base is the model that it is compared with. Start with values.py.
 
 values.py           `align`, the entry point, which collects everything that the gates will look at
 comparable.py       gives paired samples the same id, and checks that both results measured the same thing

@@ -1,13 +1,6 @@
-"""Two saved results whose samples have been paired, and the questions that the rules of a comparison ask about them.
+"""Two saved results with their samples paired. Says which samples can be compared, and which must be left out.
 
-comparable.py builds an `AlignedResults` from the student, which is the model being judged, and the base that it is
-compared with. The class says which samples can be compared, which must be left out, and whether both sides hold the
-same files. It works on the rows of items.csv, which has one row for each sample, and opens no sample.
-
-A sample's `Key` is the id of its prompt and its seed. Its partner is the other result's sample for the same prompt,
-with the same seed if there is one. Wherever a tuple has two sides, the base comes first. An unreadable sample has "0"
-in the column `frames`, and the column `look` holds a tiny thumbnail. Black images, such as a safety checker leaves, are
-usually skipped by the metrics; `SavedResult.black_images` lists those that are skipped.
+It works on the rows of items.csv, and opens no sample. An unreadable sample has "0" in the column `frames`.
 """
 
 from __future__ import annotations
@@ -40,8 +33,7 @@ OTHER_SCENE = 0.5
 
 @dataclass(frozen=True)
 class AlignedResults:
-    """A base and a student whose paired samples have the same id and comparable seeds. `pairs` records how the samples
-    were paired."""
+    """A base and a student whose paired samples have the same id and comparable seeds."""
 
     base: SavedResult
     student: SavedResult
@@ -57,7 +49,6 @@ class AlignedResults:
 
     @cached_property
     def rows(self) -> tuple[dict[Key, ItemRow], dict[Key, ItemRow]]:
-        """The rows of items.csv of the base and of the student, by the key of each sample."""
         return _by_sample(self.base), _by_sample(self.student)
 
     def in_both(self, base: Mapping[Key, T], student: Mapping[Key, T]) -> tuple[dict[Key, T], dict[Key, T]]:
@@ -278,9 +269,8 @@ class AlignedResults:
     def is_unchanged(self) -> bool:
         """Whether the base is an accepted baseline of this very model, and has the same files.
 
-        A baseline is a result that the user has accepted as the reference for later comparisons. Equal files can mean
-        two things. If the baseline's own model was measured again, nothing has changed, and the answer is True. If a
-        student has the files of another model, such as its teacher, that is a mistake, and the answer is False.
+        Equal files are expected if the baseline's own model was measured again. They are a mistake if a student has the
+        files of another model, such as its teacher.
         """
         return self.same_files and self.base.result.is_baseline and _is_same_model(self.base, self.student)
 
@@ -302,7 +292,6 @@ def _is_same_model(base: SavedResult, student: SavedResult) -> bool:
 
 
 def _model_record(saved: SavedResult) -> Any:
-    """Return the record of the model that made a result's samples."""
     model = saved.result.generation.get("model", {})
     return model.get("made_by", model)  # "made_by" is there if the samples were measured again
 

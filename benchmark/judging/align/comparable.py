@@ -1,16 +1,7 @@
 """Pairs the samples of two saved results, and refuses results that did not measure the same thing.
 
-The student is the model being judged, and the base is the model that it is compared with. A comparison only means
-something if both had the same prompts, seeds and sample format, and were measured by the same estimators.
-`check_comparable` checks this for two finished results, and `check_planned` checks the settings before a benchmark
-generates anything.
-
 Each group of properties has a function that yields `Agreement`s. The first agreement whose two values differ becomes an
 error, which names both values and says what to do.
-
-An estimator is the network or algorithm behind a metric, such as RAFT or OpenCV's DIS for optical flow. A result is a
-folder: generation.json says how its samples were made, and items.csv has a row for each sample. Its provenance is the
-record of the estimators that measured it.
 """
 
 from __future__ import annotations
@@ -66,8 +57,7 @@ INCIDENTAL = ("device", "weights", "trunk_weights", "earlier_sha256")
 
 
 class Agreement(NamedTuple):
-    """A property that must be equal in both results. `what` names it in the error, and `topic` chooses the advice that
-    the error gives."""
+    """A property that must be equal in both results. `topic` chooses the advice that the error gives."""
 
     what: str
     in_base: Any
@@ -155,8 +145,7 @@ def _require(agreements: Agreements, base: SavedResult, student: SavedResult) ->
 def _limit_to_student_prompts(results: AlignedResults) -> AlignedResults:
     """Return the results with the base limited to the student's prompts, if the student's benchmark stopped early.
 
-    With `--until-decided`, a benchmark adds prompts in rounds, and stops as soon as it has a verdict. Raises UserError
-    if the base stopped before the student did.
+    Raises UserError if the base stopped before the student did.
     """
     base, student = results.base, results.student
     if base.result.stopped_early and not student.by_prompt.keys() <= base.by_prompt.keys():
@@ -183,9 +172,6 @@ def _without_clashing_sharpness(saved: SavedResult, other: SavedResult) -> Saved
 
 def _with_shared_factors(saved: SavedResult, other: SavedResult) -> SavedResult:
     """Return `saved` with its `factor_diversity` computed from only the factors that the `other` result has.
-
-    In pdmd's toy worlds, a "reader" recognises the factors of each sample, such as its colour. `factor_diversity` is
-    the mean entropy of the factors that a prompt leaves open.
 
     An earlier version of the reader did not know direction and speed. If `other` was measured by that reader, the two
     values would be means over different factors. So each prompt's value in `saved` is computed again without the new
@@ -219,8 +205,6 @@ def _with_shared_factors(saved: SavedResult, other: SavedResult) -> SavedResult:
 
 
 def _error_message(agreement: Agreement, base: SavedResult, student: SavedResult) -> str:
-    """Return the error for an agreement whose values differ: both values, and then the advice for its topic."""
-
     def text(value: Any) -> str:
         return value if isinstance(value, str) else json.dumps(value, default=str)
 
@@ -262,10 +246,7 @@ def _advice_to_remeasure_flow(student: SavedResult, base: SavedResult, flow: str
 
 
 def _settings(base: SavedResult, student: SavedResult, same_noise: bool) -> Agreements:
-    """Yield the suite, and each of the SETTINGS that both results record.
-
-    The seeds are left out without `same_noise`, and the frame rate is left out for images.
-    """
+    """Yield the suite, and each of the SETTINGS that both results record."""
     yield Agreement("suite", base.result.suite, student.result.suite)
     has_images = _has_only_images(base) or _has_only_images(student)
     for what, (section, key) in SETTINGS.items():
@@ -303,7 +284,6 @@ def _has_only_images(saved: SavedResult) -> bool:
 
 
 def _metrics(base: SavedResult, student: SavedResult) -> Agreements:
-    """Yield the unit, the direction and the estimator of each metric that both results have."""
     for metric in base.result.metrics:
         other = student.result.metric(metric.name)
         if other is None:

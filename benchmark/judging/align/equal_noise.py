@@ -1,9 +1,7 @@
 """Compares the optical flow of two clips at equal noise levels, because estimators measure noise as motion too.
 
-Otherwise a grainy student would seem to move more than the base, the model that it is compared with. values.py calls
-`under_equal_noise` with each prompt's flow in both results. A clip's partner is the other model's clip for the same
-prompt. If a clip is noisier than its partner, noise is added to the partner, and the partner's flow is measured again
-with DIS, OpenCV's estimator.
+Otherwise a grainy student would seem to move more than its base. If a clip is noisier than its partner, noise is added
+to the partner, and the partner's flow is measured again with DIS.
 """
 
 from __future__ import annotations
@@ -161,7 +159,6 @@ def _equalised_flow(flow: float, partner_flow: float, partner_with_noise: float,
 
 
 def _note(noisier: list[PairedClip], left_out: set[str]) -> str:
-    """Return a note that counts the prompts that were measured again, and the prompts that were left out."""
     remeasured = {clip.row["id"] for clip in noisier} - left_out
     phrases = []
     if remeasured:
@@ -172,10 +169,7 @@ def _note(noisier: list[PairedClip], left_out: set[str]) -> str:
 
 
 def _paired_clips(paired: PairedValues, results: AlignedResults) -> Iterator[PairedClip]:
-    """Yield every clip whose flow is compared: first the student's clips, then the base's.
-
-    Pairs in which the base's clip is pure noise or blank (`ruined_in_base`) are skipped.
-    """
+    """Yield every clip whose flow is compared: first the student's clips, then the base's."""
     prompts, metric = set(paired.ids), paired.metric
     for side, partner_side in (STUDENT, BASE), (BASE, STUDENT):
         samples = results.samples[side]

@@ -1,9 +1,7 @@
 """Reads from a stored result which estimator of optical flow, and which networks' weights, have measured it.
 
-Values from different estimators or weights cannot be compared. So the commands use these functions to measure a new
-model, the student, in the same way as the stored base that it will be compared with. Optical flow comes either from the
-network RAFT or from a version of OpenCV's DIS. A result's provenance says what has measured it, and a `record` is one
-network's entry there.
+Values from different estimators or weights cannot be compared, so a student has to be measured like its stored base.
+A `record` is one network's entry in a result's provenance.
 """
 
 from __future__ import annotations
@@ -73,8 +71,8 @@ def networks_behind(saved: SavedResult) -> dict[str, Mapping[str, Any]]:
 def networks_to_match(base: SavedResult, gates: Gates | None) -> set[str]:
     """Return the names of the base's networks that must measure the student too.
 
-    These are RAFT, and the networks without which one of the `gates` (the limits on the loss in each metric) would
-    fail. None stands for the default gates, which judge the metrics of every network.
+    These are RAFT, and the networks without which one of the `gates` would fail. None stands for the default gates,
+    which judge the metrics of every network.
     """
     metrics = [gate.metric for gate in gates.gates] if gates and not gates.extends_default else METRICS
     gated = {spec(metric).network for metric in metrics if can_compare(base, metric)}

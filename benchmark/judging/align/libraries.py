@@ -1,8 +1,6 @@
 """Finds the libraries whose versions differ between two results, and which can change a metric's values.
 
-Such results can still be compared. values.py only adds a note to the comparison. The versions come from each result's
-provenance, which records the installed packages. It also has an entry for each estimator, which is a network or an
-algorithm that a metric is computed with.
+Such results can still be compared, and only get a note.
 """
 
 from __future__ import annotations
@@ -23,7 +21,6 @@ MEASURING = ("torch", "torchvision", "transformers")
 
 
 def estimator_versions(result: Result) -> dict[str, str]:
-    """Return the version of each library that a result's estimators record, by the library's name."""
     versions = {}
     for name, record in result.provenance.items():
         is_estimator = isinstance(record, Mapping) and "name" in record

@@ -1,12 +1,7 @@
 """Checks that two folders or results have samples that can be compared in pairs.
 
-compare/pair/folders.py runs these checks before it measures a folder, because measuring may take hours. comparable.py
-runs some of them on finished results. The errors have classes of their own, so that `pdmd compare` can tell when the
-two sides might still be compared as unpaired sets.
-
-The two sides are the base and the student, always in this order, also in `paths`, `folders` and `formats`. A
-`JointTable` says which of their samples belong together. Its `pairs` hold one `Unit` from each side, which is a prompt
-with its samples. A format is a sample's size and frame rate, and `FormatPairs` has the two formats of each pair.
+The errors have classes of their own, so that `pdmd compare` can tell when the two sides might still be compared as
+unpaired sets.
 """
 
 from __future__ import annotations

@@ -1,13 +1,5 @@
-"""The first step of a comparison: reads two results, and lines up the values of each metric prompt by prompt.
-
-The student is the model being judged, and the base is the model that it is compared with. `align` returns an `Aligned`,
-from which judge.py decides the verdict. The private functions write the notes that tell the user how the samples were
-paired, and which were left out.
-
-The base is often a baseline, which is a stored result that the user has accepted. Each accepted baseline may have lost
-a little, and these losses add up. So a student is also aligned with the first baseline that was ever accepted, which is
-kept in a subfolder of the current baseline.
-"""
+"""The first step of a comparison: reads two results, lines up each metric's values prompt by prompt, and writes the
+notes on how the samples were paired and which were left out."""
 
 from __future__ import annotations
 
@@ -110,7 +102,6 @@ def align_saved(base: SavedResult, student: SavedResult, same_noise: bool, by_pr
 
 
 def _notes_on_blank_frames(results: AlignedResults) -> Iterator[str]:
-    """Yield a line that counts the clips whose flow is compared without the flow of their blank frames."""
     base_clips = len(corrected_for_blank(results.base, FLOW))
     student_clips = len(corrected_for_blank(results.student, FLOW))
     if base_clips or student_clips:
@@ -121,7 +112,6 @@ def _notes_on_blank_frames(results: AlignedResults) -> Iterator[str]:
 
 
 def _notes_on_odd_files(results: AlignedResults) -> Iterator[str]:
-    """Yield lines that name each side's grids of samples, copies and black images."""
     for side, saved in ("base", results.base), ("student", results.student):
         left_out = list(saved.not_samples)
         if left_out:
@@ -144,7 +134,6 @@ def _has_no_prompts(results: AlignedResults) -> bool:
 
 
 def _notes_on_method(results: AlignedResults) -> Iterator[str]:
-    """Yield lines on pairing by file name, on downscaling, and on pairs that may have been mismatched."""
     if _has_no_prompts(results):
         how = "" if any(IN_ORDER in reading for reading in results.pairs.readings) else " with the same name"
         yield f"{results.pairs.paired_files} pairs of files{how} were compared, since no prompt is known"
@@ -156,7 +145,6 @@ def _notes_on_method(results: AlignedResults) -> Iterator[str]:
 
 
 def _notes_on_pairing(results: AlignedResults) -> Iterator[str]:
-    """Yield a line for each kind of imperfect pair: missing prompts, copies, and other seeds, lengths or formats."""
     base, student = results.base.by_prompt.keys(), results.student.by_prompt.keys()
     expected = results.base.result.generation.get("prompts", {}).get("n") or 0
     if results.student.result.stopped_early:
