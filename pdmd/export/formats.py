@@ -1,8 +1,6 @@
 """Exports a student as a diffusers pipeline, LoRA files or ONNX graphs. docs/export.md describes the formats.
 
-`pdmd export` calls `check` first, to refuse a bad request quickly, and then `export`. A pipeline or LoRA files are
-first prepared as an `Export`, which knows the memory and disk space that it needs, and are written only if the disk has
-room. The new folder appears whole or not at all.
+The new folder appears whole or not at all.
 """
 
 from __future__ import annotations

@@ -1,8 +1,6 @@
 """Exports a LoRA student as LoRA files for diffusers, PEFT, ComfyUI and other programs.
 
-A LoRA student has one file for each of its experts, the networks that take its sampling steps in turn. Each file
-changes one of the transformers of the base model. Besides low-rank factors, a file may hold dense differences of other
-parameters, and changes to a text encoder.
+Besides low-rank factors, a file may hold dense differences of other parameters, and changes to a text encoder.
 """
 
 from __future__ import annotations
@@ -28,7 +26,6 @@ def as_lora(source: ModelSource) -> Export:
     student = source.student
     assert student
     assert student.lora
-    # `teacher` is the base model, loaded without weights. Its `experts` are the base's transformers.
     teacher = base_of(source, download_weights=source.moved_teacher is not None)
     base_indices = student.lora.on  # for each file, the transformer of the base that it changes
     files = [source.folder / file for file in student.lora.files]

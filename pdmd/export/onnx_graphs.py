@@ -1,8 +1,8 @@
 """Writes a Wan model as ONNX graphs, for browsers and other runtimes. docs/export.md shows how to sample with them.
 
-The folder gets a graph for the text encoder (prompt.onnx), one for each of the model's denoisers, which are called
-experts (expert_1.onnx and so on), and one for the decoder (pixels.onnx). The sampling loop is left to the user's
-program, and model.json tells it which expert to call at which noise level.
+The folder gets a graph for the text encoder (prompt.onnx), one for each expert (expert_1.onnx and so on), and one for
+the decoder (pixels.onnx). The sampling loop is left to the user's program, and model.json tells it which expert to call
+at which noise level.
 """
 
 from __future__ import annotations

@@ -1,11 +1,7 @@
 """Exports a student as a diffusers pipeline, with any LoRA adapters merged into the weights of their base model.
 
-A student has one or more transformers, its experts, which take its sampling steps in turn. They are never loaded whole:
-each weight is read, merged and put into a shard of the new files. So even of a large model, only a few gigabytes are in
-memory at a time.
-
-formats.py calls `as_pipeline`, or `as_copy` for an unconditional U-Net. Neither writes anything yet. They return an
-`Export`: a function that writes the folder, and the bytes of memory and disk that it will need.
+The experts are never loaded whole: each weight is read, merged and put into a shard of the new files. So even of a
+large model, only a few gigabytes are in memory at a time.
 """
 
 from __future__ import annotations

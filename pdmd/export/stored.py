@@ -1,8 +1,7 @@
 """Reads a stored student without loading its weights, so that an export needs little memory.
 
-pdmd represents every pipeline as a `PipelineTeacher`, also a student's. Here its networks are empty: they give the
-names and shapes of the weights, which lora.py and pipeline.py need to write a student's files. The base of a LoRA
-student is the model that its adapters apply to.
+The networks are empty, and give only the names and shapes of the weights. The base of a LoRA student is the model that
+its adapters apply to.
 """
 
 from __future__ import annotations
@@ -99,8 +98,7 @@ def read_changes(source: ModelSource, base: PipelineTeacher) -> list[FineTune]:
 def read_change(file: Path, parameters: Mapping[str, Tensor]) -> FineTune:
     """Return what a student's LoRA file changes in a transformer that has these `parameters`.
 
-    The result has the low-rank `factors` (A, B) of layers, and in `others` the dense differences of parameters. Raises
-    UserError if the file cannot be read, or does not fit the transformer.
+    Raises UserError if the file cannot be read, or does not fit the transformer.
     """
     try:
         change = read_lora(file, parameters)

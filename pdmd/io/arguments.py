@@ -45,7 +45,6 @@ def as_dtype(name: str, value: object) -> str:
 
 
 def as_path(name: str, value: object) -> Path:
-    """Return a Path, given a string or any path-like object."""
     if isinstance(value, str | os.PathLike):
         return Path(os.fsdecode(value))
     raise refusal(name, value, "a path")
@@ -83,7 +82,6 @@ def as_int(name: str, value: object) -> int:
 
 
 def as_float(name: str, value: object) -> float:
-    """Return a float, given any real number of Python, numpy or torch."""
     number: Any = _scalar(value)
     if hasattr(number, "as_integer_ratio"):  # an int, a float, a Fraction or a Decimal
         return float(number)
@@ -138,7 +136,6 @@ def as_request(
 
 
 def optional(convert: Callable[[str, Any], T], name: str, value: object) -> T | None:
-    """Return the converted value, or None if the value is None."""
     return None if value is None else convert(name, value)
 
 
@@ -177,6 +174,5 @@ def _scalar(value: Any) -> object:
 
 
 def _is_torch(value: object, kind: str) -> bool:
-    """Return whether `value` is an instance of the class torch.KIND, without importing torch."""
     torch = sys.modules.get("torch")
     return torch is not None and isinstance(value, getattr(torch, kind))

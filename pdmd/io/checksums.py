@@ -5,9 +5,6 @@ Three functions return the same checksum of a file, and differ in how they avoid
     sha256         always reads the file
     digest         caches the checksum in this process; for files that are looked at many times, such as samples
     cached_sha256  caches the checksum on disk; for large files, since a model can have 126 GB of weights
-
-A folder that pdmd writes, such as a student's, can also list the checksums of its files in a file named SUMS.
-`write_sums` writes that listing, and `check_sums` checks the files against it.
 """
 
 from __future__ import annotations
@@ -75,7 +72,6 @@ def changed_file(listing: Path) -> Path | None:
 
 
 def listed_in(listing: Path) -> list[str]:
-    """Return the names of the files in a listing of checksums."""
     return [line.partition("  ")[2] for line in listing.read_text(encoding="utf-8", errors="replace").splitlines()]
 
 
@@ -130,7 +126,6 @@ def _cache_entry(path: Path) -> Path:
 
 
 def json_sha256(content: object, sort_keys: bool = False) -> str:
-    """Return the sha256 of a value's JSON text."""
     return hashlib.sha256(json.dumps(content, sort_keys=sort_keys).encode()).hexdigest()
 
 

@@ -1,7 +1,7 @@
 """Runs a command of the program `pdmd`, and turns its errors and signals into one line and an exit code.
 
-`__main__.py` calls `run_command` before torch is imported, so this is also where the process gets its environment
-variables and its output streams. A command that raises an error or is stopped exits with these codes:
+It runs before torch is imported, so this is also where the process gets its environment variables and its output
+streams. A command that raises an error or is stopped exits with these codes:
 
     2    the user can do something about the error: bad input, an error of the operating system, or too little memory
     3    a defect in pdmd, for which the traceback is printed too
@@ -62,7 +62,6 @@ def is_debugging() -> bool:
 
 
 def run_command(command: Callable[[], object]) -> None:
-    """Set up the process, and run a command. If the command fails or is stopped, print one line and exit."""
     _let_threads_sleep_if_busy()
     _prepare_standard_streams()
     _set_library_variables()
@@ -123,7 +122,6 @@ def _prepare_standard_streams() -> None:
 
 
 def _set_library_variables() -> None:
-    """Set the environment variables of torch and Hugging Face that the user has not set."""
     if sys.platform == "linux" and "PYTORCH_CUDA_ALLOC_CONF" not in os.environ:
         os.environ.setdefault("PYTORCH_ALLOC_CONF", "expandable_segments:True")  # offloading fragments the memory
     # From 5.25 on, transformers installs the package `kernels`, which runs code from the hub without asking.
@@ -155,7 +153,6 @@ class _Pipe(io.FileIO):
 
 
 def _tolerant_stream(stream: io.TextIOWrapper) -> io.TextIOWrapper:
-    """Return a stream to the same file that ignores a closed pipe or terminal."""
     stream.flush()
     pipe = _Pipe(stream.fileno())
     buffered = pipe if isinstance(stream.buffer, io.RawIOBase) else io.BufferedWriter(pipe)  # `python -u` has no buffer

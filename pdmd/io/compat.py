@@ -1,8 +1,6 @@
 """Recognises the reports that pdmd wrote up to version 0.8.0, by their wording.
 
-pdmd replaces only files that it has written itself. Later reports carry a marker that says so, and markers.py falls
-back to the regular expressions here for a file without a marker. The patterns describe what released versions wrote, so
-they must never change.
+The patterns describe what released versions wrote, so they must never change.
 
 A "page" is an HTML report, and a "comment" is the Markdown summary of a comparison, which a CI job can post.
 """

@@ -1,7 +1,4 @@
-"""Downloads one file from a URL, with a timeout, retries and a progress bar.
-
-The benchmark uses it for the weights of metrics that are not on the Hugging Face hub. hub.py downloads from the hub.
-"""
+"""Downloads one file from a URL, with a timeout, retries and a progress bar."""
 
 from __future__ import annotations
 

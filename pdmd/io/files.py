@@ -1,12 +1,7 @@
-"""Helpers for files that all of pdmd uses. They report a problem as a UserError of one line.
+"""Helpers for locking, caching, writing and reading files. They report a problem as a UserError of one line.
 
-Locking       `lock_folder` keeps two processes from writing into the same folder.
-The cache     `cache_folder`, `read_cached` and `write_cached` keep what pdmd can compute again.
-Checking      `check_new` and `check_place` refuse a bad place for the output before the work starts.
-Writing       `write_atomically` and `whole_folder` write under a temporary name and then rename, so a file is
-              either complete or absent, even if the process is killed.
-Paths         `with_home`, `typed_path` and others accept paths as people type them.
-Reading       `decode`, `parse_json` and `parse_toml` accept text as people save it.
+Files are written under a temporary name and then renamed, so a file is either complete or absent, even if the process
+is killed.
 """
 
 from __future__ import annotations
@@ -254,7 +249,6 @@ def write_text(path: Path, text: str) -> None:
 
 
 def as_json(content: object) -> str:
-    """Return a value as indented JSON with a final newline."""
     return json.dumps(content, indent=1, ensure_ascii=False, allow_nan=False) + "\n"
 
 
@@ -318,8 +312,7 @@ def refuse_pointers(paths: Iterable[Path]) -> None:
 
 
 def identity_without_path(identity: Mapping[str, Any]) -> dict[str, Any]:
-    """Return a model's identity, the record of what the model is, without its key "path". The rest stays the same when
-    the model moves to another folder."""
+    """Return a model's identity without its key "path", which changes when the model moves to another folder."""
     return {key: value for key, value in identity.items() if key != "path"}
 
 
@@ -391,7 +384,6 @@ def parse_json(text: str | bytes, allow_infinity: bool = False) -> Any:
 
 
 def parse_toml(text: str | bytes) -> dict[str, Any]:
-    """Parse TOML. Raises ValueError if it is not valid TOML."""
     try:
         return tomllib.loads(text if isinstance(text, str) else decode(text))
     except RecursionError:

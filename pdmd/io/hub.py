@@ -1,9 +1,6 @@
 """Talks to the Hugging Face hub, for teachers, students and the weights of metrics. No other module does.
 
-`look_up` turns a hub id, such as "owner/name" or "owner/name@branch", into a `Snapshot`: one commit and the list of its
-files. `Snapshot.download` then fetches the files that the caller needs. `in_cache` returns a snapshot without asking
-the hub. If the hub refuses or does not answer, that is a `HubError` with what the hub said. A failed download is never
-taken to mean that a file does not exist: only the list of files decides that.
+A failed download is never taken to mean that a file does not exist: only the list of files decides that.
 
 Some mirrors of the hub serve single files, but do not list them. For such a mirror, pdmd builds the list by asking for
 each file that models usually have.
@@ -151,7 +148,6 @@ def is_offline() -> bool:
 
 
 def cache_of(repository: str) -> Path:
-    """Return a repository's folder in the hub's cache."""
     from huggingface_hub import constants
 
     return Path(constants.HF_HUB_CACHE, f"models--{repository.replace('/', '--')}")
@@ -226,7 +222,6 @@ def look_up(name: str, cache_suffices: Callable[[], bool] = lambda: False) -> Sn
 
 
 def _from_listing(repository: str, revision: str) -> Snapshot:
-    """Ask the hub for a revision's commit and files."""
     from huggingface_hub import HfApi, constants
 
     about = HfApi().model_info(repository, revision=revision, timeout=constants.HF_HUB_ETAG_TIMEOUT)
@@ -236,8 +231,7 @@ def _from_listing(repository: str, revision: str) -> Snapshot:
 
 
 def in_cache(name: str, failure: str = "") -> Snapshot | None:
-    """Return a snapshot of the cached files of a hub id, without asking the hub. Returns None if nothing is cached.
-    `failure` is passed on into the snapshot."""
+    """Return a snapshot of the cached files of a hub id, without asking the hub. Returns None if nothing is cached."""
     repository, revision = split(name)
     commit = _cached_commit(repository, revision)
     folder = cache_of(repository) / "snapshots" / commit

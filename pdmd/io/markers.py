@@ -1,7 +1,6 @@
 """Tells the files that pdmd has written from the user's files, so that a command never overwrites the user's work.
 
-`ownership_of(path)` says what a file is, and outputs.py decides from that what may happen to the file. pdmd recognises
-its files in four ways:
+pdmd recognises its files in four ways:
 
 - Markdown, HTML, XML and LaTeX end in a marker: a comment with the file's kind, and with the length and the checksum
   of the text, which show whether somebody has edited it.

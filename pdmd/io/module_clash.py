@@ -3,9 +3,6 @@
 For example, a user compares two forks of one repository, a/model.py:make and b/model.py:make, and each file imports the
 package `net` that lies beside it. All files of a process share `sys.modules` and `sys.path`, so the second file would
 silently get a/net, and pdmd would measure the same code twice. That is a clash.
-
-python_file.py calls this module after it has run a file. `user_file` works out which modules the file would import in a
-process of its own, and `check_no_clash` compares them with the modules that it really gets.
 """
 
 from __future__ import annotations
@@ -45,7 +42,7 @@ class UserFile:
 def user_file(
     file: Path, folders: Sequence[Path], added: Sequence[Path], earlier: Sequence[UserFile], called: Sequence[str] = ()
 ) -> UserFile:
-    """Describe a file that has just run, after the `earlier` files. The other arguments become UserFile's fields."""
+    """Describe a file that has just run, after the `earlier` files."""
     # Collect the file's imports, and those of the user's modules that it imports.
     search_path = _search_path_if_alone(folders, earlier)
     statements = statements_that_run(file, called)

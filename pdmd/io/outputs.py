@@ -1,14 +1,10 @@
 """Writes reports and samples without destroying a file that is already at their path.
 
-pdmd puts a marker into the reports and samples that it writes. The marker states the file's `kind`, such as REPORT.
-`ownership_of` (markers.py) tells whether a file is pdmd's, and whether it was edited. That decides what happens to it:
+What happens to that file depends on its `ownership_of`:
 
     an unchanged report of pdmd's    It is "disposable", since pdmd can write it again cheaply, and is replaced.
     a sample, or an edited report    It moves to NAME.earlier, and replaces an older copy of the same kind there.
     any other file                   It moves to the first free name of NAME.earlier, NAME.earlier-2 and so on.
-
-Whole benchmark results move into a folder earlier/ instead (benchmark/generating/earlier.py). The benchmark's readers
-use `is_set_aside` to skip both, so that nothing which was moved aside is taken for a sample.
 """
 
 from __future__ import annotations

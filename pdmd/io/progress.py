@@ -4,8 +4,7 @@
         update = add_bar(bars, "sampling")
         update(3, 10)  # 3 of 10 items are done
 
-A terminal shows live bars, which rich draws. A log file gets a plain line now and then instead. Code that does the work
-does not need to know which: it gets an `Update` function, or a `Bars` function that makes such functions.
+A terminal shows live bars, which rich draws. A log file gets a plain line now and then instead.
 """
 
 from __future__ import annotations

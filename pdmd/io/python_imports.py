@@ -1,11 +1,6 @@
 """Finds the modules that a user's Python file imports, by reading its syntax tree. Nothing here runs the user's code.
 
-A user's model or metric is often spread over several files, and pdmd needs to know all of them for two reasons. Their
-checksum shows whether the code has changed since a result was stored (`sha256_with_imports`, and
-benchmark/running/metric_code.py). And two files must not need different modules of the same name (module_clash.py).
-
-`users_imports` follows the imports from file to file. A "user's module" is one that is not installed, so it belongs
-neither to the standard library nor to site-packages. The other functions are small tools for syntax trees.
+A "user's module" is one that is not installed, so it belongs neither to the standard library nor to site-packages.
 """
 
 from __future__ import annotations
@@ -282,5 +277,4 @@ def folders_among(folders: Sequence[Path], name: str) -> list[Path]:
 
 
 def _files_of(stem: str) -> list[Path]:
-    """Return those of the files STEM.py and STEM/__init__.py that exist."""
     return [Path(file) for file in (f"{stem}.py", os.path.join(stem, "__init__.py")) if os.path.isfile(file)]

@@ -1,7 +1,7 @@
 """Works out which imports of a user's Python file would really run, without running the file.
 
-module_clash.py refuses a file whose import would get the wrong one of two modules with the same name. But a repository
-often has such an import in a function that pdmd never calls, such as its training loop, and that must not stop the job.
+A repository often has a clashing import in a function that pdmd never calls, such as its training loop, and that must
+not stop the job.
 
 A statement is "reached" if code that runs mentions its name. The search begins with the file's top-level code and with
 the functions that pdmd calls, whose names are in `called`. It goes by words alone, so it is an estimate.

@@ -1,12 +1,11 @@
 """Turns the parsed content of a JSON or TOML file into a dataclass, or raises UserError with one line that says what is
-wrong. pdmd reads settings, stored results and other files in this way.
+wrong.
 
 The dataclass is the schema: its fields are the keys, and their types say what a value may be. A number's type can carry
 its range, as in `steps: Annotated[int, Range(1, 1000)]`. Lists, tuples, dicts, literals, unions and nested dataclasses
 are checked too.
 
-Throughout, `kind` is a type, and a "table" is a dict, as in TOML. `where` is the start of an error message, such as the
-file's name or "--set".
+`where` is the start of an error message, such as the file's name or "--set".
 """
 
 from __future__ import annotations
@@ -154,6 +153,5 @@ def _parsed_types(kind: Any) -> tuple[type, ...]:
 
 
 def _short(value: Any) -> str:
-    """Return a value's repr, cut to fit into a line."""
     text = repr(value)
     return text if len(text) <= 80 else f"{text[:77]}..."

@@ -33,8 +33,6 @@ def width_for_tables(console: Console) -> int:
 
 
 def print_for_people(content: RenderableType, console: Console | None = None) -> None:
-    """Print with rich. Long lines are wrapped only in a terminal, so that `grep` finds whole lines in a pipe or a
-    file."""
     console = console or Console()
     if console.is_terminal:
         console.print(content, crop=False)

@@ -1,23 +1,4 @@
-"""Advises the user before a run starts: whether it fits, how long it takes, and what would fit or be cheaper.
-
-The numbers come from estimate.py, and this module turns them into messages. It serves `pdmd train` in two ways:
-
-- Before a real run, the `check` functions and `outlook` compare the run's needs with this machine.
-- With `--dry-run`, `requirements` and `dry_run` compare them with each kind of GPU in gpus.toml.
-
-Throughout, `size` holds the teacher's parameter counts, activations and FLOPs, and `processes` is the number of
-processes that train together, one for each GPU. "Room" is the memory or disk space that a run can use, in bytes.
-
-A teacher's "experts" are its denoisers, each for a range of noise levels. These settings of `config` appear below:
-
-    student, fake    whether the student and the critic (the fake score network) are trained in full, or as a "lora"
-    generator_steps  the number of training steps; each has one update of the student
-    fits             the number of critic updates in a step; it has nothing to do with fitting into memory
-    probe_every      the interval of validation; 0 turns validation off
-    context          the number of processes that share one sample
-    accumulate       the number of micro-batches in a batch; `rows_at_once` gives the samples in one micro-batch
-    keep             the number of regular checkpoints that stay on disk
-"""
+"""Advises the user before a run starts: whether it fits this machine, how long it takes, and what would fit."""
 
 from __future__ import annotations
 
@@ -90,9 +71,9 @@ DISK_LABELS = {
     "embedding_bytes": "the cache of encoded prompts",
 }
 
-#: A function that describes a machine's memory: (device, number of processes) -> the bytes that each process can use.
-#: The imported `room` describes this machine. The functions that search for a run that fits take a parameter `room`
-#: instead, so that a dry run can pass them an imagined machine, such as one with H100s.
+#  A function that describes a machine's memory: (device, number of processes) -> the bytes that each process can use.
+#  The imported `room` describes this machine. The functions that search for a run that fits take a parameter `room`
+#  instead, so that a dry run can pass them an imagined machine, such as one with H100s.
 Room = Callable[[str, int], float]
 
 
@@ -184,7 +165,6 @@ def fits_all_experts(size: Size, config: Config) -> bool:
 
 
 def _expert_count(size: Size) -> int:
-    """Return the number of the teacher's experts. `size.bounds` has the noise levels between them."""
     return len(size.bounds) + 1
 
 
@@ -452,7 +432,7 @@ def dry_run(size: Size, config: Config, processes: int, resumed: bool = False) -
 
 
 def _memory_and_disk_table(size: Size, config: Config, processes: int, needed: Mapping[str, Any]) -> list[str]:
-    """Return the lines on GPU memory, host memory and disk space. `needed` is the result of `requirements`."""
+    """Return the lines on GPU memory, host memory and disk space."""
     where = "the GPU" if processes == 1 else f"each of {processes} GPUs"
     lines = [f"{f'GB of memory on {where}, at most':56}{needed['memory_bytes'] / GB:7.1f}"]
     for activity, bytes_ in _largest_first(needed["moments"]):
@@ -470,7 +450,6 @@ def _memory_and_disk_table(size: Size, config: Config, processes: int, needed: M
 
 
 def _describe_step(config: Config, flops: float) -> list[str]:
-    """Return the lines that say which updates a training step has, and how much work they are."""
     plan = config.plan()
     if plan.has_fake:
         updates = f"{plan.fits} critic updates (fits={plan.fits}) and one student update, each"
@@ -485,7 +464,6 @@ def _describe_step(config: Config, flops: float) -> list[str]:
 
 
 def _gpu_table(config: Config, gpus: list[GPU], utilisation: float, needed: Mapping[str, Any]) -> list[str]:
-    """Return the lines on the run's time and cost on each kind of GPU. `needed` is the result of `requirements`."""
     all_steps = f"{config.generator_steps:,} steps"
     lines = [f"{'':9}{'enough memory':>15}{'a step':>10}{all_steps:>14}{'GPU hours':>12}{'dollars':>10}"]
     for gpu in gpus:
@@ -505,7 +483,7 @@ def _suggestions(
 ) -> list[str]:
     """Return up to three sections of options: to fit the `typical` GPU, to keep a GPU busier, and to save money.
 
-    `typical` is the GPU of median memory in gpus.toml. `needed` is the result of `requirements`.
+    `typical` is the GPU of median memory in gpus.toml.
     """
     lines = []
     if needed["memory_bytes"] > typical.room:

@@ -1,12 +1,8 @@
 """Counts a teacher's FLOPs and activation memory by running it without weights.
 
-sizes.py calls `count` for a teacher whose sizes it has no formulas for. The teacher's networks are on torch's meta
-device, where a tensor has a shape but no values, so even a huge model runs in little memory. `count` encodes one
-prompt, decodes one sample and runs the denoiser once. Meanwhile `Weightless` intercepts every operation of torch, and
-adds up its FLOPs and the bytes of the tensors that it creates.
-
-There are two kinds of teacher. A "stock" teacher runs the sampling loop of an unmodified diffusers pipeline. Any other
-belongs to a "family", a class that encodes, denoises and decodes with methods of its own.
+The teacher's networks are on torch's meta device, where a tensor has a shape but no values, so even a huge model runs
+in little memory. `Weightless` intercepts every operation of torch, and adds up its FLOPs and the bytes of the tensors
+that it creates.
 """
 
 from __future__ import annotations
@@ -96,7 +92,6 @@ class Weightless(TorchDispatchMode):
         self._layout_by_call: dict[str, Layout] = {}
 
     def __torch_dispatch__(self, func: Any, types: Any, args: Any = (), kwargs: Any = None) -> Any:
-        """Run and count one operation of torch."""
         kwargs = dict(kwargs or {})
         inputs = [x for x in tree_leaves((args, kwargs)) if isinstance(x, Tensor)]
         if not any(x.is_meta for x in inputs):
@@ -311,8 +306,7 @@ def count(teacher: PipelineTeacher) -> Counts:
 def _count_stock(teacher: StockTeacher, counter: Weightless) -> Counts:
     """Count a stock teacher, by running its pipeline's own loop without guidance."""
     net: Any = teacher.experts[0]
-    surveyed = survey(teacher.loop(), teacher.settings, net)  # trial runs that find out what the pipeline does
-    # `loop` runs single parts of the pipeline's sampling loop, and `example` is an example prompt with its encoding.
+    surveyed = survey(teacher.loop(), teacher.settings, net)
     loop, example = surveyed.unguided, surveyed.example
     latent = torch.zeros(1, *loop.latent)
     encoding = counter.peak_of(lambda: loop.record(example.prompt, example.image))  # `record` runs the encoders
@@ -320,7 +314,7 @@ def _count_stock(teacher: StockTeacher, counter: Weightless) -> Counts:
     if decoding > MOST_UNTILED_BYTES and enable_tiles(teacher.pipeline.vae):
         decoding = counter.peak_of(lambda: loop.decode(latent, example))
     pass_counts = _count_forward(counter, net, lambda: loop.model_output(net, latent, torch.tensor([0.5]), example))
-    prompt_elements = _elements(example.recordings[loop.name])  # what the encoders returned for the example prompt
+    prompt_elements = _elements(example.recordings[loop.name])
     is_guided = surveyed.guided.passes > 1
     latent_elements = math.prod(surveyed.guided.latent)
     return Counts(surveyed.settings, latent_elements, is_guided, *pass_counts, encoding, decoding, prompt_elements)
@@ -343,7 +337,6 @@ def _count_family(teacher: PipelineTeacher, counter: Weightless) -> Counts:
 
 
 def _elements(tree: Any) -> int:
-    """Return the total number of elements of the tensors in nested lists and dicts."""
     return sum(x.numel() for x in tree_leaves(tree) if isinstance(x, Tensor))
 
 

@@ -1,25 +1,6 @@
 """Estimates the memory, disk space and FLOPs of a training run, before anything is loaded. See docs/teachers.md.
 
-advice.py turns these numbers into warnings and into the dry run. Most functions take the teacher's `size` (its
-parameter counts, activations and FLOPs), the run's `config`, and the number of `processes`, one for each GPU. Start
-with `step_memory`; `needs` puts all memory together. A bare factor of 4 is usually the bytes of a float32.
-
-The fields of `size` (sizes.py) come in three units:
-
-parameters  `parameters` of one expert, `block` of its largest block, `per_rank` of a LoRA adapter of rank 1, `encoder`
-            of the text encoder, and `autoencoder`
-elements    `latent` of one sample, `prompt` of one prompt's embedding, and `block_inputs` of the inputs of all blocks
-bytes       `activations` of one sample, `decoding` a sample, encoding a `first_frame`, and `level_bytes`, which a
-            sample takes in addition if each token has its own noise level
-
-These terms are used throughout:
-
-- An expert is one of a model's networks, each of which serves a range of noise levels. `size.bounds` are the noise
-  levels between the teacher's experts, so the teacher has `len(size.bounds) + 1` of them.
-- A phase is a stretch of the student's sampling steps. `config.plan()` lists the phases and the expert of each step.
-- A stage is a part of the run in which the same experts of the student are trained, while the others are frozen.
-- The critic is the fake score network, which settings call `fake`.
-- The pool caches samples of the student's frozen experts, from which a later phase starts.
+Start with `step_memory`; `needs` puts all memory together. A bare factor of 4 is usually the bytes of a float32.
 """
 
 from __future__ import annotations
@@ -51,7 +32,6 @@ TRAINED_BYTES = 16
 ADAMW_TEMPORARIES, SHARDED_ADAMW_TEMPORARIES = 4, 10
 #: The float32 latents for each sample of a micro-batch: x_s, x0, x_t, the teacher's and the critic's output, and so on.
 LATENTS_PER_SAMPLE = 4
-#: The labels of the parts of a step's memory.
 FROZEN, POOL, ACTIVATIONS = "teacher: weights", "samples that later phases start from", "activations"
 STUDENT, CRITIC = "student: weights, gradient, optimiser", "critic: weights, gradient, optimiser"
 EMA, GATHERED = "student: EMA weights", "weights gathered from the shards"
@@ -74,7 +54,6 @@ def experts_on_device(size: Size, config: Config) -> int:
     plan = config.plan()
     counts = []
     for stage in range(len(plan.stages)):
-        # Each network has one noise level that stands for it, and `expert_at` gives the teacher's expert for a level.
         noise_levels = [plan.fake_level(stage)]
         if config.student == "lora":
             noise_levels += map(plan.level, plan.trained_experts(stage))
@@ -215,7 +194,7 @@ def _cast_bytes(size: Size, config: Config) -> int:
 def pool_bytes(size: Size, config: Config) -> int:
     """Return the bytes of the pool. A run that trains at several resolutions has a pool for each."""
     _, frozen_experts = student_expert_counts(config)
-    latents = size.latent + sum(other.latent for other in size.smaller)  # `smaller` has the lower resolutions
+    latents = size.latent + sum(other.latent for other in size.smaller)
     return 4 * latents * config.pool if frozen_experts else 0
 
 
@@ -249,7 +228,7 @@ def memory_by_activity(size: Size, config: Config, processes: int = 1) -> dict[s
         SAVING: weights - step[GATHERED],
         ENCODING: text_encoder + autoencoder,
     }
-    if config.probe_every:  # the run has validation
+    if config.probe_every:
         memory[DECODING] = size.decoding + autoencoder + step[STUDENT] + step[EMA] + step[CRITIC] + step[POOL]
     if size.first_frame:
         memory[FIRST_FRAMES] = size.first_frame + autoencoder
@@ -301,7 +280,6 @@ def bytes_per_weight(config: Config) -> int:
 
 
 def expert_bytes(size: Size, config: Config) -> int:
-    """Return the bytes of one of the teacher's experts."""
     return bytes_per_weight(config) * size.parameters
 
 
@@ -377,8 +355,7 @@ def on_disk(size: Size, config: Config) -> tuple[float, float]:
 def teacher_lora_parameters(size: Size, config: Config) -> float:
     """Return the parameters that the teacher's own LoRAs add to the LoRA file of each of a student's experts.
 
-    The user may merge LoRAs into the teacher, with the setting `teacher_lora`. A LoRA student's files then include
-    these LoRAs too, which makes them larger. Only LoRAs that are on the disk already are counted.
+    A LoRA student's files include the LoRAs of `teacher_lora` too. Only LoRAs that are on the disk already are counted.
     """
     count = 0
     for name in config.lora_files:
@@ -418,7 +395,7 @@ def step_flops(size: Size, config: Config) -> float:
     The gradient of a linear layer's input takes as many operations as its forward pass, and so does the gradient of its
     weights. The gradient of attention takes twice as many as its forward pass.
     """
-    per_sample = passes(config, size.guided)  # how many forward and backward passes a step makes for each sample
+    per_sample = passes(config, size.guided)
     linear, attention = size.linear_flops, size.attention_flops
     forward = linear + attention
     if keeps_attention(config):

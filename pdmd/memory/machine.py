@@ -1,8 +1,4 @@
-"""Finds out which resources a run has: this machine's free memory, disk space and speed.
-
-It also reads gpus.toml, a table of common GPUs and their prices that the user may edit. The dry runs of training and of
-the benchmark use that table to estimate time and cost on GPUs that this machine does not have.
-"""
+"""Finds out which resources a run has: this machine's free memory, disk space and speed."""
 
 from __future__ import annotations
 

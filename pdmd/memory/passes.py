@@ -1,10 +1,4 @@
-"""Counts the forward and backward passes of a run. They are a method's cost, whatever the model and the machine.
-
-estimate.py multiplies these counts by a teacher's FLOPs, and unet.py by measured times. The terms are those of plan.py.
-A phase is a run of consecutive sampling steps of the student, and a stage is the phases that are trained together. A
-later phase starts from the samples of the earlier phases, which a pool may cache. A warm start trains the student by
-regression before the first stage.
-"""
+"""Counts the forward and backward passes of a run. They are a method's cost, whatever the model and the machine."""
 
 from __future__ import annotations
 
@@ -67,7 +61,7 @@ def _passes_of(config: Config, plan: Plan, phase: Phase, teacher_passes: int) ->
             forward += earlier_steps
         earlier_steps = 0
 
-    if plan.has_fake:  # the method has a critic
+    if plan.has_fake:
         # The critic is updated `fits` times. Each time takes one pass of the critic and a new rollout, except that the
         # last may reuse the rollout of the student's update.
         new_rollouts = plan.fits - 1 if plan.reuses_sample(phase) else plan.fits

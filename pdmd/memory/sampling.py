@@ -1,8 +1,4 @@
-"""Estimates how long sampling takes, before it starts.
-
-The benchmark prints `outlook` before it generates samples, and its dry run uses `network_calls` and `sample_flops`. A
-`Size` describes a model's networks and its default samples, and gives the cost of one network call.
-"""
+"""Estimates how long sampling takes, before it starts."""
 
 from __future__ import annotations
 
@@ -47,7 +43,7 @@ def outlook(model: Any, samples: int, frames: int | None) -> str:
     size = _size_of(model)
     if size is None:
         return ""
-    identity = model.identity  # the record of the model and of how it is sampled
+    identity = model.identity
     calls = network_calls(identity["steps"], identity["guidance"], size.guided)
     flops = samples * sample_flops(size, calls, frames)
     device = identity.get("device", "cpu")

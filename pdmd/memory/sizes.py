@@ -1,13 +1,6 @@
 """Finds a teacher's `Size`: its parameter counts, activations and FLOPs. Only its configuration files are read.
 
-estimate.py computes a run's needs from these numbers. `size_of` finds them in one of two ways:
-
-- Some families have tested formulas (`size_by_formulas`). A family is pdmd's class for one kind of pipeline, such as
-  Wan. The formulas read a blueprint, which holds the configurations of the pipeline's parts.
-- Any other teacher is run without weights by counting.py, and `counted_size` converts the counts. That includes
-  every "stock" teacher, which has no family and runs the sampling loop of its diffusers pipeline.
-
-A `Size` is about memory and compute. A run's setting `sizes` is something else: the resolutions that it trains on.
+Some families have tested formulas. Any other teacher is run without weights, and its operations are counted.
 """
 
 from __future__ import annotations
@@ -74,8 +67,8 @@ class Activations:
 class Size:
     """The numbers that decide a teacher's memory and time, whether they were computed, counted or measured.
 
-    A teacher may have several denoisers, its experts, each for a range of noise levels. Counts of parameters are those
-    of one expert, unless a comment names another network. A number that is not known is 0.
+    Counts of parameters are those of one expert, unless a comment names another network. A number that is not known is
+    0.
     """
 
     parameters: int
@@ -223,7 +216,6 @@ def build_encoder(blueprint: Blueprint) -> nn.Module:
 
 
 def count_parameters(net: nn.Module) -> int:
-    """Return the number of scalar parameters in a network."""
     return sum(p.numel() for p in net.parameters())
 
 
@@ -254,7 +246,6 @@ def size_of(source: ModelSource, overrides: Mapping[str, Any] | None = None) -> 
     overrides = overrides or {}
     family = family_of(model, overrides)
     with explained(f"cannot read the size of {source.name}"):
-        # FAMILIES has all families, by the name of the pipeline's class. A stock teacher's class is not among them.
         has_tested_formulas = family in FAMILIES.values() and model.files.class_name in WITH_FORMULAS
         if has_tested_formulas:
             size = size_by_formulas(model.blueprint, {**model.settings, **overrides})
@@ -313,7 +304,7 @@ def counted_size(teacher: PipelineTeacher, counts: Counts) -> Size:
     from pdmd.teachers.families.stock.teacher import StockTeacher
 
     net, settings, latent = teacher.experts[0], counts.settings, counts.latent
-    is_stock = isinstance(teacher, StockTeacher)  # it runs its pipeline's own loop
+    is_stock = isinstance(teacher, StockTeacher)
     takes_image = settings.image if is_stock else teacher.first_frames
 
     # Solve `block_activations` for `hidden` and `blocks`. A usual feed-forward size is four times the hidden size.

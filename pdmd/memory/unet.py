@@ -1,7 +1,6 @@
 """The dry run of `pdmd train` for an unconditional U-Net, such as a DDPM of CIFAR-10.
 
-Such a network is small, so pdmd builds it without its trained weights and times a few passes on this machine. passes.py
-says how many passes the run takes. The dry run of a larger teacher is computed instead, in advice.py.
+Such a network is small, so pdmd builds it without its trained weights and times a few passes on this machine.
 """
 
 from __future__ import annotations
@@ -62,7 +61,6 @@ def requirements(source: ModelSource, config: Config) -> dict[str, Any]:
     backward_seconds = _seconds(forward_and_backward) / rows - forward_seconds
     backward_passes = per_sample.student_backward + per_sample.critic_backward
     step_seconds = config.batch * (per_sample.forward * forward_seconds + backward_passes * backward_seconds)
-    # Outside its steps, a run validates, and fills the pools: the cached samples that its later phases start from.
     passes_outside_steps = _validation_passes(config, teacher.steps) + first_pools(config)
 
     # Measure the activations of one image. The whole network counts as a single block.

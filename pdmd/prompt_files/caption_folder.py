@@ -1,4 +1,4 @@
-"""Reads the prompts in a folder, for prompt_file.py.
+"""Reads the prompts in a folder.
 
 Usually the folder is a data set with a caption beside each clip or image, such as cat.txt beside cat.mp4. It may also
 hold text files alone: each is then one caption, or a list with one prompt per line.
@@ -22,9 +22,8 @@ LIST_LINES = 3
 def folder_rows(folder: Path, recursive: bool = True, lists: bool = True) -> list[Row]:
     """Return the prompts in a folder and, if `recursive`, in its subfolders.
 
-    Each row is a pair (where the prompt stands, its values). The prompt is the value "text", and "file_name" is the
-    path of its clip or image. If any text file has a clip or an image beside it, the text files without one are
-    ignored. With `lists` turned off, no file is read as a list.
+    The prompt is the value "text", and "file_name" is the path of its clip or image. If any text file has a clip or an
+    image beside it, the text files without one are ignored. With `lists` turned off, no file is read as a list.
 
     Raises UserError if there is no prompt, or if a file cannot be read.
     """

@@ -1,9 +1,7 @@
 """Reads a file of prompts in the ways that earlier versions of pdmd did.
 
 Over time pdmd has learnt to leave out more of what is not a prompt, so the same file can give other prompts today. A
-resumed run must continue with the prompts that it began with. train/training_prompts.py therefore tries each of the
-READINGS, until one gives those prompts. Each reader returns rows, which are pairs (where the prompt stands, its
-values).
+resumed run must continue with the prompts that it began with.
 """
 
 from __future__ import annotations

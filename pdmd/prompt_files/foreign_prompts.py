@@ -1,8 +1,7 @@
 """Separates a prompt from what other programs write around it.
 
-People bring prompts from Midjourney, Stable Diffusion web UI and other trainers. Their lines may have options (`a cat
---ar 16:9`), notes (`Negative prompt: ...`), LoRA tags (`<lora:ink:0.8>`), or a file's name before the caption. A
-teacher would read all of that as words, so prompt_file.py removes it with these patterns and functions.
+People bring prompts from Midjourney, Stable Diffusion web UI and other trainers. Their lines may have options
+(`a cat --ar 16:9`), notes (`Negative prompt: ...`), LoRA tags (`<lora:ink:0.8>`), or a file's name before the caption.
 """
 
 from __future__ import annotations

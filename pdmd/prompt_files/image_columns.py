@@ -6,8 +6,6 @@ SOURCES, such as `edit_image`, names an image that is to be edited.
 
 Data sets for editing have both kinds, and their `image` is the result of the edit. A student learns from its teacher
 and not from that result, so it needs only the source.
-
-A `Row` is a pair: a place in the file, for error messages, and a dict of the values there by column.
 """
 
 from __future__ import annotations

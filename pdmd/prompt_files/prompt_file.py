@@ -1,13 +1,7 @@
 """Reads prompts from a text file with one per line, from JSON, JSON Lines or a table, or from a folder of captions.
 
-Training and the benchmark call `read_rows` with a path, or `parse_rows` with a file's bytes. Both return rows. A row is
-a pair of the prompt's place, for messages, and its values, among which "text" is the prompt:
-
-    ("prompts.csv, line 3", {"text": "a cat", "image": "cat.png"})
-
 Reading has two steps. `raw_rows` recognises the format and parses it. `clean_prompts` then removes what other programs
-write around a prompt, such as `--ar 16:9`. The steps are public because compat.py combines them as earlier versions
-did. Throughout, `name` is the file's name, and `log` gets a message about anything that is left out.
+write around a prompt, such as `--ar 16:9`.
 """
 
 from __future__ import annotations
@@ -39,12 +33,7 @@ RICH_TEXT = b"{\\rtf"
 ODD_SPACES = str.maketrans({"\u00a0": " ", "\u202f": " ", "\u2007": " ", "\u200b": None})
 
 Log = Callable[[str], object]
-#: A line filter turns the lines of a plain text file into prompts: (a row for each line, the file's name, log) -> rows.
-#: This file has three, and each does the work of the one before it first:
-#: 1. `without_comments` drops comments.
-#: 2. `without_notes` also drops notes such as "Negative prompt: ...", and splits lines such as `clip.mp4|a cat`.
-#: 3. `with_file_names` also splits lines such as `clip.mp4, a cat`.
-#: pdmd now uses the third. compat.py needs the first two, to read a file as earlier versions did.
+# Turns the lines of a plain text file into prompts: (a row for each line, the file's name, log) -> rows.
 LineFilter = Callable[[list[Row], str, Log | None], list[Row]]
 
 
@@ -82,7 +71,7 @@ def parse_rows(content: bytes, name: str, log: Log | None = None) -> list[Row]:
     with a message to `log`. Raises UserError, naming the file and the line, if there is no prompt or a prompt cannot be
     read.
     """
-    return clean_prompts(raw_rows(content, name, with_file_names, log), name, log)  # see LineFilter for the filter
+    return clean_prompts(raw_rows(content, name, with_file_names, log), name, log)
 
 
 def clean_prompts(rows: Iterable[Row], name: str, log: Log | None) -> list[Row]:
@@ -198,13 +187,12 @@ def _is_json(text: str, ending: str, name: str, log: Log | None) -> bool:
 
 
 def without_comments(rows: list[Row], name: str, log: Log | None) -> list[Row]:
-    """The first LineFilter: drop the lines that begin with #."""
+    """Drop the lines that begin with #."""
     return _without_matching(rows, COMMENT, "comment", name, log)
 
 
 def without_notes(rows: list[Row], name: str, log: Log | None) -> list[Row]:
-    """The second LineFilter: drop comments and notes such as "Negative prompt: ...", and split off file names at a
-    bar (|)."""
+    """Drop comments and notes such as "Negative prompt: ...", and split off file names at a bar (|)."""
     rows = without_comments(rows, name, log)
     rows = _without_matching(rows, NOTE, "line", name, log)
     return _split_names_at_bars(rows)
@@ -223,7 +211,7 @@ def _split_names_at_bars(rows: list[Row]) -> list[Row]:
 
 
 def with_file_names(rows: list[Row], name: str, log: Log | None) -> list[Row]:
-    """The third LineFilter: drop comments and notes, and split off file names at any separator."""
+    """Drop comments and notes, and split off file names at any separator."""
     rows = without_notes(rows, name, log)
     return _split_names_at_other_separators(rows)
 

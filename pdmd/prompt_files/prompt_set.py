@@ -79,7 +79,7 @@ def parse_prompts(content: bytes, name: str, domain: str, version: int) -> Promp
 
     Raises UserError for a bad row, naming the file and the line.
     """
-    rows = parse_rows(content, name)  # each row comes with its place in the file, for messages
+    rows = parse_rows(content, name)
     ids = _ids([row for _, row in rows])
     prompts: list[Prompt] = []
     line_of_id: dict[str, str] = {}

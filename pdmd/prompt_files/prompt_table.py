@@ -1,8 +1,7 @@
-"""Reads prompts from a table, for prompt_file.py: CSV or TSV as spreadsheets write them, or Parquet.
+"""Reads prompts from a table: CSV or TSV as spreadsheets write them, or Parquet.
 
 A table needs a header with exactly one column for the prompt, under one of the names in TEXT. The readers return rows
-whose keys are the column names in lower case, with the prompt under "text". Throughout, `name` is the file's name, for
-messages.
+whose keys are the column names in lower case, with the prompt under "text".
 """
 
 from __future__ import annotations

@@ -1,9 +1,7 @@
 """Finds a run's recipe: its default settings, as TOML.
 
 The .toml files in this folder are the built-in recipes, and each kind of teacher has one. A user may name another
-built-in recipe with `--recipe`, or a file whose settings override the built-in ones. config.py calls `find_recipe`,
-which is the place to start reading, and then applies the command's options on top. A teacher's `module` is set if the
-teacher is a plain torch module, such as a user's own network, instead of a diffusers pipeline.
+built-in recipe with `--recipe`, or a file whose settings override the built-in ones. Start reading at `find_recipe`.
 
 micro_batch.py  how many images of a teacher like Stable Diffusion fit a GPU at once
 module.py       the settings that suit a user's own torch module
@@ -126,8 +124,6 @@ def find_recipe(
 
     Raises UserError if the file or the teacher cannot be read.
     """
-    # Read what the user has asked for: `stated` has the settings in the user's file, and `chosen_name` is the built-in
-    # recipe that the user has named, if any. Either may name the teacher.
     stated, chosen_name = _read_recipe_option(recipe)
     chosen_settings = _built_in_settings(chosen_name) if chosen_name else {}
     model = find(str(teacher or (chosen_settings | stated).get("teacher") or "sprites"))

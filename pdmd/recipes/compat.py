@@ -1,9 +1,7 @@
 """Keeps the defaults of earlier versions of pdmd for the recipes and runs that were written with them.
 
-A recipe is a file of training settings. Each teacher has a built-in recipe, and a user's recipe overrides some of its
-settings. When a default changes, a user's recipe must still train the same student, and an unfinished run must resume
-as it began. Each function here recognises one such case. `find_recipe` calls the first three, and the last two serve
-code that reads a stored run.
+When a default changes, a user's recipe must still train the same student, and an unfinished run must resume as it
+began.
 """
 
 from __future__ import annotations
@@ -21,11 +19,10 @@ from pdmd.teachers.sources.sampling import Origin
 COMPLETE_RECIPE_KEYS = ("student", "fake", "steps", "shift", "weight", "fits", "generator_steps", "batch", "lr", "pool")
 #: In earlier versions the critic was one network, also for a teacher with several experts.
 SINGLE_CRITIC = {"fake_experts": False}
-#: In earlier versions the pool, which caches the samples that a later phase starts from, was never refilled.
+# In earlier versions the pool was never refilled.
 FIXED_POOL = {"pool_refresh": 0}
-#: A "stock" teacher runs the sampling loop of its diffusers pipeline. In version 0.4.0 it also took its default
-#: settings from the pipeline's `__call__`. Today the pipelines below get pdmd's own defaults instead.
-#: OTHER_STOCK_DEFAULTS lists, for each pipeline, the settings whose defaults have changed in this way.
+# In version 0.4.0 a stock teacher took its default settings from its pipeline's `__call__`. These are the settings for
+# which pdmd now has defaults of its own, by pipeline.
 WAN_KEYS = ("guidance", "negative_prompt", "steps", "shift", "height", "width", "frames", "fps")
 OTHER_STOCK_DEFAULTS = {
     "WanPipeline": WAN_KEYS,
