@@ -25,6 +25,7 @@ missing_samples.py  counts the samples that the student lacks
 artefact_counts.py  counts the samples with each visible artefact
 damaged_pairs.py    counts the samples that are damaged versions of the base's sample or of their input image
 sound_changes.py    undoes harmless changes for damaged_pairs.py
+framing.py          undoes another framing of the same scene for damaged_pairs.py
 decaying_clips.py   counts the clips that lose colour or detail as they go on
 inflated_values.py  finds rises of sharpness and flow that no good student shows
 

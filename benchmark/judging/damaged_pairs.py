@@ -43,6 +43,7 @@ from .align.aligned_results import AlignedResults
 from .artefact_counts import ArtefactCount, count_of
 from .caveats import Caveat
 from .checks import FAILED, PASSED, UNDECIDED, Check, worst
+from .framing import shared_parts
 from .gate_files import Gates
 from .gates import decide_majority
 from .sound_changes import changed_cells, stuck_cells, with_things_in_place, with_tone_of
@@ -74,7 +75,7 @@ class PairEvidence:
     checks               the counts of damaged pairs and of wrong first frames
     main_cause           the cause that most damaged pairs share, such as "blur"; empty if there is none
     caveats              what could not be checked
-    notes                a line on the pairs that show different scenes, if there are any
+    notes                lines on the pairs that show different scenes, and on those that are only framed differently
     follows_its_base     whether the student draws nearly the same frames as the base
     shares_first_frames  whether its clips begin like the base's, but then go their own way
     """
@@ -138,8 +139,11 @@ class _Pairs:
             return PairEvidence()
 
         resemblances = [_resemblance(base, student) for base, student in surveyed]
+        same_scenes = []
+        for pair, resemblance in zip(surveyed, resemblances, strict=True):
+            same_scenes.append(resemblance.is_same_scene or self._shared_parts(*pair) is not None)
         evidence = PairEvidence()
-        if np.mean([pair.is_same_scene for pair in resemblances]) >= MIN_SURVEYED_SHARE:
+        if np.mean(same_scenes) >= MIN_SURVEYED_SHARE:
             evidence = self._damaged_pairs()
         most_lengths_differ = np.mean([len(base) != len(student) for base, student in surveyed]) > 1 / 2
         if most_lengths_differ:
@@ -161,10 +165,15 @@ class _Pairs:
         """
         all_damage = []  # a list of Damages for each pair, with the most telling Damage first
         same_scene_damage: list[list[Damage]] = []  # likewise, but empty for a pair that shows different scenes
-        other_scene_files = []
+        other_scene_files, reframed_files = [], []
         for base_row, student_row in self.rows:
             pair = self._signatures(base_row, student_row)
             damage = self._damage_of_pair(*pair) if pair else []
+            parts = self._shared_parts(*pair) if pair and damage else None
+            if parts:
+                damage = self._damage_of_pair(*parts)
+                if not damage:
+                    reframed_files.append(student_row["file"])
             all_damage.append(damage)
             shows_other_scene = bool(damage) and damage[0].fault.name == SCENE
             if shows_other_scene:
@@ -180,8 +189,20 @@ class _Pairs:
         most_are_damaged = 2 * len(damaged_same_scenes) > same_scenes
         counted = all_damage if most_are_damaged else same_scene_damage
         checks = self._count(DAMAGED, counted, name_cause_from=same_scene_damage)
-        note = f"unlike the other {self.results.what}, these do not show the base's scene: {listed(other_scene_files)}"
-        return PairEvidence(checks, _main_cause(same_scene_damage), notes=(note,) if other_scene_files else ())
+        what, notes = self.results.what, []
+        if other_scene_files:
+            notes.append(f"unlike the other {what}, these do not show the base's scene: {listed(other_scene_files)}")
+        if reframed_files:
+            count = f"{len(reframed_files)} of {len(all_damage)} {what}"
+            notes.append(
+                f"{count} show the base's scene in another framing (shifted or zoomed): {listed(reframed_files)}"
+            )
+        return PairEvidence(checks, _main_cause(same_scene_damage), notes=tuple(notes))
+
+    def _shared_parts(self, base: Signature, student: Signature) -> tuple[Signature, Signature] | None:
+        """Return the parts that both samples show, if the student frames the scene differently (framing.py). That is
+        no excuse in image-to-video, where the input image fixes the framing."""
+        return None if self.results.base.result.suite == FIRST_FRAMES else shared_parts(base, student)
 
     def _damage_of_pair(self, base: Signature, student: Signature) -> list[Damage]:
         """Return a pair's damage, or an empty list if harmless changes explain all of it.
@@ -200,7 +221,8 @@ class _Pairs:
         remaining = original
         things_may_have_moved = "region" in causes and SCENE not in causes
         if things_may_have_moved and base.cells.shape == student.cells.shape:
-            student = with_things_in_place(base, student, self._stuck_cells[base.cells.shape[1:]])
+            grid = base.cells.shape[1:]  # the shared part of a reframed pair has a grid of its own
+            student = with_things_in_place(base, student, self._stuck_cells.get(grid, np.zeros(grid[:2], bool)))
             remaining = _failing_damage(base, student, allowed)
         if remaining and _largest_excess(remaining) <= GROSS_TOLERANCE and len(base) == len(student):
             remaining = _failing_damage(base, with_tone_of(base, student), allowed)
