@@ -7,8 +7,10 @@ A detector knows one fault, and finds it in statistics that were computed when t
 
 detectors.py         the detectors
 clip_statistics.py   the statistics of a clip, collected while the clip is decoded
+camera_move.py       tells the camera's move from the motion within the scene
 frame_statistics.py  the statistics of a single frame
 noise.py             tells noise of any grain from a picture
+sliding_stills.py    finds clips in which only the camera moves
 slow_drift.py        finds motion that is too slow to see
 
 The general measurement needs no list of faults, because it compares a sample with a reference:

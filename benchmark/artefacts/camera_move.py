@@ -1,11 +1,15 @@
 """Measures how much of a scene changes apart from the camera's move, however fast the camera is.
 
 The camera's move is an affine map. It is tracked in short hops, because a direct search loses a fast pan. What remains
-once it is undone is compared with the picture's own texture, and not with the whole change, which grows with the speed.
+once it is undone gives two statistics:
+
+untracked_pixels  about how far things move in the busiest regions. The camera's speed does not affect it
+untracked_share   the share of the whole change that remains, which is about 1 if the camera stands still
 """
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Sequence
 from itertools import pairwise
 
@@ -14,37 +18,84 @@ import numpy as np
 
 from ..metrics.common.arithmetic import percentiles
 
+HOPS = 6  # in each span of time
+CHANGE_FLOOR = 0.1  # grey levels: a smaller change is not divided by
 TRACKED_GRID = 12, 8  # columns and rows of the points that are tracked
 MIN_OVERLAP = 0.5  # the camera is followed while this share of the first picture stays in view
 ECC_CRITERIA = cv2.TERM_CRITERIA_COUNT | cv2.TERM_CRITERIA_EPS, 10, 1e-4
+DIRECT_SEARCH = cv2.TERM_CRITERIA_COUNT | cv2.TERM_CRITERIA_EPS, 20, 1e-3  # the criteria of `change_and_remainder`
 REGION_SHARE = 1 / 8  # a region's side, as a share of the picture's short side
 BUSIEST_PERCENTILE = 95  # of the regions; so a small thing that moves is enough
 TEXTURE_FLOOR = 2.0  # grey levels a pixel, added to the texture so that noise in a flat region does not count
 
 
-def change_beside_camera(pictures: Sequence[np.ndarray]) -> tuple[float, float, float]:
-    move, hops = np.eye(3), 0
+def span_indices(start: int, span: int) -> list[int]:
+    """Return the indices of the frames through which the camera is tracked, from `start` to `start + span`."""
+    return np.unique(np.linspace(start, start + span, HOPS + 1).round().astype(int)).tolist()
+
+
+def camera_statistics(spans: Sequence[Sequence[np.ndarray]]) -> dict[str, float]:
+    """Return a clip's `untracked_share` and `untracked_pixels`. A span has the grey pictures of `span_indices`."""
+    change, remainder, pixels = np.mean([_changes(pictures) for pictures in spans], axis=0)
+    return {"untracked_share": remainder / max(change, CHANGE_FLOOR), "untracked_pixels": pixels}
+
+
+def change_and_remainder(before: np.ndarray, after: np.ndarray) -> tuple[float, float]:
+    """Return by how many grey levels two pictures differ, and how much of that remains once the camera's move is
+    undone.
+
+    The camera's move is the affine map by which the pictures correlate best (Evangelidis and Psarakis, 2008). If no
+    such map is found, the whole change remains. That often happens with a fast camera.
+    """
+    start, end = (cv2.GaussianBlur(picture.astype(np.float32), (0, 0), 1) for picture in (before, after))
+    change = float(abs(end - start).mean())
+    try:
+        _, move = cv2.findTransformECC(start, end, np.eye(2, 3, dtype=np.float32), cv2.MOTION_AFFINE, DIRECT_SEARCH)
+    except cv2.error:  # the pictures have too little in common
+        return change, change
+    residual = abs(_moved_back(end, move) - start)
+    inside = np.isfinite(residual)
+    if inside.mean() > 0.4:
+        return change, float(residual[inside].mean())
+    return change, change  # the pictures overlap too little
+
+
+def _moved_back(picture: np.ndarray, move: np.ndarray) -> np.ndarray:
+    """Return a picture, float32 (h, w), with the camera's move (2, 3) undone. What it does not show is NaN."""
+    flags = cv2.INTER_LINEAR | cv2.WARP_INVERSE_MAP
+    return cv2.warpAffine(picture, move, picture.shape[::-1], flags=flags, borderValue=np.nan)
+
+
+def _changes(pictures: Sequence[np.ndarray]) -> tuple[float, float, float]:
+    """Return by how many grey levels a span changes, how many of them remain once the camera's move is undone, and by
+    about how many pixels things have then moved in its busiest regions."""
+    last, move = _follow_camera(pictures)
+    start, end = (cv2.GaussianBlur(pictures[index].astype(np.float32), (0, 0), 1) for index in (0, last))
+    unaligned = abs(end - start)
+    with contextlib.suppress(cv2.error):  # if the pictures have too little in common, the tracked move has to do
+        _, move = cv2.findTransformECC(start, end, move.copy(), cv2.MOTION_AFFINE, ECC_CRITERIA)
+    end[:2] = end[-2:] = end[:, :2] = end[:, -2:] = np.nan  # the blur has distorted the edges
+    residual = abs(_moved_back(end, move) - start)
+    if np.isfinite(residual).mean() < MIN_OVERLAP / 2:  # the camera was lost
+        residual = unaligned
+    inside = np.isfinite(residual)
+
+    # A thing that moves by one pixel changes each pixel by about the picture's slope there.
+    side = max(3, round(REGION_SHARE * min(start.shape)))
+    slope = np.hypot(*(cv2.Sobel(start, cv2.CV_32F, dx, 1 - dx, ksize=1, scale=0.5) for dx in (0, 1)))
+    pixels = cv2.blur(np.nan_to_num(residual), (side, side)) / (cv2.blur(slope, (side, side)) + TEXTURE_FLOOR)
+    return float(unaligned.mean()), float(residual[inside].mean()), percentiles(pixels[inside], BUSIEST_PERCENTILE)[0]
+
+
+def _follow_camera(pictures: Sequence[np.ndarray]) -> tuple[int, np.ndarray]:
+    """Return the index of the last picture that still overlaps the first, and the camera's move (2, 3) up to it."""
+    last, move = 0, np.eye(3)
     for before, after in pairwise(pictures):
         further = _tracked_move(before, after) @ move
-        if hops and _overlap(further, before.shape) < MIN_OVERLAP:
+        if last > 0 and _overlap(further, before.shape) < MIN_OVERLAP:
             break
-        move, hops = further, hops + 1
-    start, end = (cv2.GaussianBlur(pictures[i].astype(np.float32), (0, 0), 1) for i in (0, hops))
-    change = float(abs(end - start).mean())
-    affine = move[:2].astype(np.float32)
-    try:
-        _, affine = cv2.findTransformECC(start, end, affine.copy(), cv2.MOTION_AFFINE, ECC_CRITERIA)
-    except cv2.error:
-        pass
-    end[:2]=end[-2:]=np.nan; end[:,:2]=end[:,-2:]=np.nan
-    flags = cv2.INTER_LINEAR | cv2.WARP_INVERSE_MAP
-    residual = abs(cv2.warpAffine(end, affine, start.shape[::-1], flags=flags, borderValue=np.nan) - start)
-    inside = np.isfinite(residual)
-    if inside.mean() < .25: return change, change, 9, 9, 9
-    side = max(3,round(REGION_SHARE * min(start.shape)))
-    tex = np.hypot(*np.gradient(start))
-    r = cv2.blur(np.nan_to_num(residual), (side, side))[inside] / (cv2.blur(tex, (side, side))[inside] + TEXTURE_FLOOR)
-    return change, float(residual[inside].mean()), *np.percentile(r,[95,99]), residual[inside].mean()/(tex[inside].mean()+.5)
+        last, move = last + 1, further
+    return last, move[:2].astype(np.float32)
 
 
 def _tracked_move(before: np.ndarray, after: np.ndarray) -> np.ndarray:

@@ -5,9 +5,11 @@ table with a row for each sample. Every sample has the statistics of frame_stati
 column `look`. A clip also has two curves that say how its colour and its detail decay over time (decay.py), and these
 columns:
 
+still_lead  the share of the clip that comes before its first visible change
 stopped     the share of the clip that comes after its last visible change
 repeated    the share of frames that repeat the frame before
-own_change  the share of the change that no move of the camera explains
+own_change  the share of the change that no move of the camera explains. It loses a fast camera, so it only serves
+            against older results, which lack the two columns of camera_move.py
 cuts        the number of cuts to another scene
 flicker     the share by which a frame is brighter or darker than its neighbours, as the median over the clip
 unrest      how much the picture oscillates, relative to how much it moves forward
@@ -18,7 +20,7 @@ Here a "frame" is in colour and at full size. A "picture" is a small copy of it,
 colour picture, and a "tiny" picture has only TINY_SIZE. A grey level is one of the 256 steps that a pixel can have.
 
 These statistics only serve to detect artefacts. A number that is averaged over prompts, and can be better or worse, is
-a metric and belongs in metrics/. If you change or add a statistic, raise STATISTICS_VERSION in scoring/cache.py.
+a metric and belongs in metrics/. If you change or add a statistic, raise its version in scoring/cache.py.
 """
 
 from __future__ import annotations
@@ -35,6 +37,7 @@ from pdmd.media import Frames
 
 from ..features.dis import halved
 from ..metrics.common.arithmetic import percentiles
+from .camera_move import camera_statistics, change_and_remainder, span_indices
 from .cells import cells_of
 from .decay import decay_curves, decay_frame_indices
 from .frame_statistics import frame_statistics
@@ -58,7 +61,6 @@ TINY_SIZE = 16, 9  # columns and rows of a picture in which small motion does no
 #: A cut is a `jump_size` of more than CUT_LEVELS grey levels, and of more than CUT_RATIO times the neighbouring jumps.
 CUT_LEVELS, CUT_RATIO = 8, 2.5
 FLICKER_MIN_LEVEL = 16  # grey levels: darker pixels do not show flicker
-ECC_ITERATIONS, ECC_TOLERANCE = 20, 1e-3  # of the search for the camera's motion
 UNREST_GRID = 26, 15  # columns and rows of the regions in which unrest is measured
 UNREST_FLOOR = 0.05  # squared grey levels added to the divisor of unrest, so that a still region does not look restless
 COLOUR_FRAMES = 64  # about this many tiny colour pictures show whether a clip drifts or loops
@@ -88,8 +90,9 @@ class ClipStatistics:
         length = len(frames)
         self.count = 0  # of the frames so far, and so the index of the next frame
 
-        # For `stopped` and `repeated`
+        # For `still_lead`, `stopped` and `repeated`
         self.steps: list[float] = []  # each frame's mean difference from the frame before, in grey levels
+        self.first_change = length  # the index of the first frame after frame 1 that changed visibly
         self.last_change = 0  # the index of the last frame that changed visibly
 
         # For `cuts`, `flicker` and `unrest`
@@ -102,10 +105,11 @@ class ClipStatistics:
         self.oscillation: np.ndarray = np.zeros(1, np.float32)
         self.progress: np.ndarray = np.zeros(1, np.float32)
 
-        # For `own_change` and `look`. They use SPAN_COUNT evenly spaced spans of time, each `span` frames long.
-        # `span_pictures` gets the pictures at both ends of each span, by their frame's index.
+        # For the camera and `look`. They use SPAN_COUNT evenly spaced spans of time, each `span` frames long.
+        # `span_pictures` gets a few pictures of each span, with both ends, by their frame's index.
         self.span = min(max(1, round(SPAN_SECONDS * (fps or DEFAULT_FPS))), length - 1)
         self.span_starts = np.linspace(0, length - 1 - self.span, SPAN_COUNT).round().astype(int).tolist()
+        self.spans = [span_indices(start, self.span) for start in sorted(set(self.span_starts))]
         self.span_pictures: dict[int, np.ndarray] = {}
 
         # For the statistics of single frames, which are measured only in the key frames: the first, middle and last
@@ -150,6 +154,8 @@ class ClipStatistics:
         changed_pixels = np.count_nonzero(cv2.absdiff(picture, self.last_changed_picture) > CHANGE_LEVELS)
         if changed_pixels > CHANGE_SHARE * picture.size:
             self.last_changed_picture = picture
+            if self.count > 1:  # frame 0 may differ from a still start, if it is an input image
+                self.first_change = min(self.first_change, self.count)
             self.last_change = self.count
         self.previous_picture = picture
 
@@ -169,7 +175,7 @@ class ClipStatistics:
         """Keep what is needed of this frame by the statistics that look at only a few frames."""
         index = self.count
         is_key_frame = index in self.key_indices
-        if index in self.span_starts or index - self.span in self.span_starts:
+        if any(index in span for span in self.spans):
             self.span_pictures[index] = picture
         if is_key_frame:
             self.key_frames.append(frame)
@@ -207,16 +213,22 @@ class ClipStatistics:
         return values
 
     def _motion_statistics(self) -> dict[str, float]:
+        last_still_frame = min(self.first_change, self.count) - 1
         return {
+            "still_lead": last_still_frame / (self.count - 1) if last_still_frame > 1 else 0,
             "stopped": 1 - self.last_change / (self.count - 1),
             "repeated": repeated_share(np.array(self.steps[1:])),
             "own_change": self._own_change(),
+            **camera_statistics([self._pictures_of(span) for span in self.spans if span[0] < self.count]),
             "cuts": count_cuts(np.array(self.jumps[1:])),
             "flicker": float(np.median(self.flashes)),
             "unrest": unrest(self.oscillation / len(self.flashes), self.progress / len(self.flashes)),
             "drift": colour_drift(np.stack(self.colours)),
             "again": loop_mismatch(np.stack(self.colours)),
         }
+
+    def _pictures_of(self, span: Sequence[int]) -> list[np.ndarray]:
+        return [self.span_pictures[index] for index in span if index < self.count]
 
     def _own_change(self) -> float:
         """Return the share of the clip's change that no move of the camera explains."""
@@ -347,29 +359,6 @@ def loop_mismatch(pictures: np.ndarray) -> float:
     if usual_difference > LOOP_MIN_CHANGE:
         return min(reversed_difference, *shifted_differences) / usual_difference
     return 1.0
-
-
-def change_and_remainder(before: np.ndarray, after: np.ndarray) -> tuple[float, float]:
-    """Return by how many grey levels two pictures differ, and how much of that remains once the camera's move is
-    undone.
-
-    The camera's move is the affine map by which the pictures correlate best (Evangelidis and Psarakis, 2008). If no
-    such map is found, the whole change remains.
-    """
-    start, end = (cv2.GaussianBlur(picture.astype(np.float32), (0, 0), 1) for picture in (before, after))
-    change = float(abs(end - start).mean())
-    criteria = cv2.TERM_CRITERIA_COUNT | cv2.TERM_CRITERIA_EPS, ECC_ITERATIONS, ECC_TOLERANCE
-    try:
-        _, move = cv2.findTransformECC(start, end, np.eye(2, 3, dtype=np.float32), cv2.MOTION_AFFINE, criteria)
-    except cv2.error:  # the pictures have too little in common
-        return change, change
-    flags = cv2.INTER_LINEAR | cv2.WARP_INVERSE_MAP
-    aligned = cv2.warpAffine(end, move, start.shape[::-1], flags=flags, borderValue=np.nan)
-    residual = abs(aligned - start)
-    inside = np.isfinite(residual)
-    if inside.mean() > 0.4:
-        return change, float(residual[inside].mean())
-    return change, change  # the pictures overlap too little
 
 
 def thumbnail_text(picture: np.ndarray) -> str:

@@ -9,8 +9,7 @@ frame_statistics.py and clip_statistics.py define the statistics. These are the 
 look                a thumbnail of 8 x 8 pixels
 noise               the standard deviation of the grain, in grey levels from 0 to 255
 green               how green the pixels are that should be grey; below 0 they are purple
-stopped             the share of a clip that comes after its last visible change
-own_change          the share of a clip's change that no move of the camera explains
+still_lead, stopped the shares of a clip that come before its first visible change, and after its last
 unrest              how much a clip oscillates, relative to how much it moves forward
 drift               how much the colour of the light changes from a clip's start to its end
 fineness, softness  both rise with blur; `fineness` looks at distances of 1 to 2 pixels, and `softness` at 2 to 4
@@ -24,7 +23,7 @@ lost, burnt         the shares of pixels that are black or white, and that have 
 A missing statistic is NaN, and every comparison with NaN is false. So where a detector writes `~(x > limit)` in place
 of `x <= limit`, it also accepts the samples that have no value for x.
 
-If a detector needs a new statistic, compute it in one of those two files, and raise STATISTICS_VERSION in
+If a detector needs a new statistic, compute it in one of those two files, and raise its version in
 scoring/cache.py. Name the statistic in the detector's `needs`, since older results lack it. reports/artefacts/README.md
 in the repository says how the thresholds were chosen.
 """
@@ -42,6 +41,7 @@ from ..metrics.common.similarity import by_cosines
 from ..metrics.table import DIS
 from .clip_statistics import thumbnails
 from .noise import MAX_NOISE_SCORE, is_noise, layout_of_thumbnail, picture_score
+from .sliding_stills import only_camera_moves
 from .slow_drift import only_drift_slowly
 
 SAME_LOOK = 0.97  # correlation of thumbnails that show the same
@@ -165,9 +165,15 @@ def halted(samples: Samples) -> np.ndarray:
     return (samples.column("stopped") > STOPS_EARLY) & ~still(samples)
 
 
+def still_start(samples: Samples) -> np.ndarray:
+    """Find clips that stand still for a good while before they move, although their partners start much sooner."""
+    limit = np.maximum(STOPS_EARLY, samples.partner_column("still_lead") + STOPS_EARLY / 2)
+    return (samples.column("still_lead") > limit) & ~still(samples)
+
+
 def dead(samples: Samples) -> np.ndarray:
-    """Find clips of a still scene, in which the camera's motion explains nearly all change."""
-    return (samples.column("own_change") < 0.35) & (samples.column("stopped") <= STANDS_STILL)
+    """Find clips of a still scene, in which only the camera moves."""
+    return only_camera_moves(samples.column, samples.partner_column) & (samples.column("stopped") <= STANDS_STILL)
 
 
 def noisy(samples: Samples) -> np.ndarray:

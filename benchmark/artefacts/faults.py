@@ -39,7 +39,7 @@ TOTAL_FAILURES = BLANK, STATIC, "still"
 SIZE, LENGTH, SCENE, MIRRORED, SHIFTED, UNREADABLE = "size", "length", "scene", "mirrored", "shifted", "unreadable"
 REDRAWN = "redrawn"  # replaces a pair's other faults if they only come from objects that were drawn differently
 #: Nobody can see these artefacts in a clip that only drifts slowly.
-MOTION_ARTEFACTS = "still", "halted", "dead", "again", "jerky"
+MOTION_ARTEFACTS = "still", "halted", "still_start", "dead", "again", "jerky"
 
 ENGINE_ADVICE = "look at the decoder, the cache and the precision"
 SAME_SCENES = "it has the same scenes as the base, like a cached or quantised model"
@@ -127,6 +127,14 @@ _ROWS = (
     Fault("repeat", "look like another seed's", ALIKE, Detector(find.repeats)),
     Fault("still", "stand still", STILL, Detector(find.still, rare=True), cause="freeze"),
     Fault("halted", "stop before the end", STILL, Detector(find.halted), cause="freeze"),
+    Fault(
+        "still_start",
+        "stand still at the start",
+        STILL,
+        Detector(find.still_start, paired=True, needs="still_lead"),
+        opt_in=True,
+        cause="freeze",
+    ),
     Fault("dead", "look like a still picture that slides or zooms", STILL, Detector(find.dead)),
     Fault(
         "again", "run backward or start again", UNSTABLE, Detector(below("again", 0.25), needs="again"), cause="order"
@@ -280,6 +288,7 @@ TITLES = {
     "repeat": "duplicates across seeds",
     "still": "frozen clips",
     "halted": "early freezes",
+    "still_start": "late starts",
     "dead": "sliding stills",
     "again": "reversals or loops",
     "jerky": "repeated frames",

@@ -13,7 +13,7 @@ from pdmd.io.progress import Update, no_progress
 
 from ..samples.manifest import Sample
 from ..samples.sample_folder import SampleFolder
-from .cache import ScoreCache
+from .cache import MOTION_VERSION, ScoreCache
 from .call_user_metrics import MetricError
 from .items import PromptScore
 from .scorer import ActiveMetric, Scorer
@@ -102,6 +102,8 @@ def _cache_for(folder: SampleFolder, scorer: Scorer, metrics: Sequence[ActiveMet
         versions[reader.name] = reader.choices_name
     seeds = 1 if scorer.scores_clips else folder.seeds
     by_path = any(metric.user for metric in metrics)  # a user's metric may read what lies beside a sample's file
+    if scorer.scores_clips and not by_path:  # the pass of the built-in metrics gives a clip its statistics
+        versions["statistics of motion"] = MOTION_VERSION
     return ScoreCache(scorer.provenance(folder, metrics), versions, seeds, scorer.gathered, by_path)
 
 

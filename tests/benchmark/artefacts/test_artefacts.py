@@ -62,6 +62,7 @@ CHANGES: dict[str, Callable[[np.ndarray], np.ndarray]] = {
     "blank": lambda f: f * 0,
     "still": lambda f: f[T * 0],
     "halted": lambda f: f[np.minimum(T, 16)],
+    "still_start": lambda f: f[np.maximum(T - 12, 0)],
     "jerky": lambda f: f[T // 2 * 2],
     "dead": lambda f: np.stack([zoomed(f[0], 1.01**t) for t in T]),
     "cut": lambda f: np.concatenate([f[:17], scene(2, 0)[17:]]),
@@ -119,6 +120,43 @@ def test_a_sound_student_may_look_different(film, film_statistics, student: str)
 @pytest.mark.parametrize("base", BASES)
 def test_a_student_may_be_better_than_its_base(film, base: str) -> None:
     assert not seen(statistics(BASES[base](film, np.random.default_rng(0))), film)
+
+
+def panned(frames: np.ndarray, speed: float) -> np.ndarray:
+    """What a camera sees that moves by `speed` pixels a frame."""
+    return np.stack([cv2.getRectSubPix(frame, (160, 112), (90 + speed * t, 120)) for t, frame in enumerate(frames)])
+
+
+@pytest.mark.parametrize("speed", [0.3, 4, 12])
+def test_a_sliding_still_is_told_from_a_living_scene_at_any_speed(film, film_statistics, speed: float) -> None:
+    assert "dead" in seen(film_statistics, panned(film[[0] * 13], speed))
+    assert "dead" not in seen(film_statistics, panned(film[:13], speed))
+
+
+def test_an_older_result_keeps_its_reading_and_gives_no_false_sliding_stills() -> None:
+    def older(own_change: float, flow: float) -> dict[str, str]:
+        row = {"own_change": own_change, "optical_flow_dis": flow, "stopped": 0, "height": 144, "width": 224, "fps": 16}
+        return {name: str(value) for name, value in row.items()}
+
+    def counted(row: dict[str, str], partner: dict[str, str]) -> bool:
+        return bool(detectors()["dead"].find(Samples([row], [partner]))[0])
+
+    tracked = {"untracked_share": "0.01", "untracked_pixels": "0.1"}
+    slow, fast, lively = older(0.01, 1), older(0.8, 4), older(0.8, 0.5)
+    assert counted(slow, fast)
+    assert not counted(fast, slow)
+    assert counted(fast | tracked, fast | tracked)
+    assert not counted(fast | tracked, fast)
+    assert not counted(slow | tracked, fast)
+    assert counted(slow | tracked, lively)
+
+
+def test_a_late_start_counts_only_if_the_base_is_known_to_start_sooner(scene_statistics) -> None:
+    late = CHANGES["still_start"](scene())
+    assert not seen(statistics(late), late)
+    assert not seen({name: value for name, value in scene_statistics.items() if name != "still_lead"}, late)
+    late[0] = cv2.GaussianBlur(late[0], (0, 0), 0.7)  # as an input image differs from the generated frames
+    assert "still_start" in seen(scene_statistics, late)
 
 
 def test_twins_and_strangers_are_found_by_their_thumbnails() -> None:

@@ -30,7 +30,7 @@ from pdmd.benchmark.samples.manifest import Sample
 from pdmd.benchmark.samples.matching.prompts import match
 from pdmd.benchmark.samples.sample_folder import SampleFolder
 from pdmd.benchmark.score import score
-from pdmd.benchmark.scoring import cache
+from pdmd.benchmark.scoring import cache, passes
 from pdmd.benchmark.scoring.blank_frames import flow_pairs
 from pdmd.benchmark.scoring.scorer import Scorer
 from pdmd.benchmark.suites import SUITES, get_suite
@@ -100,6 +100,16 @@ NUMBERS = {
     "camera_followed": (1, 0.12500),  # the camera's way to the right
 }
 STATISTICS = (5, {"noise": 0.3211, "softness": 1.9295, "colour": 104.1095, "hues": 120.8333, "unrest": 0.0594})
+
+
+def test_new_statistics_of_motion_keep_the_scores_of_images(one_clip, monkeypatch) -> None:
+    def keys() -> list[str]:
+        scorers = [Scorer(SUITES[name], {"raft": Cheap()}, "again") for name in ("motion", "diversity")]
+        return [passes._cache_for(one_clip, scorer, []).basis for scorer in scorers]
+
+    of_clips, of_images = keys()
+    monkeypatch.setattr(passes, "MOTION_VERSION", passes.MOTION_VERSION + 1)
+    assert [key in keys() for key in (of_clips, of_images)] == [False, True]
 
 
 def test_a_changed_number_needs_a_new_version() -> None:
