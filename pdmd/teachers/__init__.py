@@ -1,7 +1,17 @@
 """Loads teachers, and saves and loads their students. Start with interface.py, and then read load.py.
 
-A teacher is the pretrained model that pdmd distils. A "family" is the code that adapts one architecture, such as Wan,
-to the interface.
+These terms are used throughout the package:
+
+family       the class that adapts one architecture, such as Wan, to the interface `Teacher`
+stock        diffusers' own pipeline, unmodified. The "generic teacher" runs such a pipeline if it has no family
+part         a component that a pipeline's model_index.json names, such as "vae" or "text_encoder"
+denoiser     the part that is the pipeline's transformer or U-Net
+experts      a teacher may have these too: Wan2.2 A14B has one transformer for high and one for low noise levels
+grid         the N + 1 noise levels of N steps, from 1 (pure noise) down to 0
+bounds       the noise levels at which one expert hands over to the next
+base         here, the model that a LoRA applies to, and not the base of a comparison
+identity     a dict of a model's checksums and settings, which runs and results record to recognise the model later
+pdmd.json    an optional file in a model's folder that changes its default settings
 
 interface.py        what a training run and the sampler need from a teacher, in addition to pdmd/protocol.py
 load.py             loads a teacher or a student by name, saves students, and initialises them from other models

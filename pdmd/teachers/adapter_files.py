@@ -3,9 +3,9 @@
 It supports LoRA, DoRA, LoHa, LoKr, full parameters and parameter differences, as LyCORIS, PEFT and ComfyUI define them.
 A file with a key that is not understood is refused.
 
-fine_tune.py calls `read_changes`, and adds the changes to a network. Reading has two steps. First, each key is split
-into a layer and a "role", which says what the tensor is to that layer: "transformer.blocks.0.ffn.lora_down.weight" has
-the layer "blocks.0.ffn" and the role "lora_A". Then the tensors of each layer are multiplied out.
+Reading has two steps. First, each key is split into a layer and a "role", which says what the tensor is to that layer:
+"transformer.blocks.0.ffn.lora_down.weight" has the layer "blocks.0.ffn" and the role "lora_A". Then the tensors of each
+layer are multiplied out.
 """
 
 from __future__ import annotations
@@ -238,8 +238,7 @@ def ranks_by_layer(file: Path) -> dict[str, int]:
 
 
 def read_config(file: Path) -> dict[str, Any]:
-    """Return PEFT's configuration of the adapter, from the file's header or from beside the file; empty if there is
-    none.
+    """Return PEFT's configuration of the adapter, from the file's header or from beside it, or else {}.
 
     Raises ValueError if the adapter does not fit the unchanged base model.
     """

@@ -1,7 +1,7 @@
 """Keeps the earlier names of a teacher's methods and attributes working.
 
 Users add model families by subclassing a teacher, and their classes may define or call members that pdmd has since
-renamed. interface.py calls `alias_teacher_members` for `Teacher` and for each of its subclasses.
+renamed.
 """
 
 from __future__ import annotations

@@ -12,8 +12,10 @@ KNOWN = {model.blueprint.pipeline for model in PUBLISHED.values()}
 
 
 def frame_rate_warning(source: ModelSource, frames: int | None = None) -> str:
-    """Return a warning if neither the model's settings nor its pipeline's call give the frame rate of its clips, or
-    else "". `frames` replaces the model's own length."""
+    """Return a warning if neither the model's settings nor its pipeline's call give its frame rate, or else "".
+
+    `frames` replaces the model's own length.
+    """
     if source.kind != PIPELINE:
         return ""
     model = source.pipeline

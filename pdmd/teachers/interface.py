@@ -1,15 +1,6 @@
 """Defines `Teacher`, the interface that every model family implements, and the small types that go with it.
 
-A teacher is the pretrained model that pdmd distils into a few-step student. A "family" is the class that adapts one
-architecture, such as Wan, to this interface. Training runs and samplers use only the interface, so the details of
-diffusers stay inside this package.
-
-A noise level t runs from 1 (pure noise) to 0 (data), and a "grid" is the sequence of noise levels of a sampler's steps.
-An "expert" is a network that covers one range of noise levels. Most teachers have one expert, and Wan2.2 A14B has two.
-The "critic" is the fake score network, which is trained along with the student. A "run" is one training run. A model's
-"identity" is a dict of its checksums and settings, which runs and benchmark results store to recognise it later.
-
-The file also has `Compute`, which says in what precision and on what device networks run.
+Runs and samplers use only this interface, so the details of diffusers stay inside this package.
 """
 
 from __future__ import annotations
@@ -92,7 +83,6 @@ class Prompts:
 
 
 def each_image(references: References) -> tuple[np.ndarray, ...]:
-    """Return a prompt's images as a tuple, even if there is only one."""
     return references if isinstance(references, tuple) else (references,)
 
 
@@ -145,8 +135,7 @@ class TokenLimit:
 
 @dataclass(frozen=True)
 class Lora:
-    """A LoRA adapter, which adds (alpha / rank) B A to a layer's weight. `name` identifies the adapter on its base
-    model, and `seed` determines its initial weights."""
+    """A LoRA adapter, which adds (alpha / rank) B A to a layer's weight. `seed` determines its initial weights."""
 
     name: str
     rank: int
@@ -276,7 +265,7 @@ class Teacher(protocol.Teacher, Protocol):
     size: tuple[int, int] = (0, 0)
     #: Whether the model's settings state a size. If not, an editing model may take its shape from the prompts' images.
     size_is_set: bool = True
-    #: The teacher's networks, if it has any. Each expert covers its own range of noise levels.
+    #: The teacher's networks, if it has any.
     experts: Sequence[nn.Module] = ()
     #: Whether all experts fit on the device at once.
     experts_fit_on_device: bool = False

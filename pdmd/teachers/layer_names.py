@@ -3,8 +3,6 @@
 The programs that train LoRAs name layers in different ways. Some use diffusers' names, some those of the model's
 original code, and kohya's scripts write underscores for dots. A layer of the original code may also be several layers
 in diffusers: the rows of one fused `qkv` go to `to_q`, `to_k` and `to_v`. A layer's "rows" are its output channels.
-
-fine_tune.py uses `LayerNames` for a denoiser (a transformer or U-Net), and `EncoderNames` for the text encoders.
 """
 
 from __future__ import annotations

@@ -23,8 +23,7 @@ from pdmd.teachers.sources.pipeline_folder import read_table
 def empty_teacher(source: ModelSource, family: type[PipelineTeacher], overrides: Mapping[str, Any]) -> PipelineTeacher:
     """Return a pipeline as a teacher of the class `family`, whose networks have no weights.
 
-    `overrides` replace some of the model's settings, and have the keys of its file of settings, pdmd.json. Raises
-    UserError if the configuration files cannot be read.
+    `overrides` are keys as in a pdmd.json. Raises UserError if the configuration files cannot be read.
     """
     files = source.files
     files.check_classes(source.name)  # raises if a network's class is missing or cannot be loaded safely

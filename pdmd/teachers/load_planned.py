@@ -32,8 +32,8 @@ def planned_teacher(source: ModelSource, overrides: Mapping[str, Any]) -> Pipeli
     student = source.without_alias.student
     if not student:
         return empty_teacher(model, family, overrides)
-    # A student may have more networks ("experts") than its pipeline has transformers. The guidance may have one scale
-    # for each expert, so it is set only after the pipeline is loaded.
+    # A student may have more experts than its pipeline has transformers. The guidance may have one scale for each
+    # expert, so it is set only after the pipeline is loaded.
     teacher = empty_teacher(model, family, {**overrides, "guidance": 1.0})
     teacher.guidance = overrides.get("guidance", 1.0)
     teacher.set_experts([teacher.experts[0]] * student.expert_count, student.bounds)

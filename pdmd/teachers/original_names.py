@@ -1,8 +1,7 @@
 """The names that layers have in the original code of Stable Diffusion's U-Net, FLUX.1 and Stable Diffusion 3.
 
 Many LoRA files use these names instead of diffusers'. layer_names.py usually asks diffusers' converters to translate a
-layer's name, but the converters for these networks cannot translate a single layer. So their names are listed here:
-`original_layers` serves the transformers, and `original_name` the U-Net.
+layer's name, but the converters for these networks cannot translate a single layer. So their names are listed here.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Warns of prompts that a model will not read as the user intends.
 
 A text encoder cuts off a prompt that has too many tokens. It also reads the syntax of Stable Diffusion's web UIs, such
-as "(cat:1.2)" or "<lora:name:1>", as plain text. Training and sampling call `prompt_warnings` to point out both.
+as "(cat:1.2)" or "<lora:name:1>", as plain text.
 """
 
 from __future__ import annotations

@@ -1,8 +1,4 @@
-"""The noise of a seed, and Euler's method for a teacher and for a student. Sampling and validation both use them.
-
-A `grid` holds the N + 1 noise levels of N steps, in descending order. A student consists of one or more "experts",
-which are networks that each make some of its steps.
-"""
+"""The noise of a seed, and Euler's method for a teacher and for a student."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""The model families. A family is the code that makes one kind of model work as a `Teacher` (../interface.py).
+"""The model families. A family is the code that makes one kind of model work as a `Teacher`. The methods that have no
+docstring here are described in ../interface.py.
 
 Open wan.py first for a typical family, and then its base class in pipeline.py. To add one, see docs/own-family.md.
 

@@ -1,12 +1,6 @@
 """The teacher for unconditional U-Nets in the diffusers format, such as google/ddpm-cifar10-32.
 
-These models work on pixels, and take no prompts. The class `Ddpm` runs such a U-Net, and interface.py explains its
-methods that have no docstring here. The functions below the class find, check and read the model's files, and `load`
-puts them together.
-
-pdmd treats every teacher as a rectified flow, x_t = (1 - t) x0 + t eps, in which t is the noise level. DDPM's sample is
-x_t / radius(t), where radius(t) = sqrt((1 - t)^2 + t^2) brings x_t to unit variance. ddpm_schedule.py converts the
-U-Net's predictions to the flow's velocities, and ../students/ddpm_students.py saves and loads the students.
+DDPM's sample is the flow's x_t divided by radius(t). ddpm_schedule.py converts between the two.
 """
 
 from __future__ import annotations
@@ -173,7 +167,7 @@ class Ddpm(Teacher):
         return Prompts([""])
 
     def identity(self) -> dict[str, Any]:
-        """Return what runs and results record to recognise this model: hashes of its weights and of its options."""
+        """Return hashes of the U-Net's weights and of its options."""
         identity = {"kind": "teacher", "family": "ddpm", "path": str(self.folder), "sha256": self._sha256}
         if self._configuration != UNSTATED_CONFIGURATION:
             identity[CONFIGURATION] = self._configuration
@@ -222,7 +216,6 @@ def _changed_options(configured_class: Any, config: Mapping[str, Any]) -> dict[s
 
 
 def image_size(config: Any) -> tuple[int, int]:
-    """Return the height and width of a U-Net's images."""
     size = config.sample_size
     return (size, size) if isinstance(size, int) else (size[0], size[1])
 

@@ -3,11 +3,6 @@
 DDPM's sample is alpha x0 + sigma eps, with alpha^2 + sigma^2 = 1. The flow's sample x_t = (1 - t) x0 + t eps is the
 same sample in other units: the noise level is t = sigma / (alpha + sigma), and DDPM's sample is x_t / radius(t), with
 radius(t)^2 = (1 - t)^2 + t^2. An Euler step of the flow is then a step of DDIM (arXiv 2010.02502).
-
-`Schedule` turns noise levels into a network's timesteps, and the network's output into a velocity. In the other
-direction, it turns a student's grid, which is the list of its steps' noise levels, into a scheduler of diffusers. It
-serves unconditional U-Nets (ddpm.py), users' modules (module_calls.py) and models such as Stable Diffusion
-(stock/noise_levels.py).
 """
 
 from __future__ import annotations

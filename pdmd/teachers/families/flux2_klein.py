@@ -1,7 +1,6 @@
 """The model family of FLUX.2-klein-base, a text-to-image model with 4B or 9B parameters.
 
-pipeline.py and images.py explain the members that it overrides. Unlike in the other families, the time shift depends on
-the number of steps as well as on the size of the image.
+Unlike in the other families, the time shift depends on the number of steps as well as on the size of the image.
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
 """The base class of the text-to-image families: Qwen-Image, Z-Image and FLUX.2-klein.
 
-It adds to `PipelineTeacher` what these models share. A sample is a single frame, the time shift may depend on the size
-of the image, and the transformer reads the latent in patches of 2 x 2. `pack` and `unpack` convert between latents and
-such tokens.
+A sample is a single frame, the time shift may depend on the size of the image, and the transformer reads the latent in
+patches of 2 x 2.
 """
 
 from __future__ import annotations

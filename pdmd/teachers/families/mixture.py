@@ -4,11 +4,9 @@ It trains in seconds and has no conditions. What a distillation lost can be meas
 the spread within a mode. The tests of the method therefore use it.
 
 The teacher is a formula, so there is no network for a student to copy. Students start instead from an MLP that `fit`
-has regressed on the exact velocity. `FAMILY` holds the functions with which load.py loads this teacher, and saves,
-loads and starts its students. interface.py explains the teacher's methods that have no docstring here.
+has regressed on the exact velocity.
 
-The flow is x_t = alpha_t x0 + t eps, with alpha_t = 1 - t. A student may have several networks, its "experts", each for
-some of its steps. An "identity" is the dict by which runs and results record which model they used.
+The flow is x_t = alpha_t x0 + t eps, with alpha_t = 1 - t.
 """
 
 from __future__ import annotations
@@ -235,7 +233,6 @@ def _load_teacher(source: ModelSource, options: TeacherOptions) -> Mixture:
 
 
 def _check_compute(compute: Compute) -> None:
-    """Raise UserError unless all settings for computing, such as the dtype and the device, have their defaults."""
     if compute != Compute():
         raise UserError(
             "teacher mixture runs as it is: leave out dtype, checkpointing, offload, compile, device, attention"

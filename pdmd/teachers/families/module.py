@@ -1,13 +1,10 @@
 """The teacher for a user's own nn.Module, and the saving and loading of its students.
 
-The user describes the module in a `FlowModel` (pdmd/flow_model.py), whose `condition` turns prompts into the network's
-input and whose `to_pixels` turns samples into images. pdmd does not know this code, so `ModuleTeacher` tries it out at
-once, and explains what is wrong with it. interface.py explains the teacher's methods that have no docstring here.
-`FAMILY`, at the end, holds the functions that load.py calls.
+The user describes the module in a `FlowModel` (pdmd/flow_model.py). pdmd does not know the user's code, so
+`ModuleTeacher` tries it out at once, and explains what is wrong with it.
 
-A student's folder has the state dict of each of its networks (its experts), and no code. So only a caller who has the
-module can load the student. The folder also records a fingerprint, which is a summary of what the module computes for
-fixed inputs, and shows whether the user's code has changed since.
+A student's folder has the state dict of each expert, and no code. So only a caller who has the module can load the
+student.
 """
 
 from __future__ import annotations
@@ -83,12 +80,6 @@ class ModuleTeacher(Teacher):
 
     The copies are in evaluation mode, because in training mode a conditional network often drops its condition at
     random. Creating the teacher raises UserError if the module or one of its functions does not do what FlowModel says.
-
-    model    the user's FlowModel
-    net      the nn.Module in that FlowModel, which is only copied
-    experts  a list of one frozen copy, which acts as the teacher. Other teachers may have several networks
-    caller   calls a copy in the module's own convention for time and prediction, and converts the result to a velocity.
-             Its `schedule` maps noise levels to DDPM's timesteps, and is None unless the module was trained on those
     """
 
     kind = MODULE
@@ -144,10 +135,7 @@ class ModuleTeacher(Teacher):
         return x0_from_velocity(x, v, t)
 
     def differences(self) -> list[str]:
-        """Return warnings about a module that may give a poor student. A built-in module is known to be right.
-
-        The name comes from `Teacher`, where the warnings say how a teacher differs from its diffusers pipeline.
-        """
+        """Return warnings about a module that may give a poor student. A built-in module is known to be right."""
         is_built_in = self.domain != OPEN
         if is_built_in:
             return []
@@ -327,7 +315,7 @@ class ModuleTeacher(Teacher):
         return Prompts(list(self.model.prompts))
 
     def identity(self) -> dict[str, Any]:
-        """Return what runs and results record to recognise this model: its weights' hash, and how it is sampled."""
+        """Return the hash of the module's weights, and how it is sampled."""
         identity: dict[str, Any] = {
             "kind": "teacher",
             "family": MODULE,
@@ -346,10 +334,7 @@ class ModuleTeacher(Teacher):
         return identity
 
     def earlier_identities(self) -> Iterator[dict[str, Any]]:
-        """Yield the entries of `identity` that an older pdmd recorded differently, so that its records still match.
-
-        Version 0.5.0 hashed the names of the layers with torch.compile's prefix.
-        """
+        """Yield the hash of the weights as in version 0.5.0, with torch.compile's prefix in the layers' names."""
         if any(COMPILED in name for name in self.net.state_dict()):
             yield {"sha256": weights_sha256(self.experts[0], ignored_prefix="")}
 
@@ -435,7 +420,7 @@ def _start_student(teacher: ModuleTeacher, source: ModelSource, net: nn.Module, 
 
 
 def _load_student(source: ModelSource, compute: Compute) -> tuple[Teacher, list[nn.Module], dict[str, Any]]:
-    """Return a student's teacher, its experts, and the dict that identifies the student in results.
+    """Return a student's teacher, its experts and its identity.
 
     Raises UserError if the student was distilled from other weights than the module has now.
     """

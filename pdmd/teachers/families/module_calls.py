@@ -2,8 +2,7 @@
 
 The user states in a `FlowModel` how the network is called and what it predicts. Usually it takes pdmd's own x and t,
 and returns the velocity, so there is nothing to convert. If the FlowModel has `betas`, the network was trained as in
-DDPM, and both its inputs and its output are converted with a `Schedule`. The teacher in module.py uses one `Caller` for
-the user's network and for all of its trainable copies.
+DDPM, and both its inputs and its output are converted with a `Schedule`.
 """
 
 from __future__ import annotations
@@ -49,8 +48,7 @@ class Caller:
         return self._as_velocity(output, x, t)
 
     def steps(self, grid: Sequence[float]) -> list[dict[str, float]]:
-        """Return the coefficients of the Euler steps over the noise levels `grid`. With them, the user's own code can
-        sample the network without pdmd.
+        """Return the coefficients of the Euler steps over `grid`, with which the user can sample without pdmd.
 
         Each step is linear in x and in the network's output. Its dict has the four numbers of this update:
 

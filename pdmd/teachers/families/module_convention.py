@@ -1,8 +1,8 @@
 """Tests, without any data, whether a user's network follows the convention that its FlowModel states.
 
-A FlowModel wraps the user's network for pdmd. Its convention says what the network predicts, how its time runs, and
-which sign its velocity has. A wrong convention raises no error, and only gives a poor student. So the teacher in
-module.py calls `convention_warning`. In pdmd's own convention, t = 1 is pure noise, and the velocity is eps - x0.
+The convention says what the network predicts, how its time runs, and which sign its velocity has. A wrong convention
+raises no error, and only gives a poor student. In pdmd's own convention, t = 1 is pure noise, and the velocity is eps -
+x0.
 
 A trained velocity is a conditional mean, which gives two tests:
 

@@ -1,7 +1,7 @@
 """Copies a user's module, and checks that a copy can be trained.
 
-The student and the critic are copies of the teacher's module (module.py). A copy can silently stay tied to the
-original, for example if its `forward` uses a global variable in place of `self`. Training would then change nothing, so
+The student and the critic are copies of the teacher's module. A copy can silently stay tied to the original, for
+example if its `forward` uses a global variable in place of `self`. Training would then change nothing, so
 `check_gradient` finds out where the gradients of one backward pass arrive.
 """
 

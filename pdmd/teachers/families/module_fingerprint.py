@@ -1,8 +1,7 @@
 """Recognises a user's module, both by its weights and by what it computes.
 
 A run is resumed, and a student is loaded, with whatever code the user has at that time. A hash of the weights does not
-show that this code has changed. So the teacher in module.py also records a fingerprint of the module's results for
-fixed inputs.
+show that this code has changed. So the teacher also records a fingerprint of the module's results for fixed inputs.
 
 A checksum of these results would change with the rounding of another machine. A fingerprint therefore holds a few
 random projections of each result. The distance between two fingerprints is roughly the distance between their results,

@@ -1,7 +1,5 @@
 """Lets pdmd use Qwen-Image, a text-to-image model, as a teacher: how to embed prompts and call its transformer.
 
-The base classes in pipeline.py and images.py do the rest, and explain the members that are overridden here.
-
 Its guidance differs from the usual formula: the guided velocity is rescaled to the norm of the conditional prediction.
 """
 
@@ -40,9 +38,9 @@ class QwenImage(ImageTeacher):
     matches_pipeline = True
     licence = "apache-2.0"
     template_tokens = 5  # the tokens that the prompt template adds after the prompt
-    unstated_prompt = " "  # the default negative prompt of early versions, which the teacher's record leaves out
-    prompts_at_once = 64  # the text encoder's batch size
-    text_width = "joint_attention_dim"  # the key of the embeddings' width in the transformer's config
+    unstated_prompt = " "
+    prompts_at_once = 64
+    text_width = "joint_attention_dim"
     comfyui = ComfyUI(
         "qwen_2.5_vl_7b_fp8_scaled.safetensors",
         "qwen_image",
@@ -50,7 +48,6 @@ class QwenImage(ImageTeacher):
         "EmptySD3LatentImage",
         base_names={},
     )
-    #: The layers that get LoRA adapters.
     adapted_layers = (
         r"transformer_blocks\.\d+\."
         r"(attn\.(to_(q|k|v|out\.0)|add_(q|k|v)_proj|to_add_out)|(img|txt)_mlp\.net\.(0\.proj|2))"
@@ -73,7 +70,6 @@ class QwenImage(ImageTeacher):
 
     @property
     def stock_arguments(self) -> dict[str, Any]:
-        """The arguments with which diffusers' own pipeline samples a student, which needs no guidance."""
         return {"height": self.size[0], "width": self.size[1], "true_cfg_scale": 1.0}
 
     def velocity(self, net: nn.Module, x: Tensor, t: Tensor, cond: Text) -> Tensor:

@@ -1,8 +1,6 @@
 """The model family of Wan's text-to-video pipelines: Wan2.1, Wan2.2-A14B and Wan2.2-TI2V-5B.
 
-The built-in teacher `sprites` is a tiny Wan pipeline, and runs through this code too. load_pipeline.py picks `Wan` for
-every WanPipeline. The base class in pipeline.py explains the class attributes, and the methods that have no docstring
-here. Wan2.2-A14B has two experts, which are transformers for high and for low noise levels.
+The built-in teacher `sprites` is a tiny Wan pipeline, and runs through this code too.
 """
 
 from __future__ import annotations
@@ -50,7 +48,7 @@ def settings_of(pipeline: Any, names: Sequence[str]) -> Settings:
     it (`_structure`), or else of the first in `names`. It keeps its scheduler's shift, and gets no negative prompt.
     """
     heads = {"num_attention_heads": pipeline.transformer.config.num_attention_heads}
-    # A Blueprint describes an architecture. This one has only the entries that the signature is read from.
+    # Only the entries that the signature is read from are filled in.
     signature = Blueprint("", dict(pipeline.config), heads, {}, {}, {}).signature
     by_signature = {PUBLISHED[name].blueprint.signature: PUBLISHED[name].settings for name in names}
     if signature in by_signature:
@@ -162,7 +160,6 @@ class Wan(PipelineTeacher):
 
     @property
     def in_lightx2v(self) -> bool:
-        """Whether the inference framework LightX2V supports the model."""
         return not self.is_5b
 
     @property

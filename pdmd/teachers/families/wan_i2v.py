@@ -1,8 +1,8 @@
 """The model family of Wan's image-to-video pipelines: Wan2.2-I2V-A14B, and Wan2.2-TI2V-5B when it starts from an image.
 
 It adds one thing to the text-to-video family in wan.py: each prompt comes with an image, which becomes the clip's first
-frame. The autoencoder encodes that image, and the result is a part of the condition (`FirstFrames`). Wan2.1's
-image-to-video models also need an image encoder, so they run through the generic teacher in stock/ instead.
+frame. Wan2.1's image-to-video models also need an image encoder, so they run through the generic teacher in stock/
+instead.
 """
 
 from __future__ import annotations

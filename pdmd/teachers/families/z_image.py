@@ -1,4 +1,4 @@
-"""The model family of Z-Image, a text-to-image model. pipeline.py and images.py explain the members that it overrides.
+"""The model family of Z-Image, a text-to-image model.
 
 Z-Image's time runs from noise at 0 to the image at 1, which is the reverse of pdmd's noise level t. So its network gets
 1 - t, and the sign of its velocity is flipped.

@@ -1,13 +1,7 @@
 """Caches prompt embeddings on disk, and loads the text encoders that compute them.
 
 A text encoder can be as large as the transformer. With the cache, it is loaded only while there are new prompts to
-encode. A teacher (families/pipeline.py) asks `Embeddings.rows` for its prompts, and passes a function `embed` that is
-called only for the prompts that are not cached.
-
-The embedding of one prompt is a dict of named tensors. Its type is called `Rows`, so a variable `rows` always belongs
-to a single prompt. A "part" is a component of a pipeline, such as "text_encoder".
-
-The file has the cache first, and then the functions that load a text encoder, with or without its weights.
+encode.
 """
 
 from __future__ import annotations

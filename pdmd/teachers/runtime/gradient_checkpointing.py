@@ -2,7 +2,7 @@
 
 diffusers' default checkpointing is not enough here. The student and the critic can be two LoRA adapters on one
 transformer, and an adapter is active only during its forward pass (lora.py). A block must therefore remember which
-adapter it ran with. runner.py calls `checkpoint_blocks` when it prepares a network.
+adapter it ran with.
 """
 
 from __future__ import annotations

@@ -1,12 +1,8 @@
 """LoRA adapters on a frozen transformer, and the merging of LoRAs into a network's weights.
 
-The first half of this file merges. A `FineTune` holds what LoRA files change in a network, and `add_to_weight` adds
-such a change to a weight without losing it to rounding.
-
-The second half, from `Adapted` on, lets the teacher, the student and the critic share one copy of the weights. `adapt`
-uses PEFT to put an adapter on the frozen transformer, which is called the base, and returns an `Adapted` network. An
-adapter is active only while its `Adapted` runs. Between such calls no adapter is active, so the base computes the
-teacher. PEFT's way of switching adapters is not used, because it also turns gradients on and off.
+The teacher, the student and the critic can share one copy of the weights. `adapt` uses PEFT to put an adapter on the
+frozen transformer, which is called the base. An adapter is active only while its `Adapted` runs, so between such calls
+the base computes the teacher. PEFT's way of switching adapters is not used, because it also turns gradients on and off.
 """
 
 from __future__ import annotations

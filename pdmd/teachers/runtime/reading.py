@@ -1,9 +1,4 @@
-"""Reads a diffusers pipeline from its folder, and checks that its parts were loaded completely.
-
-A part is a component that model_index.json names, such as "transformer", "vae" or "tokenizer". `read_pipeline` serves
-three callers: load_pipeline.py loads a teacher, load_empty.py loads a pipeline without its weights, and
-sample/foreign/loading.py loads a pipeline that is then called unchanged.
-"""
+"""Reads a diffusers pipeline from its folder, and checks that its parts were loaded completely."""
 
 from __future__ import annotations
 

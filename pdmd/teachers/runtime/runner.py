@@ -1,12 +1,9 @@
 """Runs a teacher's networks: picks the expert for a noise level, sets the precision, and offloads idle networks.
 
-`Runner` is the base class of every teacher that is a diffusers pipeline (families/pipeline.py). The student and the
-critic (the fake score network) have the teacher's architecture, so they are made and called through the Runner too.
+The student and the critic have the teacher's architecture, so they are made and called through the `Runner` too.
 
-An expert is a network that covers one range of noise levels. Most teachers have one expert, and Wan2.2-A14B has two. A
-trainable network is either a full copy of an expert or a LoRA adapter, whose base is the frozen expert that it sits on
-(lora.py). To offload a network is to move its weights to the CPU. A network that is sharded over several processes is
-never offloaded.
+A trainable network is either a full copy of an expert or a LoRA adapter, whose base is the frozen expert that it sits
+on. A network that is sharded over several processes is never offloaded.
 """
 
 from __future__ import annotations
@@ -132,8 +129,6 @@ class Runner(Teacher):
     """A teacher whose networks are diffusers models. It also runs the student and the critic.
 
     The first of the `experts` covers t >= bounds[0], the second covers t between bounds[1] and bounds[0], and so on.
-    `compute` holds the user's settings for speed and memory, such as the dtype. Methods without a docstring are
-    described in `Teacher`.
     """
 
     experts: list[nn.Module]

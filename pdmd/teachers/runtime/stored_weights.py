@@ -1,11 +1,9 @@
 """Checks that a loaded network matches its files: no weight is missing, and no stored tensor that matters is left out.
 
-diffusers and transformers only log such mismatches, and pdmd would then run another model than the user meant. So
-reading.py calls `complete_network` for each network of a pipeline, and embeddings.py calls `complete_encoder` for each
-text encoder.
+diffusers and transformers only log such mismatches, and pdmd would then run another model than the user meant.
 
-Both functions also apply scales. A quantised file may store a weight together with a scale, and the true weight is
-their product. Throughout this file, `stored` maps the name of each tensor to the file that holds it.
+A quantised file may store a weight together with a scale, and the true weight is their product. These scales are
+applied here too.
 """
 
 from __future__ import annotations

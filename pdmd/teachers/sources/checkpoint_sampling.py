@@ -6,8 +6,6 @@ three places, none of which diffusers reads:
 - its "marks": tensors called `v_pred` and `ztsnr`, or a prediction type of "v" in the header;
 - what the training scripts have written into the safetensors header;
 - a .yaml of the same name beside the file, in the format of Stable Diffusion's original code.
-
-single_file.py calls `read_sampling`, and configures the converted pipeline with the result.
 """
 
 from __future__ import annotations

@@ -1,8 +1,6 @@
 """Downloads the small files of a model on the Hugging Face hub: its configurations, tokenizers and model card.
 
 These files are enough to know what the model is, so pdmd can refuse a model before it downloads gigabytes of weights.
-model_source.py calls `small_files` for each hub id, and fetches the weights later. A `hub.Snapshot` is one commit of a
-repository, with the list of its files.
 """
 
 from __future__ import annotations

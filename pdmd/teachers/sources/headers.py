@@ -1,8 +1,7 @@
 """Reads the header of a .safetensors file, without torch and without loading any weights.
 
 The names of the tensors show whether the weights are quantised to eight bits, since such a weight comes with a second
-tensor, its scale. The metadata may say how a Stable Diffusion model or its LoRA was trained. The loaders of
-checkpoints, pipelines and LoRA files all use these functions.
+tensor, its scale. The metadata may say how a Stable Diffusion model or its LoRA was trained.
 """
 
 from __future__ import annotations
@@ -38,8 +37,10 @@ def open_tensors(file: Path) -> Any:
 
 
 def trigger_phrase(file: Path) -> str:
-    """Return the words that a prompt needs for a LoRA to take effect, if the file's header states them in the key of
-    Stability AI's model specification. Returns an empty string otherwise."""
+    """Return the words that a prompt needs for a LoRA to take effect, or "" if the file's header states none.
+
+    The key is that of Stability AI's model specification.
+    """
     with open_tensors(file) as opened:
         return str((opened.metadata() or {}).get("modelspec.trigger_phrase", "")).strip()
 

@@ -1,7 +1,6 @@
 """Reads the licence of a model from its model card, or else from its licence file.
 
-A student inherits its teacher's licence, so the result goes into the student's model card. A card is the README.md in
-the model's folder, and its "front matter" is the YAML block between two lines of "---" at the top.
+A student inherits its teacher's licence, so the result goes into the student's model card.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
 """Finds the tensors of a single-file checkpoint that diffusers has left out in converting it to a pipeline.
 
 diffusers silently drops the tensors that it has no place for, so the pipeline may be another model than the file.
-single_file.py calls `left_out` after a conversion, and then warns the user or refuses the file.
 """
 
 from __future__ import annotations

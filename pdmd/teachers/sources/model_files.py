@@ -1,11 +1,7 @@
 """Reads pdmd's own two files in a model's folder, and defines their content.
 
-student.json (`StudentFile`) is in the folder of every student that pdmd has trained. It has the noise levels of the
-student's steps, and what is known of its teacher. A student consists of one or more "experts": networks that each make
-some of its steps.
-
-pdmd.json (`SettingsFile`) is optional, and users write it too. It changes a model's default settings, such as the size
-of its samples or its guidance scale.
+student.json (`StudentFile`) is in the folder of every student that pdmd has trained. pdmd.json (`SettingsFile`) is
+optional, and users write it too.
 """
 
 from __future__ import annotations
@@ -126,7 +122,6 @@ def pin_record(pin: str) -> dict[str, str]:
 
 
 def has_student(folder: Path) -> bool:
-    """Return whether a folder holds a finished student."""
     return (folder / STUDENT_FILE).is_file()
 
 

@@ -6,11 +6,10 @@ models on the hub.
 
 A name may stand for:
 
-- a built-in teacher, such as "sprites". Each is a tiny model of a synthetic data set;
+- a built-in teacher, such as "sprites";
 - a diffusers folder, a hub id (owner/name), or a Stable Diffusion checkpoint in a single file;
 - the short name of a published model, such as "wan2.1-1.3b", which stands for its hub id;
-- a student that pdmd has trained, or its finished run (the folder that training wrote). A LoRA student holds only
-  adapters. The model that they were trained on is its "base";
+- a student that pdmd has trained, or its finished run;
 - an alias;
 - the user's Python code, as FILE.py:FUNCTION. Only `find_module` and `find_sampled` accept such a name.
 """
@@ -360,8 +359,10 @@ class ModelSource:
         return self.teacher_settings if self.loras else dict(self.pipeline.settings)
 
     def user_states(self, key: str) -> bool:
-        """Return whether the `user_settings` have a key. An argument in `call` counts too, and timesteps count as
-        stating the steps."""
+        """Return whether the `user_settings` have a key.
+
+        An argument in `call` counts too, and timesteps count as stating the steps.
+        """
         settings = self.user_settings
         in_call = any(name in (settings.get("call") or {}) for name in IN_CALL.get(key, ()))
         return key in settings or in_call or (key == "steps" and bool(self.options.get("timesteps")))
@@ -374,8 +375,10 @@ class ModelSource:
 
     @property
     def large_files(self) -> list[str]:
-        """The files that `downloaded` fetches: usually the weights. A student on the hub needs all of its files,
-        because its checksums cover them all."""
+        """The files that `downloaded` fetches, which are usually the weights.
+
+        A student on the hub needs all of its files, because its checksums cover them all.
+        """
         if self.snapshot and self.student:
             return list(self.snapshot.files)
         return self.files.unet_weights if self.kind == UNCONDITIONAL else self.files.weights
@@ -517,8 +520,10 @@ def needs_module(name: object) -> UserError:
 
 
 def find_module(teacher: FlowModel | str | None) -> ModelSource | None:
-    """Resolve a teacher that is the user's own module: a FlowModel, or FILE.py:FUNCTION for a function that returns
-    one. Returns None for any other teacher. Such a name runs code, so it must come from the user."""
+    """Resolve a FlowModel, or FILE.py:FUNCTION for a function that returns one. Return None for any other teacher.
+
+    Such a name runs code, so it must come from the user.
+    """
     if isinstance(teacher, FlowModel):
         return of_module(teacher)
     if teacher and teacher.endswith(".py"):

@@ -1,7 +1,6 @@
 """Refuses a name that cannot be a model, and says which names there are.
 
 These checks read no model's files and do not ask the hub, so a command can report a typing mistake at once.
-model_source.py resolves the names that pass.
 """
 
 from __future__ import annotations
@@ -31,14 +30,15 @@ MAX_LISTED_FOLDERS = 5
 
 
 def full_name(name: str) -> str:
-    """Return the hub id for a published model's short name, such as "wan2.1-1.3b". Any other name is returned as it is,
-    and so is a short name if a local folder has that name."""
+    """Return the hub id for a published model's short name, such as "wan2.1-1.3b".
+
+    Any other name is returned as it is, and so is the name of a local folder.
+    """
     return HUB_IDS[name] if name in HUB_IDS and not Path(name).exists() else name
 
 
 def check_name(name: str) -> None:
-    """Raise UserError, with suggestions, unless `name` is a built-in teacher, an existing path, a published model's
-    short name, or a possible hub id.
+    """Raise UserError, with suggestions, if `name` cannot be a model.
 
     A hub id is owner/name. If the owner is "runs" or a local folder, the name is taken for a mistyped path instead.
     """

@@ -1,9 +1,7 @@
 """Describes diffusers' files in a model's folder: the pipeline's parts, the files to load, and their checksums.
 
-A pipeline's model_index.json names its "parts", such as transformer, vae and tokenizer, and each part has a subfolder.
-A subfolder may hold the same weights several times: in two formats, or in "variants" such as fp16. `PipelineFolder`
-chooses among them, so that pdmd downloads, loads and hashes the same files. Every `ModelSource` has a `PipelineFolder`
-as its `files`.
+A part's subfolder may hold the same weights several times: in two formats, or in "variants" such as fp16.
+`PipelineFolder` chooses among them, so that pdmd downloads, loads and hashes the same files.
 
 Files are chosen by their names alone, so the choice is the same on the hub, in the hub's cache and in a copy.
 """
@@ -31,7 +29,7 @@ from pdmd.libraries.requirements import LibraryError, missing_class
 CONVERTED = "converted"
 #: Libraries that parts of a pipeline may come from. diffusers itself imports any module that model_index.json names.
 LIBRARIES = ("diffusers", "transformers")
-#: The folders of a student's further networks ("experts"), which model_index.json may not name as parts.
+#: The folders of a student's further experts, which model_index.json may not name as parts.
 EXPERT = re.compile(r"transformer_2|expert_\d+")
 #: A safety checker blackens what it flags, which would distort validation and benchmarks. So pdmd's own samples skip an
 #: optional one. An exported pipeline keeps it.
@@ -231,8 +229,9 @@ class PipelineFolder:
 
     @cached_property
     def weights(self) -> list[str]:
-        """The files of weights that are loaded for all parts. Repositories often hold more: the same weights in other
-        precisions and formats, or as a single file.
+        """The files of weights that are loaded for all parts.
+
+        Repositories often hold more: the same weights in other precisions and formats, or as a single file.
 
         For a folder without a pipeline, such as a LoRA student's, these are all of its safetensors.
         """

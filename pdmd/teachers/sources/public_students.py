@@ -1,8 +1,7 @@
 """A table of the few-step models that others have published, with the settings at which their makers sample them.
 
-Such a "public student" is a whole model, such as SDXL-Turbo, or a LoRA for a base model, such as LCM-LoRA. Its files
-usually do not say how many steps it needs. So pdmd recognises it by its name, and `pdmd.sample.resolve` takes its
-settings from this table. pdmd also uses the table to point out an existing student before a costly run.
+The files of such a model or LoRA usually do not say how many steps it needs. So pdmd recognises it by its name, and
+`pdmd.sample.resolve` takes its settings from this table.
 """
 
 from __future__ import annotations
@@ -30,7 +29,7 @@ class PublicStudent:
     hub_id    its repository on the hub
     pattern   a regular expression that recognises it in the name of a model's folder, or in the path of a LoRA
     source    where its makers say how to sample it
-    settings  its official settings, with the keys of pdmd.json, the file in which users state a model's settings
+    settings  its official settings, with the keys of a pdmd.json
     loras     for a LoRA, the files that `hub_id` stands for; empty for a whole model
     base      the hub id of the model that it was distilled from, if that is public
     obstacle  why pdmd cannot sample it; empty if it can
@@ -49,10 +48,7 @@ class PublicStudent:
 
     @property
     def layers(self) -> list[Layer]:
-        """Its official settings, followed by those in the LoRA's name, which override them.
-
-        A Layer is a set of settings together with their origin, and has nothing to do with a network's layers.
-        """
+        """Its official settings, followed by those in the LoRA's name, which override them."""
         return [Layer(Origin.OFFICIAL, self.settings), Layer("the LoRA's name", self.in_name or {})]
 
     @property
@@ -78,8 +74,7 @@ def _wan_lightning(task: str, folder: str) -> PublicStudent:
 
 
 def _klein(size: str) -> PublicStudent:
-    """Return the entry for FLUX.2-klein. It needs no settings: its model_index.json says that it is distilled, which
-    gives it its steps."""
+    """Return the entry for FLUX.2-klein. It needs no settings: its model_index.json says that it is distilled."""
     hub_id, base = f"black-forest-labs/FLUX.2-klein-{size}B", HUB_IDS[f"flux.2-klein-base-{size}b"]
     return PublicStudent(hub_id, rf"^flux\.?2.klein.{size}b$", "its model_index.json", {}, base=base)
 

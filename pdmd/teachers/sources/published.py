@@ -2,7 +2,7 @@
 
 Each entry has a `Blueprint`, which is the model's architecture. With it, a dry run can estimate memory and time without
 any download. Each entry also has the makers' official sampling settings, which are pdmd's defaults for every model of
-that architecture. A file pdmd.json in a model's folder can override them.
+that architecture.
 
 docs/supported-models.md gives the sources of the settings, and says where pdmd differs.
 """
@@ -29,8 +29,10 @@ def build_part(config: dict[str, Any]) -> Any:
 
 @dataclass(frozen=True)
 class Blueprint:
-    """A pipeline's architecture: the name of its diffusers class, its `options` from model_index.json, and the
-    config.json of each part. Missing keys have the default of their class."""
+    """A pipeline's architecture: its diffusers class, its `options` from model_index.json, and each part's config.
+
+    Missing keys have the default of their class.
+    """
 
     pipeline: str
     options: dict[str, Any]
@@ -58,7 +60,7 @@ class Blueprint:
 
     @property
     def experts(self) -> int:
-        """The number of its transformers. Each is the "expert" for a range of noise levels."""
+        """The number of its transformers."""
         return 1 if self.boundary is None else 2
 
 

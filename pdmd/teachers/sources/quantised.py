@@ -1,8 +1,7 @@
 """Turns weights that are quantised to eight bits, such as FP8, back into float32.
 
 A quantised weight is stored with a second tensor, its scale, by which it must be multiplied. The scale has one number
-for the whole matrix, for each row, or for each block. headers.py finds the scales by their names. The loaders of
-networks and of LoRA files apply them with the functions here.
+for the whole matrix, for each row, or for each block.
 """
 
 from __future__ import annotations

@@ -1,14 +1,13 @@
 """Where a training run keeps its student and its checkpoints, and which of them a path names.
 
-Users may name a run's folder wherever a model is expected, so model_source.py must tell these paths apart:
+Users may name a run's folder wherever a model is expected, so these paths must be told apart:
 
     runs/NAME/config.json                the run's settings
     runs/NAME/checkpoints/step-000100/   a checkpoint, from which training can resume
     runs/NAME/best-000150/               the best student so far, by validation
     runs/NAME/student/                   the student, once the run is finished
 
-A diffusers model may have a config.json too, so that file alone does not make a folder a run. A pipeline is recognised
-by its INDEX, the file model_index.json.
+A diffusers model may have a config.json too, so that file alone does not make a folder a run.
 """
 
 from __future__ import annotations

@@ -19,8 +19,7 @@ PRINTED = (
 
 @dataclass(frozen=True)
 class Setting:
-    """One value of a setting, with its origin. Two settings are equal if they have the same effect, whoever stated
-    them.
+    """One value of a setting, with its origin. Two settings with the same effect are equal, whatever their origins.
 
     For the keys "scheduler" and "call", `value` is a pair: the name of one option or argument, and its value.
     """

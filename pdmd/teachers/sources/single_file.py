@@ -1,6 +1,5 @@
 """Converts a checkpoint of Stable Diffusion 1.5 or SDXL in a single .safetensors file to a diffusers folder.
 
-model_source.py calls `read_checkpoint` when it resolves the file's name, and `converted` once the weights are needed.
 The folder is kept in pdmd's cache, so a file is converted only once. From then on, pdmd treats it like any other
 pipeline's folder.
 """

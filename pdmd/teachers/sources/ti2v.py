@@ -30,8 +30,10 @@ def from_image(files: PipelineFolder) -> PipelineFolder:
 
 
 def other_settings(settings: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the settings without the key "image", which would make pdmd run the pipeline's own loop. The key stays if
-    "call" does that anyway, since a student's record then has no other sign of the image."""
+    """Return the settings without the key "image", which would make pdmd run the pipeline's own loop.
+
+    The key stays if "call" does that anyway, since a student's record then has no other sign of the image.
+    """
     return {key: value for key, value in settings.items() if key != "image" or "call" in settings}
 
 

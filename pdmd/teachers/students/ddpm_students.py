@@ -1,8 +1,7 @@
 """Saves, loads and initialises the students of unconditional U-Nets, such as google/ddpm-cifar10-32.
 
-load.py calls this code through FAMILY, below. A student is saved as a folder that diffusers' DDIMPipeline samples in
-the student's steps. If the student has several "experts", which are U-Nets that each make some of the steps, each gets
-a subfolder.
+A student is saved as a folder that diffusers' DDIMPipeline samples in the student's steps. Each expert gets a
+subfolder.
 
 DDIM gives the U-Net evenly spaced timesteps, but the student was trained with the teacher's timesteps for its noise
 levels. So `retime` rewrites the first layer of the saved U-Net's time embedding, which then treats DDIM's timesteps as
@@ -94,10 +93,7 @@ def _write_index(to: Path) -> None:
 
 
 def load_student(source: ModelSource, compute: Compute) -> tuple[Teacher, list[nn.Module], dict[str, Any]]:
-    """Load a student. Returns the `Ddpm` that runs it, its experts, and the dict that identifies it in results.
-
-    `Ddpm` is the class of this family's teachers, and runs a student's U-Nets in the same way.
-    """
+    """Load a student. Returns the `Ddpm` that runs it, its experts, and its identity."""
     assert source.student
     folder = source.folder
     compute = replace(compute, checkpointing=False)

@@ -1,12 +1,7 @@
 """Initialises a new student of a pipeline from LoRA files or from another model, for the setting `start_from`.
 
-A student has one or more "experts", which are networks that each make some of its steps. A new expert is either a full
-copy of the teacher's transformer, or a LoRA adapter on it (`Adapted`). A `FineTune` holds a change of weights: low-rank
-`factors` (a, b) by the layer's path, and dense differences (`others`) by parameter. A teacher may have several
-transformers too, as Wan2.2 does. `bounds` are the noise levels at which one network hands over to the next.
-
-`start_student` in load.py calls `from_files` or `from_model`. They raise ValueError if the weights do not fit, and the
-caller turns that into a message for the user.
+A new expert is either a full copy of the teacher's transformer, or a LoRA adapter on it. The functions raise ValueError
+if the weights do not fit.
 """
 
 from __future__ import annotations

@@ -3,6 +3,16 @@
 pdmd does not know how such a pipeline conditions and guides its network. So it lets the pipeline's own sampling loop
 compute each velocity, and checks beforehand that this gives the pipeline's steps. Open teacher.py first, then loop.py.
 
+These terms are used throughout the package:
+
+loop       one way to call the pipeline, rigged to compute a single step at a latent of our choice. The guided loop
+           computes the teacher's velocity, and the unguided loop that of the student and the critic
+network    the function that a loop calls in place of the pipeline's denoiser
+passes     how many samples go through the denoiser in one step: two with classifier-free guidance, one without
+survey     both loops, and what trial runs have shown about the pipeline, such as the size of its samples
+recording  what the pipeline's encoders returned for a prompt. It is replayed, so that they need not stay loaded
+condition  a prompt and its image, with a recording for each loop
+
 teacher.py       the teacher, which ties the other files together
 family.py        finds the parts of a pipeline, and refuses a pipeline that cannot be a teacher
 loop.py          calls the pipeline with a scripted scheduler, to get one velocity or to decode

@@ -1,13 +1,8 @@
 """Translates between pdmd's settings and the arguments with which a diffusers pipeline is called.
 
-pdmd has the same `Settings` for every model, such as `frames` and `guidance`, and a user can change them in a
-pdmd.json. Pipelines name these arguments differently: `guidance` may be `guidance_scale` or `true_cfg_scale`. The
-functions here find the right names in the signature of the "stock call", which is the unmodified pipeline's `__call__`.
-The setting `call` holds any further arguments that the user wants to pass.
-
-`default_settings` reads a pipeline's defaults, and `stock_arguments` turns settings into arguments. They serve the
-generic teacher (teacher.py), which works with any pipeline, and the sampling of unmodified pipelines
-(pdmd/sample/foreign). A "family", such as `Wan`, is pdmd's dedicated teacher class for one kind of pipeline.
+pdmd has the same `Settings` for every model, but pipelines name their arguments differently: `guidance` may be
+`guidance_scale` or `true_cfg_scale`. The right names are found in the signature of the "stock call", which is the
+unmodified pipeline's `__call__`. The setting `call` holds any further arguments that the user wants to pass.
 """
 
 from __future__ import annotations
@@ -52,8 +47,7 @@ def default_settings(pipeline: Any) -> Settings:
 
     Pipelines that have a family in pdmd get that family's defaults:
 
-    - Wan takes all its settings from there. They may include a time shift, and a guidance scale for each of the two
-      transformers ("experts") that Wan2.2 has for different noise levels.
+    - Wan takes all its settings from there. They may include a time shift, and a guidance scale for each expert.
     - FLUX.2 klein, Qwen-Image and Z-Image take only the guidance and the steps from there.
     """
     for family in Wan, WanI2V:

@@ -1,8 +1,7 @@
 """Sends the samples of a batch through the denoiser together, although the pipeline handles one sample at a time.
 
-The generic teacher (teacher.py) gets each velocity from one step of an unmodified diffusers pipeline, which a `Loop`
-runs for a single sample (loop.py). `one_by_one` simply does that for each sample, which is slow for small samples.
-`together` gives the same result in three stages:
+`one_by_one` runs the loop for each sample, which is slow for small samples. `together` gives the same result in three
+stages:
 
 1. The loop runs for each sample without a network, only to collect the denoiser's arguments.
 2. These arguments are joined into a batch, and the denoiser runs on it. A step may have several calls, as with CFG, and

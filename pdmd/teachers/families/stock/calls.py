@@ -1,12 +1,7 @@
 """Records and compares the calls that a pipeline makes to its denoiser, without running the denoiser.
 
-Before pdmd trains on a diffusers pipeline for which it has no code of its own, several checks (proof.py, untouched.py,
-unused.py) run the pipeline in two ways, and ask whether its denoiser would get the same arguments. `RandomNetwork`
-stands in for the denoiser in such a run. It gets the shapes of its outputs from a `Loop`, which describes one way to
-call the pipeline (loop.py).
-
-Arguments may be nested, so they are compared by place. A place is the path to one value in a call, such as "timestep"
-or "added_cond_kwargs['time_ids']".
+Arguments may be nested, so each value is compared under its path in the call, such as "timestep" or
+"added_cond_kwargs['time_ids']".
 """
 
 from __future__ import annotations
@@ -27,7 +22,7 @@ TOLERANCE = 1e-3
 
 @dataclass(frozen=True)
 class DenoiserCall:
-    """One call of a pipeline to its denoiser: each argument's value by its place, and the output that was returned."""
+    """One call of a pipeline to its denoiser: each argument's value by its path, and the output that was returned."""
 
     arguments: dict[str, Any]
     output: Any
@@ -55,9 +50,9 @@ class RandomNetwork:
 
 
 def by_place(args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
-    """Flatten a call's arguments into a dict from place to value. Tensors are copied.
+    """Flatten a call's arguments into a dict from path to value. Tensors are copied.
 
-    Positional arguments have the places "argument 1", "argument 2" and so on.
+    Positional arguments have the paths "argument 1", "argument 2" and so on.
     """
     named = {f"argument {i}": value for i, value in enumerate(args, start=1)} | kwargs
     values = {}
@@ -69,7 +64,7 @@ def by_place(args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
 
 
 def differing_places(ours: dict[str, Any], stock: dict[str, Any], tolerance: float = TOLERANCE) -> list[str]:
-    """Return the places at which two calls differ. Both are results of `by_place`, and `stock` is the reference."""
+    """Return the paths at which two calls differ. Both are results of `by_place`, and `stock` is the reference."""
     return [place for place in stock | ours if not same(ours.get(place), stock.get(place), tolerance)]
 
 

@@ -1,10 +1,9 @@
 """The conditions of the generic teacher (teacher.py), and the form in which they are cached.
 
-That teacher calls an unmodified diffusers pipeline for every velocity. So a condition is not an embedding, but all that
-such a call needs: the prompt, its image, and a recording of what the pipeline's encoders returned (recording.py).
+The pipeline is called for every velocity. So a condition is not an embedding, but all that such a call needs.
 
 A recording is a nest of dicts, tuples, lists and tensors, whereas the cache of embeddings stores only named tensors
-(`Rows`). `pack` and `unpack` convert between the two, for prompts.py.
+(`Rows`).
 """
 
 from __future__ import annotations

@@ -1,10 +1,8 @@
 """Makes the teacher's class for a diffusers pipeline that has no model family of its own.
 
-A "family" is a teacher's class for one kind of pipeline. A hand-written family, such as Wan's, states in class
-attributes which part of its pipeline is the denoiser, and which parts are text encoders. Any other pipeline becomes a
-StockTeacher, which runs the pipeline's own code. load_pipeline.py then calls `stock_family`, which reads the same facts
-from model_index.json. That needs no weights, so an unsuitable pipeline is refused before anything large is downloaded
-or loaded.
+A hand-written family states in class attributes which parts of its pipeline are the denoiser and the text encoders.
+`stock_family` reads the same facts from model_index.json. That needs no weights, so an unsuitable pipeline is refused
+before anything large is downloaded or loaded.
 """
 
 from __future__ import annotations

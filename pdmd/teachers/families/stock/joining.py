@@ -1,4 +1,4 @@
-"""Joins the denoiser's calls for several samples into one call, and splits its output again. batches.py uses this.
+"""Joins the denoiser's calls for several samples into one call, and splits its output again.
 
 Nothing here knows a particular model, so the shapes must show which arguments belong to a sample. `rows` is the batch
 size with which a pipeline calls its denoiser for one sample: two if it computes both branches of guidance in one batch,

@@ -1,18 +1,14 @@
 """Makes an unmodified ("stock") diffusers pipeline compute one velocity, or decode one latent, with its own code.
 
-A pipeline has only one entry point, which samples from noise to pixels. But the teacher (teacher.py) needs the model
-output at a latent and noise level of its own choice. So a `Loop` calls a copy of the pipeline in which two components
-are replaced. The "denoiser", the pipeline's U-Net or transformer, gives way to a function that is called `network`
-throughout this file. The scheduler gives way to a scripted one, which lets the pipeline run two steps:
+A pipeline has only one entry point, which samples from noise to pixels. But the teacher needs the model output at a
+latent and noise level of its own choice. So a `Loop` calls a copy of the pipeline, in which a function `network`
+replaces the denoiser, and a scripted scheduler lets the pipeline run two steps:
 
 1. The first step only puts our latent in place. An "idle" network returns zeros, and the scheduler returns our latent.
 2. In the second step, the pipeline packs, conditions and guides that latent as it always does. What it then hands to
-the scheduler is the model output that we want, so the scheduler raises an exception that carries it out.
+   the scheduler is the model output that we want, so the scheduler raises an exception that carries it out.
 
 To decode, the second step is as idle as the first, and the pipeline goes on to its autoencoder.
-
-The text encoders do not run in these calls. A `Condition` holds a recording of what they returned for the prompt, and
-that recording is replayed (recording.py).
 """
 
 from __future__ import annotations
@@ -68,8 +64,7 @@ def _stop(*args: Any, **kwargs: Any) -> None:
 
 
 class Denoiser:
-    """Stands in for the pipeline's real denoiser `net`. Attributes are read from `net`, but calls go to the function
-    `network`.
+    """Stands in for the pipeline's denoiser `net`. Attributes are read from `net`, but calls go to `network`.
 
     The pipeline computes in the stand-in's `dtype`, whatever the dtype of `net` is.
     """
@@ -137,8 +132,7 @@ class Loop:
     def model_output(self, network: Network, sample: Tensor, t: Tensor, condition: Condition) -> Tensor:
         """Return what the pipeline hands to its scheduler for one latent (1, ...) at noise level t (1,).
 
-        The result carries the network's gradient. The pipeline runs two steps. The first only swaps its latent for
-        `sample`. The second calls `network`, and is stopped as soon as the scheduler gets the model output.
+        The result carries the network's gradient.
         """
         idle_network = self._idle_network()
         scheduler = self._scripted_scheduler(t)

@@ -1,13 +1,7 @@
 """Translates between the scheduler of a diffusers pipeline and pdmd's flow (flow.py).
 
-This serves the generic teacher, which runs the sampling loop of any diffusers pipeline.
-
 pdmd takes Euler steps. So it replaces the pipeline's scheduler by the first-order scheduler for the same kind of
 network: FlowMatchEulerDiscreteScheduler for a flow model, and DDIMScheduler for a variance-preserving model.
-
-`NoiseLevels` describes the translation, and `FlowLevels` and `DiffusionLevels` implement it for these two kinds. The
-teacher (teacher.py) calls `noise_levels` to get the right one. A grid is the list of noise levels of a sampler's steps,
-down to 0.
 """
 
 from __future__ import annotations

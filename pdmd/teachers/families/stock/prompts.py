@@ -1,12 +1,7 @@
 """Encodes the prompts of the generic teacher (teacher.py) and their images, through the disk cache if there is one.
 
-That teacher calls an unmodified diffusers pipeline. To encode a prompt is to run the pipeline up to its denoiser, and
-to record what the encoders return (recording.py). The recording is packed into named tensors for the cache, and
-unpacked into a `Condition` when it is used (conditions.py). The teacher's survey (survey.py) says how the pipeline is
-called, with and without guidance, and has the recording of an example prompt.
-
-A `Rows` is one packed recording. A teacher with `first_frames` needs an image with each prompt: a clip's first frame,
-or the reference images for an edit.
+To encode a prompt is to run the pipeline up to its denoiser, and to record what the encoders return. The recording is
+packed into named tensors for the cache, and unpacked into a `Condition` when it is used.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Checks the generic teacher against its unmodified diffusers pipeline, step by step, before anything is trained.
 
-The generic teacher (teacher.py) serves the pipelines for which pdmd has no code of its own. It gets its velocities by
-running single steps of the pipeline out of context, which could go wrong for an unknown pipeline.
+The teacher gets its velocities by running single steps of the pipeline out of context, which could go wrong for an
+unknown pipeline.
 
 So `check_steps` lets the pipeline sample a prompt in the ordinary way, with its encoders, a first-order scheduler, and
 the teacher's number of steps. After each step, the teacher takes the same step from the same latent. It must call the

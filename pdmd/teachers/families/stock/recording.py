@@ -1,9 +1,8 @@
 """Records what a pipeline's encoders return for a prompt, and replays it, so that the encoders can leave the memory.
 
-pdmd's teacher for arbitrary diffusers pipelines calls the pipeline for every velocity (loop.py), and cannot run the
-text encoders each time. Nor does it know which of the pipeline's methods use them. So `record` watches all methods of
-the pipeline, and keeps the result of each call in which a network ran. Usually that is `encode_prompt`, and also
-`prepare_latents` if it encodes an image. `replay` later answers the same calls from the recording.
+pdmd does not know which of the pipeline's methods use the encoders. So `record` watches all methods of the pipeline,
+and keeps the result of each call in which a network ran. Usually that is `encode_prompt`, and also `prepare_latents` if
+it encodes an image. `replay` later answers the same calls from the recording.
 
 Both functions replace the methods of the pipeline that they get, so that pipeline must be a copy.
 """

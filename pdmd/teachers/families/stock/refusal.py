@@ -1,7 +1,6 @@
 """The one-line error for a diffusers pipeline that cannot be a teacher.
 
-The generic teacher runs pipelines that pdmd has never seen, and these can fail in any way. `refusing` turns such a
-failure into a UserError that names the model and the reason, so that the user sees no traceback.
+The generic teacher runs pipelines that pdmd has never seen, and these can fail in any way.
 """
 
 from __future__ import annotations

@@ -1,16 +1,7 @@
 """Finds out by trial what a diffusers pipeline does not state about itself.
 
-The generic teacher (teacher.py) needs to know the size of the samples, the shape of the latents, and the guidance scale
-that turns guidance off. `survey` finds these with a few passes of the denoiser and one of the decoder, and returns them
-as a `Survey`.
-
-A `Loop` (loop.py) is one way to call the pipeline, with fixed arguments. A survey has two: "guided" and "unguided".
-
-    loop.record    runs the pipeline's encoders on a prompt, and returns a recording of their outputs. A `Condition` is
-                   a prompt with such a recording for each loop, so that the encoders are not needed afterwards
-    loop.measured  runs one step, and returns a copy of the loop that knows `latent` and `passes`
-    loop.latent    the shape of a sample's latent
-    loop.passes    how many samples go through the denoiser in a step: two with classifier-free guidance, one without
+The teacher needs to know the size of the samples, the shape of the latents, and the guidance scale that turns guidance
+off. `survey` finds these with a few passes of the denoiser and one of the decoder.
 """
 
 from __future__ import annotations

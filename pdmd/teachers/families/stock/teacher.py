@@ -1,19 +1,8 @@
 """The teacher for any unmodified ("stock") diffusers pipeline that has no model family of its own.
 
 A family such as Wan's knows how its pipeline packs latents, conditions the network and applies guidance. This teacher
-knows none of that, and lets the pipeline's own sampling loop do it. Three terms recur:
-
-- A loop (loop.py) is one way to call the pipeline, rigged so that it computes a single step at a latent of our choice.
-The teacher has a guided loop for its own velocity, and an unguided loop for the student and the critic.
-- A survey (survey.py) holds these two loops, and what trial runs have shown about the pipeline, such as its size.
-- `levels` (noise_levels.py) converts between the scheduler's units and pdmd's noise levels and velocities.
-
-load.py calls `check_parity` after loading, which makes the survey and checks the teacher against the pipeline. Latents
-have the shape in which the pipeline's scheduler gets them. ../pipeline.py and interface.py explain the methods that
-have no docstring here. Of the inherited attributes, `experts` are the teacher's networks, `weights` are its guidance
-scales, and `first_frames` says whether each prompt needs an input image.
-
-`with refusing(...)` turns an unexpected error in the pipeline into a UserError, which says that pdmd cannot use it.
+knows none of that, and lets the pipeline's own sampling loop do it. Latents therefore have the shape in which the
+pipeline's scheduler gets them.
 """
 
 from __future__ import annotations
@@ -183,9 +172,9 @@ class StockTeacher(PipelineTeacher):
     def check_parity(self) -> None:
         """Survey the pipeline, and check that the teacher takes the same steps as the pipeline.
 
-        This is more than a check: it also sets the teacher up. It stores the survey, collects warnings about settings
-        without effect, and decides whether samples are batched. So it is called again when the size changes, or when
-        guidance is turned off.
+        This also sets the teacher up. It stores the survey, collects warnings about settings without effect, and
+        decides whether samples are batched. So it is called again when the size changes, or when guidance is turned
+        off.
 
         Raises UserError with the reason if the teacher and the pipeline differ. It also raises if the settings try to
         weaken a LoRA with diffusers' `scale` argument, since that has no effect on a LoRA merged into the weights.
@@ -230,11 +219,9 @@ class StockTeacher(PipelineTeacher):
         return condition
 
     def _follow_untouched_pipeline(self, condition: Condition) -> None:
-        """Make both loops round their numbers as the "untouched" pipeline does, and check them against it.
+        """Make both loops round their numbers as the pipeline does with its own scheduler and precision.
 
-        The untouched pipeline is the one that users run, with its own scheduler and precision. Its rounding can change
-        what the network sees: in bfloat16, HunyuanVideo's network gets 6016 for a guidance of 6000. If the pipeline
-        cannot be run that way, the loops stay as they are, and a warning is recorded.
+        The loops are also checked against that pipeline. If it cannot be run, they stay as they are, with a warning.
         """
         dtype = getattr(torch, self.compute.dtype)
         loops = {}
@@ -480,8 +467,6 @@ class StockTeacher(PipelineTeacher):
 
     def earlier_identities(self) -> Iterator[dict[str, Any]]:
         """Yield the keys of `identity` with the values that earlier versions of pdmd gave them.
-
-        The identity is the dict by which a run recognises its teacher later, and older runs must still match.
 
         The first build of version 0.4.0 recorded the guidance differently: as the pipeline's own guidance_scale, and
         as 0 if guidance was off. That can differ from today's record if guidance is off, or if the pipeline turns it

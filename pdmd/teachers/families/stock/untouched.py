@@ -1,13 +1,8 @@
 """Compares the generic teacher with the "untouched" pipeline: the diffusers pipeline as its users would call it.
 
-The generic teacher serves pipelines for which pdmd has no code of its own. It calls the pipeline through a `Loop`
-(loop.py), with pdmd's first-order scheduler and in float32. proof.py compares the teacher with the pipeline, but gives
-both that scheduler and that precision, so it cannot see what these two change. The untouched pipeline keeps its own
-scheduler, and runs in the networks' precision.
-
-teacher.py runs it once with `sample_untouched`. `check_size` then checks that pdmd's steps do not blow the latents up,
-and `with_same_conditions` that the denoiser gets the same conditions, such as text embeddings. As in proof.py, random
-outputs stand in for the denoiser.
+proof.py gives both the teacher and the pipeline pdmd's first-order scheduler and float32, so it cannot see what these
+two change. The untouched pipeline keeps its own scheduler, and runs in the networks' precision. Random outputs stand in
+for the denoiser.
 """
 
 from __future__ import annotations
@@ -38,8 +33,7 @@ EXPLOSION = 10.0
 class Sampling:
     """What a pipeline did when its denoiser returned random outputs.
 
-    first_step  the arguments of each call of the denoiser in the first step. They are keyed by their "place" in the
-                call, such as "argument 1" or the name of a keyword
+    first_step  the arguments of each call of the denoiser in the first step, by their paths
     size        the root mean square of the final latent
     """
 

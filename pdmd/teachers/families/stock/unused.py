@@ -3,12 +3,6 @@
 A pipeline accepts many arguments that it then ignores, such as a negative prompt without guidance. To find them, the
 pipeline is run once for each changed argument, with that argument set back to its default. If the denoiser gets exactly
 the same calls as before, the argument has no effect. Random outputs stand in for the denoiser.
-
-"Settings" are pdmd's names for the user's choices, such as `guidance`. They become the "arguments" of the pipeline's
-call, such as `guidance_scale`. A `Loop` is the pipeline together with such arguments (loop.py). A `Survey` holds the
-user's settings, the loop `guided` that runs with them, and an `example` prompt.
-
-teacher.py calls `unused_settings`, and shows the results as warnings.
 """
 
 from __future__ import annotations
