@@ -1,7 +1,17 @@
 """Finds visible artefacts in samples, such as flicker or a clip that stands still. Nothing here needs a network.
 
 Open faults.py first. It is the table of everything that pdmd can find wrong with a sample, with the words and the
-advice for each fault. The faults are found in two ways.
+advice for each fault. The code uses these terms:
+
+fault       an artefact, or anything else that can be wrong with a sample, such as being missing
+partner     the other model's sample for the same prompt
+key frames  the first, the middle and the last frame of a clip
+grey level  one of the 256 values that a pixel can have
+tone        luma and chroma together (Y, Cr and Cb)
+doublings   the log2 of a ratio
+excess      a difference divided by its limit. An excess above 1 fails
+
+The faults are found in two ways.
 
 A detector knows one fault, and finds it in statistics that were computed when the sample was scored:
 

@@ -1,8 +1,7 @@
 """Tells whether two frames show the same scene, and how far that scene has moved between them.
 
-differences.py calls `align` with a frame of a new sample and the same frame of its reference, which came from the same
-seed. A frame is given as the luma of its cells: a grey picture of about 30 cells on the short side (cells.py). Only a
-frame's structure is compared, which is its luma without the local mean.
+A frame is given as the luma of its cells: a grey picture of about 30 cells on the short side (cells.py). Only a frame's
+structure is compared, which is its luma without the local mean.
 """
 
 from __future__ import annotations

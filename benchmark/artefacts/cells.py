@@ -1,9 +1,6 @@
 """Reduces a frame to a coarse grid of cells, each with its mean colour and its amount of detail.
 
-A pixel's detail is how much a slight blur changes it.
-
-Cells are cheap to compare, and small enough to store with a result. same_sample.py judges the cells of two samples from
-the same seed, and decay.py compares the cells of one clip at several times.
+A pixel's detail is how much a slight blur changes it. Cells are cheap to compare, and small enough to be stored.
 
 If you change how cells are computed, raise STATISTICS_VERSION in scoring/cache.py, and rename the file in
 results/signatures.py, since both hold cells that were computed earlier.

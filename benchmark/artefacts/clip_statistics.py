@@ -1,9 +1,7 @@
 """Computes the statistics of a clip in which detectors.py finds artefacts. They need no neural network.
 
-score.py passes each sample's frames through a `ClipStatistics`, and stores the values as columns of items.csv, the
-table with a row for each sample. Every sample has the statistics of frame_statistics.py, and a tiny thumbnail in the
-column `look`. A clip also has two curves that say how its colour and its detail decay over time (decay.py), and these
-columns:
+The values become columns of items.csv. Every sample has the statistics of frame_statistics.py, and a tiny thumbnail in
+the column `look`. A clip also has two curves of decay (decay.py), and these columns:
 
 still_lead  the share of the clip that comes before its first visible change
 stopped     the share of the clip that comes after its last visible change
@@ -17,7 +15,7 @@ drift       how much the colour of the light changes from start to end
 again       how far the clip is from looping or running backward: 0 if it does
 
 Here a "frame" is in colour and at full size. A "picture" is a small copy of it, which is grey unless it is called a
-colour picture, and a "tiny" picture has only TINY_SIZE. A grey level is one of the 256 steps that a pixel can have.
+colour picture, and a "tiny" picture has only TINY_SIZE.
 
 These statistics only serve to detect artefacts. A number that is averaged over prompts, and can be better or worse, is
 a metric and belongs in metrics/. If you change or add a statistic, raise its version in scoring/cache.py.

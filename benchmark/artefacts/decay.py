@@ -1,14 +1,10 @@
 """Measures decay: a clip burns, discolours or melts as it goes on. Students that generate chunk by chunk often decay.
 
-When a clip is scored, `decay_curves` compares some of its frames with its first frame. This gives one curve for colour
-and one for detail. They are stored in items.csv, a result's table with a row for each clip. A frame is given by its
-cells, a coarse grid of detail and tone (cells.py). Tone is colour as Y, Cr and Cb. Each channel's cells are sorted by
-their value, so it does not matter where things are.
+Some of a clip's frames are compared with its first frame, which gives one curve for colour and one for detail. The
+frames' cells (cells.py) are sorted by their values, so it does not matter where things are.
 
-When two models are compared, judging/decaying_clips.py holds each curve against that of the clip's partner, the other
-model's clip for the same prompt. Motion changes colours too, so some sound clips exceed the limits, and a model only
-fails if most of its clips do. A change that a prompt asks for, such as a sunrise, has the same pixels as decay, so it
-counts too.
+Motion changes colours too, so some sound clips exceed the limits, and a model only fails if most of its clips do. A
+change that a prompt asks for, such as a sunrise, has the same pixels as decay, so it counts too.
 """
 
 from __future__ import annotations

@@ -1,8 +1,6 @@
 """Detectors of visible artefacts, such as a clip that stands still. Each returns which samples have it, as bool (n,).
 
-A detector reads no pixels. A "result" is the stored benchmark of one model, and its table items.csv has a row of
-statistics for each sample. Two results are compared: the student's, and that of a base model. Many detectors compare a
-sample with its partner, which is the other result's sample for the same prompt. faults.py lists and runs the detectors.
+A detector reads no pixels, but only the statistics in items.csv. Their names are stored, and so cannot change.
 
 frame_statistics.py and clip_statistics.py define the statistics. These are the ones with the least obvious names:
 

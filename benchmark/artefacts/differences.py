@@ -1,14 +1,7 @@
 """Measures how a new sample differs from its reference, which came from the same seed.
 
-This module only measures. same_sample.py decides which differences are damage, and which are harmless drift, as another
-kernel or precision causes: things move a little, and details are drawn differently ("redrawn").
-
-`differences_of` compares all frames of two samples. `differences_of_signatures` compares only their signatures, the
-summaries that benchmark results store. A signature mainly holds the key frames: the first, the middle and the last.
-
-Both functions work on cells (cells.py). A frame is reduced to about 30 cells on its short side. Each cell has a tone
-(Y, Cr and Cb), and two amounts of detail: "detail" is measured in a reduced frame, and "fine detail" at full size. Both
-amounts are logarithmic, so their changes are given in doublings.
+This module only measures. same_sample.py decides which differences are damage, and which are harmless drift. Frames are
+compared by their cells (cells.py), whose amounts of detail are logarithmic, so changes of detail are in doublings.
 """
 
 from __future__ import annotations

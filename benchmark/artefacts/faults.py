@@ -1,16 +1,11 @@
 """The table of faults: everything that pdmd can find wrong with a sample, with the words and the advice for it.
 
-The student is the model that is judged, and the base is the model that it is compared with. pdmd looks for faults in
-two ways, and some rows of the table serve both:
+pdmd looks for faults in two ways, and some rows of the table serve both:
 
 - By counting. It counts the student's samples that have a fault, as in "5 of 20 clips flicker", and compares that count
-  with the base's. The user's "gates file" sets the rules of the comparison. It can forbid a fault, so that a higher
-  count fails the comparison, or allow it.
+  with the base's. A gates file can forbid a fault, so that a higher count fails the comparison, or allow it.
 - In one pair. It compares a new sample with its reference from the same seed (same_sample.py). There the user can
   accept a fault with --allow.
-
-Most counted faults are "artefacts", which means that a function in detectors.py finds them in the samples' statistics.
-Some detectors compare a sample with its "partner", the other model's sample for the same prompt.
 
 To add a count, write its detector in detectors.py, and add a row to FAULTS and TITLES. Gates files, the verdict and
 every report take it from there. Code tells faults apart by their rows, and never by their words.
@@ -100,14 +95,6 @@ class Fault:
 
 _ROWS = (
     # Artefacts, the most serious first. The first four arguments are `name`, `description`, `diagnosis` and `detector`.
-    # `above` and `below` compare one of a sample's statistics with a limit. A Detector's options mean:
-    #
-    #   unambiguous  no good sample looks like this
-    #   rare         good samples hardly ever look like this
-    #   paired       the detector compares each sample with its partner
-    #   in_twos      the artefact always affects two samples at once, as a duplicate does
-    #   in_base      another function, which is used for the base's samples
-    #   needs        a statistic that older results lack; without it, the artefact is not counted
     Fault(BLANK, "show nothing", UNSTABLE, Detector(find.blank, unambiguous=True, rare=True), cause=SCENE, rank=1),
     Fault(
         STATIC,
@@ -338,8 +325,7 @@ def names_of_causes() -> dict[str, str]:
 def find_artefacts(samples: Samples, student: bool = True) -> dict[str, np.ndarray]:
     """Run all detectors, and return which samples have each artefact, bool (n,), by the artefact's name.
 
-    `student` is False if the samples are those of the base model. Each sample has a partner, which is the other model's
-    sample for the same prompt.
+    `student` is False for the base's samples.
     """
     detected = _run_detectors(samples, student)
     if student:  # a duplicate is not also counted as a swapped prompt
@@ -347,7 +333,6 @@ def find_artefacts(samples: Samples, student: bool = True) -> dict[str, np.ndarr
 
     # `nearly_still` says that a clip and its partner both move too slowly for anybody to see. Nobody would see their
     # artefacts of motion either, so these are dropped. The exception is a pair in which both clips are really frozen.
-    # The statistic "stopped" is the share of a clip that comes after its last change.
     both_still = detected["still"] & (samples.partner_column("stopped") > find.STANDS_STILL)
     would_be_visible = ~samples.nearly_still | both_still
     for name in MOTION_ARTEFACTS:

@@ -1,10 +1,5 @@
 """Computes the statistics of a single frame: its tone, its texture, its structure, and lines that no camera makes.
 
-clip_statistics.py calls `frame_statistics` for a sample's first, middle and last frame, and the values are stored with
-the result. They serve to detect artefacts (detectors.py), and to say how a student's tone differs from its base
-model's, which is usually its teacher. A grey level is one of the 256 values that a pixel can have, and a "step" is the
-difference between two neighbouring pixels.
-
 If you change or add a statistic, raise STATISTICS_VERSION in scoring/cache.py.
 """
 

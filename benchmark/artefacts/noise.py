@@ -1,10 +1,10 @@
-"""Tells noise of any grain from a picture. detectors.py and differences.py use it to find samples that are only noise.
+"""Tells noise of any grain from a picture.
 
 A latent model that fails draws blobs of 8 or 16 pixels, which a measure of single pixels does not show. Such noise has
 neither a layout nor outlines, and its colours are often random. `picture_score` combines these three signs.
 
-Gravel and foliage come close to noise. So a sample only counts as noise if its partner, the other model's sample for
-the same prompt, clearly shows a picture. Grey blobs are missed if fewer than about 16 of them span the short side.
+Gravel and foliage come close to noise. So a sample only counts as noise if its partner clearly shows a picture. Grey
+blobs are missed if fewer than about 16 of them span the short side.
 """
 
 from __future__ import annotations

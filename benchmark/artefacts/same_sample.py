@@ -1,7 +1,7 @@
 """Decides whether a new sample still matches its reference, which came from the same seed.
 
 This is the rule behind `--same-seed`. differences.py measures how the two samples differ, and `damage_of` holds each
-difference against its limit. A difference divided by its limit is called its excess, and an excess above 1 fails.
+difference against its limit.
 
 Another kernel or precision makes a sample drift: things move a little, and details are drawn differently ("redrawn").
 Drift is harmless, and keeps
@@ -14,19 +14,8 @@ Drift is harmless, and keeps
 Whatever breaks one of these four rules fails, whichever bug has caused it. A failure is called damage, unless redrawn
 objects explain it.
 
-The checks read these fields of `Differences`:
-
-    alignments  for each key frame (the first, the middle and the last), how its structure fits the reference's. Its
-                `similarity` is 1 for the same scene, and about 0 for different scenes. `aligned` is the similarity once
-                the new frame is warped or flipped back. `shift` is how far the scene has moved, and `bend` is the part
-                of that which no move of the camera explains
-    by_frame    each frame's change in luma, chroma, detail and so on, by name
-    in_place    the changes in key frames that have not moved, compared place by place
-    timelines   for each of the two samples, every frame's mean colour and its difference from the frame before
-
-"Doublings" are the log2 of a ratio, and a "tone" is luma and chroma together. The limits were tuned on the 62 harmless
-pairs in reports/pairs. In the comments on them, "drift reaches" gives the worst value among those pairs. A "cache"
-there is a speed-up that reuses a network's outputs between steps.
+The limits were tuned on the 62 harmless pairs in reports/pairs. In the comments on them, "drift reaches" gives the
+worst value among those pairs. A "cache" there is a speed-up that reuses a network's outputs between steps.
 """
 
 from __future__ import annotations

@@ -1,11 +1,7 @@
 """A signature is a small summary of a sample. A benchmark result keeps it, to compare the sample once its file is gone.
 
-It has two parts. The key frames, which are the first, the middle and the last frame, are kept as coarse grids of cells,
-each with its mean colour and its amount of detail (cells.py). A timeline has four numbers for every frame: its mean
-red, green and blue, and its "step", the mean difference from the frame before.
-
-clip_statistics.py makes a signature while a sample is scored, and differences.py compares the signatures of two samples
-from the same seed.
+It has two parts. The key frames are kept as coarse grids of cells (cells.py). A timeline has four numbers for every
+frame: its mean red, green and blue, and its "step", the mean difference from the frame before.
 """
 
 from __future__ import annotations

@@ -2,9 +2,8 @@
 
 A student that loses such drift has not lost any motion, so comparisons must not count it as frozen.
 
-The functions read a clip's row of items.csv, the table with a row for each sample. They use the clip's mean optical
-flow, and the `pair_scores` of metrics/dynamic_degree.py. A pair's score is how many pixels the fastest 5 % of the
-picture move between two frames that are `interval` frames apart.
+The functions read a clip's row of items.csv: its mean optical flow, and its `pair_scores`. A pair's score is how many
+pixels the fastest 5 % of the picture move between two frames that are `interval` frames apart.
 """
 
 from __future__ import annotations

@@ -1,7 +1,15 @@
 """The details of judge.py, which turns two results into a verdict: "passed", "undecided" or "failed".
 
-The student is the model being judged, and the base is the model that it is compared with. A gate limits how much the
-student may lose in one metric. Read judge.py first, and then gates.py, which lists all rules.
+Read judge.py first, and then gates.py, which lists all rules. The code uses these terms:
+
+check           what one rule, such as a gate or a count, has found. Its status is one of the three verdicts
+caveat          something that the verdict does not cover. It never changes the verdict
+loss, change    a loss is positive if the student is worse, whereas a change is always student minus base
+row (of a gate) one way of measuring a loss, with its interval. Optical flow and sharpness have two, other metrics one
+side            the base or the student. Wherever a tuple has both sides, the base comes first
+partner         the other side's sample for the same prompt, with the same seed if there is one
+ruined          said of a sample that is pure noise or blank
+first baseline  the first baseline that was ever accepted. A student is judged against it too, since small losses add up
 
 align/              lines up the values of two results, prompt by prompt
 base.py             chooses which of several results is the base

@@ -1,19 +1,12 @@
 """Counts the student's samples that are damaged versions of a reference that they should resemble.
 
-judge.py calls `judge_pairs`, which uses two kinds of reference:
+There are two kinds of reference:
 
-- The sample's partner, which is the base model's sample for the same prompt. This only works if both models draw the
-  same scenes, as a quantised model does, or a "cache": a model that reuses activations to save time.
+- The sample's partner. This only works if both models draw the same scenes, as a quantised model does, or a "cache": a
+  model that reuses activations to save time.
 - In image-to-video, the input image, which a clip's first frame should show.
 
-No sample is opened. Each benchmark result has stored a "signature" of each sample. It holds the key frames (the first,
-the middle and the last) as coarse grids of `cells`, and a `timeline` of all frames. Its length is the number of frames.
-
-artefacts/same_sample.py compares two signatures, and returns a `Damage` for each kind of difference. A Damage has a
-`fault` (an entry of FAULTS), that fault's `cause`, such as "blur", and an `excess`: the difference over its limit.
-
-Each count becomes a `Check`, a finding whose status is passed, undecided or failed. The `gates` are the user's rules
-for that status, and may allow some faults.
+No sample is opened. The comparison uses the signatures (artefacts/signature.py) that both results have stored.
 """
 
 from __future__ import annotations
@@ -276,7 +269,6 @@ class _Pairs:
         return _without_extra_frame(base, student), _without_extra_frame(student, base)
 
     def _usable_signatures(self, rows: Iterable[tuple[ItemRow, ItemRow]]) -> Iterator[tuple[Signature, Signature]]:
-        """Yield the signatures of those pairs that can be compared."""
         for base_row, student_row in rows:
             pair = self._signatures(base_row, student_row)
             if pair:
