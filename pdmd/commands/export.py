@@ -65,7 +65,7 @@ def export(
     from pdmd.train.teacher_option import check_is_used, read_teacher_option
     from pdmd.train.trained import find_trained
 
-    check(model, to, format)  # refuses an unknown model or format, and a folder that exists already
+    check(model, to, format)
     if format == "onnx" and (result or dtype != "float32"):
         raise UserError("--format onnx: graphs are float32 and have no model card; leave out --dtype and --result")
     compute = compute_in(device, dtype)
@@ -75,18 +75,16 @@ def export(
     from pdmd.benchmark.results.saved import locate
     from pdmd.benchmark.results.schema import load_all
 
-    # --teacher names either the user's own module, or the new place of a teacher that has moved since training.
     own_teacher, moved = read_teacher_option(teacher)
     if own_teacher:
         raise UserError(f"--teacher {teacher}: the student of your own module cannot be exported; use its run folder")
     source = find_trained(model, device, find_model, moved=moved)
-    check_is_used(moved, [source])  # refuses a moved teacher that this student was not distilled from
+    check_is_used(moved, [source])
 
     # Make a table from each result file. A file may hold several models, and only this student's numbers are taken.
     tables = []
     for path in dict.fromkeys(result or []):
         results = load_all(locate(path) if path.is_dir() or path.suffix == ".json" else path)
-        # Each result records which model it has measured, with that model's checksum.
         identities = [measured.generation.get("model", {}) for measured in results]
         index = find_measured(source, path, identities)
         tables.append(table([results[index]]))

@@ -57,9 +57,8 @@ def _sample_options(run: Path, task: Task) -> list[str]:
 def _suite_options(run: Path, task: Task) -> list[str]:
     """Return the options for `pdmd bench` that choose a suite for the teacher.
 
-    A suite is a benchmark's set of prompts. It describes the input image of a prompt in words, but has no file for it.
-    pdmd's built-in test worlds can render such images. Any other teacher that takes an image (`first_frames`) is
-    measured on its training prompts and images instead.
+    A suite describes the input image of a prompt in words, but has no file for it. pdmd's built-in test worlds can
+    render such images. Any other teacher that takes an image is measured on its training prompts and images instead.
     """
     teacher = task.teacher
     if teacher.domain == UNCONDITIONAL:

@@ -1,11 +1,9 @@
 """The command `pdmd sample`, which makes clips or images with one model, and writes them into one file.
 
-The usual output is an .mp4 or a .png, and several seeds give a contact sheet. Three kinds of models differ. An
-unconditional model makes a grid of images. The toy teacher `mixture` and its students make a plot of points. A "module"
-is the user's own network in a FlowModel, and if its samples are not pictures, they go into an .npy file.
+The usual output is an .mp4 or a .png, and several seeds give a contact sheet. An unconditional model makes a grid of
+images, and `mixture` makes a plot of points. Samples that are not pictures go into an .npy file.
 
-Loading a model can take minutes, so the command checks as much as it can before that, on its ModelSource: what the
-model's small files and the user's options say about it.
+Loading a model can take minutes, so the command checks as much as it can before that.
 """
 
 from __future__ import annotations
@@ -139,13 +137,10 @@ def sample(
         if not file.exists():
             raise UserError(f"--image {file} does not exist")
 
-    # 2. Find the model, and check the other options against it.
-    # --teacher helps to load a student. It names either the user's module that the student was distilled from, or the
-    # new place of a teacher that has moved since training. So at most one of the next two values is set.
     module_source, moved_teacher = read_teacher_option(teacher)
     module = module_source.module if module_source else None
     source = find_trained(model, device, module=module, moved=moved_teacher).with_options(**spacing)
-    check_is_used(moved_teacher, [source])  # raises unless the model was distilled from that teacher
+    check_is_used(moved_teacher, [source])
     source = source.with_options(steps=steps, guidance=guidance, negative_prompt=negative_prompt, scheduler=scheduler)
     source = source.with_options(height=height, width=width, lora=lora, lora_strength=strength)
     unconditional = source.kind == UNCONDITIONAL
@@ -217,7 +212,7 @@ def _write_samples(model: Model, pixels: np.ndarray, seed_count: int, path: Path
     from pdmd.media import contact_sheet, write_png, write_video
 
     frames, height = pixels.shape[1:3]
-    with keeping_earlier(path, SAMPLE) as file:  # moves a file at `path` aside, if it is worth keeping
+    with keeping_earlier(path, SAMPLE) as file:
         if seed_count > 1:
             scale = max(1, 128 // height)  # small frames are enlarged, to be seen
             write_png(file, contact_sheet(list(pixels), columns=min(5, frames), scale=scale))

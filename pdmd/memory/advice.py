@@ -71,9 +71,7 @@ DISK_LABELS = {
     "embedding_bytes": "the cache of encoded prompts",
 }
 
-#  A function that describes a machine's memory: (device, number of processes) -> the bytes that each process can use.
-#  The imported `room` describes this machine. The functions that search for a run that fits take a parameter `room`
-#  instead, so that a dry run can pass them an imagined machine, such as one with H100s.
+#: Describes a real or imagined machine's memory: (device, number of processes) -> the bytes that each process can use.
 Room = Callable[[str, int], float]
 
 

@@ -33,7 +33,7 @@ RICH_TEXT = b"{\\rtf"
 ODD_SPACES = str.maketrans({"\u00a0": " ", "\u202f": " ", "\u2007": " ", "\u200b": None})
 
 Log = Callable[[str], object]
-# Turns the lines of a plain text file into prompts: (a row for each line, the file's name, log) -> rows.
+#: Turns the lines of a plain text file into prompts: (a row for each line, the file's name, log) -> rows.
 LineFilter = Callable[[list[Row], str, Log | None], list[Row]]
 
 

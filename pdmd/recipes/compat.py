@@ -19,10 +19,10 @@ from pdmd.teachers.sources.sampling import Origin
 COMPLETE_RECIPE_KEYS = ("student", "fake", "steps", "shift", "weight", "fits", "generator_steps", "batch", "lr", "pool")
 #: In earlier versions the critic was one network, also for a teacher with several experts.
 SINGLE_CRITIC = {"fake_experts": False}
-# In earlier versions the pool was never refilled.
+#: In earlier versions the pool was never refilled.
 FIXED_POOL = {"pool_refresh": 0}
-# In version 0.4.0 a stock teacher took its default settings from its pipeline's `__call__`. These are the settings for
-# which pdmd now has defaults of its own, by pipeline.
+#: In version 0.4.0 a stock teacher took its default settings from its pipeline's `__call__`. These are the settings for
+#: which pdmd now has defaults of its own, by pipeline.
 WAN_KEYS = ("guidance", "negative_prompt", "steps", "shift", "height", "width", "frames", "fps")
 OTHER_STOCK_DEFAULTS = {
     "WanPipeline": WAN_KEYS,

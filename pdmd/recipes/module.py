@@ -20,8 +20,7 @@ NOT_FOR_MODULES = (
     *("context", "checkpointing", "keep_attention", "offload", "compile", "attention"),
     *("sizes", "size_shares", "frames", "image_every", "image_fits", "aspect_ratio", "prompt_count", "embeddings"),
 )
-#  If the teacher was trained as in DDPM, the method "phased" spends half of its updates on a warm start by regression.
-#  docs/train.md explains what a warm start is for.
+#: If the teacher was trained as in DDPM, the method "phased" spends half of its updates on a warm start by regression.
 FOR_DDPM = {"phased": {"warm_start": 100, "warm_start_lr": 2e-4}}
 #: The usual weight of the student's gradient, "normalised", divides by a normaliser for each sample. If a sample is a
 #: single number, that normaliser can nearly vanish. Such samples then dominate, and the student collapses. So modules

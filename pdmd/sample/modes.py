@@ -2,10 +2,7 @@
 
 The teacher is a mixture of Gaussians whose weights are known, so a loss of diversity can be measured exactly. The
 metric is the total variation between the modes' shares of the samples and their true weights. The command line calls
-the modes "groups", and prints the metric as the share of samples "in the wrong group". A `Modes` holds the measurement
-of one model: each mode's share of the samples, and this metric.
-
-`pdmd train`, `pdmd sample` and `pdmd bench` use this module for models of that teacher.
+the modes "groups", and prints the metric as the share of samples "in the wrong group".
 """
 
 from __future__ import annotations
@@ -121,7 +118,7 @@ def next_commands(run: Path, method: str, recipe: Path | None) -> list[str]:
     """Return the commands that `pdmd train` suggests for comparing a finished run with a run of another method.
 
     A run of the method "sgts" is compared with "phased", and any other run with "sgts". If the other run has no student
-    yet, the first command trains it with the same `recipe`, which is the file of training settings.
+    yet, the first command trains it with the same `recipe`.
     """
     other_method = "phased" if method == "sgts" else "sgts"
     other_run = run.parent / other_method

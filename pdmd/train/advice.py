@@ -1,10 +1,4 @@
-"""Tells the user what to change after a training run has produced a NaN or run out of memory.
-
-loop.py and validation.py put this advice into their errors and warnings. The advice starts from the run's current
-settings, and names only settings that a resumed run may change, so it can end in a command that continues the run.
-Settings call the critic "fake", as in `fake_lr`. A run trains in numbered stages. It may begin with the stage
-WARM_START, which has its own learning rate.
-"""
+"""Tells the user what to change after a training run has produced a NaN or run out of memory."""
 
 from __future__ import annotations
 
@@ -67,10 +61,7 @@ def lower_rates(task: Task, stage: int) -> dict[str, float]:
 
 @contextmanager
 def memory_advice(run: Run, kind: str) -> Iterator[None]:
-    """Turn an out-of-memory error in this block into a UserError with a command that continues with less memory.
-
-    `kind` is the kind of the run's teacher, such as PIPELINE.
-    """
+    """Turn an out-of-memory error in this block into a UserError with a command that continues with less memory."""
     try:
         yield
     except Exception as error:
@@ -93,9 +84,7 @@ def memory_advice(run: Run, kind: str) -> Iterator[None]:
 def _setting_that_saves_memory(config: Config, kind: str, activity: str) -> dict[str, Any]:
     """Return the next setting to try after running out of memory, such as {"accumulate": 4}; empty if none is left.
 
-    `activity` names what the run was doing, as in `errors.during`. `kind` is the kind of its teacher: a diffusers
-    PIPELINE, a user's own MODULE, or the built-in toy MIXTURE, for example. The result is the first setting that saves
-    memory during that activity, and that the run does not have yet.
+    `activity` names what the run was doing, as in `errors.during`.
     """
     micro_batch_size = config.rows_at_once(processes.world_size())
     if activity == "validation":

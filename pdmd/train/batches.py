@@ -1,12 +1,7 @@
-"""Makes the samples and prompts that each training step starts from. RunTrainer builds its batches from them.
+"""Makes the samples and prompts that each training step starts from.
 
-The student's sampling steps are split into phases, and each phase has a network, its "expert". The first phase starts
-from noise. A later phase starts from what the earlier experts make of noise. Those samples usually come from a cache,
-the "pool" (pool.py). If the earlier experts are still in training, new samples are generated for each batch. The
-teacher may have experts too, one for each range of noise levels; only `level` and `expert_range` deal with those.
-
-A run may train on several sizes, and on single frames as well as clips. A "bucket" is one such shape of samples
-(sizes.py), and each step trains on one bucket. Throughout, `rows` holds the index of each sample's prompt.
+The first phase starts from noise. A later phase starts from what the earlier experts make of noise, which usually comes
+from the pool. `rows` always holds the index of each sample's prompt.
 """
 
 from __future__ import annotations
@@ -178,7 +173,6 @@ class Batches:
         `cached` is the bucket's pool so far, whose outdated blocks are sampled again and replaced in place. If `cached`
         is None, all blocks are sampled. `before` are the phases that make the samples.
         """
-        # Find the outdated blocks. `trainer.done` is the number of steps so far.
         earlier_draws = self._count_earlier_steps(bucket, trainer.done)
         streams = pool.streams(self.config, trainer.done, earlier_draws)
         block_sizes = pool.block_sizes(self.config)

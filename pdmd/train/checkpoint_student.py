@@ -1,13 +1,7 @@
 """Extracts the student from a checkpoint: the student that the run would give if it ended at that step.
 
-This lets `pdmd sample`, `bench` and `export`, and the setting `start_from`, use a run that has not finished. The
-student is written into a temporary folder by the code that writes a run's finished student, and is then loaded like any
-other student. So a benchmark can go on after the run has removed the checkpoint. The run's folder is only read.
-
-A student consists of one or more networks, its "experts", each for some of the sampling steps. A run trains them in
-"stages", and the `plan` says which experts each stage trains. An optional first stage, the warm start, uses regression.
-`plan.experts` has the number of each sampling step's expert, such as (0, 0, 1, 1). On its own, a "step" in this file is
-a training step. `content` is the parsed config.json of the run, and `config` its settings.
+The student is written into a temporary folder, and is then loaded like any other student. So a benchmark can go on
+after the run has removed the checkpoint. The run's folder is only read.
 """
 
 from __future__ import annotations
@@ -80,7 +74,7 @@ def student_of(
 def _write_student(
     checkpoint: Path, folder: Path, device: str, warn: Log, module: FlowModel | None, moved: MovedTeacher | None
 ) -> None:
-    """Write the checkpoint's student into the new `folder`. The other arguments are those of `student_of`."""
+    """Write the checkpoint's student into the new `folder`."""
     # Read the run's settings, and load its teacher.
     run = run_of_checkpoint(checkpoint)
     step = checkpoints.step_of(checkpoint)
@@ -131,7 +125,7 @@ def _load_teacher(
     moved: MovedTeacher | None,
 ) -> Teacher:
     """Return the run's teacher as it was in training. Raises UserError if the teacher is gone or has changed."""
-    begun_with = content.get("made_of") or {}  # has the checksums of the teacher that the run began with
+    begun_with = content.get("made_of") or {}
     own_module = find_module(module) if trains_module(content) else None
     source = own_module or find_teacher(config.teacher, recorded_teacher(content), run, moved)
     has_moved = moved is not None and source.name == moved.source.name
@@ -142,7 +136,6 @@ def _load_teacher(
     check_fine_tune_is_there(run, config)
     source = replace(source, recorded_loras=RecordedLoras.of_run(begun_with))
     try:
-        # `teacher_as_begun` restores the default settings that the run began with, in case pdmd's have changed since.
         teacher = teacher_for_inference(config, teacher_as_begun(source, begun_with.get("teacher")), device)
     except UserError as error:
         raise UserError(f"the checkpoints of {run} need its teacher: {error}") from error

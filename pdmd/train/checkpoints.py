@@ -1,10 +1,9 @@
 """Writes, checks and loads the checkpoints of a run. Any number of processes can resume from a checkpoint.
 
-saving.py and loop.py decide when to save and to load. A checkpoint is a folder step-N in the run's checkpoints/. Its
-tensors are in safetensors files, and with torch.distributed.checkpoint each rank writes its own shard of every tensor.
-A tensor's name begins with its "group":
+A checkpoint is a folder step-N in the run's checkpoints/. Its tensors are in safetensors files, and with
+torch.distributed.checkpoint each rank writes its own shard of every tensor. A tensor's name begins with its "group":
 
-    experts.K   the student's network K; a student may have several networks, which each make some of its steps
+    experts.K   the student's expert K
     fake        the critic
     average     the EMA of the student's networks that are in training
     optimizers  the optimisers' moments
@@ -46,11 +45,9 @@ from pdmd.train.sizes import Bucket
 VERSION = 2
 #: The file with a checkpoint's version.
 NOTE = "checkpoint.json"
-#: The file with a checkpoint's pools, the cached samples that a later phase starts from (pool.py).
+#: The file with a checkpoint's pools.
 POOLS = "pools.pt"
-#: The subfolder for the "spare" checkpoint, which a run writes as a precaution before risky work such as validation.
-#: It is kept apart, because it may have diverged. Usually the next checkpoint replaces it. If the run stops before
-#: that, saving.py moves it in among the others.
+#: The subfolder for the spare checkpoint.
 SPARE = ".spare"
 #: A key in NOTE. An update consists of several optimiser steps of the critic and one of the student. If a checkpoint
 #: was written in the middle of an update, this key says how many of its steps the critic had taken.
@@ -87,7 +84,6 @@ def incomplete_after(folder: Path, step: int) -> list[Path]:
 
 
 def _is_single_file(checkpoint: Path) -> bool:
-    """Return whether a checkpoint is a file step-N.pt, as earlier versions wrote it, and not a folder."""
     return bool(checkpoint.suffix)
 
 
@@ -172,7 +168,6 @@ def _check_version(path: Path) -> None:
 
 
 def _damaged_file_by_rank_0(path: Path) -> Path | None:
-    """Return `_damaged_file(path)` on all ranks. Only rank 0 reads the files."""
     return processes.broadcast(_damaged_file(path) if processes.rank() == 0 else None)
 
 
@@ -425,7 +420,7 @@ def _tensors(trainer: RunTrainer, optimizers: bool) -> dict[str, Tensor]:
         groups["fake"] = get_model_state_dict(trainer.critic.net)
     groups["average"] = trainer.ema
     if optimizers:
-        for role, trainee in trainer.trainees.items():  # a trainee is a network in training, with its optimiser
+        for role, trainee in trainer.trainees.items():
             moments: Any = get_optimizer_state_dict(trainee.net, trainee.optimizer)["state"]
             groups |= {f"optimizers.{role}.{name}": tensors for name, tensors in moments.items()}
     return compat.flat_tensors(groups)

@@ -1,12 +1,4 @@
-"""Checks that a run's settings suit its teacher, and adapts the settings that the teacher decides.
-
-Training checks the loaded teacher: preparation.py calls `check_samples` and `fit_to_teacher`. A dry run calls
-`check_without_weights`, which makes the same checks, as far as it can, on a teacher without weights.
-
-A "grid" lists the noise levels of the student's sampling steps. A teacher's "experts" are its networks, each for a
-range of noise levels. The setting `context` is the number of processes that share the tokens of one sample (context
-parallelism).
-"""
+"""Checks that a run's settings suit its teacher, and adapts the settings that the teacher decides."""
 
 from __future__ import annotations
 
@@ -118,7 +110,7 @@ def check_without_weights(source: ModelSource, config: Config, has_begun: bool, 
     check_aspect_ratio(config, teacher)
     if warning := frame_rate_warning(source, config.frames):
         warn(warning)
-    if has_own_code(source):  # pdmd has dedicated code for this family of models, as it has for Wan
+    if has_own_code(source):
         check_samples(config, teacher)
         fit_to_teacher(config, teacher)  # only for its errors
         if warning := unchecked_family_warning(teacher):

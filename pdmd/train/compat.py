@@ -1,10 +1,10 @@
 """Keeps the checkpoints and run folders of earlier pdmd versions usable.
 
-The first half serves checkpoints.py. In earlier versions, a run in one process wrote each checkpoint as a single file,
-step-N.pt, with its checksum in step-N.json. Today's checkpoints are folders.
+In earlier versions, a run in one process wrote each checkpoint as a single file, step-N.pt, with its checksum in
+step-N.json. Today's checkpoints are folders.
 
-The second half is for resuming a run that an earlier version began. It keeps that version's time shift, and warns of
-mistakes that have been corrected since. recipes/compat.py supplies the settings that such a run's config.json lacks.
+A run that an earlier version began keeps that version's time shift, and gets warnings about mistakes that have been
+corrected since.
 """
 
 from __future__ import annotations
@@ -61,7 +61,7 @@ def read(checkpoint: Path) -> dict[str, Any]:
 def tensors_in(content: Mapping[str, Any], trainees: Mapping[str, Trainee]) -> dict[str, Tensor]:
     """Return the tensors in the `content` of a single-file checkpoint, under their names in today's checkpoints.
 
-    The result includes the optimiser moments of the `trainees`, which are the networks in training, by role.
+    The result includes the optimiser moments of the `trainees`.
     """
     groups = {f"experts.{k}": tensors for k, tensors in enumerate(content["experts"])}
     groups["fake"] = content["fake"]
@@ -99,8 +99,7 @@ def keep_shift(teacher: Any) -> None:
 def first_expert_warning(run: Run, bounds: Sequence[float]) -> str:
     """Return a warning if an earlier version started this run's student from the wrong expert; otherwise "".
 
-    A teacher may have a high-noise and a low-noise network, its experts, and `bounds` are the noise levels between
-    them. The student's first network should start as a copy of the high-noise expert. Up to version 0.6, that was only
+    The student's first network should start as a copy of the high-noise expert. Up to version 0.6, that was only
     certain if its first step began at exactly t = 1. Otherwise the noise level in the middle of its steps decided.
     """
     first = by_expert(run.config.plan().phases)[0]

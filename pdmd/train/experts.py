@@ -2,10 +2,7 @@
 
 Each of the student's networks starts from one of the teacher's experts. With the setting `student_experts`, the student
 changes its network where the teacher changes its expert. For that, this module chooses the setting `boundary`, the
-number of sampling steps that the student's first network takes. Training and dry runs both call it.
-
-Throughout, `bounds` are the noise levels at which the teacher changes its expert. They are empty for a teacher with one
-network. Despite its name, `plan.experts` is about the student: it has the index of the network that takes each step.
+number of sampling steps that the student's first network takes.
 """
 
 from __future__ import annotations

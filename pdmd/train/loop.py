@@ -1,13 +1,4 @@
-"""Drives the Trainer in a run's folder: logs, validation, checkpoints, signals and resuming. Start with `train`.
-
-A `Run` is that folder, and a `Task` has what is loaded for training: the settings, the teacher and the prompts. A
-"step" is one update of the trainer, and its "row" is the dict of metrics that goes into the log. A "stage" is a range
-of steps that trains one part of the plan, such as the warm start or a phase.
-
-A "spare" checkpoint is written where the run might be killed without a chance to save, such as before validation. It
-lies in a separate folder, and the next checkpoint replaces it. If the run stops first, the spare checkpoint becomes the
-run's newest checkpoint (saving.py).
-"""
+"""Drives the Trainer in a run's folder: logs, validation, checkpoints, signals and resuming. Start with `train`."""
 
 from __future__ import annotations
 
@@ -72,8 +63,7 @@ def train(run: Run, task: Task, resume: bool, report: Reporter) -> Path:
             if resume and (warning := keep_earlier_work(run)):  # sets aside files that resuming would destroy
                 report.warn(warning)
 
-        # Store the present settings in the run's config.json. A run that version 0.5.0 or an earlier one began has
-        # "earlier rules", and continues with that version's time shift.
+        # Store the present settings in the run's config.json.
         saver = Saver(run, task.config)
         run.adopt(task.config, saver.step)
         task = replace(task, changes=run.changes, earlier_rules=run.has_earlier_rules)

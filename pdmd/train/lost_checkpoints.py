@@ -2,7 +2,7 @@
 
 That happens if a backup left out the checkpoints, if copying them was interrupted, or if a scratch disk was cleared.
 The run still starts, since job scripts pass --resume every time. It goes back to its newest usable checkpoint, or to
-the beginning, and would drop the log and the best students of later steps. So loop.py calls this module first.
+the beginning, and would drop the log and the best students of later steps.
 """
 
 from __future__ import annotations

@@ -1,11 +1,4 @@
-"""Makes the student's and the critic's networks for RunTrainer: full copies of the teacher, or LoRA adapters on it.
-
-A model may consist of several networks, which are called its experts. The student has an expert for each phase, which
-is a range of its sampling steps. The teacher may have an expert for each range of noise levels, with `teacher.bounds`
-between the ranges. The critic may have an expert for each of the teacher's experts.
-
-Settings call the critic "fake". A "stage" is the part of a run that trains one phase, or all phases together.
-"""
+"""Makes the student's and the critic's networks for RunTrainer: full copies of the teacher, or LoRA adapters on it."""
 
 from __future__ import annotations
 

@@ -8,10 +8,9 @@ That model is called the "origin", and there are two cases:
   also be a "folder of settings", which has only a pdmd.json that names another model and changes its settings. The base
   is then that other model.
 
-A "run" is the output folder of a training. If a student still lies in its run, the run's config.json says where the
-teacher and its fine-tune are. A student that has left its run records only names and checksums, so its teacher is
-looked for on the hub, in the working folder, and beside the student. In both cases the user can name the teacher's new
-place with --teacher.
+If a student still lies in its run, the run's config.json says where the teacher and its fine-tune are. A student that
+has left its run records only names and checksums, so its teacher is looked for on the hub, in the working folder, and
+beside the student. In both cases the user can name the teacher's new place with --teacher.
 """
 
 from __future__ import annotations
@@ -189,8 +188,6 @@ def check_unchanged(teacher: Teacher, origin: ModelSource) -> None:
     source = origin.teacher_of
     assert source
     assert source.student
-    # An identity is a dict that describes a teacher, with the checksums of its weights and its fine-tune. The student
-    # has recorded the identity that its teacher had in training.
     recorded, identity = source.student.teacher, teacher.identity()
     checksum = recorded.get("sha256")
     identities = chain([identity], teacher.earlier_identities())  # earlier versions hashed the same files differently

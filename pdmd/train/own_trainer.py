@@ -3,8 +3,6 @@
 In Python, the class itself can be passed. A run records the class's name, its file and a checksum of its code, so that
 a resumed run can be checked against them. pdmd never loads the class from that record, because a run's folder must not
 be able to run code. To resume, the user names the class again.
-
-This module also turns errors in the user's file into short messages that point to the line.
 """
 
 from __future__ import annotations

@@ -1,9 +1,5 @@
 """The pool: cached samples of the student's frozen experts, from which a later phase of training starts.
 
-A phase trains one network of the student, an "expert", on the samples that the experts of the earlier phases make from
-noise. Those experts are frozen, so their samples can be reused. batches.py generates the samples. This module holds
-them, and says which of them are due to be replaced.
-
 A pool consists of blocks, and each block is sampled from its own random stream. The streams depend only on the seed,
 the phase and the training step, so a resumed run has the same pool.
 
@@ -57,7 +53,7 @@ def has_pool(config: Config, phase: Phase) -> bool:
     plan = config.plan()
     earlier_experts = {earlier.expert for earlier in plan.before(phase)}
     experts_in_training: set[int] = set()
-    for stage_phases in plan.stages:  # a stage is a group of phases that are trained together
+    for stage_phases in plan.stages:
         if phase in stage_phases:
             experts_in_training.update(trained.expert for trained in stage_phases)
     return bool(earlier_experts and config.pool and earlier_experts.isdisjoint(experts_in_training))

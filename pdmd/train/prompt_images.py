@@ -1,11 +1,7 @@
 """Reads the images that come with a run's prompts, and gives the samples the shape of these images.
 
 Some teachers take images as well as a prompt (`teacher.first_frames`): the first frame of a clip, or the images to edit
-(`teacher.edits`). The run's file of prompts then names the image files in its columns. training_prompts.py, batches.py
-and preparation.py call this module.
-
-A `Row` is one prompt of that file: where it stands, such as "p.csv, line 3", and its values by column. `References` are
-the images of one prompt: an array, or a tuple of arrays if the prompt has several.
+(`teacher.edits`). The run's file of prompts then names the image files in its columns.
 """
 
 from __future__ import annotations

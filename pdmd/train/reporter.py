@@ -1,4 +1,4 @@
-"""The callbacks through which a training run reports its progress. The caller passes a Reporter to `loop.train`."""
+"""The callbacks through which a training run reports its progress."""
 
 from __future__ import annotations
 

@@ -1,9 +1,6 @@
 """Applies the settings that a user changes when resuming a run, as in `pdmd train --resume --set lr=5e-5`.
 
-A resumed run may change where its files are, how it is computed, its learning rates and its length. run_config.py finds
-the `changes`, a dict of new values by setting, and refuses all other settings. This module makes the new Config from
-them. The run's length is the setting `generator_steps`, the total number of student updates. They are
-divided among the method's phases, which are trained one after the other.
+A resumed run may change where its files are, how it is computed, its learning rates and its length.
 """
 
 from __future__ import annotations
@@ -63,7 +60,7 @@ def unused_changes(folder: Path, config: Config, changes: Mapping[str, Any]) -> 
         used.add("warm_start_lr")
     if done < config.generator_steps:
         used.add("lr")
-        if config.plan().has_fake:  # the method has a critic; the two "fits" are its numbers of updates
+        if config.plan().has_fake:
             used |= {"fake_lr", "fits", "image_fits"}
     return [setting for setting in RECORDED_CHANGES if setting in changes and setting not in used]
 

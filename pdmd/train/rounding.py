@@ -6,8 +6,7 @@ rate of 4e-7.
 
 So the weights are dithered: each weight starts at a random place among the numbers that round to its value. The first
 forward pass stays the same, and afterwards the rounded weights follow the float32 weights on average (reports/lora).
-For LoRA adapters, see teachers/runtime/fused_lora.py. loop.py calls `keep_small_updates` whenever a stage of training
-begins.
+For LoRA adapters, see teachers/runtime/fused_lora.py.
 """
 
 from __future__ import annotations

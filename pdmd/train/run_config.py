@@ -1,18 +1,6 @@
 """Reads a run's config.json, and works out which settings a command changes when it resumes that run.
 
-A run is one training of a student. Its settings come from a recipe, which is a file of settings, and from the command's
-options. Its "length" is the setting `generator_steps`, the number of updates.
-
-run.py writes config.json. In this module, `folder` is the run's folder, and `content` is the parsed file, with these
-keys among others:
-
-    config      the run's current settings
-    started_in  the working directory that the relative paths among the settings start from
-    made_of     what the run began with, such as the teacher's identity (its checksums); absent until it has begun
-    trainer     the user's subclass of Trainer, if there is one
-    changes     the history of the RECORDED_CHANGES, which are the learning rates and the numbers of critic updates.
-                Each entry has the step of a change and the old value
-    replaced    the old values of other settings that pdmd may advise the user to change, such as `accumulate`
+`content` is the parsed file. run.py writes it.
 """
 
 from __future__ import annotations

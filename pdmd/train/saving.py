@@ -1,16 +1,13 @@
 """Saves a run's finished updates wherever the run stops, so that it resumes to the same weights.
 
-loop.py asks the Saver for checkpoints, and checkpoints.py writes them. The Saver handles two difficulties.
-
 A run may stop in the middle of an update. An update consists of several optimiser steps of the critic, which take most
 of its time, and one step of the student. So a checkpoint from the middle of an update records how many steps the critic
 has taken. The resumed run repeats that update with the same random numbers, and skips those steps. The state of a
 user's subclass of Trainer is saved as it was before the update.
 
 Sometimes a run cannot save when it stops: validation may kill the process, and an update without a critic changes the
-student several times. So the run writes a "spare" checkpoint beforehand. It goes into a separate folder, because it
-may have diverged, and must not replace a good checkpoint yet. Usually the next checkpoint replaces the spare one. If
-the run stops before that, the spare checkpoint is moved in among the others.
+student several times. So the run writes a spare checkpoint beforehand. It goes into a separate folder, because it may
+have diverged, and must not replace a good checkpoint yet.
 """
 
 from __future__ import annotations
@@ -173,11 +170,9 @@ class Saver:
             self.prune()
 
     def prune(self) -> None:
-        """Remove the checkpoints that the run no longer keeps."""
         checkpoints.prune(self.folder, self.config.keep, self.config)
 
     def _recover_spare(self) -> None:
-        """Move the spare checkpoint into the folder of the other checkpoints."""
         if processes.rank() > 0:
             return
         for checkpoint in checkpoints.list_checkpoints(self.spare_folder):
@@ -194,6 +189,5 @@ class Saver:
 
 
 def _lacks_room(folder: Path, growth: float) -> bool:
-    """Return whether the disk has less free space than `growth` times the size of a folder."""
     size = sum(file.stat().st_size for file in folder.rglob("*"))
     return shutil.disk_usage(folder).free < growth * size

@@ -1,8 +1,6 @@
-"""Says which stage of training each step of a run belongs to. A step is one update of the student.
+"""Says which stage of training each step of a run belongs to.
 
-A run goes through its stages in order: the warm start, if there is one, and then the stages of the method's plan. The
-plan splits the student's sampling steps into phases. A stage trains one phase, or all phases if the plan interleaves
-them. The stages count from 0, and the warm start has the number WARM_START. Messages call a stage a phase.
+The warm start comes first, and has the number WARM_START. The other stages count from 0. Messages call a stage a phase.
 """
 
 from __future__ import annotations

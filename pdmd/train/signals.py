@@ -1,7 +1,6 @@
 """Catches the signals that ask a run to stop: Ctrl-C, SIGTERM, a scheduler's warning, and a closed terminal's SIGHUP.
 
-loop.py trains inside `with Signals()`. A signal is only noted there, and the loop asks `waiting` wherever it can stop
-and save. A job scheduler's warning is a signal that it sends before it ends a job, and is treated like SIGTERM.
+A signal is only noted, and the loop asks `waiting` wherever it can stop and save.
 """
 
 from __future__ import annotations

@@ -96,10 +96,7 @@ def _in_place_of_call(size: dict[str, int], source: ModelSource) -> dict[str, An
 
 
 def has_own_code(source: ModelSource) -> bool:
-    """Return whether a model belongs to a family for which pdmd has dedicated code, such as Wan.
-
-    The result is False for any other diffusers pipeline, a "stock" teacher, and for a model that is no pipeline.
-    """
+    """Return whether a model belongs to a family for which pdmd has dedicated code, such as Wan."""
     if source.kind != PIPELINE:
         return False
     from pdmd.teachers.load_pipeline import FAMILIES, family_of  # loads diffusers

@@ -1,8 +1,7 @@
 """Compares a finished student's spread with the teacher's, for samples that are not images.
 
-The spread is the standard deviation of the samples of one prompt, so a student that has collapsed has too little.
-The validation during a run needs pixels. A teacher that is the user's own torch module may make samples that have none.
-loop.py then reports this comparison at the end of the run instead.
+The spread is the standard deviation of the samples of one prompt, so a student that has collapsed has too little. The
+validation during a run needs pixels, so this comparison at the end of the run takes its place.
 """
 
 from __future__ import annotations

@@ -1,15 +1,8 @@
 """Refuses a user's subclass of Trainer if a run would ignore parts of it, or could not save them.
 
-`pdmd train --trainer` takes such a subclass to change the distillation method. A "run" is one training by that command,
-with its settings and checkpoints. It differs from the user's own loop in two ways: the methods of its class RunTrainer
-take precedence over the subclass's, and the Trainer's arguments come from the run's settings. So a subclass that works
-in the user's own loop may not work in a run.
-
-The checks come before training (own_trainer.py), when a stage of training begins (run_trainer.py), and after each
-update (loop.py). Each raises UserError with advice.
-
-The second half is about the optimisers that the subclass's `make_optimizer` returns. It also has the helpers with which
-saving.py and subclass_state.py see how an optimiser's settings have changed.
+A run differs from the user's own loop in two ways: the methods of its class RunTrainer take precedence over the
+subclass's, and the Trainer's arguments come from the run's settings. So a subclass that works in the user's own loop
+may not work in a run. Each check raises UserError with advice.
 """
 
 from __future__ import annotations
@@ -151,7 +144,6 @@ def check_stage_ended(trainer: Trainer) -> None:
 
 
 def group_settings(optimizer: Optimizer) -> list[Group]:
-    """Return a copy of the settings of each of the optimiser's parameter groups."""
     return [_plain_copy({**group, "params": None}) for group in optimizer.param_groups]
 
 
@@ -185,9 +177,8 @@ def _is_same(value: object, other: object) -> bool:
 def watch_optimizer(trainee: Trainee) -> None:
     """Check that an optimiser suits a run, and add a hook that checks its state after each step.
 
-    A trainee is a network in training, the student or the critic, with its optimiser. Of an optimiser's state, a
-    checkpoint can hold only tensors that belong to the network's parameters. With any other state, a resumed run would
-    differ, or the first checkpoint would fail after hours.
+    Of an optimiser's state, a checkpoint can hold only tensors that belong to the network's parameters. With any other
+    state, a resumed run would differ, or the first checkpoint would fail after hours.
     """
     name = type(trainee.optimizer).__name__
     if not isinstance(trainee.optimizer, Optimizer):

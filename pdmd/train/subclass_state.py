@@ -10,9 +10,7 @@ rank's rows of the batches. The files are read with `weights_only`, and hold:
     has_late_schedule  present if the subclass has a late schedule (see below)
     rate_factors       with a late schedule: by role, the factor by which the last update changed each group's rate
 
-A "role" names an optimiser: "expert" is the student's, and "fake" is the critic's. A group's "settings" are its entries
-such as lr and betas, and a "rate" is a learning rate. `trainer._pdmd_initial_groups` holds the settings as they were
-when the optimisers were made. A group's "base rate" is its rate at that time, before any scheduler's first factor.
+A group's "base rate" is its learning rate when the optimiser was made, before any scheduler's first factor.
 
 A "late schedule" is a scheduler that the subclass makes in its first update, and does not save. It makes that scheduler
 again after resuming, so the saved settings have to be restored later than usual (`_restore_at_first_step`).
@@ -55,7 +53,6 @@ def file_name(rank: int) -> str:
 
 
 def has_state_dict(trainer: RunTrainer) -> bool:
-    """Return whether the user's subclass overrides `state_dict`."""
     return trainer.task.trainer.state_dict is not Trainer.state_dict
 
 

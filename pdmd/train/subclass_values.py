@@ -2,8 +2,7 @@
 
 A user's subclass of Trainer may keep state in its attributes, and must then add that state to its `state_dict`. The two
 may hold it in different forms, such as a scheduler and the scheduler's own state dict, so only their numbers are
-compared. subclass_watch.py warns if an attribute has new numbers that the `state_dict` lacks, and subclass_state.py
-warns if the saved numbers do not come back after loading.
+compared.
 
 Only the types in `_parts_of` are read, and only a few elements of each tensor. So no data set and no frozen network is
 loaded.

@@ -1,18 +1,11 @@
 """Watches a user's subclass of Trainer during a run, to log its learning rates and to warn where resuming would differ.
 
-loop.py wraps each update in `SubclassWatch.update`, and calls `warn_of_unsaved_state` after each checkpoint. A resumed
-run can differ if the subclass draws from a global random generator, or if it changes attributes that its `state_dict`
-does not save.
-
 pdmd cannot know under which key an attribute is saved, so it compares only the numbers inside (subclass_values.py). For
 example, if `self.count` has become 37 and the `state_dict` has no 37 anywhere, the attribute counts as unsaved.
 
 A "late schedule" is a learning rate scheduler that the subclass makes in its first update and does not save. After
 resuming, the subclass makes it again and winds it forward. If pdmd had restored the decayed learning rate before that,
 the rate would decay twice. So this file detects late schedules, and subclass_state.py then restores the rate later.
-
-A "trainee" is a network with its optimiser, and its "role" is "expert" for the student or "fake" for the critic. A
-"stage" is a part of the run that has optimisers of its own, and `trainer.done` counts the finished updates.
 """
 
 from __future__ import annotations

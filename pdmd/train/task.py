@@ -1,8 +1,4 @@
-"""Bundles everything that a run trains on into a Task. It also loads the run's teacher, and writes its student.
-
-preparation.py makes the Task from a run's settings, and loop.py trains it. A student consists of one or more networks,
-its "experts".
-"""
+"""Bundles everything that a run trains on into a Task. It also loads the run's teacher, and writes its student."""
 
 from __future__ import annotations
 

@@ -1,8 +1,7 @@
 """Finds the model that a name on the command line means, where the name may also be a checkpoint or an unfinished run.
 
-`pdmd sample`, `bench` and `export` resolve their models here. The student in a checkpoint has to be extracted first
-(checkpoint_student.py), which needs torch. That import is lazy, so other names load no torch, and bad input is refused
-at once.
+The student in a checkpoint has to be extracted first (checkpoint_student.py), which needs torch. That import is lazy,
+so other names load no torch, and bad input is refused at once.
 """
 
 from __future__ import annotations

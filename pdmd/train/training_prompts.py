@@ -1,8 +1,7 @@
 """Reads the prompts that a run trains on, with their images, and encodes them for batches.py.
 
-The prompts come from the file in the setting `prompts`, or else from the teacher's defaults. A prompt's "condition" is
-what the teacher's encoders make of it, such as its text embedding. A video model may also train on single frames, so
-prompts are returned for each of the `lengths` of a run's samples, in frames.
+The prompts come from the file in the setting `prompts`, or else from the teacher's defaults. A video model may also
+train on single frames, so prompts are returned for each of the `lengths` of a run's samples, in frames.
 
 A run records the checksum of its prompts, and must resume with the same prompts. Earlier versions read files
 differently and had other built-in captions, so a resumed run looks for the variant that has the recorded checksum.
@@ -110,7 +109,6 @@ def _read_prompts(path: Path, teacher: Teacher, warn: Log | None) -> Prompts:
 
 
 def _prompts_in(rows: Sequence[Row], path: Path, teacher: Teacher) -> Prompts:
-    """Return the prompts in a file's rows. A `Row` is a pair of its place, for messages, and its columns."""
     return Prompts([row["text"] for _, row in rows], images_for(teacher, rows, path.parent))
 
 
@@ -183,7 +181,7 @@ def _earlier_default_prompts(
 
 def _warn_about_captions(texts: Sequence[str], count: int, teacher: Teacher, warn: Log) -> None:
     """Warn if pdmd has fewer than `count` built-in captions, and about their text as for a file of prompts."""
-    if teacher.domain == "open" and len(texts) < count:  # "open": it takes free text, unlike a built-in test world
+    if teacher.domain == "open" and len(texts) < count:
         warn(f"pdmd has only {len(texts):,} different captions, not prompt_count={count}; for more, --set prompts=FILE")
     texts_with_places = [(f"pdmd's caption {i}", text) for i, text in enumerate(texts, start=1)]
     for warning in prompt_warnings(texts_with_places, teacher.token_limits(), teacher.negative_prompt_text):

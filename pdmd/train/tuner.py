@@ -1,8 +1,8 @@
 """Finds the fastest attention backend on this device, and whether torch.compile helps, before a long run.
 
-preparation.py calls it, and trains with the winner. One of the teacher's transformer blocks runs forward and backward
-on inputs of the real size. Each "variant" is tried: each backend, compiled and not. A variant counts only if its output
-and its gradients agree with those of "plain torch", the teacher's settings before tuning.
+One of the teacher's transformer blocks runs forward and backward on inputs of the real size. Each "variant" is tried:
+each backend, compiled and not. A variant counts only if its output and its gradients agree with those of "plain torch",
+the teacher's settings before tuning.
 """
 
 from __future__ import annotations

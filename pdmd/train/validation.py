@@ -1,11 +1,7 @@
 """Validates the student during a run: decides when that is due, warns of problems, and keeps the best student so far.
 
-A run is divided into stages. A stage trains one phase (a range of the student's noise levels), or all phases together.
-loop.py makes a StageMonitor for each stage, and calls `validate` every `probe_every` steps and at the end of a stage.
-validation_set.py generates and measures the samples.
-
 The teacher's metrics on the same prompts are the "reference", and a student's "gap" says how far its metrics are from
-the reference. In the log and the settings, "probe" means validation, and "fake" means the critic.
+the reference.
 """
 
 from __future__ import annotations

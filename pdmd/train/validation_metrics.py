@@ -1,14 +1,8 @@
 """Defines the metrics of validation, and the limits within which a student's metrics should stay.
 
-A run needs validation because the losses of distribution matching say little about the student. validation_set.py
-generates samples of the student and of the teacher, and measures them with the functions here. The teacher's metrics
+A run needs validation because the losses of distribution matching say little about the student. The teacher's metrics
 are the "reference": a student is judged by the ratio of each metric to the teacher's. The run's metrics.jsonl has the
 student's metrics under `probe/`, and the teacher's under `teacher/`.
-
-The "built-in" teachers `pans` and `sprites` are small test models that come with pdmd.
-
-The end of the file has two checks of the critic (the fake score network): whether it diverges, and how far it lags
-behind the student.
 """
 
 from __future__ import annotations

@@ -1,23 +1,10 @@
 """Samples and measures the student on fixed prompts and noise, the validation set, at intervals during a run.
 
-validation.py decides when, and validation_metrics.py defines the metrics. The set has 4 prompts with 4 seeds each,
-unless a built-in test world, such as the synthetic `sprites`, asks for more seeds. The teacher's metrics on the same
-prompts and seeds are the reference.
+Until the last stage, the student cannot make a whole sample. So it runs the phases that are trained so far, and the
+teacher finishes the samples with CFG.
 
-The student's sampling steps are split into phases, which are usually trained one after the other, each in a "stage" of
-the run. Until the last stage, the student cannot make a whole sample. So it runs the phases that are trained so far,
-and the teacher finishes the samples with guidance (CFG).
-
-The metric `following` says how well samples follow their prompts. In the last stage, samples are cheap because the
-teacher is no longer needed to finish them. The student then also samples 32 "extra" prompts for this metric.
-
-An "expert" is one of a model's networks; a model may have several, each for its own range of noise levels. An expert
-may be offloaded, and `teacher.hold` keeps it on the device for a block.
-
-Validation can take long, so it often calls `split.before_part`, which raises if a signal has asked the run to stop.
-This is called "checking for signals" below. All ranks must check equally often.
-
-GuidanceProgress, at the end of the file, uses the same samples to notice early that a student hardly learns.
+Validation can take long, so it often checks for signals with `split.before_part`, which raises if the run is to stop.
+All ranks must check equally often.
 """
 
 from __future__ import annotations
@@ -146,7 +133,6 @@ class ValidationSet:
     def sample(self, trainer: Trainer, stage: int) -> Tensor:
         """Return the student's latents (n, ...). The teacher finishes them if there are phases after this stage."""
         plan = trainer.plan
-        # An `interleaved` plan trains all its phases together, in a single stage.
         trained_phases = plan.phases if plan.interleaved else plan.phases[: stage + 1]
         x = self.run(trained_phases, trainer)
         level = trained_phases[-1].end

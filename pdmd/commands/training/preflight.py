@@ -1,10 +1,6 @@
 """Checks a training run before its first update, and gives advice. A check raises UserError, and advice is a warning or
 a line in the log.
 
-../job.py calls `before_loading`, loads the teacher and the prompts, and then calls `after_loading`. A teacher's `Size`
-holds its bytes and operations, from which memory and time are estimated. A "module" is a teacher that is the user's own
-network, wrapped in a FlowModel.
-
 All ranks call these functions, and must reach `broadcast`, `any_rank` and `all_gather` in the same order.
 """
 
@@ -79,7 +75,7 @@ def before_loading(job: Job, config: Config, source: ModelSource, is_new: bool, 
     is_tiny = source.kind == MIXTURE
     if is_tiny:  # the built-in Gaussian mixture has such small networks that several threads mostly wait for each other
         torch.set_num_threads(1)
-    job.own_trainer.check(config.plan())  # refuses a user's subclass of Trainer whose overrides would have no effect
+    job.own_trainer.check(config.plan())
     _check_settings(config, source, has_begun)
     has_validation = bool(config.probe_every)
     if source.module and not source.module.has_pixels and has_validation:
@@ -92,7 +88,6 @@ def before_loading(job: Job, config: Config, source: ModelSource, is_new: bool, 
     # Does it fit, and what will it cost?
     size = _teacher_size(config, source)
     if size:
-        # A teacher may change its expert at the noise levels `bounds`. The student's experts may have to follow suit.
         config = on_teachers_experts(config, size.bounds)
         if memory_warning := advice.check(size, config, resumed=not is_new):
             warn_on_rank_0(memory_warning)

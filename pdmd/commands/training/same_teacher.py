@@ -1,11 +1,7 @@
-"""Finds the teacher of a resumed run, and checks that it is the teacher with which the run began. ../job.py calls these
-functions.
+"""Finds the teacher of a resumed run, and checks that it is the teacher with which the run began.
 
-`run.content` is the run's config.json. `run.begun_with` is the part of it that records the prompts' checksum and the
-teacher's identity, a dict of its checksums and settings. It is empty until training has begun.
-
-A teacher may be a "module", which is the user's own network. The user may change a module's code without changing its
-weights. So a run also records a "fingerprint" of what the module computes.
+The user may change a module's code without changing its weights. So a run also records a "fingerprint" of what the
+module computes.
 """
 
 from __future__ import annotations
@@ -50,7 +46,7 @@ def teacher_of_run(job: Job, run: Run, config: Config) -> ModelSource:
         source = find_model(config.teacher, teacher_pin(run.content)).as_recorded(recorded_teacher(run.content))
     check_fine_tune_is_there(run.folder, config)
     source = replace(source, recorded_loras=RecordedLoras.of_run(run.begun_with))
-    return teacher_as_begun(source, run.begun_with.get("teacher"))  # with the default settings that the run began with
+    return teacher_as_begun(source, run.begun_with.get("teacher"))
 
 
 def record_moved_teacher(job: Job, run: Run, config: Config) -> None:

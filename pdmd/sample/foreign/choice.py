@@ -1,4 +1,6 @@
-"""Makes two decisions on how to sample a diffusers pipeline, for `pdmd.sample.resolve`.
+"""Makes two decisions on how to sample a diffusers pipeline.
+
+They have their own module because they need diffusers, which is slow to import.
 
 They have their own module because they need diffusers, which is slow to import.
 

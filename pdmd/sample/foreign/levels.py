@@ -3,8 +3,6 @@
 `levels` is a dictionary such as {"timesteps": [999, 749, 499, 249]} or {"sigmas": [1.0, 0.5]}. There are two ways to
 make a pipeline follow it. If the pipeline's call takes the levels faithfully, they are passed as arguments. Otherwise
 its scheduler is changed, so that `set_timesteps` always uses them.
-
-A "flow" is a flow-matching model. Its scheduler usually shifts the noise levels that it is given (the time shift).
 """
 
 from __future__ import annotations
@@ -105,7 +103,6 @@ def _arguments_for(scheduler: Any, levels: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _advice(scheduler: Any) -> str:
-    """Return what the user can do if this scheduler refuses the levels."""
     example = "FlowMatchEulerDiscreteScheduler" if is_flow(scheduler) else "EulerDiscreteScheduler"
     if type(scheduler).__name__ == example:
         return "correct or remove them"

@@ -1,9 +1,4 @@
-"""Reads a diffusers pipeline with all of its parts, and puts it on a device, so that it can be called unchanged.
-
-A part is a component of the pipeline, such as its transformer or its tokenizer. pipeline_loader.py reads an ordinary
-pipeline with `whole_pipeline`, and a modular pipeline with `fill_modular_pipeline`. It then calls `move_to`, and calls
-`save_memory` whenever the GPU runs out of memory. Throughout, `name` is the model's name for messages.
-"""
+"""Reads a diffusers pipeline with all of its parts, and puts it on a device, so that it can be called unchanged."""
 
 from __future__ import annotations
 

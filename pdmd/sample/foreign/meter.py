@@ -1,8 +1,7 @@
 """Counts and times the network calls of a diffusers pipeline, and notes their timesteps.
 
 The pipeline runs its own loop, so pdmd watches it from outside, with hooks on its denoisers (its U-Nets or
-transformers) and on its scheduler. `PipelineModel` makes a new `Meter` for each sample, and calls the pipeline inside
-`one_sample`.
+transformers) and on its scheduler.
 """
 
 from __future__ import annotations

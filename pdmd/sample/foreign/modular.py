@@ -1,8 +1,7 @@
 """Builds one of diffusers' modular pipelines, and lets pdmd call it like an ordinary pipeline.
 
 A modular pipeline is assembled from blocks of code. Its index file lists its parts, such as the transformer, and these
-may lie in the folders of other models. `empty_pipeline` builds the pipeline without its parts, and `place_of` finds
-each part, which loading.py then reads.
+may lie in the folders of other models.
 """
 
 from __future__ import annotations

@@ -89,7 +89,7 @@ class PipelineModel:
         self.noise_order = settings.noise or AS_PIPELINE  # how a seed's random numbers fill the latent (noise.py)
         self.size = settings.height, settings.width  # 0 where only the pipeline's call knows them
         self.device = torch.device(self.compute.device)
-        self.pin = self.source.pin  # the model's commit on the hub
+        self.pin = self.source.pin
         self.domain = settings.domain
         self.fps = settings.fps
         self.first_frames = bool(settings.image)  # whether it takes an image as well as a prompt
@@ -111,7 +111,6 @@ class PipelineModel:
 
     @property
     def prompt_suffix(self) -> str:
-        """Return the text that is appended to each prompt."""
         return self.settings.prompt_suffix
 
     @prompt_suffix.setter

@@ -1,8 +1,7 @@
 """Gives a diffusers pipeline another scheduler, or another time shift, and tells which kind a scheduler is.
 
-The user names a scheduler with --scheduler or in a pdmd.json. It arrives here as `stated`, a configuration such as
-{"_class_name": "LCMScheduler"} with any further options. A "flow" is a flow-matching model, such as Wan. Only flows
-have a time shift; models such as Stable Diffusion have none.
+`stated` is a scheduler's configuration, such as {"_class_name": "LCMScheduler"} with any further options. Only flow
+models have a time shift.
 """
 
 from __future__ import annotations
