@@ -26,14 +26,14 @@ def as_lora(source: ModelSource) -> Export:
     student = source.student
     assert student
     assert student.lora
-    teacher = base_of(source, download_weights=source.moved_teacher is not None)
+    base = base_of(source, download_weights=source.moved_teacher is not None)
     base_indices = student.lora.on  # for each file, the transformer of the base that it changes
     files = [source.folder / file for file in student.lora.files]
-    changes = read_changes(source, teacher)
-    announce_lora(teacher, student)
+    changes = read_changes(source, base)
+    announce_lora(base, student)
 
     def write(to: Path) -> None:
-        save_lora(teacher, changes, base_indices, student, to)
+        save_lora(base, changes, base_indices, student, to)
         _write_for_peft(to)
 
     file_bytes = sum(file.stat().st_size for file in files)

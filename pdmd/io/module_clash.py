@@ -24,19 +24,19 @@ from pdmd.io.reached_imports import reached_modules, statements_that_run
 class UserFile:
     """A user's Python file that has run, and the modules that it needs.
 
-    added     the folders that the file has put on `sys.path`
-    modules   by name, the path of each module or package that the file would import in a process of its own
-    deferred  the names in `modules` that are not imported yet, for example because a function imports them
-    folders   the folders in which the file looks for modules first: the `added` folders, and then its own
-    called    the names of the functions that pdmd takes from the file; empty if they are not known
+    added_to_path     the folders that the file has put on `sys.path`
+    modules           by name, the path of each module or package that the file would import in a process of its own
+    deferred          the names in `modules` that are not imported yet, for example because a function imports them
+    folders           where the file looks for modules first: `added_to_path`, and then its own folder
+    called_functions  the functions that pdmd takes from the file; empty if they are not known
     """
 
     path: Path
-    added: Sequence[Path]
+    added_to_path: Sequence[Path]
     modules: Mapping[str, Path]
     deferred: Sequence[str]
     folders: Sequence[Path]
-    called: Sequence[str]
+    called_functions: Sequence[str]
 
 
 def user_file(
@@ -69,7 +69,7 @@ def _search_path_if_alone(folders: Sequence[Path], earlier: Sequence[UserFile]) 
     """Return where a file would look for modules if the `earlier` files had not extended `sys.path`."""
     added_by_others: set[Path] = set()
     for other in earlier:
-        added_by_others.update(other.added)
+        added_by_others.update(other.added_to_path)
     return [*folders, *(folder for folder in _sys_path() if folder not in added_by_others)]
 
 
@@ -127,7 +127,7 @@ def _refuse_or_warn(file: UserFile, clashes: Mapping[str, Path]) -> None:
     An import that the file does not seem to reach gets a warning, because a library or a computed name may still call
     the function that holds the import.
     """
-    reached = reached_modules(file.path, file.folders, file.called)
+    reached = reached_modules(file.path, file.folders, file.called_functions)
     for name, in_use in clashes.items():
         path, needed, wrong = map(relative_path, (file.path, file.modules[name], in_use))
         if name.partition(".")[0] in reached:

@@ -68,9 +68,9 @@ def trained_parameters(size: Size, config: Config) -> dict[str, int]:
     Full fine-tuning trains all of a network's parameters, and LoRA only its adapter's. The critic's number is 0 if the
     method has no critic.
     """
-    critic = size.parameters if config.fake == "full" else config.fake_rank * size.per_rank
+    critic = size.parameters if config.fake == "full" else config.fake_rank * size.rank_1_lora
     return {
-        "student": size.parameters if config.student == "full" else config.student_rank * size.per_rank,
+        "student": size.parameters if config.student == "full" else config.student_rank * size.rank_1_lora,
         "fake": critic if config.plan().has_fake else 0,
     }
 
@@ -194,7 +194,7 @@ def _cast_bytes(size: Size, config: Config) -> int:
 def pool_bytes(size: Size, config: Config) -> int:
     """Return the bytes of the pool. A run that trains at several resolutions has a pool for each."""
     _, frozen_experts = student_expert_counts(config)
-    latents = size.latent + sum(other.latent for other in size.smaller)
+    latents = size.latent + sum(other.latent for other in size.lower_resolutions)
     return 4 * latents * config.pool if frozen_experts else 0
 
 
@@ -373,7 +373,7 @@ def _saved_parameters(lora_name: str, size: Size) -> int:
         shapes = {key: opened.get_slice(key).get_shape() for key in opened.keys()}  # noqa: SIM118
     as_stored: int = sum(math.prod(shape) for shape in shapes.values())
     ranks = [shape[0] for key, shape in shapes.items() if shape and FACTOR_A.search(key)]
-    padded: int = max(ranks, default=0) * size.per_rank  # all layers are padded to the highest rank
+    padded: int = max(ranks, default=0) * size.rank_1_lora  # all layers are padded to the highest rank
     dense = size.parameters if any(DENSE_CHANGE.search(key) for key in shapes) else 0
     return max(as_stored, padded, dense)
 
@@ -385,7 +385,7 @@ def embedding_bytes(size: Size, config: Config) -> int:
     each of the run's resolutions, and in float32 on every device.
     """
     text = encoder_dtype(config.device).itemsize * (size.prompt - size.first_frame_latent)
-    first_frames = 4 * sum(each.first_frame_latent for each in (size, *size.smaller))
+    first_frames = 4 * sum(each.first_frame_latent for each in (size, *size.lower_resolutions))
     return (text + first_frames) * count_prompts(config)
 
 

@@ -80,7 +80,7 @@ class Size:
     linear_flops: float = 0  # of a sample's forward pass, without attention
     attention_flops: float = 0
     bounds: tuple[float, ...] = ()  # the noise levels between the experts; empty for a single denoiser
-    per_rank: int = 0  # parameters of a LoRA adapter of rank 1
+    rank_1_lora: int = 0  # parameters of a LoRA adapter of rank 1
     tokens: int = 0  # of a sample
     prompt: int = 0  # elements of a prompt's embedding, with the first frame if the family takes one
     first_frame_latent: int = 0  # how many of the elements in `prompt` are the first frame's
@@ -95,7 +95,7 @@ class Size:
     gains_from_batches: bool = False  # whether it is a stock teacher whose samples are small enough to batch
     token_limits: Sequence[TokenLimit] = field(default=(), compare=False)  # of a counted teacher's text encoders
     adapter_width: int = field(default=0, compare=False)  # the inputs of the narrowest layer that a LoRA adapts
-    smaller: tuple[Size, ...] = ()  # for a run with several resolutions: the sizes at all but the largest
+    lower_resolutions: tuple[Size, ...] = ()  # the sizes at all of a run's resolutions but the largest
     needs_download: bool = field(default=False, compare=False)  # whether the model has yet to be downloaded
 
     def forward_flops(self, length: float = 1.0) -> float:
@@ -168,7 +168,7 @@ def size_by_formulas(blueprint: Blueprint, overrides: Mapping[str, Any] | None =
     return Size(
         bounds=() if blueprint.boundary is None else (blueprint.boundary,),
         parameters=count_parameters(net),
-        per_rank=sum(layer.in_features + layer.out_features for layer in adapted_layers.values()),
+        rank_1_lora=sum(layer.in_features + layer.out_features for layer in adapted_layers.values()),
         adapter_width=min((layer.in_features for layer in adapted_layers.values()), default=0),
         block=max(map(count_parameters, blocks)),
         activations={
@@ -289,7 +289,7 @@ def size_of_run(source: ModelSource, config: Config) -> Size:
         largest,
         linear_flops=sum(share * size.linear_flops for share, size in weighted),
         attention_flops=sum(share * size.attention_flops for share, size in weighted),
-        smaller=tuple(smaller),
+        lower_resolutions=tuple(smaller),
     )
 
 
@@ -316,7 +316,7 @@ def counted_size(teacher: PipelineTeacher, counts: Counts) -> Size:
     return Size(
         bounds=tuple(teacher.bounds),
         parameters=count_parameters(net),
-        per_rank=sum(len(weight) + weight[0].numel() for weight in adapted),  # outputs + inputs
+        rank_1_lora=sum(len(weight) + weight[0].numel() for weight in adapted),  # outputs + inputs
         adapter_width=min((weight.shape[1] for weight in adapted), default=0),
         block=max(map(count_parameters, blocks_of(net) or [net])),
         activations={dtype: block_activations(dtype, hidden, 4 * hidden, blocks) for dtype in DTYPES},

@@ -95,7 +95,7 @@ class Batches:
             self._step_buckets.append(self.bucket(new_step))
         return self._step_buckets[:step].count(bucket)
 
-    def level(self, phase: Phase, *step: int) -> float | None:
+    def draw_expert_level(self, phase: Phase, *step: int) -> float | None:
         """Return a random noise level, which chooses the one expert of the teacher that a training step uses.
 
         A teacher such as Wan2.2 has several experts, and the critic may have a network for each (`fake_experts`). A

@@ -18,7 +18,6 @@ wrote a checkpoint as a single file step-N.pt, which compat.py reads.
 from __future__ import annotations
 
 import json
-import re
 import shutil
 import warnings
 from collections.abc import Collection, Iterator, Mapping
@@ -33,10 +32,16 @@ from torch import Tensor, nn
 from pdmd.config import Config
 from pdmd.distributed import processes, sharding
 from pdmd.errors import UserError, first_line
-from pdmd.io.checksums import SUMS, cached_sha256, changed_file, sums
+from pdmd.io.checksums import SUMS, sums
 from pdmd.prompt_files.prompt_file import Log
 from pdmd.teachers.sources.run_layout import CHECKPOINT_NAME, CHECKPOINTS
 from pdmd.train import compat, retention, subclass_state
+from pdmd.train.checkpoint_damage import (
+    RANK_IN_NAME,
+    damaged_file_by_rank_0,
+    damaged_file_of_groups,
+    first_damaged_file,
+)
 from pdmd.train.pool import Pool
 from pdmd.train.run_trainer import RunTrainer
 from pdmd.train.sizes import Bucket
@@ -56,9 +61,6 @@ CRITIC_STEPS = "critic_steps"
 REGULAR = "regular"
 #: The approximate size of a safetensors file. Each file is assembled in host memory before it is written.
 FILE_BYTES = 2**30
-#: The start of a safetensors file's name, which says what rank wrote the file. For example, shard-00001-X and
-#: shard-00002-X hold two ranks' shards of the same tensors.
-RANK_IN_NAME = re.compile(r"^shard-(\d+)-")
 
 
 @contextmanager
@@ -140,7 +142,7 @@ def newest(folder: Path) -> Path:
     if not saved:
         raise UserError(f"nothing to resume: {folder} has no checkpoint")
     path = saved[-1]
-    damaged_file = _damaged_file_by_rank_0(path)
+    damaged_file = damaged_file_by_rank_0(path)
     if damaged_file:
         advice = _advice_after_damage(saved[:-1])
         raise UserError(f"checkpoint {damaged_file} is damaged: its checksum does not match; {advice}")
@@ -151,7 +153,7 @@ def newest(folder: Path) -> Path:
 def _advice_after_damage(older_checkpoints: list[Path]) -> str:
     """Return what to do if the newest checkpoint is damaged: go back to the newest intact one, or start again."""
     for checkpoint in reversed(older_checkpoints):
-        if not _damaged_file_by_rank_0(checkpoint):
+        if not damaged_file_by_rank_0(checkpoint):
             return f"delete those after {checkpoint.name}, which is whole, and use --resume"
     return "start the run again"
 
@@ -167,64 +169,6 @@ def _check_version(path: Path) -> None:
         raise UserError(f"checkpoint {path} was made by a newer pdmd; upgrade pdmd")
 
 
-def _damaged_file_by_rank_0(path: Path) -> Path | None:
-    return processes.broadcast(_damaged_file(path) if processes.rank() == 0 else None)
-
-
-def _damaged_file(path: Path) -> Path | None:
-    """Return the first file of a checkpoint that does not match its checksum; None if all files match."""
-    if path.is_dir():
-        return changed_file(path / SUMS)
-    return None if compat.is_intact(path) else path
-
-
-def _damaged_file_of_groups(checkpoint: Path, groups: Collection[str]) -> Path | None:
-    """Return the first damaged file among those that hold these groups of tensors; None if they are all intact.
-
-    Reading only these files saves time, because the critic and the optimisers are many times as large as the student.
-    Checksums are cached, so the processes on one machine share them.
-
-    The files are chosen by their headers, which list their tensors. But a header may itself be damaged, and leave a
-    tensor out. So if shard-00001-X lists a wanted tensor, shard-00002-X is verified too, whatever its own header says.
-    """
-    from safetensors import SafetensorError
-
-    # Both loops reuse `path`, so it is always the file that is being read. If reading fails, that file is returned.
-    path = checkpoint / SUMS
-    try:
-        checksums = _recorded_checksums(checkpoint)
-        needed_names = set()  # the names of the files to verify, without the rank: X for shard-00001-X
-        for path in checksums:
-            if path.suffix == ".safetensors" and _has_tensors_of(path, groups):
-                needed_names.add(RANK_IN_NAME.sub("", path.name))
-        for path, checksum in checksums.items():
-            if RANK_IN_NAME.sub("", path.name) in needed_names and cached_sha256(path) != checksum:
-                return path
-    except (OSError, ValueError, SafetensorError):
-        return path
-    if not needed_names:  # no listed file has these groups, so the list of checksums must itself be damaged
-        return checkpoint / SUMS
-    return None
-
-
-def _recorded_checksums(checkpoint: Path) -> dict[Path, str]:
-    """Return the sha256 that a checkpoint folder records for each of its files."""
-    checksums = {}
-    for line in (checkpoint / SUMS).read_text(encoding="utf-8").splitlines():
-        checksum, _, name = line.partition("  ")
-        checksums[checkpoint / name] = checksum
-    return checksums
-
-
-def _has_tensors_of(file: Path, groups: Collection[str]) -> bool:
-    """Return whether the header of a safetensors file lists a tensor of any of these groups."""
-    from safetensors import safe_open
-
-    prefixes = tuple(f"{group}." for group in groups)
-    with safe_open(file, "pt") as opened:
-        return any(name.startswith(prefixes) for name in opened.keys())  # noqa: SIM118
-
-
 def check_intact(checkpoint: Path, groups: Collection[str] = ()) -> None:
     """Raise UserError if a checkpoint is damaged or has been removed. With `groups`, only those tensors count.
 
@@ -232,9 +176,9 @@ def check_intact(checkpoint: Path, groups: Collection[str] = ()) -> None:
     meanwhile, and torch does not notice that the shards of some ranks are missing.
     """
     if groups and not _is_single_file(checkpoint):
-        damaged_file = _damaged_file_of_groups(checkpoint, groups)
+        damaged_file = damaged_file_of_groups(checkpoint, groups)
     else:
-        damaged_file = _damaged_file(checkpoint)
+        damaged_file = first_damaged_file(checkpoint)
     if not damaged_file:
         return
     if not _is_complete(checkpoint):

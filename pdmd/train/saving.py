@@ -26,7 +26,7 @@ from pdmd.errors import during
 from pdmd.train import checkpoints, subclass_state
 from pdmd.train.run import Run
 from pdmd.train.run_trainer import RunTrainer
-from pdmd.train.subclass_checks import Group, changed_settings, group_settings
+from pdmd.train.subclass_optimizers import GroupSettings, group_changes, group_settings
 
 #: The next checkpoint may be this many times as large as the spare one, which may lack a critic and the optimisers'
 #: moments.
@@ -104,7 +104,7 @@ class Saver:
 
     def _count_critic_steps(self, critic_optimizer: Optimizer, hooks: ExitStack) -> None:
         """Count the optimiser's steps until `hooks` is closed, and skip the steps that the checkpoint has already."""
-        settings_before_step: list[Group] = []
+        settings_before_step: list[GroupSettings] = []
         depth = 0  # torch calls the hooks again if an optimiser's step calls that of its parent class
 
         def before_step(optimizer: Optimizer, *_: object) -> None:
@@ -123,7 +123,7 @@ class Saver:
             depth -= 1
             # A user's optimiser may change its own settings in a step, such as the learning rate. A resumed run would
             # skip this step and miss that change, so the update must be finished.
-            if depth == 0 and self._subclass_bytes and any(changed_settings(optimizer, settings_before_step)):
+            if depth == 0 and self._subclass_bytes and any(group_changes(optimizer, settings_before_step)):
                 self.must_finish_update = True
 
         hooks.enter_context(critic_optimizer.register_step_pre_hook(before_step))

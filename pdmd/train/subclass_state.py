@@ -35,7 +35,7 @@ from torch.utils._pytree import tree_leaves
 from pdmd.distributed import processes
 from pdmd.errors import UserError, first_line
 from pdmd.train.run_trainer import RunTrainer
-from pdmd.train.subclass_checks import Group, changed_settings
+from pdmd.train.subclass_optimizers import GroupSettings, group_changes
 from pdmd.train.subclass_values import values_in
 from pdmd.trainer import Trainer
 
@@ -98,7 +98,7 @@ def packed(trainer: RunTrainer, verify: bool = True) -> bytes:
         return b""
     groups, base_rates = {}, {}
     for role, initial_groups in trainer._pdmd_initial_groups.items():
-        changes = changed_settings(trainer.trainees[role].optimizer, initial_groups)
+        changes = group_changes(trainer.trainees[role].optimizer, initial_groups)
         groups[role] = [_plain_settings(trainer, changed) for changed in changes]
         base_rates[role] = [_base_rate(group) for group in initial_groups]
     state = added_state(trainer)
@@ -115,7 +115,7 @@ def packed(trainer: RunTrainer, verify: bool = True) -> bytes:
         ) from error
 
 
-def _plain_settings(trainer: RunTrainer, group: Group) -> Group:
+def _plain_settings(trainer: RunTrainer, group: GroupSettings) -> GroupSettings:
     """Return the settings of a parameter group that a file can hold, and warn of the others."""
     plain = {}
     for key, value in group.items():
@@ -250,7 +250,7 @@ def _read(file: Path, device: torch.device) -> dict[str, Any]:
         raise UserError(f"checkpoint {file} is damaged: {first_line(error)}; delete its folder, and resume") from error
 
 
-def _rescale_rates(saved: Group, old_rate: Any, new_rate: Any) -> bool:
+def _rescale_rates(saved: GroupSettings, old_rate: Any, new_rate: Any) -> bool:
     """Scale a group's saved rates in place if the user resumes with a new learning rate. Returns whether it is new.
 
     `saved` has the group's saved settings. `old_rate` and `new_rate` are its base rates in the checkpoint and now. For
@@ -263,14 +263,14 @@ def _rescale_rates(saved: Group, old_rate: Any, new_rate: Any) -> bool:
     return True
 
 
-def _restore_groups(optimizer: Optimizer, changes: list[Group]) -> None:
+def _restore_groups(optimizer: Optimizer, changes: list[GroupSettings]) -> None:
     """Restore the settings that training has changed. The others stay as `make_optimizer` gives them now."""
     for group, changed in zip(optimizer.param_groups, changes, strict=False):
         for key, value in changed.items():
             group[key] = np.array(value) if isinstance(group.get(key), np.ndarray) else value
 
 
-def _restore_at_first_step(trainer: RunTrainer, role: str, saved_groups: list[Group]) -> None:
+def _restore_at_first_step(trainer: RunTrainer, role: str, saved_groups: list[GroupSettings]) -> None:
     """Restore an optimiser's settings just before its first step, and only those that the subclass has not set by then.
 
     This is for a late schedule, which the subclass makes again and winds forward to the number of updates that are
@@ -284,7 +284,7 @@ def _restore_at_first_step(trainer: RunTrainer, role: str, saved_groups: list[Gr
     def restore_once(*_: object) -> None:
         if not saved_groups:  # the hook runs before every step, and its first call has cleared the list
             return
-        groups = zip(saved_groups, changed_settings(optimizer, initial_groups), initial_groups, strict=False)
+        groups = zip(saved_groups, group_changes(optimizer, initial_groups), initial_groups, strict=False)
         for index, (saved, set_again, initial) in enumerate(groups):
             _reconcile_with_subclass(saved, set_again, initial, last_factors.get(index, 1))
         _restore_groups(optimizer, saved_groups)
@@ -293,7 +293,9 @@ def _restore_at_first_step(trainer: RunTrainer, role: str, saved_groups: list[Gr
     optimizer.register_step_pre_hook(restore_once)
 
 
-def _reconcile_with_subclass(saved: Group, set_again: Group, initial: Group, last_factor: float) -> None:
+def _reconcile_with_subclass(
+    saved: GroupSettings, set_again: GroupSettings, initial: GroupSettings, last_factor: float
+) -> None:
     """Change a group's `saved` settings in place, so that restoring them does not undo the subclass's work.
 
     `set_again` has the settings that the subclass has set since the run resumed. They are removed from `saved`.
@@ -334,6 +336,6 @@ def _is_same_rate(rate: Any, other: Any) -> bool:
     return math.isclose(rate, other, rel_tol=1e-6)
 
 
-def _base_rate(group: Group) -> Any:
+def _base_rate(group: GroupSettings) -> Any:
     """Return a new parameter group's learning rate, before a scheduler has applied its first factor."""
     return group.get("initial_lr", group.get("lr"))

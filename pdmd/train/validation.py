@@ -15,11 +15,12 @@ from pdmd.errors import OutOfMemory, UserError, during
 from pdmd.plan import WARM_START
 from pdmd.prompt_files.prompt_file import Log
 from pdmd.train.advice import LR_INCREASE, lower_rates
+from pdmd.train.guidance_progress import FIRST_CHECK, GuidanceProgress
 from pdmd.train.run import Run
 from pdmd.train.run_trainer import RunTrainer
 from pdmd.train.task import write_student
 from pdmd.train.validation_metrics import CriticMonitor, ValidationMetrics, critic_lag
-from pdmd.train.validation_set import FIRST_CHECK, GuidanceProgress, ValidationSet
+from pdmd.train.validation_set import ValidationSet
 
 #: An earlier student counts as better than the last student if its gap to the teacher is smaller by this much.
 GAP_MARGIN = 0.1

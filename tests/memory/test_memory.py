@@ -288,7 +288,7 @@ def test_a_run_that_the_disk_cannot_hold_is_refused_or_warned_about(monkeypatch)
     """With the paper's recipe a checkpoint of Wan2.1-14B has the critic's weights and its optimiser's two moments: 12
     bytes a parameter, as much for the adapter in training, and the pool."""
     size, config = sizes.find_size("wan2.1-14b"), make_config(None, "wan2.1-14b", Path("paper"))
-    adapter, pool = 4 * 64 * size.per_rank, 4 * 256 * size.latent
+    adapter, pool = 4 * 64 * size.rank_1_lora, 4 * 256 * size.latent
     checkpoint, student = estimate.on_disk(size, config)
     assert checkpoint == 12 * size.parameters + 4 * adapter + pool
     assert student == 4 * adapter

@@ -30,8 +30,8 @@ def test_a_real_model_takes_as_much_with_a_family_as_without(family, settings, t
     monkeypatch.setitem(FAMILIES, family.pipeline_class.__name__, family)
     size = sizes.find_size(str(folder))
 
-    assert 0 < size.per_rank < stock.per_rank
-    stock = replace(stock, per_rank=size.per_rank)
+    assert 0 < size.rank_1_lora < stock.rank_1_lora
+    stock = replace(stock, rank_1_lora=size.rank_1_lora)
     for figure in estimate.step_flops, estimate.memory_by_activity, estimate.embedding_bytes:
         assert figure(size, config) == pytest.approx(figure(stock, config), rel=0.01)
 
@@ -64,7 +64,7 @@ def test_adapting_fewer_layers_of_a_built_in_family_saves_no_operations(monkeypa
     built_in = sizes.find_size("wan2.1-1.3b")
     monkeypatch.setitem(FAMILIES, "WanPipeline", AttentionOnly)
     size = sizes.find_size("wan2.1-1.3b")
-    assert size.per_rank < built_in.per_rank
+    assert size.rank_1_lora < built_in.rank_1_lora
     assert size.forward_flops() == built_in.forward_flops()
 
 

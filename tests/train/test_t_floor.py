@@ -22,7 +22,7 @@ def test_t_is_clamped_and_all_of_it_goes_to_the_high_noise_expert(floor):
     teacher.bounds = [floor]
     batches = Batches(teacher, config)
     for step in range(20):
-        between = expert_range([floor], batches.level(plan.phases[0], 0, step))
+        between = expert_range([floor], batches.draw_expert_level(plan.phases[0], 0, step))
         t = draw_t(plan, plan.phases[0], like, rng(), between)
         assert torch.equal(t, unclamped.clamp(min=floor))
         assert not expert_at(t, [floor]).any()

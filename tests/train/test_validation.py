@@ -17,6 +17,7 @@ from pdmd.sample import guided_flow, load_model
 from pdmd.teachers import load_teacher
 from pdmd.teachers.solvers import noise
 from pdmd.teachers.sources.run_layout import PROBE_FILE
+from pdmd.train.guidance_progress import FIRST_CHECK, GuidanceProgress
 from pdmd.train.loop import train
 from pdmd.train.preparation import prepare
 from pdmd.train.reporter import Reporter
@@ -31,7 +32,7 @@ from pdmd.train.validation_metrics import (
     pixel_motion,
     standard_error,
 )
-from pdmd.train.validation_set import EXTRA_PROMPTS, FIRST_CHECK, GuidanceProgress, ValidationSet
+from pdmd.train.validation_set import EXTRA_PROMPTS, ValidationSet
 from tests.support.mixture_runs import weights
 
 TEACHER = ValidationMetrics(1.0, 0.5, 0.3, 0.2, None)
@@ -244,9 +245,9 @@ def test_the_best_student_is_chosen_by_more_prompts_than_the_validation_set_has(
         return guided_flow(teacher, z, cond, teacher.grid(8))
 
     monkeypatch.setattr(probe, "_sample_with_student", sample_like_the_teacher)
-    sound = replace(TEACHER, following=probe.wide_following(x, SimpleNamespace(plan=plan)))
+    sound = replace(TEACHER, following=probe.following_with_extra_prompts(x, SimpleNamespace(plan=plan)))
     monkeypatch.setattr(probe, "_sample_with_student", lambda phases, trainer, z, cond: x[: len(z)])
-    narrow = replace(TEACHER, following=probe.wide_following(x, SimpleNamespace(plan=plan)))
+    narrow = replace(TEACHER, following=probe.following_with_extra_prompts(x, SimpleNamespace(plan=plan)))
     reference = replace(TEACHER, following=probe.following(x))
     assert len(probe.extra_texts) == EXTRA_PROMPTS
     assert narrow.gap(reference) > sound.gap(reference) + 0.5

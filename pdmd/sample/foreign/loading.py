@@ -16,7 +16,7 @@ from pdmd.errors import UserError, explained, warn, without_logged_warnings
 from pdmd.io.checksums import cached_sha256, json_sha256
 from pdmd.libraries.differences import dtype_option, todays_tokenizer_name
 from pdmd.sample.foreign import modular
-from pdmd.sample.samplers import OFFLOADED
+from pdmd.sample.model import OFFLOADED
 from pdmd.teachers.families.stock.recording import in_float32
 from pdmd.teachers.families.stock.tiles import enable_tiles
 from pdmd.teachers.runtime.embeddings import load_encoder, model_class

@@ -29,7 +29,7 @@ from pdmd.sample.foreign.loading import (
 from pdmd.sample.foreign.meter import Meter
 from pdmd.sample.foreign.noise import starting_from
 from pdmd.sample.foreign.schedulers import is_flow
-from pdmd.sample.samplers import warn_of_shape
+from pdmd.sample.model import warn_of_shape
 from pdmd.sample.schedule import Schedule
 from pdmd.sample.stopwatch import Stopwatch
 from pdmd.teachers import Compute, References
