@@ -128,7 +128,7 @@ VERSIONS += [
     f"tests/benchmark/metrics/test_{name}.py"
     for name in ("optical_flow", "dynamic_degree", "dinov3_similarity", "lpips", "factor_diversity", "prompt_match")
 ]
-VERSIONS += ["tests/benchmark/metrics/test_references.py"]
+VERSIONS += ["tests/benchmark/metrics/test_references.py", "tests/train/test_trackers.py"]
 #: What `nox -s lowest -- --quick` runs, without the tests of other sessions.
 QUICK_VERSIONS = ["tests/libraries", "tests/media", "tests/method", "tests/benchmark/same_seed/test_same_seed.py"]
 QUICK_VERSIONS += ["tests/io/test_downloads.py"]  # the hub's lowest version has another HTTP client
@@ -313,6 +313,7 @@ def lowest(session: nox.Session) -> None:
     `-- --quick` runs a few minutes of them, and keeps the tested torch, which spares a download of gigabytes.
     """
     versions = {"click": "8.1.8", "pyarrow": "17"}  # later ones break the lowest typer and numpy, unknown to pip
+    versions |= {"wandb": "0.22", "mlflow-skinny": "2.22"}  # optional, so only the dev extra has their floors
     for requirement in tomllib.loads(Path("pyproject.toml").read_text())["project"]["dependencies"]:
         name, floor = requirement.partition(",")[0].split(">=")
         versions[name] = floor

@@ -133,9 +133,8 @@ FIXED_SETTINGS = {
         ["blocks_to_swap", "fp8_base", "fp8_scaled", "quantize", "low_vram"],
         "pdmd neither quantises nor swaps blocks in training; --dry-run shows which settings save memory",
     ),
-    **dict.fromkeys(
-        ["report_to", "log_with", "logging_dir"], "a run writes its logs into its own folder; leave it out"
-    ),
+    **dict.fromkeys(["report_to", "log_with"], "give --report-to wandb or --report-to mlflow"),
+    "logging_dir": "a run writes its logs into its own folder; leave it out",
     "trigger_word": "write the trigger word into your prompts, and give their file with --set prompts=FILE",
     "resume_from_checkpoint": "to continue a run, give --resume and the run's folder as --out",
 }

@@ -42,9 +42,10 @@ LAYOUTS = {
             "See what a large model would need, before you rent a GPU": f"pdmd train --teacher {WAN} --dry-run",
             "Distil that model on a GPU": f"pdmd train --teacher {WAN} --device cuda",
             "Continue a run that was stopped": "pdmd train --resume --out runs/pans-phased",
+            "Follow the curves in Weights & Biases": "pdmd train --teacher pans --report-to wandb",
         },
         {
-            "Common options": "--teacher --method --out --device --processes --resume",
+            "Common options": "--teacher --method --out --device --processes --resume --report-to",
             "Training settings": "--recipe --set --student --fake --trainer",
             "Estimating the cost": "--dry-run --gpus --json",
         },

@@ -12,10 +12,12 @@ from __future__ import annotations
 from collections.abc import Mapping
 from contextlib import closing
 from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from pdmd.commands.training import preflight
 from pdmd.commands.training.progress import run_with_progress
+from pdmd.commands.training.report_to import clients_on_rank_0, warn_of_resumed_trackers
 from pdmd.commands.training.request import Job, warn_on_rank_0
 from pdmd.commands.training.same_teacher import (
     check_same_teacher,
@@ -29,11 +31,13 @@ from pdmd.teachers.sources.model_files import has_student
 from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.name_checks import check_name
 from pdmd.teachers.sources.run_layout import RUNS
+from pdmd.train.trackers import reporting
 
 if TYPE_CHECKING:
     from pdmd.config import Config
     from pdmd.train.run import Run
     from pdmd.train.task import Task
+    from pdmd.train.tracker_clients import Client
 
 
 def run_job(job: Job) -> tuple[Run, Task | None]:
@@ -61,6 +65,7 @@ def _begin(job: Job) -> tuple[Run, Task]:
     from pdmd.commands.training.dropped_settings import warn_of_dropped_settings
 
     warn_of_dropped_settings(job, choice)
+    clients = clients_on_rank_0(job)
 
     # 2. Load the teacher and the prompts. This comes first, so that bad input leaves no folder.
     job.log(f"loading {choice.config.teacher}")
@@ -72,7 +77,8 @@ def _begin(job: Job) -> tuple[Run, Task]:
     # 3. Make the run's folder, and train.
     folder = processes.broadcast(job.out or new_folder(choice.config))
     run = Run.create(folder, task.config, job.own_trainer.record)
-    _train(job, run, task, resume=False, origin=choice.recipe.name)
+    run.report_to = job.report_to
+    _train(job, run, task, clients, resume=False, origin=choice.recipe.name)
     return run, task
 
 
@@ -91,19 +97,25 @@ def _resume(job: Job) -> tuple[Run, Task | None]:
 
     with closing(Run.reopen(folder, changes.get("teacher", ""))) as run:
         # 1. Take the run's settings, with the user's changes.
+        run.report_to = job.report_to
         job.own_trainer.check_same_as_in(run, warn_on_rank_0)  # compares the user's subclass of Trainer, if any
         step = last_step(run.checkpoints)
         checkpointed = step > 0
         config = with_changes(folder, run.config, changes)
         is_finished = has_student(run.student) and config.generator_steps == run.config.generator_steps
         preflight.check_changes_are_used(folder, config, changes, is_finished)
+        clients = clients_on_rank_0(job)
         if is_finished:
             _confirm_finished(job, run, config, changes, checkpointed)
             job.log(f"{folder} is finished: its student is {run.student}")
+            with reporting(run, config, clients):  # each tracker gets the updates that it lacks
+                if clients:
+                    job.log(f"sending its log to {' and '.join(clients)}")
             return run, None
 
         # 2. Load the teacher and the prompts.
         warn_of_single_process(folder, processes.world_size())
+        warn_of_resumed_trackers(job, run.config, config, step)
         task = _load(job, config, teacher_of_run(job, run, config), run, checkpointed)
         if task.teacher.kind == MODULE:
             check_same_teacher(run, task)  # the user's code may have changed, even if the weights have not
@@ -114,7 +126,7 @@ def _resume(job: Job) -> tuple[Run, Task | None]:
 
         # 3. Train.
         origin = f"its own settings, resuming after step {step}" if checkpointed else "its own settings"
-        _train(job, run, task, resume=True, origin=origin)
+        _train(job, run, task, clients, resume=True, origin=origin)
         return run, task
 
 
@@ -156,7 +168,7 @@ def _load(
     return replace(task, trainer=job.own_trainer.cls, autocast=job.autocast)
 
 
-def _train(job: Job, run: Run, task: Task, resume: bool, origin: str) -> None:
+def _train(job: Job, run: Run, task: Task, clients: dict[str, Client], resume: bool, origin: str) -> None:
     """Train to the end. `origin` says where the run's settings come from."""
     from pdmd.train import loop
 
@@ -166,4 +178,5 @@ def _train(job: Job, run: Run, task: Task, resume: bool, origin: str) -> None:
     job.log(f"training {method} from {config.teacher} into {run.folder}, by {origin}")
     if config.fake == "full" and config.plan().has_fake:  # settings call the critic "fake"
         job.log(f"the critic is fully fine-tuned, at a learning rate of {config.fake_lr:g}")
-    run_with_progress(job, run, config.generator_steps, lambda report: loop.train(run, task, resume, report))
+    with reporting(run, config, clients) as trackers:
+        run_with_progress(job, run, config.generator_steps, partial(loop.train, run, task, resume), trackers)

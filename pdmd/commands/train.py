@@ -24,6 +24,7 @@ import typer
 from pdmd.commands.job import run_job
 from pdmd.commands.shared_options import DEVICES
 from pdmd.commands.training.preflight import advise_on_training_device
+from pdmd.commands.training.report_to import checked_trackers
 from pdmd.commands.training.request import Job, warn_on_rank_0
 from pdmd.errors import INTERRUPTED, Interrupted, UserError, visible
 from pdmd.io.files import as_json, check_no_checkpoint
@@ -156,6 +157,14 @@ def train(
             "(docs/extend.md). Give this option again when you resume.",
         ),
     ] = None,
+    report_to: Annotated[
+        list[str] | None,
+        typer.Option(
+            metavar="wandb|mlflow",
+            help="Also send the settings, metrics and previews to Weights & Biases or MLflow. Repeat the option for "
+            "both, and give it again when you resume (docs/logging.md).",
+        ),
+    ] = None,
 ) -> None:
     """Distil a slow model into a student that needs few steps.
 
@@ -177,6 +186,7 @@ def train(
     """
     if json and not dry_run:
         raise UserError("--json writes the numbers of --dry-run; those of a run are in its metrics.jsonl")
+    trackers = checked_trackers(report_to or [], dry_run)
     if dry_run:
         gpus = max(gpus, processes)
         if FUNCTION_NAME.fullmatch(teacher or ""):
@@ -194,7 +204,7 @@ def train(
     shortcuts = {"student": student, "fake": fake, "device": device}
     overrides = [f"{key}={value}" for key, value in shortcuts.items() if value]
     overrides += set_ or []
-    job = Job(method, teacher, recipe, overrides, out, resume, trainer=trainer)
+    job = Job(method, teacher, recipe, overrides, out, resume, trainer=trainer, report_to=trackers)
 
     # A cluster's scheduler may send a warning signal before it ends a job. That signal is treated like SIGTERM.
     with warnings_as_sigterm(), _process_group(out, dry_run):

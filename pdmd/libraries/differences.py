@@ -1,4 +1,4 @@
-"""Hides the differences between the supported versions of diffusers, transformers, huggingface_hub, torch and PyAV.
+"""Hides the differences between the supported versions of libraries, such as diffusers, transformers and PyAV.
 
 Each function names the version at which the library changed, so that it can be removed once pdmd requires that version.
 
@@ -227,3 +227,13 @@ def colour_options(frame: VideoFrame) -> dict[str, Any]:
         return {}
     is_full_range = frame.color_range == int(av.video.reformatter.ColorRange.JPEG)
     return {"dst_colorspace": "ITU601", "src_color_range": "JPEG" if is_full_range else None}
+
+
+def wandb_upload_limit(settings: Any, seconds: float) -> dict[str, Any]:
+    """Return the settings that make W&B raise an error if its last uploads take longer than `seconds`.
+
+    A limit in the user's own `settings` stays. wandb 0.22 has no such setting, and 0.32 has it.
+    """
+    if not hasattr(settings, "finish_timeout_raises"):
+        return {}
+    return {"finish_timeout": settings.finish_timeout or seconds, "finish_timeout_raises": True}

@@ -19,6 +19,8 @@ OPENCV = "opencv-python-headless"
 OTHER_OPENCVS = ("opencv-python", "opencv-contrib-python", "opencv-contrib-python-headless")
 #: The packages whose modules have other names.
 MODULES = {OPENCV: "cv2", "huggingface-hub": "huggingface_hub", "pillow": "PIL", "pyyaml": "yaml"}
+#: Smaller packages that install the same module as another package, and serve pdmd as well.
+LIGHT_BUILDS = {"mlflow": "mlflow-skinny"}
 #: The packages whose versions can change a sample.
 SAMPLING = ("torch", "diffusers", "transformers", "peft")
 #: The packages that depend on torch. Unless it is pinned, pip may replace torch to install their newest version.
@@ -38,6 +40,8 @@ def version_of(package: str) -> str | None:
     """
     if package != OPENCV:
         stated = _stated_version(package)
+        if not stated and package in LIGHT_BUILDS:
+            stated = _stated_version(LIGHT_BUILDS[package])
         if stated:
             return stated
     module = MODULES.get(package, package)

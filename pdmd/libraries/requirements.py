@@ -88,6 +88,8 @@ FEATURES = {
     "qwen_vl": Feature("Qwen-VL", (*TORCH, "torchvision"), newer={"transformers": "5.16"}),
     "ocr": Feature("the suite text", ("torch", "rapidocr", "onnxruntime")),
     "tensorboard": Feature("TensorBoard's log", ("tensorboard",)),
+    "wandb": Feature("--report-to wandb", newer={"wandb": "0.22"}),
+    "mlflow": Feature("--report-to mlflow", newer={"mlflow": "2.22"}),
     "plots": Feature("a plot", ("matplotlib",)),
     "tables": Feature("pdmd.results", ("pandas",)),
 }

@@ -16,6 +16,8 @@ The run:
     run_config.py          reads a run's config.json, and finds the settings that a command changes
     earlier_places.py      keeps the earlier places of a run's teacher, and falls back on them
     reporter.py            holds the callbacks for progress and warnings
+    trackers.py            sends a run's log to experiment trackers
+    tracker_clients.py     speaks to the clients of Weights & Biases and MLflow
     advice.py              says what to change after a NaN or a lack of memory
     tuner.py               chooses the fastest attention backend, and whether to compile
 

@@ -8,6 +8,7 @@ metrics.jsonl    the log: a row per step, with validation metrics at some steps;
 pending.json     the log's row for a step whose checkpoint is saved, but whose validation has not ended yet
 tensorboard/     the log as curves
 checkpoints/     the newest few checkpoints, each a folder step-N
+tracker-*.json   the run's id in a tracker of --report-to, and the last step that was sent there
 previews/        contact sheets of the validation samples
 best-STEP/       the best student so far by validation; kept at the end only if it is better than the last student
 student/         the finished student, with checksums; written last
@@ -80,6 +81,7 @@ class Run:
         self.checkpoints = folder / CHECKPOINTS
         self.student = folder / STUDENT
         self.metrics = folder / "metrics.jsonl"
+        self.report_to: tuple[str, ...] = ()  # the trackers that the command for resuming has to name again
         self._pending = folder / "pending.json"
         self._tensorboard: Any = None
         self._lock = lock_folder(folder) if processes.rank() == 0 else None
@@ -142,6 +144,8 @@ class Run:
             words += ["--teacher", self.config.teacher]
         if trainer:
             words += shlex.split(trainer.option)
+        for tracker in self.report_to:
+            words += ["--report-to", tracker]
         for key, value in settings.items():
             text = f"{value:.3g}" if isinstance(value, float) else str(value).lower()
             words += ["--set", f"{key}={text}"]

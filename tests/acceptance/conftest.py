@@ -71,6 +71,7 @@ def environment(programs: Path, hub: Hub, tmp_path_factory) -> dict[str, str]:
         "HF_HUB_DISABLE_TELEMETRY": "1",
         "ORT_DISABLE_TELEMETRY": "1",  # some of the manual's programs import onnxruntime without pdmd
         **LOCAL_TRACKERS,
+        "MLFLOW_TRACKING_URI": "mlruns",  # mlflow-skinny lacks the default store, SQLite
         "OMP_NUM_THREADS": "1",
         "CUDA_VISIBLE_DEVICES": "",
     }

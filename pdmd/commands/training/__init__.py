@@ -5,5 +5,6 @@ preflight.py         checks the run and gives advice, before and after the teach
 dropped_settings.py  names the settings that a new run lacks, although the run of its `start_from` had them
 resume_notes.py      says what a new learning rate, length or number of processes means for a resumed run
 same_teacher.py      finds the teacher of a resumed run, and checks that it is unchanged
+report_to.py         checks --report-to, and says what resuming means for a run's trackers
 progress.py          shows the progress bar, calls the user's callback, and handles interruptions
 """

@@ -6,7 +6,7 @@ from __future__ import annotations
 import signal
 import sys
 import threading
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -16,11 +16,14 @@ from pdmd.errors import Interrupted, Stopped, visible
 if TYPE_CHECKING:
     from pdmd.train.reporter import Reporter
     from pdmd.train.run import Run
+    from pdmd.train.trackers import Tracker
 
 
-def run_with_progress(job: Job, run: Run, updates: int, train: Callable[[Reporter], object]) -> None:
-    """Call `train` with a Reporter that moves a progress bar of this many `updates`, and that calls the job's
-    `on_step`.
+def run_with_progress(
+    job: Job, run: Run, updates: int, train: Callable[[Reporter], object], trackers: Sequence[Tracker] = ()
+) -> None:
+    """Call `train` with a Reporter that moves a progress bar of this many `updates`, notifies the `trackers`, and calls
+    the job's `on_step`.
 
     Raises Interrupted after a signal such as Ctrl-C. The job's `on_step` is the user's callback. If it raises an error,
     the run first saves its state and stops, and only then does the caller get that error.
@@ -40,6 +43,8 @@ def run_with_progress(job: Job, run: Run, updates: int, train: Callable[[Reporte
             latest.update(row)
             label = f"{stage_name(stage)}, step"
             progress.update(bar, completed=step, total=total, description=label, metrics=_metric_lines(latest))
+            for tracker in trackers:
+                tracker.notify()
             try:
                 if job.on_step:
                     job.on_step({"stage": stage, **row}, step)

@@ -33,6 +33,7 @@ class Job:
     quiet      whether to print only warnings
     trainer    a subclass of Trainer, or FILE.py:CLASS
     autocast   the caller's autocast dtype for each type of device; the updates of `trainer` run under it
+    report_to  the experiment trackers that get the run's log
     """
 
     method: str | None
@@ -45,6 +46,7 @@ class Job:
     quiet: bool = False
     trainer: str | type | None = None
     autocast: Mapping[str, str] = field(default_factory=dict)
+    report_to: tuple[str, ...] = ()
 
     @property
     def continues(self) -> bool:

@@ -1,0 +1,71 @@
+"""Checks the option --report-to, and says what resuming means for a run's trackers. pdmd/train/trackers.py sends."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from pdmd.commands.training.request import Job, warn_on_rank_0
+from pdmd.errors import UserError, check_known
+from pdmd.io.files import parse_json
+from pdmd.libraries.requirements import problem_of, require
+from pdmd.train.tracker_clients import CLIENTS, NO_STEP, Client
+from pdmd.train.trackers import load_clients, record_path
+
+if TYPE_CHECKING:
+    from pdmd.config import Config
+
+
+def checked_trackers(names: Sequence[str], dry_run: bool) -> tuple[str, ...]:
+    """Return the values of --report-to, each once. Raises UserError for an unknown name or a missing client.
+
+    A dry run only warns of a missing client, since the training may be meant for another machine.
+    """
+    names = tuple(dict.fromkeys(names))
+    for name in names:
+        if name == "tensorboard":
+            raise UserError("--report-to tensorboard: every run writes TensorBoard's log by itself; leave it out")
+        if "," in name or name == "all":
+            raise UserError(f"--report-to {name}: repeat the option, as in --report-to wandb --report-to mlflow")
+        check_known(f"--report-to {name}", name, CLIENTS)
+        if not dry_run:
+            require(name)
+        elif problem := problem_of(name):
+            warn_on_rank_0(f"--report-to {name} {problem}")
+    return names
+
+
+def clients_on_rank_0(job: Job) -> dict[str, Client]:
+    """Return the clients of the job's trackers. The other ranks get none."""
+    from pdmd.distributed import processes
+
+    return load_clients(job.report_to) if processes.rank() == 0 else {}
+
+
+def warn_of_resumed_trackers(job: Job, stored: Config, config: Config, checkpoint_step: int) -> None:
+    """Warn of each tracker of the run whose curves will not match its log, if the run resumes with `config`."""
+    from pdmd.config import RECORDED_CHANGES
+
+    assert job.out
+    changed = [key for key in RECORDED_CHANGES if getattr(config, key) != getattr(stored, key)]
+    for name in CLIENTS:
+        path = record_path(job.out, name)
+        if not path.exists():
+            continue
+        sent_step = _sent_step(path)
+        if name not in job.report_to:
+            warn_on_rank_0(f"{job.out} has reported to {name} so far; to continue its curves, add --report-to {name}")
+        elif changed and sent_step > checkpoint_step:
+            warn_on_rank_0(
+                f"{name} keeps updates {checkpoint_step + 1} to {sent_step} from before the change of "
+                f"{', '.join(changed)}; for a new run there with the corrected log, delete {path} after the training, "
+                f"and repeat this command"
+            )
+
+
+def _sent_step(record: Path) -> int:
+    try:
+        return int(parse_json(record.read_bytes())["step"])
+    except (OSError, ValueError, KeyError, TypeError):  # the tracker itself reports a damaged record
+        return NO_STEP

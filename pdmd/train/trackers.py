@@ -1,0 +1,169 @@
+"""Sends a run's log to experiment trackers, for `pdmd train --report-to`. Only rank 0 uses this module.
+
+A tracker gets the rows of metrics.jsonl that it does not have yet. So it gets each update once, although a killed run
+repeats some, and it catches up on the updates that it has missed. Each tracker has a thread of its own, because a
+client may wait minutes for its server, and the other ranks would time out meanwhile.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import json
+import threading
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from pdmd.errors import Interrupted, Stopped, first_line, warn
+from pdmd.io.files import as_json, parse_json, write_text
+from pdmd.train.tracker_clients import CLIENTS, NO_STEP, UPLOAD_SECONDS, Client, Outcome
+
+if TYPE_CHECKING:
+    from pdmd.config import Config
+    from pdmd.train.run import Run
+
+#: At the end of a run, pdmd gives up on a tracker that has taken nothing for this many seconds.
+PATIENCE_SECONDS = UPLOAD_SECONDS + 20
+
+
+def record_path(folder: Path, name: str) -> Path:
+    """Return the file in which a run's folder remembers its run in a tracker."""
+    return folder / f"tracker-{name}.json"
+
+
+def load_clients(names: Sequence[str]) -> dict[str, Client]:
+    """Return the trackers' clients by name. A client that cannot start is left out, with a warning."""
+    clients = {}
+    for name in names:
+        try:
+            clients[name] = CLIENTS[name]()
+        except Exception as error:
+            _warn_of_failure(name, first_line(error))
+    return clients
+
+
+def _warn_of_failure(name: str, cause: str) -> None:
+    warn(
+        f"--report-to {name} has failed, which does not affect the training: {cause.rstrip('.')}; once that is mended, "
+        f"--resume --report-to {name} sends the missing updates, also of a finished run"
+    )
+
+
+@contextmanager
+def reporting(run: Run, config: Config, clients: dict[str, Client]) -> Iterator[list[Tracker]]:
+    """Open the run in each tracker for this block, and send the rest of its log at the end."""
+    trackers = [Tracker(name, client, run, config) for name, client in clients.items()]
+    outcome: Outcome = "failed"
+    try:
+        yield trackers
+        outcome = "finished"
+    except (Interrupted, Stopped):
+        outcome = "interrupted"
+        raise
+    finally:
+        for tracker in trackers:
+            tracker.finish(outcome)
+        for tracker in trackers:
+            tracker.wait()
+
+
+class Tracker:
+    """Follows a run's log in a thread, and sends it to one tracker. The first error ends the thread with a warning."""
+
+    def __init__(self, name: str, client: Client, run: Run, config: Config) -> None:
+        self.name, self.client, self.run = name, client, run
+        self.settings = dataclasses.asdict(config)
+        self.record: dict[str, Any] = {}
+        self.last_step = NO_STEP
+        self.bytes_read: dict[Path, int] = {}
+        self.teacher_metrics: dict[str, float] = {}
+        self.outcome: Outcome | None = None  # None while the run trains
+        self.has_failed = False
+        self.active_at = time.monotonic()
+        self.has_news = threading.Event()
+        self.thread = threading.Thread(target=self._follow, name=f"report to {name}", daemon=True)
+        self.thread.start()
+
+    def notify(self) -> None:
+        """Say that the run has logged an update. The log is not read before that, since a resumed run rewinds it."""
+        self.has_news.set()
+
+    def finish(self, outcome: Outcome) -> None:
+        self.outcome, self.active_at = outcome, time.monotonic()
+        self.has_news.set()
+
+    def wait(self) -> None:
+        """Wait until the tracker has the whole log, or has stopped answering."""
+        while self.thread.is_alive():
+            if time.monotonic() - self.active_at > PATIENCE_SECONDS:
+                self._fail(f"it has not answered for {PATIENCE_SECONDS:.0f} seconds")
+                return
+            self.thread.join(0.1)
+
+    def _follow(self) -> None:
+        try:
+            self._open()
+            outcome = None
+            while outcome is None:
+                self.has_news.wait()
+                self.has_news.clear()
+                outcome = self.outcome  # before the log is read, so that its last rows are not missed
+                self._send_new_rows()
+            self.client.close(outcome)
+        except Exception as error:
+            self._fail(first_line(error))
+            with suppress(Exception):  # the user has had the one warning
+                self.client.close("failed")
+
+    def _fail(self, cause: str) -> None:
+        if not self.has_failed:
+            self.has_failed = True
+            _warn_of_failure(self.name, cause)
+
+    def _open(self) -> None:
+        path = record_path(self.run.folder, self.name)
+        if path.exists():
+            try:
+                self.record = dict(parse_json(path.read_bytes()))
+            except (ValueError, TypeError) as error:
+                raise ValueError(f"{path} is damaged, so delete it to start a new run in the tracker") from error
+        self.last_step = self.client.open(self.run.folder.resolve().name, self.settings, self.record)
+        self._write_record()
+
+    def _write_record(self) -> None:
+        write_text(record_path(self.run.folder, self.name), as_json(self.record | {"step": self.last_step}))
+
+    def _send_new_rows(self) -> None:
+        for row in self._new_rows():
+            step = row.pop("step")
+            metrics = self._metrics_of(row)
+            if step <= self.last_step:
+                continue
+            preview = self.run.folder / "previews" / f"step-{step:06d}.png"
+            self.client.log(step, metrics, preview if preview.is_file() else None)
+            self.last_step, self.active_at = step, time.monotonic()
+            self._write_record()
+
+    def _new_rows(self) -> list[dict[str, Any]]:
+        """Return the complete rows that the log has gained since the last call, in the order of their steps."""
+        rows: list[dict[str, Any]] = []
+        for path in self.run.logs:
+            start = self.bytes_read.get(path, 0)
+            with path.open("rb") as file:
+                file.seek(start)
+                lines = [line for line in file if line.endswith(b"\n")]
+            self.bytes_read[path] = start + sum(map(len, lines))
+            rows += map(json.loads, lines)
+        return sorted(rows, key=lambda row: row["step"])
+
+    def _metrics_of(self, row: dict[str, Any]) -> dict[str, float]:
+        """Return a row's metrics. A validation also gets the teacher's, so that a plot has a line to compare with."""
+        metrics = {}
+        for name, value in row.items():
+            is_unit = name.startswith("teacher/motion_in")  # it says how motion was measured
+            if isinstance(value, int | float) and not is_unit:
+                metrics[name] = value
+        self.teacher_metrics |= {name: value for name, value in metrics.items() if name.startswith("teacher/")}
+        return metrics | self.teacher_metrics if "probe/distance" in metrics else metrics
