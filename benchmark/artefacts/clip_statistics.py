@@ -18,7 +18,7 @@ Here a "frame" is in colour and at full size. A "picture" is a small copy of it,
 colour picture, and a "tiny" picture has only TINY_SIZE.
 
 These statistics only serve to detect artefacts. A number that is averaged over prompts, and can be better or worse, is
-a metric and belongs in metrics/. If you change or add a statistic, raise its version in scoring/cache.py.
+a metric and belongs in metrics/. If you change or add a statistic, raise STATISTICS_VERSION in scoring/cache.py.
 """
 
 from __future__ import annotations

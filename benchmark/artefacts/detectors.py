@@ -21,7 +21,7 @@ lost, burnt         the shares of pixels that are black or white, and that have 
 A missing statistic is NaN, and every comparison with NaN is false. So where a detector writes `~(x > limit)` in place
 of `x <= limit`, it also accepts the samples that have no value for x.
 
-If a detector needs a new statistic, compute it in one of those two files, and raise its version in
+If a detector needs a new statistic, compute it in one of those two files, and raise STATISTICS_VERSION in
 scoring/cache.py. Name the statistic in the detector's `needs`, since older results lack it. reports/artefacts/README.md
 in the repository says how the thresholds were chosen.
 """

@@ -37,8 +37,6 @@ from .workers import TaskProgress, in_parallel
 SAMPLE_FIELDS = ("id", "seed", "prompt", "file", "why", "sha256")
 #: Raise it if you change how files are decoded (pdmd/media/), or the statistics of a sample (artefacts/).
 STATISTICS_VERSION = 5
-#: Raise this one instead if you change only the statistics of a clip's motion, so that the scores of images are kept.
-MOTION_VERSION = 1
 DECODERS = ("av", OPENCV, "pillow")  # packages whose versions may change the decoded pixels
 CHECKSUM_KEY = "check"  # in a cached score: the checksum of the rest
 STATISTICS_KEY = "signs"  # in a cached item: its `statistics`

@@ -13,9 +13,9 @@ from pdmd.io.progress import Update, no_progress
 
 from ..samples.manifest import Sample
 from ..samples.sample_folder import SampleFolder
-from .cache import MOTION_VERSION, ScoreCache
+from .cache import ScoreCache
 from .call_user_metrics import MetricError
-from .items import PromptScore
+from .items import Item, PromptScore
 from .scorer import ActiveMetric, Scorer
 from .workers import TaskProgress, cores
 
@@ -40,13 +40,40 @@ def cached_scores(
     user_metrics = [metric for metric in metrics if metric.user]
     built_in = [metric for metric in metrics if not metric.user]
     if not user_metrics:
-        return one_pass(folder, groups, scorer, built_in, score_group, progress)
+        return _built_in_pass(folder, groups, scorer, built_in, score_group, progress)
     first_half, second_half = split_progress(progress, has_second_pass=True)
     user_scores = one_pass(folder, groups, scorer, user_metrics, score_group, first_half)
-    scores = one_pass(folder, groups, scorer, built_in, score_group, second_half)
+    scores = _built_in_pass(folder, groups, scorer, built_in, score_group, second_half)
     for score, user_score in zip(scores, user_scores, strict=True):
         _merge(score, user_score)
     return scores
+
+
+def _built_in_pass(
+    folder: SampleFolder,
+    groups: Sequence[Sequence[Sample]],
+    scorer: Scorer,
+    metrics: Sequence[ActiveMetric],
+    score_group: ScoreGroup,
+    progress: Update,
+) -> list[PromptScore]:
+    """Return the score of each group in pdmd's own metrics, with the statistics of its samples.
+
+    A clip that version 0.14.0 or earlier has cached lacks some statistics. It gets them from a pass without metrics,
+    so that its optical flow, which can take hours, is not computed again.
+    """
+    scores = one_pass(folder, groups, scorer, metrics, score_group, progress)
+    outdated = [index for index, score in enumerate(scores) if _has_earlier_statistics(score.items[0])]
+    if outdated:
+        fresh = one_pass(folder, [groups[index] for index in outdated], scorer, [], score_group, progress)
+        for index, score in zip(outdated, fresh, strict=True):
+            clip = scores[index].items[0]
+            clip.statistics = score.items[0].statistics or clip.statistics  # a file may have become unreadable
+    return scores
+
+
+def _has_earlier_statistics(item: Item) -> bool:
+    return "own_change" in item.statistics and "untracked_pixels" not in item.statistics
 
 
 def _merge(score: PromptScore, user_score: PromptScore) -> None:
@@ -102,8 +129,6 @@ def _cache_for(folder: SampleFolder, scorer: Scorer, metrics: Sequence[ActiveMet
         versions[reader.name] = reader.choices_name
     seeds = 1 if scorer.scores_clips else folder.seeds
     by_path = any(metric.user for metric in metrics)  # a user's metric may read what lies beside a sample's file
-    if scorer.scores_clips and not by_path:  # the pass of the built-in metrics gives a clip its statistics
-        versions["statistics of motion"] = MOTION_VERSION
     return ScoreCache(scorer.provenance(folder, metrics), versions, seeds, scorer.gathered, by_path)
 
 

@@ -32,10 +32,12 @@ from pdmd.benchmark.samples.sample_folder import SampleFolder
 from pdmd.benchmark.score import score
 from pdmd.benchmark.scoring import cache, passes
 from pdmd.benchmark.scoring.blank_frames import flow_pairs
+from pdmd.benchmark.scoring.items import Item, PromptScore
 from pdmd.benchmark.scoring.scorer import Scorer
 from pdmd.benchmark.suites import SUITES, get_suite
 from pdmd.errors import UserError
 from pdmd.io import checksums
+from pdmd.io.progress import no_progress
 from tests.support.measured import measure
 
 ROW = {"values": {"optical_flow_dis": 0.1234567890123}, "frames": 6}
@@ -102,14 +104,22 @@ NUMBERS = {
 STATISTICS = (5, {"noise": 0.3211, "softness": 1.9295, "colour": 104.1095, "hues": 120.8333, "unrest": 0.0594})
 
 
-def test_new_statistics_of_motion_keep_the_scores_of_images(one_clip, monkeypatch) -> None:
-    def keys() -> list[str]:
-        scorers = [Scorer(SUITES[name], {"raft": Cheap()}, "again") for name in ("motion", "diversity")]
-        return [passes._cache_for(one_clip, scorer, []).basis for scorer in scorers]
+def test_a_clip_that_an_earlier_version_has_cached_keeps_its_flow_and_gets_the_new_statistics(one_clip) -> None:
+    scorer = Scorer(SUITES["motion"], {"raft": Cheap()}, "again")
+    earlier, present = {"own_change": 0.9}, {"own_change": 0.9, "untracked_pixels": 0.1}
+    metrics_of_calls = []
 
-    of_clips, of_images = keys()
-    monkeypatch.setattr(passes, "MOTION_VERSION", passes.MOTION_VERSION + 1)
-    assert [key in keys() for key in (of_clips, of_images)] == [False, True]
+    def score_clip(folder, scorer, metrics, samples, task) -> PromptScore:
+        metrics_of_calls.append(metrics)
+        values, statistics = ({"optical_flow": 2.0}, earlier) if metrics else ({}, present)
+        return PromptScore([replace(Item.of(samples[0]), frames=6, values=values, statistics=statistics)])
+
+    groups, metrics = [one_clip.samples], scorer.metrics_for(one_clip)
+    passes.one_pass(one_clip, groups, scorer, metrics, score_clip, no_progress)
+    for _ in range(2):
+        (cached,) = passes.cached_scores(one_clip, groups, scorer, score_clip, no_progress)
+        assert (cached.items[0].values, cached.items[0].statistics) == ({"optical_flow": 2.0}, present)
+    assert metrics_of_calls == [metrics, []]
 
 
 def test_a_changed_number_needs_a_new_version() -> None:
