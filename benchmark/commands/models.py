@@ -213,15 +213,20 @@ def _rows_of_named_models(
     With a student and a pipeline, for example, `--steps 8` changes the pipeline, and the student keeps its steps.
     `teacher_takes_overrides` says that a teacher will be added later, and that the overrides are meant for it too.
 
+    --lora changes the pipelines if any is named, and otherwise the students.
+
     With neither a pipeline nor such a teacher, --steps would be ignored in silence. So the students and functions then
     get the overrides, and loading them raises an error that explains why they take none.
     """
     sources = [source.with_options(height=overrides.height, width=overrides.width) for source in sources]
     pipelines = [source for source in sources if _is_pipeline(source)]
-    if overrides.strengths and not overrides.lora and not any(source.loras for source in pipelines):
+    students = [source for source in sources if source.student]
+    if overrides.strengths and not overrides.lora and not any(source.loras for source in pipelines or students):
         raise UserError("--lora-strength needs a LoRA: add --lora FILE, or leave it out")
-    if not pipelines and (overrides.lora or overrides.scheduler):
-        raise UserError("--lora and --scheduler change a pipeline, but no student or function; name one with --model")
+    if overrides.lora:
+        _say_who_gets_lora(sources, pipelines or students)
+    if not pipelines and overrides.scheduler:
+        raise UserError("--scheduler changes a pipeline, but no student or function; name one with --model")
     if not pipelines and overrides.spacing:
         raise UserError("--shift and --timesteps change a pipeline, but no student or function; name one with --model")
     rows = []
@@ -230,11 +235,27 @@ def _rows_of_named_models(
             rows += [replace(row, name="") for row in _rows_of_pipeline(source, overrides)]  # a module keeps its name
         elif _is_pipeline(source):
             rows += _rows_of_pipeline(_with_shared_noise_or_size(source, sources, overrides.is_program), overrides)
-        elif pipelines or teacher_takes_overrides:  # a student or function; the overrides are for another model
+        elif pipelines:  # a student or function; the overrides are for another model
             rows.append(Row(source))
-        else:  # no model suits the overrides, so loading this one will refuse any that are set
-            rows.append(overrides.applied_to(source))
+        else:  # unless the teacher takes the overrides, loading this model will refuse any that are set
+            for row in _rows_with_lora(source, overrides) if source.student else [Row(source)]:
+                rows.append(
+                    row if teacher_takes_overrides else replace(overrides.applied_to(row.source), name=row.name)
+                )
     return rows
+
+
+def _say_who_gets_lora(sources: Sequence[ModelSource], takers: Sequence[ModelSource]) -> None:
+    """Name the models that get --lora, unless all do. Raises UserError if none does."""
+    if not takers:
+        raise UserError(
+            "--lora changes a pipeline or a student, but no function or loaded model; name one with --model"
+        )
+    if len(takers) < len(sources):
+        names = ", ".join(source.name for source in takers)
+        has_plain_student = any(source.student for source in sources) and not takers[0].student
+        advice = "; a student and its teacher get it only if --model names no pipeline" if has_plain_student else ""
+        log(f"--lora applies only to {names}{advice}")
 
 
 def _is_pipeline(source: ModelSource) -> bool:
@@ -243,18 +264,31 @@ def _is_pipeline(source: ModelSource) -> bool:
 
 
 def _rows_of_pipeline(source: ModelSource, overrides: SamplingOptions) -> list[Row]:
-    """Return the pipeline with the overrides, as one row for each LoRA strength. A row is named after the pipeline and
-    its --lora files. In a sweep of strengths, the name ends in "-strength-0.5" or the like."""
+    """Return the pipeline with the overrides, as one row for each LoRA strength."""
     if overrides.lora or source.loras:  # record the base, which --with-teacher may add later
         source = replace(source, alias_of=source.without_alias)
-    source = source.with_options(lora=overrides.lora, scheduler=overrides.scheduler, **overrides.spacing)
-    name = "-".join([Path(source.name).name, *dict.fromkeys(map(short_name, overrides.lora))])
+    source = source.with_options(scheduler=overrides.scheduler, **overrides.spacing)
+    return [replace(overrides.applied_to(row.source), name=row.name) for row in _rows_with_lora(source, overrides)]
+
+
+def _rows_with_lora(source: ModelSource, overrides: SamplingOptions) -> list[Row]:
+    """Return the model with the --lora files, as one row for each strength. A row is named after the model and these
+    files. In a sweep of strengths, the name ends in "-strength-0.5" or the like."""
+    source = source.with_options(lora=overrides.lora or None)
+    name = _name_with_loras(source, overrides.lora)
     strengths: list[float | None] = list(dict.fromkeys(overrides.strengths)) if source.loras else []
     rows = []
     for strength in strengths or [None]:
-        row = overrides.applied_to(source.with_options(lora_strength=strength))
-        rows.append(replace(row, name=f"{name}-strength-{strength:g}" if len(strengths) > 1 else name))
+        suffix = f"-strength-{strength:g}" if len(strengths) > 1 else ""
+        rows.append(Row(source.with_options(lora_strength=strength), name=name + suffix))
     return rows
+
+
+def _name_with_loras(source: ModelSource, loras: Sequence[str]) -> str:
+    """Return a name such as "wan-ink". It is empty for a student without LoRAs, which keeps the name that it has."""
+    if source.is_sampled_as_student and not loras:
+        return ""
+    return "-".join([source.short_name, *dict.fromkeys(map(short_name, loras))])
 
 
 def _with_shared_noise_or_size(pipeline: ModelSource, sources: Sequence[ModelSource], is_program: bool) -> ModelSource:
@@ -306,12 +340,19 @@ def _teacher_row(rows: Sequence[Row], overrides: SamplingOptions) -> Row:
 def _teacher_of_students(students: Sequence[ModelSource], overrides: SamplingOptions) -> Row:
     """Return the row of the students' common teacher, with the fine-tune and the CFG of their training.
 
-    A fine-tune is a LoRA that was merged into the teacher before the students were trained.
+    A fine-tune is a LoRA that was merged into the teacher before the students were trained. A LoRA that is added to
+    the students is added to the teacher too.
 
     Raises UserError if the students differ in their teacher's weights, fine-tune, settings or guidance.
     """
-    # With --lora, the overrides are meant for the pipeline with the LoRA, and not for the teacher.
-    teacher_overrides = SamplingOptions(overrides.compute) if overrides.lora else overrides
+    added = students[0].options.get("lora"), students[0].options.get("lora_strength")
+    if any((source.options.get("lora"), source.options.get("lora_strength")) != added for source in students):
+        raise UserError(
+            "--with-teacher gives the teacher the students' LoRA, but they differ in it or in its strength; measure "
+            "one at a time, or leave out --with-teacher"
+        )
+    # If --lora has gone to a pipeline, the overrides are meant for that pipeline, and not for the teacher.
+    teacher_overrides = SamplingOptions(overrides.compute) if overrides.lora and not students[0].loras else overrides
     teachers, all_traits = [], []
     for source in students:
         assert source.student
@@ -331,7 +372,11 @@ def _teacher_of_students(students: Sequence[ModelSource], overrides: SamplingOpt
     # A student that has been moved out of its training run's folder may have no record of the guidance.
     if "guidance" not in teachers[0].source.options and not run_of(students[0]):
         log(f"{students[0].name} does not record its teacher's guidance: using the default, or add --guidance W")
-    return teachers[0]
+    teacher, (loras, strength) = teachers[0], added
+    if not loras:
+        return teacher
+    name = _name_with_loras(teacher.source, loras)
+    return replace(teacher, source=teacher.source.with_options(lora=loras, lora_strength=strength), name=name)
 
 
 def _with_euler_steps_if_teacher(teacher: ModelSource, row: Row) -> Row:
@@ -507,6 +552,7 @@ def _measured_teacher(out: Path, teacher: Mapping[str, Any], student: Result) ->
         model = result.generation["model"]
         is_its_teacher = all(model.get(key) == teacher.get(key) for key in ("sha256", "fine_tune", "guidance"))
         has_same_work = all(result.generation.get(key) == student.generation.get(key) for key in ("suite", "prompts"))
-        if is_its_teacher and has_same_work:
+        has_same_lora = model.get("added_lora") == student.generation["model"].get("added_lora")
+        if is_its_teacher and has_same_work and has_same_lora:
             return file.parent
     return None

@@ -54,6 +54,7 @@ ENTRY_NAMES = {
     "configuration": "the checksum of its configuration",
     "first_sample": "the checksum of its first sample",
     "fine_tune": "lora",
+    "added_lora": "lora",
 }
 #: Another model differs in nearly everything, so a message names only this many differences.
 MOST_DIFFERENCES = 4

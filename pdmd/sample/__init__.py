@@ -3,6 +3,7 @@
 load.py          loads any model by its name
 resolve.py       decides how a model is sampled, from the options, the pdmd.json files and the LoRAs
 expert_files.py  the same for a student whose experts are given as LoRA files
+added_loras.py   decides which networks get a LoRA on top of a student, such as a style
 samplers.py      samples a teacher with CFG in many steps, and a student in a few
 foreign/         samples the models that pdmd did not train, as their official implementations do
 schedule.py      describes the timesteps and the guidance that a network really got

@@ -24,12 +24,14 @@ class ExpertFiles:
     layers           what the headers have contributed
     boundaries       the noise levels between the experts; empty unless the experts take turns
     copies_denoiser  whether the experts share one denoiser, so that each needs a copy of it
+    further_loras    with such copies, the files that are no experts, and go on top of each
     """
 
     options: dict[str, Any]
     layers: list[Layer] = field(default_factory=list)
     boundaries: Sequence[float] = ()
     copies_denoiser: bool = False
+    further_loras: Sequence[str] = ()
 
 
 def as_trained(grid: Sequence[float], origin: str) -> Layer:
@@ -86,7 +88,8 @@ def expert_files(source: ModelSource, headers: Sequence[Header]) -> ExpertFiles:
     keeps_boundaries = copies_denoiser or (keeps_grid and experts_take_turns)
     boundaries = headers[0].boundaries if keeps_boundaries else ()
     strengths = Layer("in the order of the LoRAs' headers", options).only("lora_strength")
-    return ExpertFiles(options, [trained, strengths], boundaries, copies_denoiser)
+    further = [name for name in source.loras if not read_header(lora_file(name))] if copies_denoiser else []
+    return ExpertFiles(options, [trained, strengths], boundaries, copies_denoiser, further)
 
 
 def _trained_options(source: ModelSource, trained: Layer) -> dict[str, Any]:
@@ -112,11 +115,12 @@ def _cover_all_steps(headers: Sequence[Header], steps: int) -> bool:
 def _can_copy_denoiser(source: ModelSource, headers: Sequence[Header]) -> bool:
     """Return whether each expert can get a copy of the model's denoiser.
 
-    The model must have a single denoiser, and must not be a student itself. The LoRAs must be just the experts of one
-    student, and must leave the text encoders alone.
+    The model must have a single denoiser, and must not be a student itself. The headers must be those of one
+    student, whose experts must leave the text encoders alone.
     """
     from pdmd.teachers.fine_tune import changes_encoders  # loads diffusers
 
     has_one_denoiser = not source.without_alias.student and "transformer_2" not in source.pipeline.files.parts
-    are_only_experts = len(source.loras) == len(headers) == len(headers[0].boundaries) + 1
-    return has_one_denoiser and are_only_experts and not any(changes_encoders(lora_file(name)) for name in source.loras)
+    are_one_student = len(headers) == len(headers[0].boundaries) + 1
+    experts = [file for file in map(lora_file, source.loras) if read_header(file)]
+    return has_one_denoiser and are_one_student and not any(map(changes_encoders, experts))

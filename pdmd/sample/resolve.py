@@ -14,7 +14,7 @@ If several origins state a setting, the first in this list wins:
 
 That order has these exceptions:
 
-- LoRAs add up: the lists from all origins are merged.
+- LoRAs add up: the lists from all origins are merged. A student takes LoRAs too, but no other option than its size.
 - `scheduler`, `timesteps` and `prompt_suffix` in the model's own pdmd.json count as options, and override the LoRA's.
 - `call` is one setting, so the user's replaces the model's as a whole. But an argument in it that has a setting of its
   own counts as that setting, as `num_inference_steps` counts as `steps`.
@@ -30,9 +30,11 @@ Several settings determine the noise levels, so one can displace another:
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import Any
 
 from pdmd.errors import OptionError, UserError, warn
+from pdmd.sample.added_loras import added_loras
 from pdmd.sample.expert_files import ExpertFiles, as_trained, expert_files, read_headers
 from pdmd.teachers.interface import PIPELINE
 from pdmd.teachers.sources.model_source import FUNCTION, SIZE_KEYS, ModelSource
@@ -43,6 +45,7 @@ from pdmd.teachers.sources.sampling import (
     SAMPLING_KEYS,
     SHIFT_OPTIONS,
     Layer,
+    Loras,
     Origin,
     merge_layers,
     short_name,
@@ -54,6 +57,7 @@ from pdmd.teachers.sources.sampling_settings import RequestedSettings, effective
 Values = dict[str, Any]
 #: A LoRA that is sampled without guidance in at most this many steps is taken for a few-step LoRA.
 FEW_STEPS = 8
+LORA_KEYS = frozenset({"lora", "lora_strength"})
 
 
 def resolve(source: ModelSource, downloads: bool = True) -> RequestedSettings:
@@ -82,11 +86,13 @@ def refuse_options(function: str, options: Mapping[str, Any]) -> None:
 
 
 def _resolve_student(source: ModelSource) -> RequestedSettings:
-    """Return the settings of a pdmd student. It is sampled as it was trained, and only its size can be changed."""
+    """Return the settings of a pdmd student. It is sampled as it was trained, but for its size and added LoRAs."""
     assert source.student
     size = Layer(Origin.OWN_FILE, source.settings).only(*SIZE_KEYS)
     layers = [size, as_trained(source.student.grid, Origin.TRAINING), *source.option_layers]
-    return RequestedSettings(_cleaned(merge_layers(layers)), layers, source.teacher_settings, set(source.options))
+    values, loras = _cleaned(merge_layers(layers)), _loras_in(source.options)
+    added = added_loras(source, loras)
+    return RequestedSettings(values, layers, source.teacher_settings, set(source.options), added_loras=added)
 
 
 def _resolve_pipeline(source: ModelSource, downloads: bool) -> RequestedSettings:
@@ -131,6 +137,11 @@ def _resolve_pipeline(source: ModelSource, downloads: bool) -> RequestedSettings
         values = choice.unpack_settings(pipeline_class, in_files, options, predicts_noise)
         layers = [choice.unpack_layer(pipeline_class, layer, predicts_noise) for layer in layers]
 
+    own, added = _split_loras(source, values, experts)
+    if source.teacher_of and own.files and added.files:  # each origin's strength is only for its own files
+        values["lora_strength"] = own.strengths + added.strengths
+        layers = [*map(_without_strength, layers), Layer(Origin.OPTIONS, values).only("lora_strength")]
+
     requested = RequestedSettings(
         values=_cleaned({**values, **sampler.values}),
         layers=[sampler, *layers],
@@ -139,6 +150,8 @@ def _resolve_pipeline(source: ModelSource, downloads: bool) -> RequestedSettings
         pipeline_class=pipeline_class,
         boundaries=experts.boundaries,
         copies_denoiser=experts.copies_denoiser,
+        own_loras=own,
+        added_loras=added_loras(source, added),
     )
     if "shift" in options:
         _check_shift(source, requested, public)
@@ -146,6 +159,28 @@ def _resolve_pipeline(source: ModelSource, downloads: bool) -> RequestedSettings
     if source.loras and not (public or headers or source.teacher_of or source.is_distilled):
         _warn_of_base_schedule(source, requested)
     return requested
+
+
+def _split_loras(source: ModelSource, values: Values, experts: ExpertFiles) -> tuple[Loras, Loras]:
+    """Return a pipeline's own LoRAs, and those that go on top of all its experts. Usually all are its own."""
+    loras = _loras_in(values)
+    if source.teacher_of:
+        later_layers = [layer for layer in source.option_layers if layer.origin != Origin.TRAINING]
+        return _loras_in(_options_from(source, Origin.TRAINING)), _loras_in(merge_layers(later_layers))
+    if experts.further_loras:
+        return loras.only(set(loras.files) - set(experts.further_loras)), loras.only(experts.further_loras)
+    student = source.without_alias.student  # the base of a pdmd.json, whose experts take several files in turn
+    if student and student.expert_count > 1 and len(loras.files) == 1:
+        return Loras(), loras
+    return loras, Loras()
+
+
+def _loras_in(values: Mapping[str, Any]) -> Loras:
+    return Loras(values.get("lora", ()), values.get("lora_strength", 1.0))
+
+
+def _without_strength(layer: Layer) -> Layer:
+    return replace(layer, values={key: value for key, value in layer.values.items() if key != "lora_strength"})
 
 
 def _with_model_settings(source: ModelSource, model_layer: Layer, teacher_settings: Values) -> Values:
@@ -211,9 +246,10 @@ def _check_options(source: ModelSource) -> None:
     is_student = source.is_sampled_as_student
     if options.get("steps", 1) < 1:
         raise OptionError(f"{options['steps']} steps: sampling takes at least one")
-    if is_student and pipeline_options:
-        raise OptionError(f"{name} is a student, which takes no {pipeline_options}")
-    if is_student and options.keys() - SIZE_KEYS:
+    fixed_in_student = " or ".join(key for key in ("shift", *SAMPLING_KEYS) if key in options.keys() - LORA_KEYS)
+    if is_student and fixed_in_student:
+        raise OptionError(f"{name} is a student, which takes no {fixed_in_student}")
+    if is_student and options.keys() - SIZE_KEYS - LORA_KEYS:
         raise OptionError(f"{name} is a student: its steps are fixed, and it takes no guidance or negative prompt")
     if source.kind != PIPELINE and pipeline_options:
         raise OptionError(f"{name} is not a pipeline, and takes no {pipeline_options}")

@@ -193,10 +193,10 @@ def _plan_pipeline(model: PlannedModel) -> PlannedModel:
         refuses_setting = isinstance(error, OptionError) and takes_euler_steps
         if isinstance(error, hub.HubError) or refuses_setting:
             raise
-        report_planned(requested.loras, requested.lora_strength, None, model.name, model.source.recorded_loras)
+        _report_loras(model, None)
         model = _with_settings(model, _defaults_of_call(source, requested))
         return replace(model, unknown=str(error))
-    report_planned(requested.loras, requested.lora_strength, teacher.pipeline, model.name, model.source.recorded_loras)
+    _report_loras(model, teacher.pipeline)
     settings = replace(teacher.settings, image=teacher.first_frames, frames=teacher.frames or architecture.frames)
     # Predict the time shift that the loaded model will report. FastWan, a public few-step Wan, has its own scheduler.
     if requested.get("sampler") == FastWanScheduler.__name__:
@@ -204,6 +204,12 @@ def _plan_pipeline(model: PlannedModel) -> PlannedModel:
     elif takes_euler_steps and not isinstance(teacher, StockTeacher):
         settings = replace(settings, shift=teacher.shift)
     return _with_settings(replace(model, architecture=architecture), settings)
+
+
+def _report_loras(model: PlannedModel, pipeline: Any) -> None:
+    own, added = model.requested.own_loras, model.requested.added_loras
+    report_planned(own.files, own.strength, pipeline, model.name, model.source.recorded_loras)
+    report_planned(added.files, added.strength, pipeline, model.name, None)
 
 
 def _source_for_teacher(source: ModelSource, requested: RequestedSettings) -> ModelSource:

@@ -155,6 +155,8 @@ class PipelineTeacher(Runner):
         self.fine_tune: dict[str, Any] | None = None
         #: What these LoRA files changed in each transformer.
         self.merged: list[FineTune] = []
+        #: The identity's entry for the LoRA files that were added on top for sampling; None if there are none.
+        self.added_lora: dict[str, Any] | None = None
         #: The settings that `resize` changed, for the identity.
         self.resized: dict[str, int] = {}
         #: The settings that come from elsewhere than the model's own folder, for the identity.
@@ -544,6 +546,8 @@ class PipelineTeacher(Runner):
         identity["sha256"] = self.source.files.sha256
         if self.fine_tune:
             identity["fine_tune"] = self.fine_tune
+        if self.added_lora:
+            identity["added_lora"] = self.added_lora
         if self.overrides:
             identity["settings"] = self.overrides
         identity |= self._configuration(self.source.files.configuration_sha256) | self.resized

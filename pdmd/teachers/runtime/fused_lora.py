@@ -18,7 +18,7 @@ from peft.tuners.lora import Linear
 from torch import Tensor, nn
 from torch.nn.functional import linear
 
-from pdmd.teachers.runtime.lora import Adapted, layers_of, product
+from pdmd.teachers.runtime.lora import Adapted, Factors, layers_of, product
 
 #: A merged adapter counts as lost in bfloat16 if less than this share of it survives rounding.
 MIN_SURVIVING_SHARE = 0.85
@@ -64,5 +64,20 @@ def is_rounded_away(net: Adapted) -> bool:
     path = net.paths[-1]
     weight = layers_of(net.base)[path].base_layer.weight
     change = product(*net.factors()[path]).to(weight.device)
+    return _loses_much(weight, change)
+
+
+@torch.no_grad()
+def is_merge_rounded_away(net: nn.Module, factors: Factors) -> bool:
+    """Return the same as `is_rounded_away`, for `factors` that have been merged into the network already."""
+    if not factors:
+        return False
+    path = next(reversed(factors))
+    weight: Any = net.get_submodule(path).weight  # PEFT's layer hands on the weight of its base layer
+    change = product(*factors[path]).to(weight.device)
+    return _loses_much(weight - change, change)
+
+
+def _loses_much(weight: Tensor, change: Tensor) -> bool:
     surviving = (weight + change).bfloat16().float() - weight.bfloat16().float()
     return bool((surviving * change).sum() < MIN_SURVIVING_SHARE * change.square().sum())

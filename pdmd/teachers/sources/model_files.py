@@ -28,6 +28,8 @@ CARD = "README.md"
 PIN = "hub"
 #: A key in `StudentFile.teacher`. It says that the student's weights are the teacher's, with adapters merged into them.
 MERGED = "merged_lora"
+#: A key in `StudentFile.teacher`, unless that teacher is a student: the noise levels between its transformers.
+TEACHER_BOUNDS = "boundaries"
 #: A key in the model_index.json of a student that is a whole pipeline. If the key is there and student.json is not, the
 #: download was incomplete.
 STUDENT_MARK = "_pdmd_student"

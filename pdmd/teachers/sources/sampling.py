@@ -6,14 +6,14 @@ A LoRA is named by a path, or as owner/name or owner/name/FILE.safetensors on th
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from itertools import pairwise
 from pathlib import Path, PurePosixPath
 from typing import Any
 
-from pdmd.errors import UserError, check_number, warn
+from pdmd.errors import OptionError, UserError, check_number, warn
 from pdmd.io import hub
 from pdmd.io.files import refuse_pointers, with_home
 from pdmd.io.strict import Range
@@ -78,6 +78,35 @@ class Layer:
 
     def only(self, *keys: str) -> Layer:
         return replace(self, values={key: value for key, value in self.values.items() if key in keys})
+
+
+@dataclass(frozen=True)
+class Loras:
+    """LoRAs that are merged into a model together.
+
+    `transformer_of_network` is set if the files are pairs that are added on top of a student or its teacher. It says
+    which file of a pair each of the loaded networks gets, such as [0, 0, 1].
+    """
+
+    files: Sequence[str] = ()
+    strength: Strength = 1.0
+    transformer_of_network: Sequence[int] = ()
+
+    @property
+    def strengths(self) -> list[float]:
+        """The strength of each file. Raises UserError if a list of strengths has another length than the files."""
+        strengths = list(self.strength) if isinstance(self.strength, Sequence) else [self.strength] * len(self.files)
+        if len(strengths) != len(self.files):
+            raise OptionError(
+                f"{len(strengths)} strength(s) for {len(self.files)} LoRA file(s); give one for each, or one number"
+            )
+        return strengths
+
+    def only(self, files: Collection[str]) -> Loras:
+        """Return those of the LoRAs that are among these files, with their strengths."""
+        pairs = [pair for pair in zip(self.files, self.strengths, strict=True) if pair[0] in files]
+        strength = [strength for _, strength in pairs] if isinstance(self.strength, Sequence) else self.strength
+        return Loras([file for file, _ in pairs], strength)
 
 
 def merge_layers(layers: Sequence[Layer]) -> dict[str, Any]:

@@ -12,7 +12,7 @@ from typing import Any
 
 from pdmd.teachers.interface import GUIDANCE_OFF, Guidance
 from pdmd.teachers.sources.model_files import Settings
-from pdmd.teachers.sources.sampling import SHIFT_OPTIONS, Layer, Strength
+from pdmd.teachers.sources.sampling import SHIFT_OPTIONS, Layer, Loras, Strength
 
 
 @dataclass(frozen=True)
@@ -27,6 +27,8 @@ class RequestedSettings:
     pipeline_class    the class of a diffusers pipeline; None for other models, and if diffusers lacks the class
     boundaries        if the LoRA files are the experts of a student: the noise levels between them
     copies_denoiser   whether those experts share one denoiser, so that each needs a copy of it
+    own_loras         the LoRAs that make the model what it is, such as a student's experts or a teacher's fine-tune
+    added_loras       the other LoRAs, which go on top of a student or its teacher
     """
 
     values: Mapping[str, Any] = field(default_factory=dict)
@@ -36,6 +38,8 @@ class RequestedSettings:
     pipeline_class: Any = None
     boundaries: Sequence[float] = ()
     copies_denoiser: bool = False
+    own_loras: Loras = field(default_factory=Loras)
+    added_loras: Loras = field(default_factory=Loras)
 
     def get(self, key: str) -> Any:
         """Return a setting's value, or None if nobody has requested one."""
@@ -52,10 +56,6 @@ class RequestedSettings:
     @property
     def loras(self) -> Sequence[str]:
         return self.values.get("lora", ())
-
-    @property
-    def lora_strength(self) -> Strength:
-        return self.values.get("lora_strength", 1.0)
 
     def completed(self, **from_model: Any) -> SamplingSettings:
         """Return the complete settings.

@@ -65,7 +65,14 @@ PIPELINE = """## Load it
     {saved}
 
 The scheduler gives exactly the noise levels above at {steps} steps, and at no other number.
-{rounding}"""
+{rounding}{further_lora}"""
+FURTHER_LORA = """
+### Add a LoRA, such as a style
+
+In pdmd, add `--lora FILE`. In diffusers, run these lines before you call the pipeline. {words}
+
+{code}
+"""
 ROUNDING = """
 These weights are float32. Loading them in bfloat16 can round away much of the student's small changes. So either load
 them in float32, or use the folder that `pdmd export FOLDER DIR --dtype bfloat16` writes, which preserves the changes.
@@ -225,6 +232,21 @@ def as_arguments(arguments: Mapping[str, Any]) -> str:
     return ", ".join(f"{key}={value!r}" for key, value in arguments.items())
 
 
+def further_lora_section(teacher: PipelineTeacher, transformers: int, activation: Sequence[str] = ()) -> str:
+    """Return the card's section on adding a LoRA in diffusers; empty if the pipeline loads no LoRAs.
+
+    `activation` has the lines of code that turn the LoRA on together with the student's own adapters.
+    """
+    if not hasattr(teacher.pipeline_class, "load_lora_weights"):
+        return ""
+    words = "LORA is your file."
+    lines = ['pipe.load_lora_weights(LORA, adapter_name="style")']
+    if transformers > 1:
+        words += " LORA_2 is the file for low noise if the LoRA is a pair, and otherwise the same file."
+        lines.append('pipe.load_lora_weights(LORA_2, adapter_name="style_2", load_into_transformer_2=True)')
+    return FURTHER_LORA.format(words=words, code="\n".join(f"    {line}" for line in (*lines, *activation)))
+
+
 def _licence_fields(teacher: PipelineTeacher) -> dict[str, str]:
     """Return the templates' fields for the licence that a student inherits: as front matter, and in words.
 
@@ -262,6 +284,7 @@ def card(teacher: PipelineTeacher, student: StudentFile, kind: str, programs: st
         "lora": ", lora" if kind == "lora" else "",
         "diffsynth": DIFFSYNTH if teacher.lora_formats else "",
         "programs": programs,
+        "further_lora": further_lora_section(teacher, student.expert_count) if kind == "pipeline" else "",
         "rounding": ROUNDING if loses_lora_in_bfloat16(student, dtype) else "",
     }
     usage = {"pipeline": PIPELINE, "beside": MANY_EXPERTS, "lora": LORA}[kind]

@@ -37,6 +37,7 @@ from pdmd.teachers.students.comfyui_base import base_advice, base_files
 from pdmd.teachers.students.model_card import (
     DIFFUSERS,
     as_arguments,
+    further_lora_section,
     holds_all_experts,
     pip_command,
     saving_code,
@@ -193,7 +194,22 @@ def _diffusers_section(teacher: PipelineTeacher, base_name: str, student: Studen
     arguments = f"{image_argument}prompt=PROMPT, {arguments}{callback_argument}"
     lines += [*switching_lines, 'pipe.to("cuda")', *saving_code(teacher, arguments)]
     code = "\n".join(f"    {line}" for line in lines)
-    return IN_DIFFUSERS.format(version=DIFFUSERS, install=pip_command(teacher, "peft"), code=code)
+    further_lora = further_lora_section(teacher, len(teacher.experts), _activation_code(teacher, student))
+    return IN_DIFFUSERS.format(version=DIFFUSERS, install=pip_command(teacher, "peft"), code=code) + further_lora
+
+
+def _activation_code(teacher: PipelineTeacher, student: StudentFile) -> list[str]:
+    """Return lines of code that keep a further LoRA active with each expert. `set_adapters` turns all others off."""
+    if len(teacher.experts) > 1:
+        return [
+            'pipe.transformer.set_adapters(["expert_1", "style"])',
+            'pipe.transformer_2.set_adapters(["expert_2", "style_2"])',
+        ]
+    if student.expert_count == 1:
+        return ['pipe.set_adapters(["expert_1", "style"])']
+    if "callback_on_step_end" not in call_parameters(teacher.pipeline_class):
+        return ['experts = ([expert, "style"] for expert in experts)']
+    return ['experts = [[expert, "style"] for expert in experts]', "pipe.set_adapters(experts[0])"]
 
 
 def _loading_code(teacher: PipelineTeacher, base_name: str, student: StudentFile, on: Sequence[int]) -> list[str]:

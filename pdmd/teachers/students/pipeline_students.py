@@ -43,7 +43,15 @@ from pdmd.teachers.interface import CONFIGURATION, Lora
 from pdmd.teachers.runtime.embeddings import load_encoder
 from pdmd.teachers.runtime.lora import Adapted, Factors, FineTune, adapt, change_encoder, padded, product
 from pdmd.teachers.sources.headers import has_scales
-from pdmd.teachers.sources.model_files import CARD, SETTINGS_FILE, STUDENT_MARK, LoraFiles, StudentFile, pin_record
+from pdmd.teachers.sources.model_files import (
+    CARD,
+    SETTINGS_FILE,
+    STUDENT_MARK,
+    TEACHER_BOUNDS,
+    LoraFiles,
+    StudentFile,
+    pin_record,
+)
 from pdmd.teachers.sources.pipeline_folder import SMALL_SUFFIXES, PipelineFolder, variant_of
 from pdmd.teachers.students.model_card import card, holds_all_experts, public_name, remove_private_path, stated_name
 from pdmd.teachers.students.other_programs import SCALED, other_programs
@@ -76,6 +84,8 @@ def _teacher_record(teacher: PipelineTeacher) -> dict[str, Any]:
     record = teacher.identity() | {"name": public_name(teacher.spec)} | pin_record(teacher.pin) | sampling
     if _has_scaled_weights(teacher):
         record[SCALED] = True
+    if not teacher.source.student:
+        record[TEACHER_BOUNDS] = list(teacher.bounds)
     return record
 
 

@@ -1,0 +1,47 @@
+"""Merges LoRA files, such as a style, into a model that has its experts and its own LoRAs already.
+
+The files go into the weights of the teacher's networks. A student's adapters that share a transformer stay adapters on
+top of it, so the files need no further memory, and each expert keeps its own steps.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from pdmd.teachers.families.pipeline import PipelineTeacher
+from pdmd.teachers.fine_tune import identity_of, merge
+from pdmd.teachers.runtime.fused_lora import is_merge_rounded_away
+from pdmd.teachers.sources.sampling import Loras, lora_file
+from pdmd.teachers.sources.student_header import by_transformer
+
+
+def add_loras(teacher: PipelineTeacher, loras: Loras) -> None:
+    """Merge the files into the teacher's networks, and record them in its identity.
+
+    Raises UserError if a file does not fit.
+    """
+    if not loras.files:
+        return
+    files, strength = [str(lora_file(name)) for name in loras.files], loras.strength
+    if loras.transformer_of_network:
+        files, strength = by_transformer(teacher.source, files, strength)
+    transformers = loras.transformer_of_network or [0] * len(teacher.experts)
+    count = 2 if loras.transformer_of_network else 1
+    groups = []
+    for transformer in range(count):
+        groups.append([net for net, its in zip(teacher.experts, transformers, strict=True) if its == transformer])
+    changes = merge(teacher.pipeline, groups, files, strength, teacher.name, teacher.settings, teacher)
+    teacher.added_lora = added_identity(loras)
+    if teacher.compute.dtype == "float32":
+        for group, change in zip(groups, changes, strict=True):
+            teacher.warns_of_autocast |= bool(group) and is_merge_rounded_away(group[0], change.factors)
+
+
+def added_identity(loras: Loras) -> dict[str, Any] | None:
+    """Return the entry "added_lora" of a model's identity; None without files."""
+    if not loras.files:
+        return None
+    identity = identity_of([str(lora_file(name)) for name in loras.files], loras.strength)
+    if loras.transformer_of_network:
+        identity["transformers"] = list(loras.transformer_of_network)
+    return identity

@@ -1,0 +1,166 @@
+"""A LoRA on top of a student, such as a style, reaches every expert, and each expert keeps its own steps."""
+
+from __future__ import annotations
+
+import json
+import re
+import shutil
+import textwrap
+from pathlib import Path
+
+import pytest
+import torch
+from safetensors.torch import load_file, save_file
+
+from pdmd.errors import UserError
+from pdmd.export.formats import export
+from pdmd.sample import load_model, load_source, noise
+from pdmd.teachers import Compute, load_teacher
+from pdmd.teachers.sources.model_source import find_model
+from pdmd.train.origin import origin_of
+from tests.support import tiny_pipelines
+from tests.support.foreign_models import write_lora, write_settings
+from tests.support.random_students import write_student
+from tests.support.short_settings import ONE_UPDATE
+from tests.support.tiny_pipelines import stock_latents, stock_noise
+
+from .conftest import result_of
+
+PROMPT = "a red circle"
+LAYER = "blocks.0.attn1.to_v"
+RANK, ALPHA = 2, 5
+
+
+def write_style(base: Path, file: Path, seed: int = 0, times: float = 0.3) -> str:
+    """A LoRA as diffusers saves it, with an alpha that differs from its rank."""
+    tensors = load_file(write_lora(file, load_teacher(str(base)).experts[0], "transformer", seed))
+    config = {"transformer.r": RANK, "transformer.lora_alpha": ALPHA, "transformer.target_modules": ["to_v"]}
+    save_file({key: times * x for key, x in tensors.items()}, file, {"lora_adapter_metadata": json.dumps(config)})
+    return str(file)
+
+
+def change_by(file: str) -> torch.Tensor:
+    a, b = (load_file(file)[f"transformer.{LAYER}.lora_{factor}.weight"] for factor in "AB")
+    return ALPHA / RANK * b @ a
+
+
+def latents(model) -> torch.Tensor:
+    return stock_latents(model.teacher, model.latents([PROMPT], [3]))
+
+
+def by_its_card(folder: Path, base: Path, teacher, files: list[str]) -> torch.Tensor:
+    """The latents of stock diffusers, by the model card's code with its lines for a further LoRA."""
+    card = (folder / "README.md").read_text()
+    blocks = [
+        re.search(r"^    .*\n(    .*\n)*", card.partition(x)[2], re.MULTILINE) for x in ("or newer:", "### Add a")
+    ]
+    usual, further = (textwrap.dedent(block[0]) for block in blocks)
+    code = re.sub(r".*pipe\((prompt.*\))\.(frames|images)\[0\].*", further + r"result = pipe(**MORE, \1", usual)
+    more = {"latents": stock_noise(teacher, noise(teacher, [3], teacher.frames)), "output_type": "latent"}
+    names = {"BASE": base, "FOLDER": folder, "PROMPT": PROMPT, "MORE": more, "LORA": files[0], "LORA_2": files[-1]}
+    exec(code.replace("cuda", "cpu").replace("bfloat16", "float32"), names)
+    return names["result"][0]
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize("kind", ["lora", "full"])
+@pytest.mark.parametrize(("name", "phases", "count"), [("wan2.1", 2, 1), ("wan2.2", 2, 2), ("qwen-image", 1, 1)])
+def test_a_student_with_a_lora_equals_stock_diffusers(tiny, tmp_path, name, phases, count, kind) -> None:
+    base = tiny(name)
+    student = write_student(base, phases, tmp_path / "student", kind, change=0.05)
+    files = [write_style(base, tmp_path / f"style-{seed}.safetensors", seed) for seed in range(count)]
+    model, plain = load_model(student, lora=files), load_model(student)
+    torch.testing.assert_close(latents(model), by_its_card(student, base, model.teacher, files), rtol=0, atol=1e-4)
+    assert (latents(model) - latents(plain)).abs().max() > 1e-2
+    assert model.identity.keys() - plain.identity.keys() == {"added_lora"}
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize("name", ["wan2.1", "wan2.2"])
+@pytest.mark.parametrize("count", [1, 2])
+def test_an_export_knows_if_two_files_are_a_pair(tmp_path, capfd, name, count) -> None:
+    """Both exports have two transformers, and their teacher is gone."""
+    base = tiny_pipelines.MODELS[name](tmp_path / "base")
+    files = [write_style(base, tmp_path / f"style-{seed}.safetensors", seed) for seed in range(count)]
+    student = write_student(base, 2, tmp_path / "student")
+    expected = latents(load_model(student, lora=files, lora_strength=[0.5, 1.5][:count]))
+    whole = export(str(student), tmp_path / "whole")
+    shutil.rmtree(base)
+    capfd.readouterr()
+    model = load_model(whole, lora=files, lora_strength=[0.5, 1.5][:count])
+    torch.testing.assert_close(latents(model), expected, rtol=0, atol=1e-4)
+    assert "warning" not in capfd.readouterr().err
+
+
+def test_pairs_must_be_complete(tiny, tmp_path, capfd) -> None:
+    student = write_student(tiny("wan2.2"), 2, tmp_path / "student")
+    load_model(student, lora=write_style(tiny("wan2.2"), tmp_path / "dance_HIGH.safetensors"))
+    assert "dance_HIGH.safetensors goes to every expert" in capfd.readouterr().err
+    with pytest.raises(UserError, match="two transformers and got 3 LoRA files"):
+        load_model(student, lora=[write_style(tiny("wan2.2"), tmp_path / "style.safetensors")] * 3)
+
+
+@pytest.mark.integration
+def test_experts_as_files_keep_taking_turns_beside_a_lora(tiny, tmp_path, capfd) -> None:
+    """They were summed."""
+    base = tiny("wan2.1")
+    student, style = write_student(base, 2, tmp_path / "student"), write_style(base, tmp_path / "style.safetensors")
+    files = [str(student / "expert_2.safetensors"), style, str(student / "expert_1.safetensors")]
+    expected = latents(load_model(student, lora=style, lora_strength=0.5))
+    in_settings = write_settings(tmp_path / "styled", base=str(student), lora=style, lora_strength=0.5)
+    for model in load_model(base, lora=files, lora_strength=[1, 0.5, 1]), load_model(in_settings):
+        torch.testing.assert_close(latents(model), expected, rtol=0, atol=1e-4)
+    assert "sum of its files" not in capfd.readouterr().err
+
+
+@pytest.mark.integration
+def test_a_small_lora_survives_bfloat16_or_is_warned_of(tmp_path, capfd) -> None:
+    base = tiny_pipelines.in_bfloat16(tiny_pipelines.wan21(tmp_path / "wan"))
+    student = write_student(base, 2, tmp_path / "student")
+    style = write_style(base, tmp_path / "style.safetensors", times=0.01)
+    models = [load_model(student, compute=Compute("bfloat16"), lora=lora) for lora in (style, None)]
+    after, before = (model.teacher.experts[0].get_submodule(LAYER).weight.float() for model in models)
+    change = change_by(style)
+    assert ((after - before) * change).sum() / change.square().sum() == pytest.approx(1, abs=0.35)
+    assert load_model(student, lora=style).teacher.warns_of_autocast
+
+
+@pytest.mark.long
+def test_a_run_its_checkpoint_and_its_teacher_get_the_lora(tmp_path, cli, refused, capfd) -> None:
+    """The teacher has a fine-tune too, which keeps the strength of its training."""
+    base = tiny_pipelines.wan21(tmp_path / "wan", domain="open", steps=2)
+    tune, style = (write_style(base, tmp_path / f"{name}.safetensors", len(name)) for name in ("tune", "ink"))
+    settings = (f"teacher_lora={tune}", "teacher_lora_strength=0.7", "generator_steps=2", "student=lora", "lr=0.01")
+    settings += ("accumulate=1", "pool=1", "ema=0", "checkpointing=false", "dtype=float32")
+    assert cli("train", "--teacher", base, *ONE_UPDATE, *(f"--set={x}" for x in settings), "--out=run") == 0
+    model = load_model(tmp_path / "run", lora=style)
+    stock = by_its_card(tmp_path / "run/student", base, model.teacher, [style])
+    checkpoint = max(tmp_path.glob("run/checkpoints/step-*"))
+    torch.testing.assert_close(latents(load_model(checkpoint, lora=style)), stock, rtol=0, atol=1e-4)
+
+    teacher = load_source(origin_of(find_model(str(tmp_path / "run"))).with_options(lora=[style], lora_strength=0.5))
+    change = (
+        teacher.teacher.experts[0].get_submodule(LAYER).weight
+        - load_teacher(str(base)).experts[0].get_submodule(LAYER).weight
+    )
+    torch.testing.assert_close(change, 0.7 * change_by(tune) + 0.5 * change_by(style))
+
+    bench = ("bench", "--suite=motion", "--limit=1", "--model=run", f"--lora={style}", "--with-teacher", "--out=out")
+    assert cli(*bench, "--lora-strength=0.5") == 0
+    student, teacher = (result_of(tmp_path / f"out/{name}-ink")["generation"]["model"] for name in ("run", "wan"))
+    assert student["added_lora"] == teacher["added_lora"]
+    capfd.readouterr()
+    for strength, reused in (0.5, 1), (1, 0):
+        assert cli(*bench, f"--lora-strength={strength}", "--dry-run") == 0
+        out, err = capfd.readouterr()
+        assert re.findall(r"(?:wan|run)-ink +4 +1 +(\d) ", out) == [str(reused)] * 2
+        assert "ink.safetensors: rank 2, scale 2.5" in err
+    assert "differ in it or in its strength" in refused(*bench, "--lora-strength=0.5", "--lora-strength=1")
+
+    # Beside a pipeline, the LoRA is that pipeline's alone.
+    assert cli(*bench, "--model", base, "--dry-run") == 0
+    out, err = capfd.readouterr()
+    assert f"--lora applies only to {base}" in out + err
+    assert "run-ink" not in out
+    load_model(tmp_path / "run", lora=tune)
+    assert "has it twice" in capfd.readouterr().err
