@@ -58,6 +58,9 @@ def _teacher_among(models: Sequence[SavedResult]) -> SavedResult | None:
             continue
         recorded = student.result.generation.get("teacher")
         teachers = [entry for entry in models if _may_be_teacher(entry.result, recorded)]
+        # A teacher with the LoRA that was added to the student comes first.
+        added = _added_lora(student.result)
+        teachers.sort(key=lambda teacher: _added_lora(teacher.result) != added)
         for teacher in teachers:
             if recorded and nfe_of(teacher.result) == recorded.get("network_calls"):
                 return teacher
@@ -80,6 +83,10 @@ def _may_be_teacher(result: Result, recorded: Mapping[str, Any] | None) -> bool:
     has_same_checksum = model.get("sha256") == recorded.get("sha256")
     has_same_name = result.model == Path(str(recorded.get("name"))).name
     return (has_same_checksum or has_same_name) and _lora_checksums(model) == _lora_checksums(recorded)
+
+
+def _added_lora(result: Result) -> object:
+    return result.generation["model"].get("added_lora")
 
 
 def _lora_checksums(identity: Mapping[str, Any]) -> list[str]:

@@ -54,6 +54,7 @@ LAYOUTS = {
         {
             "Try a built-in teacher on a CPU": 'pdmd sample sprites --prompt "a red circle" --out clip.mp4',
             "Make a clip with the student of a run": 'pdmd sample runs/wan --prompt "a dog runs" --device cuda',
+            "Add a LoRA, such as a style": 'pdmd sample runs/wan --lora mine.safetensors --prompt "a dog runs"',
             "See two seeds in one picture": 'pdmd sample sprites --prompt "a red circle" --seed 0 --seed 1',
         },
         {

@@ -288,7 +288,8 @@ def _is_same_model(base: SavedResult, student: SavedResult) -> bool:
     base_folder, student_folder = media_folder(base.result, base.path), media_folder(student.result, student.path)
     if base_folder and student_folder:
         return base_folder.resolve() == student_folder.resolve()
-    return all(base_model.get(key) == student_model.get(key) for key in ("kind", "name", "sha256", "fine_tune"))
+    keys = "kind", "name", "sha256", "fine_tune", "added_lora"
+    return all(base_model.get(key) == student_model.get(key) for key in keys)
 
 
 def _model_record(saved: SavedResult) -> Any:
