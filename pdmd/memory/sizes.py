@@ -142,19 +142,16 @@ def size_by_formulas(blueprint: Blueprint, overrides: Mapping[str, Any] | None =
     frame_pixels = math.prod(latent_shape[-2:]) * (vae_config.get("scale_factor_spatial") or 8) ** 2
     decoding = frame_pixels * decoder_bytes_per_pixel(vae_config)
 
-    # The first frame of an image-to-video model.
     first_frame_latent, first_frame_bytes, level_bytes = 0, 0.0, 0
-    if family.first_frames:
-        extra_channels = config.in_channels - config.out_channels
-        if blueprint.options.get("expand_timesteps"):
-            # The first frame replaces a frame of the latent, and each token has its own noise level.
-            first_frame_latent = math.prod(latent_shape) // latent_shape[1]
-            first_frame_bytes = ENCODER_SHARE_ONE_FRAME * decoding
-            level_bytes = LEVEL_BYTES * tokens * width
-        else:
-            # The first frame is passed to the transformer as extra channels of the whole latent.
-            first_frame_latent = extra_channels * math.prod(latent_shape[1:])
-            first_frame_bytes = ENCODER_SHARE * decoding
+    if family.first_frames and blueprint.options.get("expand_timesteps"):
+        # The first frame replaces a frame of the latent, and each token has its own noise level.
+        first_frame_latent = math.prod(latent_shape) // latent_shape[1]
+        first_frame_bytes = ENCODER_SHARE_ONE_FRAME * decoding
+        level_bytes = LEVEL_BYTES * tokens * width
+    elif family.first_frames:
+        # The first frame is passed to the transformer as extra channels of the whole latent.
+        first_frame_latent = (config.in_channels - config.out_channels) * math.prod(latent_shape[1:])
+        first_frame_bytes = ENCODER_SHARE * decoding
 
     # The size of a LoRA depends on the layers that it adapts, which the pattern `family.adapted_layers` matches. The
     # FLOPs depend on all linear layers of the blocks. A built-in family adapts exactly those, so its pattern finds them

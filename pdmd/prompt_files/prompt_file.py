@@ -132,20 +132,7 @@ def raw_rows(
     if content.startswith(PARQUET):
         return parquet_rows(content, name)
     text = _decode_text(content, name)
-
-    # The ending gives the format, but a table may begin with a title, and a file may be misnamed.
-    ending = Path(name).suffix.lower()
-    lines_above_header = title_lines(text, TABLES[ending]) if titles and ending in TABLES else 0
-    if lines_above_header:
-        if log:
-            log(f"{name}: {count(lines_above_header, 'line')} above the table's header left out")
-        table = text.split("\n", lines_above_header)[-1]
-        text = "\n" * lines_above_header + table  # messages keep their line numbers
-    elif ending in (*TABLES, ".json") and _is_prose(text, ending):
-        if log:
-            log(f"{name}: it holds no {'JSON' if ending == '.json' else 'table'}, so each line is a prompt")
-        ending = ""  # read it as plain text
-
+    text, ending = _text_and_format(text, name, titles, log)
     if ending in TABLES:
         rows = table_rows(text, name, TABLES[ending])
     elif _is_json(text, ending, name, log):
@@ -157,6 +144,22 @@ def raw_rows(
     if not rows:
         raise UserError(f"{name} is empty; write one prompt per line")
     return rows
+
+
+def _text_and_format(text: str, name: str, titles: bool, log: Log | None) -> tuple[str, str]:
+    """Return the text without a table's title, and the file's ending, which is "" if the file is misnamed prose."""
+    ending = Path(name).suffix.lower()
+    lines_above_header = title_lines(text, TABLES[ending]) if titles and ending in TABLES else 0
+    if lines_above_header:
+        if log:
+            log(f"{name}: {count(lines_above_header, 'line')} above the table's header left out")
+        table = text.split("\n", lines_above_header)[-1]
+        text = "\n" * lines_above_header + table  # messages keep their line numbers
+    elif ending in (*TABLES, ".json") and _is_prose(text, ending):
+        if log:
+            log(f"{name}: it holds no {'JSON' if ending == '.json' else 'table'}, so each line is a prompt")
+        ending = ""  # read it as plain text
+    return text, ending
 
 
 def _decode_text(content: bytes, name: str) -> str:
