@@ -1,8 +1,5 @@
-"""Lays out the `--help` of each command: examples first, and then the options in groups, with the usual options first.
-
-LAYOUTS has the examples and the groups, and cli.py registers every command as a GroupedCommand. The help text of each
-option stands with its command.
-"""
+"""Lays out the `--help` of each command: examples first, and then the options in groups, with the usual options
+first."""
 
 from __future__ import annotations
 

@@ -1,9 +1,6 @@
 """Starts or resumes a training run, for `pdmd train` and `pdmd.distill`. The steps are: choose the settings, check
 them, load the teacher, make the run's folder, and call the training loop. training/ has the details.
 
-A Job is what the user asks for. A Run is the run's folder, with its settings and checkpoints. A Task is what is loaded
-for training: the settings, the teacher and the encoded prompts. A "module" is a teacher that is the user's own network.
-
 Most imports are inside the functions, so that most bad input is refused before torch is loaded.
 """
 
@@ -49,7 +46,6 @@ def run_job(job: Job) -> tuple[Run, Task | None]:
 
 
 def _begin(job: Job) -> tuple[Run, Task]:
-    """Train a new run."""
     # 1. Choose the settings.
     if job.out:
         check_new(job.out)
@@ -176,7 +172,7 @@ def _train(job: Job, run: Run, task: Task, clients: dict[str, Client], resume: b
     record_fingerprint(run, task)  # what a module computes, so that a resumed run can notice a change in its code
     method = f"{config.method} with {task.trainer.__name__}" if job.trainer else config.method
     job.log(f"training {method} from {config.teacher} into {run.folder}, by {origin}")
-    if config.fake == "full" and config.plan().has_fake:  # settings call the critic "fake"
+    if config.fake == "full" and config.plan().has_fake:
         job.log(f"the critic is fully fine-tuned, at a learning rate of {config.fake_lr:g}")
     with reporting(run, config, clients) as trackers:
         run_with_progress(job, run, config.generator_steps, partial(loop.train, run, task, resume), trackers)

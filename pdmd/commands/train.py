@@ -1,10 +1,7 @@
 """The command `pdmd train`. It turns its options into a Job, and job.py runs that job.
 
 With --processes, the command first starts itself again in several processes. With --dry-run it trains nothing, and
-estimates the run's memory, time and cost instead. The functions for the dry run are in this file.
-
-A "recipe" is a TOML file of settings. A teacher is a diffusers pipeline, an unconditional U-Net, the toy Gaussian
-mixture, or a "module", which is a PyTorch network wrapped in a pdmd.FlowModel.
+estimates the run's memory, time and cost instead.
 
 Most imports are inside the functions, so that the help and most errors appear before torch is loaded.
 """
@@ -200,7 +197,6 @@ def train(
             with warnings_as_sigterm():
                 raise typer.Exit(launch(sys.argv[1:], processes))
 
-    # These three options are short for --set KEY=VALUE.
     shortcuts = {"student": student, "fake": fake, "device": device}
     overrides = [f"{key}={value}" for key, value in shortcuts.items() if value]
     overrides += set_ or []
@@ -253,8 +249,8 @@ def _dry_run_of_a_new_run(job: Job, gpus: int, json: Path | None) -> None:
     from pdmd.commands.training.dropped_settings import warn_of_dropped_settings
 
     if job.teacher_name:
-        check_planned(job.teacher_name)  # raises UserError for a name that a dry run does not take
-    choice = job.choose(find_planned)  # the recipe and the settings that the run would get
+        check_planned(job.teacher_name)
+    choice = job.choose(find_planned)
     if choice.reason:
         print(choice.reason, file=sys.stderr)
     if choice.warning:
@@ -267,8 +263,7 @@ def _dry_run_of_a_new_run(job: Job, gpus: int, json: Path | None) -> None:
 def _dry_run(source: ModelSource, config: Config, gpus: int, resumed: bool = False) -> dict[str, Any]:
     """Print what a run would need, and return the numbers for --json.
 
-    The estimate depends on the kind of teacher, so DRY_RUNS chooses one of the next two functions. `resumed` says that
-    the run exists already, so that not all of its settings can change.
+    `resumed` says that the run exists already, so that not all of its settings can change.
     """
     from pdmd.distributed import processes
     from pdmd.train.sizes import size_settings
@@ -303,8 +298,6 @@ def _computed_dry_run(source: ModelSource, config: Config, gpus: int, resumed: b
 
     check_without_weights(source, config, resumed, warn_on_rank_0)
     size = sizes.size_of_run(source, config)
-    # A teacher such as Wan2.2 has several networks ("experts"), and `bounds` are the noise levels between them.
-    # With the setting `student_experts`, each of the student's steps goes to the expert for its noise level.
     config = on_teachers_experts(config, size.bounds)
     if warning := experts_warning(config, size.bounds):
         warn_on_rank_0(warning)

@@ -1,5 +1,6 @@
 """Shows a run's progress bar while it trains, calls the user's callback after each update, and says how to resume after
-an interruption. ../job.py wraps the training loop in `run_with_progress`."""
+an interruption.
+"""
 
 from __future__ import annotations
 

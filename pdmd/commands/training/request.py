@@ -1,8 +1,4 @@
-"""Defines Job, which holds what a user asks of `pdmd train` or `pdmd.distill`. ../job.py runs it.
-
-A run's settings come from a recipe, which is a set of defaults, and from the user's overrides. The teacher is usually
-the name of a model. It may also be a "module", which is the user's own network in a FlowModel.
-"""
+"""Defines Job, which holds what a user asks of `pdmd train` or `pdmd.distill`."""
 
 from __future__ import annotations
 
