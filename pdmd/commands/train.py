@@ -229,7 +229,7 @@ def _check_resume(job: Job) -> None:
 def _train(job: Job, gpus: int) -> None:
     """Run the job, and print what the user can do next."""
     if gpus > 1 and not job.continues:
-        from pdmd.memory.advice import processes_advice
+        from pdmd.memory.gpu_dry_run import processes_advice
 
         print(f"--gpus only counts with --dry-run. {processes_advice(gpus)}")
     try:
@@ -292,7 +292,7 @@ def _timed_dry_run(source: ModelSource, config: Config, gpus: int, resumed: bool
 
 def _computed_dry_run(source: ModelSource, config: Config, gpus: int, resumed: bool) -> dict[str, Any]:
     """Estimate the run of a pipeline from its architecture, without loading its weights."""
-    from pdmd.memory import advice, sizes
+    from pdmd.memory import advice, gpu_dry_run, sizes
     from pdmd.train.checks import check_without_weights
     from pdmd.train.experts import experts_warning, on_teachers_experts
 
@@ -301,10 +301,10 @@ def _computed_dry_run(source: ModelSource, config: Config, gpus: int, resumed: b
     config = on_teachers_experts(config, size.bounds)
     if warning := experts_warning(config, size.bounds):
         warn_on_rank_0(warning)
-    print(advice.dry_run(size, config, gpus, resumed))
+    print(gpu_dry_run.dry_run(size, config, gpus, resumed))
     if line := advice.published_student_advice(config):
         print(line, file=sys.stderr)
-    return advice.requirements(size, config, gpus)
+    return gpu_dry_run.requirements(size, config, gpus)
 
 
 #: The dry run for each kind of teacher.

@@ -39,7 +39,6 @@ from pdmd.teachers.sources.run_layout import STUDENT, run_of_checkpoint
 from pdmd.teachers.sources.sampling import Origin
 from pdmd.train import checkpoints
 from pdmd.train.networks import first_experts
-from pdmd.train.run import is_same_teacher
 from pdmd.train.run_config import (
     check_fine_tune_is_there,
     read_config,
@@ -49,6 +48,7 @@ from pdmd.train.run_config import (
 )
 from pdmd.train.schedule import stage_of, stage_steps
 from pdmd.train.task import teacher_for_inference
+from pdmd.train.teacher_identity import is_same_teacher
 
 
 def student_of(

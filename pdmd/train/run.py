@@ -16,13 +16,6 @@ student-STEP/    the student that a run had finished before it was given more up
 NAME.earlier     a log, an incomplete checkpoint or a best student from before the run lost its checkpoints
 samples.png      points of a student of the teacher `mixture`
 .lock            held while a process works in the folder
-
-A teacher's "identity" is a dict with the checksum of its weights, by which a resumed run recognises its teacher. A
-parameter `teacher` that is a dict is such an identity.
-
-Earlier versions of pdmd computed other checksums from the same files, and their runs must still resume. So a parameter
-`earlier` lists what these versions would have recorded differently for this teacher, with one dict for each version,
-such as {"sha256": OLD_CHECKSUM}.
 """
 
 from __future__ import annotations
@@ -34,7 +27,6 @@ import re
 import shlex
 import shutil
 from collections.abc import Iterable, Mapping
-from itertools import chain
 from pathlib import Path
 from typing import Any
 
@@ -50,11 +42,11 @@ from pdmd.io.records import differences
 from pdmd.libraries.installed import version_of
 from pdmd.libraries.requirements import problem_of
 from pdmd.media import contact_sheet, write_png
-from pdmd.teachers.interface import CONFIGURATION
 from pdmd.teachers.sources.model_files import STUDENT_FILE, SettingChange, has_student, pin_record
 from pdmd.teachers.sources.run_layout import CHECKPOINTS, PROBE_FILE, RUNS, STUDENT, best_students
 from pdmd.train.earlier_places import remember_place
 from pdmd.train.run_config import VERSION, TrainerRecord, read_config, recorded_changes, recorded_trainer, trains_module
+from pdmd.train.teacher_identity import is_same_teacher, teacher_differences
 from pdmd.version import __version__
 
 #: Libraries whose versions a run records, because another version may round differently.
@@ -216,7 +208,7 @@ class Run:
     def check_same(self, teacher: dict[str, Any], prompts: str, earlier: Iterable[dict[str, Any]]) -> None:
         """Raise UserError if the run began with another teacher's identity, or with another checksum of the prompts."""
         if not is_same_teacher(self.begun_with, teacher, earlier):
-            difference = f"teacher ({_teacher_differences(self.begun_with.get('teacher'), teacher)})"
+            difference = f"teacher ({teacher_differences(self.begun_with.get('teacher'), teacher)})"
         elif self.begun_with.get("prompts") != prompts:
             difference = "prompts (the checksum in its config.json differs)"
         else:
@@ -421,46 +413,9 @@ class Run:
             self._lock.close()
 
 
-def _teacher_differences(recorded: object, identity: Mapping[str, Any]) -> str:
-    """Return in words the entries of a teacher's identity that have another value in the `recorded` identity."""
-    changes = []
-    if isinstance(recorded, dict):
-        current = _as_recorded(identity)
-        changes = differences(recorded, current, [key for key in current if key in recorded])
-    return ", ".join(map(str, changes)) or "the checksum in its config.json differs"
-
-
-def _as_recorded(identity: Mapping[str, Any]) -> dict[str, Any]:
-    """Return a teacher's identity as config.json holds it: without its path, and with lists for tuples."""
-    return dict(json.loads(json.dumps(identity_without_path(identity))))
-
-
 def _rounded(value: object) -> object:
     """Return a float with three significant digits, and any other value unchanged."""
     return float(f"{value:.3g}") if isinstance(value, float) else value
-
-
-def is_same_teacher(
-    begun_with: Mapping[str, Any], teacher: Mapping[str, Any], earlier: Iterable[dict[str, Any]]
-) -> bool:
-    """Return whether a run began with the teacher of this identity. `begun_with` is as in `Run.begun_with`."""
-    current = _as_recorded(teacher)
-    for earlier_keys in chain([{}], earlier):  # today's identity first, then that of each earlier version
-        identity = current | earlier_keys
-        if not begun_with.get("with_configuration"):  # an older run, which has no checksum of the configuration
-            identity.pop(CONFIGURATION, None)
-        if _without_lora_names(identity) == _without_lora_names(begun_with.get("teacher")):
-            return True
-    return False
-
-
-def _without_lora_names(identity: Any) -> Any:
-    """Return a teacher's identity with only the checksums of its LoRA files, since a renamed file is the same file."""
-    try:
-        fine_tune = identity["fine_tune"]
-        return identity | {"fine_tune": fine_tune | {"files": list(fine_tune["files"].values())}}
-    except (KeyError, TypeError, AttributeError):  # it has no LoRA, or the record is damaged
-        return identity
 
 
 def new_folder(config: Config) -> Path:

@@ -8,7 +8,7 @@ import pytest
 
 from pdmd.config import make_config
 from pdmd.memory import estimate, sizes
-from pdmd.memory.advice import requirements
+from pdmd.memory.gpu_dry_run import requirements
 from pdmd.memory.machine import MARGIN
 from pdmd.teachers.sources.published import PUBLISHED
 from tests.support.simulation.run import CARDS, simulate

@@ -15,7 +15,7 @@ from safetensors.torch import load_file, save_file
 
 from pdmd.config import make_config
 from pdmd.io import hub
-from pdmd.memory import advice, counting, estimate, sizes
+from pdmd.memory import advice, counting, estimate, fitting, gpu_dry_run, sizes
 from pdmd.memory.machine import GB
 from pdmd.prompt_files.prompt_summary import count_words
 from pdmd.teachers import Lora
@@ -66,7 +66,7 @@ def test_cogvideox_2b_fits_24_gb_with_tiles(tmp_path):
     folder = str(real_size_pipelines.save(real_size_pipelines.cogvideox, tmp_path / "cogvideox"))
     size = sizes.find_size(folder)
     assert size.pixels == 49 * 480 * 720
-    assert advice.requirements(size, make_config(None, folder), 1)["on"]["RTX 4090"]["enough_memory"]
+    assert gpu_dry_run.requirements(size, make_config(None, folder), 1)["on"]["RTX 4090"]["enough_memory"]
 
 
 @pytest.mark.integration
@@ -116,11 +116,11 @@ def test_the_stated_cache_of_prompts_is_a_close_upper_bound(tmp_path):
 def test_the_disk_of_a_dry_run_includes_the_teachers_download(wan_folder):
     """Wan2.1-1.3B's published files take 28.9 GB. A folder needs no download."""
     size, config = sizes.find_size("wan2.1-1.3b"), make_config(None, "wan2.1-1.3b")
-    (table,) = re.findall(r"^GB on the disk.*\n(?:  .*\n)+", advice.dry_run(size, config, 1), re.MULTILINE)
+    (table,) = re.findall(r"^GB on the disk.*\n(?:  .*\n)+", gpu_dry_run.dry_run(size, config, 1), re.MULTILINE)
     total, *parts = (float(line.split()[-1]) for line in table.splitlines())
     assert re.search(r"download.* 28\.9\n", table)
     assert total == pytest.approx(sum(parts), abs=0.2)
-    assert advice.requirements(sizes.find_size(str(wan_folder)), config, 1)["download_bytes"] == 0
+    assert gpu_dry_run.requirements(sizes.find_size(str(wan_folder)), config, 1)["download_bytes"] == 0
 
 
 def test_a_teacher_in_the_hubs_cache_needs_no_download(wan_folder, monkeypatch, tmp_path):
@@ -138,7 +138,7 @@ def test_a_teacher_in_the_hubs_cache_needs_no_download(wan_folder, monkeypatch, 
 def test_the_dry_run_shows_the_host_memory():
     """People rent a machine by it too. The teacher is loaded there, with a text encoder of 11.4 GB."""
     size, config = sizes.find_size("wan2.1-1.3b"), make_config(None, "wan2.1-1.3b", None, ["dtype=bfloat16"])
-    assert re.search(r"GB of host memory.* 14\.2\n", advice.dry_run(size, config, 1))
+    assert re.search(r"GB of host memory.* 14\.2\n", gpu_dry_run.dry_run(size, config, 1))
 
 
 @pytest.mark.parametrize("kind", ["lora", "one layer", "dora"])
@@ -171,7 +171,7 @@ def test_encoded_prompts_that_may_not_fit_their_disk_are_warned_of(monkeypatch, 
     size = sizes.find_size("wan2.1-1.3b")
     config = make_config(None, "wan2.1-1.3b", None, ["device=cuda", "prompt_count=100000", f"embeddings={tmp_path}"])
     needed = 100_000 * 512 * 4096 * 2
-    assert advice.requirements(size, config, 1)["embedding_bytes"] == needed
+    assert gpu_dry_run.requirements(size, config, 1)["embedding_bytes"] == needed
     monkeypatch.setattr(advice, "disk_room", lambda _: needed + GB)
     assert "up to 419 GB" in advice.check_embeddings(size, config, tmp_path / "run")
     monkeypatch.setattr(advice, "disk_of", lambda folder: folder)
@@ -190,13 +190,15 @@ def test_the_dry_run_names_the_largest_micro_batch_of_each_gpu():
     size = replace(sizes.find_size("z-image"), gains_from_batches=True)
     config = make_config(None, "z-image", None, ["device=cuda", "batch=16", "accumulate=16"])
     bytes_for_four = estimate.total(size, replace(config, accumulate=4))
-    assert advice.largest_micro_batch(size, config, 1, bytes_for_four) == 4
-    assert advice.largest_micro_batch(size, config, 1, bytes_for_four - 1) == 2
-    assert advice.largest_micro_batch(size, config, 8, 1000 * GB) == 2
-    on_h100 = advice.requirements(size, config, 1)["on"]["H100"]["micro_batch"]
-    (line,) = [line for line in advice.dry_run(size, config, 1).splitlines() if "time on" in line and "H100" in line]
+    assert fitting.largest_micro_batch(size, config, 1, bytes_for_four) == 4
+    assert fitting.largest_micro_batch(size, config, 1, bytes_for_four - 1) == 2
+    assert fitting.largest_micro_batch(size, config, 8, 1000 * GB) == 2
+    on_h100 = gpu_dry_run.requirements(size, config, 1)["on"]["H100"]["micro_batch"]
+    (line,) = [
+        line for line in gpu_dry_run.dry_run(size, config, 1).splitlines() if "time on" in line and "H100" in line
+    ]
     assert line.split()[:3] == ["--set", f"accumulate={16 // on_h100}", str(on_h100)]
-    assert "at a time" not in advice.dry_run(replace(size, gains_from_batches=False), config, 1)
+    assert "at a time" not in gpu_dry_run.dry_run(replace(size, gains_from_batches=False), config, 1)
 
 
 @pytest.mark.parametrize(

@@ -13,7 +13,7 @@ from pdmd.config import ON_RESUME, make_config
 from pdmd.errors import UserError
 from pdmd.io import hub
 from pdmd.memory import __main__ as memory_command
-from pdmd.memory import advice, estimate, machine, sampling, sizes
+from pdmd.memory import advice, estimate, gpu_dry_run, machine, sampling, sizes
 from pdmd.memory.machine import GPU
 from pdmd.prompt_files.prompt_file import read_rows
 from pdmd.sample import load_model
@@ -136,7 +136,9 @@ def test_a_run_that_may_not_fit_gets_a_warning_and_one_that_cannot_is_refused(ti
 
 def test_a_resumed_run_is_offered_only_settings_that_it_may_change():
     size, config = sizes.find_size("wan2.1-14b"), make_config("phased", "wan2.1-14b", Path("paper"))
-    new, resumed = (set(re.findall(r"--set (\w+)=", advice.dry_run(size, config, 1, again))) for again in (False, True))
+    new, resumed = (
+        set(re.findall(r"--set (\w+)=", gpu_dry_run.dry_run(size, config, 1, again))) for again in (False, True)
+    )
     assert {"batch", "fake", "fits"} <= new
     assert "fits" in resumed
     assert resumed <= set(ON_RESUME)
@@ -188,7 +190,7 @@ def test_the_module_prints_the_estimate_for_several_numbers_of_processes(monkeyp
 
 def printed(monkeypatch, capsys, gpus: list[GPU], *settings: str, teacher: str, count: int = 1) -> list[str]:
     """The lines that a dry run with the paper's setting prints. GPUs reach half of their speed."""
-    monkeypatch.setattr(advice, "read_gpus", lambda: (gpus, 0.5))
+    monkeypatch.setattr(gpu_dry_run, "read_gpus", lambda: (gpus, 0.5))
     train.train(teacher=teacher, recipe=Path("paper"), set_=list(settings), dry_run=True, gpus=count)
     return capsys.readouterr().out.splitlines()
 

@@ -19,8 +19,8 @@ from pdmd.benchmark.generating.generation import Generation
 from pdmd.benchmark.running.request import Request
 from pdmd.benchmark.suites import load_prompts
 from pdmd.config import make_config
-from pdmd.memory.advice import requirements
 from pdmd.memory.estimate import on_disk
+from pdmd.memory.gpu_dry_run import requirements
 from pdmd.memory.machine import GB, read_gpus
 from pdmd.memory.sizes import find_size
 from tests.support.foreign_models import DMD2, write_settings

@@ -10,7 +10,7 @@ import pytest
 from pdmd.config import choose, make_config
 from pdmd.errors import UserError
 from pdmd.media import write_png
-from pdmd.memory.advice import requirements
+from pdmd.memory.gpu_dry_run import requirements
 from pdmd.memory.sizes import size_of_run
 from pdmd.recipes import FOLDER
 from pdmd.train.experts import experts_warning, on_teachers_experts

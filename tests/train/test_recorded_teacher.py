@@ -16,8 +16,9 @@ from pdmd.teachers import load_teacher
 from pdmd.teachers.sources.model_source import find_model
 from pdmd.teachers.sources.recorded_loras import RecordedLoras
 from pdmd.train.origin import origin_of, with_loras_of_start
-from pdmd.train.run import Run, is_same_teacher
+from pdmd.train.run import Run
 from pdmd.train.run_config import read_config
+from pdmd.train.teacher_identity import is_same_teacher
 from tests.support.random_students import student_of
 
 
