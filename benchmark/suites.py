@@ -38,6 +38,8 @@ class Suite:
     frames         the length of each sample; None for the model's own length
     first_frames   whether each prompt has an image: the first frame of its clip, or the image to edit
     seed_stride    how far the seeds of consecutive prompts lie apart; 0 for the number of `seeds`
+    shares_seeds   whether all prompts get the `seeds` as they are, as with pdmd sample --seed
+    only_samples   whether nothing is measured yet, so that any suite of such clips or images may measure the samples
     """
 
     name: str
@@ -48,6 +50,8 @@ class Suite:
     first_frames: bool = False
     version: int = 1
     seed_stride: int = 0
+    shares_seeds: bool = False
+    only_samples: bool = False
 
     @property
     def compares_seeds(self) -> bool:
@@ -62,6 +66,8 @@ class Suite:
 
         With the `seeds` (0, 1), prompt 0 gets (0, 1), prompt 1 gets (2, 3), and so on.
         """
+        if self.shares_seeds:
+            return self.seeds
         stride = self.seed_stride or len(self.seeds)
         return tuple(stride * prompt.number + seed for seed in self.seeds)
 
@@ -79,6 +85,8 @@ class Suite:
         return replace(self, seeds=tuple(seeds), seed_stride=len(self.seeds))
 
 
+#: The key in generation.json that records `Suite.only_samples`.
+ONLY_SAMPLES = "only_samples"
 ALL = "all"  # instead of a suite's name
 #: What results call the two benchmarks without prompts: of unconditional models, and of the toy teacher `mixture`.
 UNCONDITIONAL, MIXTURE = "unconditional", "mixture"

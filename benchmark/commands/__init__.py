@@ -7,6 +7,7 @@ compare.py                `pdmd compare`, which judges a student against its bas
 report.py                 `pdmd report`, which puts stored results into one table
 history.py                `pdmd history`, which shows stored results over time
 prompts.py                `pdmd prompts`, which prints a suite's prompts
+sample_prompts.py         `pdmd sample --prompts`, which makes samples as the benchmark does
 in_memory.py              `pdmd.bench`, the Python function for `pdmd bench`
 
 The other files help these commands:

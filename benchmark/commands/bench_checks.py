@@ -15,7 +15,7 @@ from pdmd.errors import UserError, check_known, check_number, nearest, warn
 from pdmd.teachers.device_advice import advise_on_device
 from pdmd.teachers.sources.model_source import ModelSource
 
-from ..suites import ALL, MOTION, SUITES, UNTRAINED_SOLVERS, Suite, get_suite, load_prompts
+from ..suites import ALL, MOTION, ONLY_SAMPLES, SUITES, UNTRAINED_SOLVERS, Suite, get_suite, load_prompts
 from .bench_options import Options
 
 
@@ -26,12 +26,24 @@ def checked_suites(options: Options) -> list[Suite]:
     _check_combinations(options)
     _check_sampling_has_a_model(options)
     _check_numbers(options)
-    names = SUITES if options.suite == ALL else [options.suite or MOTION.name]
+    names = SUITES if options.suite == ALL else [options.suite or _default_suite(options)]
     suites = [get_suite(name, options.clips) for name in names]
     if options.seeds is not None:
         suites = [suite.with_seeds(options.seeds) for suite in suites]
     _check_inputs(options, suites[0])
     return suites
+
+
+def _default_suite(options: Options) -> str:
+    """Return motion, or the suite that fits a folder of `pdmd sample` if only --media is measured."""
+    if options.media and not options.model:
+        from ..generating.earlier import record_in  # slow to import
+
+        for folder in options.media:
+            record = record_in(folder)
+            if record and record.get(ONLY_SAMPLES):
+                return str(record.get("suite", {}).get("name", MOTION.name))
+    return MOTION.name
 
 
 def _check_action_and_dry_run(options: Options) -> None:

@@ -23,7 +23,7 @@ from pdmd.prompt_files.prompt_set import Prompt, PromptSet, first_frames_record,
 from pdmd.teachers.sources.model_files import pin_record
 
 from ..samples.rounds import PLANNED
-from ..suites import SEED_BLOCK, Suite
+from ..suites import ONLY_SAMPLES, SEED_BLOCK, Suite
 from .earlier import RECORD, SCHEDULE
 
 if TYPE_CHECKING:
@@ -95,7 +95,7 @@ class Generation:
                 "name": suite.name,
                 "version": suite.version,
                 "seeds": list(suite.seeds),
-                "own_noise": True,  # no two prompts share a seed
+                "own_noise": not suite.shares_seeds,
             },
             "model": model_record,
             "computed": computed,
@@ -108,6 +108,8 @@ class Generation:
                 "batch_size": self.batch_size,
             },
         }
+        if suite.only_samples:
+            record[ONLY_SAMPLES] = True
         if self.round_ids is not None:
             record["prompts"] |= {"n": len(self.round_ids), PLANNED: len(self.prompts.prompts)}
         return record | first_frames_record(self.prompts) | _noise_and_teacher(model)

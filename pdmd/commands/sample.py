@@ -51,6 +51,14 @@ def sample(
             metavar="TEXT", help="The text that describes the sample. Leave it out for an unconditional model."
         ),
     ] = None,
+    prompts: Annotated[
+        Path | None,
+        typer.Option(
+            metavar="FILE",
+            help="Sample each prompt of this file, in any format that pdmd bench --prompts takes, into the folder "
+            "--out. If it is interrupted, repeat the command to continue.",
+        ),
+    ] = None,
     image: Annotated[
         list[Path] | None,
         typer.Option(
@@ -64,7 +72,8 @@ def sample(
         typer.Option(
             metavar="N",
             help="The seed of the noise. Repeat the option to get a contact sheet, a picture that shows a sample for "
-            "each seed.  [0]",
+            "each seed. With --prompts, each prompt gets a file for each seed.  [0; with --prompts, 0 for the first "
+            "prompt, 1 for the second, and so on]",
         ),
     ] = None,
     out: Annotated[
@@ -72,7 +81,8 @@ def sample(
         typer.Option(
             metavar="FILE",
             help="The file to write. Its name must end in .mp4 for a clip, in .png for an image or a contact sheet, "
-            "and in .npy for samples that are not pictures.  [sample.mp4, sample.png or sample.npy]",
+            "and in .npy for samples that are not pictures. With --prompts, it is a folder.  [sample.mp4, "
+            "sample.png, sample.npy or samples/]",
         ),
     ] = None,
     frames: Annotated[
@@ -117,8 +127,8 @@ def sample(
 ) -> None:
     """Generate a clip or an image with a student or another model.
 
-    Use this command to look at a model's samples before you measure it. It writes one file, and prints the path. To
-    sample a whole file of prompts, use pdmd bench --prompts.
+    Use this command to look at a model's samples before you measure it. It writes one file, and prints the path. With
+    --prompts it writes a folder, which pdmd compare and pdmd bench --media can read.
 
     An unconditional model, such as google/ddpm-cifar10-32, takes no prompt and makes a sheet of 64 images. The teacher
     mixture and its students make a plot of 3,000 points.
@@ -145,10 +155,18 @@ def sample(
     source = source.with_options(height=height, width=width, lora=lora, lora_strength=strength)
     unconditional = source.kind == UNCONDITIONAL
     seeds = seed or list(range(SHEET_SAMPLES if unconditional else 1))
-    prompt = _checked_prompt(prompt, model, source, has_own_module=bool(module))
+    if prompts:
+        _check_takes_file(prompt, model, source)
+    prompt = "" if prompts else _checked_prompt(prompt, model, source, has_own_module=bool(module))
     for number in seeds:
         check_number("--seed", number, 0, 2**62)
-    if outline := source.outline:  # what the model generates, if that is known without loading it
+    outline = source.outline  # what the model generates, if that is known without loading it
+    if prompts:
+        from pdmd.benchmark.commands.sample_prompts import PromptJob, check_prompts, sample_prompts
+
+        job = PromptJob(prompts, out or Path("samples"), seed or (), frames, image or ())
+        check_prompts(job, outline)
+    elif outline:
         _checked_output_path(outline, prompt, image, frames, len(seeds), out)  # only for its errors
     compute = compute_in(device, dtype or (module.dtype if module else None))
 
@@ -160,6 +178,9 @@ def sample(
         advise_on_device(compute.device, compute.dtype)
     announce(f"loading {model}")
     loaded = load_source(source, compute)
+    if prompts:
+        sample_prompts(loaded, job)
+        return
     makes_arrays = module and not module.has_pixels
     if makes_arrays and not image:
         assert isinstance(loaded, Sampler)
@@ -192,6 +213,20 @@ def sample(
     _report(loaded, path)
 
 
+def _check_takes_file(prompt: str | None, name: str, source: ModelSource) -> None:
+    """Raise UserError unless the model can make a folder of pictures from --prompts."""
+    if prompt is not None:
+        raise UserError("--prompt and --prompts both say what to sample; add that prompt to the file, or leave one out")
+    if not _takes_prompts(source):
+        raise UserError(f"{name} makes samples without a prompt: leave out --prompts")
+    if source.module and not source.module.has_pixels:
+        raise UserError(f"--prompts needs pictures, which {name} does not make; give its FlowModel a to_pixels")
+
+
+def _takes_prompts(source: ModelSource) -> bool:
+    return bool(source.module.condition) if source.module else source.takes_prompts
+
+
 def _checked_prompt(prompt: str | None, name: str, source: ModelSource, has_own_module: bool) -> str:
     """Return the prompt, or "" if there is none.
 
@@ -199,7 +234,7 @@ def _checked_prompt(prompt: str | None, name: str, source: ModelSource, has_own_
     without a `condition` takes no prompt either, but refuses one only if --teacher has named it (`has_own_module`).
     """
     unconditional = source.kind == UNCONDITIONAL
-    takes_prompts = bool(source.module.condition) if source.module else source.takes_prompts
+    takes_prompts = _takes_prompts(source)
     if prompt and (unconditional or (has_own_module and not takes_prompts)):
         raise UserError(f"{name} makes {'images' if unconditional else 'samples'} without a prompt: leave out --prompt")
     if prompt is None and takes_prompts:

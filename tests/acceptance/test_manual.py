@@ -80,6 +80,7 @@ class Reader:
             "mine.py": stand_ins.write_function,
             "my_metrics.py": lambda file: file.write_text(documented_code("docs/own-metric.md", "def redness")),
             "my_teacher.py": lambda file: file.write_text(f"{OWN_MODULES.read_text()}\nmake = images\n"),
+            "prompts.txt": lambda file: file.write_text("a dog runs\na boat drifts away\n"),
             "frames.jsonl": stand_ins.write_prompts_with_images,
             "edits.jsonl": stand_ins.write_prompts_with_images,
             "other-edits.jsonl": stand_ins.write_prompts_with_images,

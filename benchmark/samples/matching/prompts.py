@@ -31,7 +31,7 @@ from pdmd.errors import UserError, warn
 from pdmd.io.files import readable_name
 from pdmd.prompt_files.prompt_set import Prompt, PromptSet, first_frames_record, prompts_record
 
-from ...suites import NO_PROMPTS, Suite, load_prompts
+from ...suites import NO_PROMPTS, ONLY_SAMPLES, Suite, load_prompts
 from ..manifest import NAME, NO_SEED, Sample, grouped, is_foreign, read_manifest, with_relative_paths
 from ..not_samples import sample_files
 from ..sample_folder import SampleFolder, read_record
@@ -241,7 +241,12 @@ def _check_record(
 ) -> None:
     """Raise UserError if a folder's record names another suite, domain or prompt file than the user has asked for."""
     name = record.get("suite", {}).get("name", suite.name)
-    if name != suite.name:
+    if record.get(ONLY_SAMPLES):
+        has_images = record.get("media", {}).get("frames") == 1
+        if has_images != (suite.frames == 1):
+            kind = "images" if has_images else "clips"
+            raise UserError(f"{folder} has {kind}, which suite {suite.name} does not measure; give --suite {name}")
+    elif name != suite.name:
         raise UserError(f"--media {folder}: its generation.json names suite {name!r}, not {suite.name!r}")
     if domain not in (None, NO_PROMPTS, _domain(record)):
         raise UserError(f"--domain {domain}: the generation.json in {folder} names domain {_domain(record)!r}")
@@ -259,7 +264,10 @@ def _record(folder: Path, suite: Suite, matched: Match) -> dict[str, Any]:
     path = readable_name(str(folder.resolve()))
     model = {"name": name, "kind": "media", "path": path, "domain": matched.domain, "matched": matched.how}
     if matched.record:
-        return {**matched.record, "model": model | {"made_by": matched.record["model"]}}
+        record = {**matched.record, "model": model | {"made_by": matched.record["model"]}}
+        if record.get(ONLY_SAMPLES):
+            record["suite"] = record.get("suite", {}) | {"name": suite.name, "version": suite.version}
+        return record
     record = {"suite": {"name": suite.name, "version": suite.version}, "model": model, "prompts": {}}
     if matched.prompts:
         record |= {"prompts": prompts_record(matched.prompts)} | first_frames_record(matched.prompts)

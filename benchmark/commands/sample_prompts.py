@@ -1,0 +1,185 @@
+"""`pdmd sample --prompts`, which samples a file of prompts into a folder, as the benchmark does, and measures nothing.
+
+pdmd/commands/sample.py loads the model, and calls `check_prompts` before that and `sample_prompts` after it. The
+samples are made one at a time, so each equals what `pdmd sample --prompt` gives for its seed.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any
+
+from pdmd.domains import domain_of
+from pdmd.errors import UserError, visible, warn
+from pdmd.io.checksums import digest
+from pdmd.io.files import check_place, lock_folder
+from pdmd.io.progress import add_bar, progress_bars
+from pdmd.media import read_video
+from pdmd.media.kinds import IMAGES, VIDEOS
+from pdmd.prompt_files.foreign_prompts import MEDIA
+from pdmd.prompt_files.image_columns import described_images, source_images
+from pdmd.prompt_files.prompt_file import read_rows
+from pdmd.prompt_files.prompt_set import FirstFrame, PromptSet
+from pdmd.teachers.sources.model_source import FUNCTION, Outline
+
+from ..generate import generate
+from ..generating.calls import call_model
+from ..generating.earlier import MANIFESTS, RECORD, record_in, set_aside
+from ..generating.generation import Generation
+from ..running import first_frames
+from ..suites import DIVERSITY, FIRST_FRAMES, MOTION, Suite, load_prompts
+
+#: All that the command writes into its folder.
+OWN_FILES = (RECORD, *MANIFESTS, "media")
+#: The subfolder that is locked. Locking a folder clears its half-written files, and --out may hold other people's.
+LOCKED = ".pdmd"
+
+
+@dataclass(frozen=True)
+class PromptJob:
+    """The options of `pdmd sample` that say what is sampled. `images` are the input of every prompt. Without `seeds`,
+    each prompt gets its number in the file as its seed."""
+
+    file: Path
+    out: Path
+    seeds: Sequence[int] = ()
+    frames: int | None = None
+    images: Sequence[Path] = ()
+
+
+def check_prompts(job: PromptJob, outline: Outline | None) -> None:
+    """Raise UserError for the bad input that shows before the model is loaded, and warn of what the file leaves out."""
+    _check_folder(job.out)
+    if outline:
+        _prompts_for(outline, job)
+    else:
+        load_prompts(MOTION, "open", job.file)
+    read_rows(job.file, warn)
+
+
+def sample_prompts(model: Any, job: PromptJob) -> None:
+    """Generate the samples that the job's folder does not hold yet, and print that folder's path."""
+    from pdmd.sample import unread_text  # imports torch
+
+    generation = _plan(model, job)
+    texts = [(f"prompt {prompt.id}", prompt.text) for prompt in generation.prompts.prompts]
+    warnings = [*unread_text(model, texts), *first_frames.shape_warnings(model, generation.prompts)]
+    for warning in filter(None, [*warnings, _unused_images(model, job)]):
+        warn(warning)
+
+    _log(f"sampling {model.name}: {getattr(model, 'sampling', '')}")
+    with lock_folder(job.out / LOCKED), progress_bars() as bars:
+        previous = record_in(job.out)
+        if previous and previous["media"].get("frames") != generation.suite.frames:
+            set_aside(job.out, OWN_FILES, "samples", "samples of another length")
+        samples = generate(generation, job.out, add_bar(bars, f"{model.name}: samples"), log=_log)
+    _log(f"{len(samples)} samples are in {job.out / 'media'}, and manifest.jsonl has their prompts and seeds")
+    print(visible(job.out))
+
+
+def _log(line: str) -> None:
+    print(visible(line), file=sys.stderr)
+
+
+def _check_folder(out: Path) -> None:
+    """Raise UserError unless samples can be written into this folder without touching anything else."""
+    if out.suffix.lower() in IMAGES | VIDEOS and not out.is_dir():
+        raise UserError(f"--out {out}: --prompts writes a folder of samples; name a folder, such as --out {out.stem}")
+    check_place("--out", out, folder=True)
+    if (out / "result.json").exists():  # pdmd compare would read that result, and not the new samples
+        raise UserError(f"--out {out} holds a result.json; name another folder")
+    if record_in(out):
+        return
+    for pattern in OWN_FILES:
+        for path in out.glob(pattern):
+            raise UserError(f"--out {out} has a {path.name} that is not from pdmd sample; name another folder")
+
+
+def _plan(model: Any, job: PromptJob) -> Generation:
+    """Return the generation of a loaded model, with an input image for each prompt if the model needs one."""
+    prompts = _prompts_for(model, job)
+    generation = Generation(_suite(model, job, model.frames), prompts, model, batch_size=1)
+    if model.first_frames and not prompts.prompts[0].first_frame:  # a test world draws the images that are described
+        generation = first_frames.with_first_frames(generation, None, job.file, None, job.out / LOCKED)
+    if model.identity.get("kind") == FUNCTION and not model.frames:  # its first sample shows if it makes images
+        call_model(model.warm_up, generation, generation.samples()[:1])
+        generation = replace(generation, suite=_suite(model, job, model.first_length))
+    return generation
+
+
+def _suite(model: Any, job: PromptJob, own_length: int) -> Suite:
+    """Return a suite without metrics. It has the name of the suite that measures such samples by default."""
+    length = job.frames or own_length
+    clip_suite = FIRST_FRAMES if model.first_frames else MOTION.name
+    return Suite(
+        name=DIVERSITY.name if length == 1 else clip_suite,
+        prompt_files={},
+        metrics=(),
+        seeds=tuple(dict.fromkeys(job.seeds)) or (0,),
+        frames=1 if length == 1 else _other_length(job.frames, model.frames),
+        first_frames=model.first_frames,
+        shares_seeds=bool(job.seeds),
+        only_samples=True,
+    )
+
+
+def _other_length(frames: int | None, own_length: int) -> int | None:
+    """Return --frames, or None if it only states the model's own length."""
+    return None if frames == own_length else frames
+
+
+def _prompts_for(model: Any, job: PromptJob) -> PromptSet:
+    """Return the file's prompts, with the image files that a model or its Outline needs. Raises UserError if these are
+    missing, unless a test world can draw them."""
+    prompts = load_prompts(MOTION, model.domain, job.file)
+    for prompt in prompts.prompts:
+        domain_of(model.domain).check_prompts([prompt.text], f"{job.file}, prompt {prompt.id}")
+    if not model.first_frames:
+        if job.images:
+            raise UserError(f"model {model.name} takes no --image")
+        return prompts
+
+    with_images = first_frames.named_files(prompts, job.file, edits=model.frames == 1)
+    if with_images and job.images:
+        raise UserError(f"{job.file} names an image for each prompt; leave out --image")
+    if with_images:
+        return with_images
+    if job.images:
+        return _with_same_images(prompts, job.images)
+    if names := _image_names(job.file):
+        raise UserError(f"{job.file}: there is no image {names[0]}; correct its path, which is relative to that file")
+    if domain_of(model.domain).renderer and all(prompt.image for prompt in prompts.prompts):
+        return prompts
+    raise UserError(
+        f"model {model.name} needs an image for each prompt; name the files in a column 'image' of {job.file}, or give "
+        "--image FILE for all prompts"
+    )
+
+
+def _with_same_images(prompts: PromptSet, images: Sequence[Path]) -> PromptSet:
+    for image in images:
+        read_video(image)  # raises for an unreadable file
+    frame = FirstFrame(images[0], " ".join(map(digest, images)), tuple(images[1:]))
+    return replace(prompts, prompts=tuple(replace(prompt, first_frame=frame) for prompt in prompts.prompts))
+
+
+def _image_names(file: Path) -> list[str]:
+    """Return the names of the image files in a file of prompts, whether or not they exist."""
+    rows = read_rows(file)
+    names = []
+    for entries in source_images(rows) or described_images(rows):
+        names += [name for name in entries if name.lower().endswith(MEDIA)]
+    return names
+
+
+def _unused_images(model: Any, job: PromptJob) -> str:
+    """Return a warning if the file of prompts names images that the model does not get, or else ""."""
+    if model.first_frames and not job.images:
+        return first_frames.unused_sources(job.file) if model.frames == 1 else ""
+    if not _image_names(job.file):
+        return ""
+    reason = "--image replaces them" if job.images else f"{model.name} takes no image; to use them, name such a model"
+    return f"{job.file}: its images are not used, since {reason}"

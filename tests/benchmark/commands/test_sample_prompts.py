@@ -1,0 +1,119 @@
+"""`pdmd sample --prompts` writes a folder as the benchmark does, continues it, and touches nothing else."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+import numpy as np
+import pytest
+
+from pdmd.benchmark.samples.manifest import read_manifest
+from pdmd.media import read_video, write_png
+
+MODELS = """
+import numpy as np
+from pathlib import Path
+
+def picture(prompt, seed):
+    if Path("stop").exists() and prompt == "a fox":
+        raise KeyboardInterrupt
+    with open("calls", "a") as calls:
+        print(prompt, file=calls)
+    return np.random.default_rng(seed).integers(0, 255, (8, 8, 3), np.uint8).repeat(8, 0).repeat(8, 1)
+
+def clip(prompt, seed):
+    first = picture(prompt, seed)
+    return np.stack([np.roll(first, shift, 1) for shift in range(5)])
+
+def edit(prompt, seed, image):
+    return np.asarray(image)
+
+clip.fps = 8
+"""
+TEXTS = ["a cat", "a dog", "a cow", "an owl", "a fox"]
+
+
+@pytest.fixture(autouse=True)
+def files(tmp_path, monkeypatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    Path("my.py").write_text(MODELS)
+    Path("prompts.txt").write_text("\n".join(TEXTS))
+
+
+def listed(folder: str) -> list[tuple[str, int]]:
+    return [(sample.prompt, sample.seed) for sample in read_manifest(Path(folder, "manifest.jsonl"))]
+
+
+def test_an_interrupted_folder_is_continued_and_other_files_stay(cli) -> None:
+    own_file = Path("out/.film.part1.rar")
+    own_file.parent.mkdir()
+    own_file.touch()
+    command = "sample", "my.py:picture", "--prompts=prompts.txt", "--out=out"
+    Path("stop").touch()
+    assert cli(*command) == 130
+    Path("stop").unlink()
+    assert cli(*command) == 0
+    assert listed("out") == [(text, number) for number, text in enumerate(TEXTS)]
+    assert Path("calls").read_text().count("an owl") == 1  # the first three are drawn again, to check the function
+    assert own_file.exists()
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize(("function", "suite"), [("picture", "diversity"), ("clip", "motion")])
+def test_the_benchmark_reads_the_prompts_and_seeds(function, suite, cli) -> None:
+    for out in "a", "b":
+        assert cli("sample", f"my.py:{function}", "--prompts=prompts.txt", "--seed=7", "--seed=3", f"--out={out}") == 0
+    assert listed("a")[:3] == [("a cat", 7), ("a cat", 3), ("a dog", 7)]
+    assert cli("bench", "--media=a") == 0
+    assert "an owl" in Path("bench", suite, "a/items.csv").read_text()
+    assert cli("compare", "a", "b", "--out=compared") == 0
+    assert cli("compare", "a", "b", "--same-seed") == 0
+    assert cli("compare", "a", "b", "--suite=diversity", "--clips") == (0 if function == "clip" else 2)
+
+
+def test_each_prompt_gets_its_image(cli, capfd) -> None:
+    rows = []
+    for level in 10, 200:
+        write_png(Path(f"{level}.png"), np.full((32, 32, 3), level, np.uint8))
+        rows.append(json.dumps({"id": f"grey{level}", "text": "keep it", "image": f"{level}.png"}))
+    Path("edits.jsonl").write_text("\n".join(rows))
+    assert cli("sample", "my.py:edit", "--prompts=edits.jsonl") == 0
+    assert read_video(Path("samples/media/grey200-1.png")).frames.mean() == 200
+    assert cli("sample", "my.py:edit", "--prompts=prompts.txt", "--image=10.png", "--out=same") == 0
+    assert [read_video(file).frames.mean() for file in Path("same/media").glob("*.png")] == [10] * len(TEXTS)
+    capfd.readouterr()
+    assert cli("sample", "my.py:picture", "--prompts=edits.jsonl", "--out=other") == 0
+    assert "images are not used" in capfd.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("options", "cause"),
+    [
+        ("my.py:clip --prompt=cat", "both"),
+        ("my.py:clip --out=clip.mp4", "folder"),
+        ("my.py:clip --out=mine", "has a media"),
+        ("my.py:clip --image=my.py", "takes no --image"),
+        ("my.py:edit", "needs an image"),
+        ("mixture", "without a prompt"),
+    ],
+)
+def test_what_cannot_take_effect_is_refused(options, cause, cli, capfd) -> None:
+    Path("mine/media").mkdir(parents=True)
+    assert cli("sample", "--prompts=prompts.txt", *options.split()) == 2
+    assert cause in " ".join(capfd.readouterr().err.split())
+    assert not Path("calls").exists()
+
+
+@pytest.mark.integration
+def test_a_sample_equals_that_of_its_prompt_alone_and_another_length_keeps_it(cli) -> None:
+    Path("shapes.txt").write_text("a red circle\na blue square")
+    model = "sample", "sprites", "--steps=2"
+    assert cli(*model, "--frames=1", "--prompts=shapes.txt") == 0
+    assert cli(*model, "--frames=1", "--prompt=a blue square", "--seed=1") == 0
+    (file,) = Path("samples/media").glob("*-1.png")
+    assert np.array_equal(read_video(file).frames, read_video(Path("sample.png")).frames)
+    assert cli(*model, "--frames=5", "--prompts=shapes.txt") == 0
+    assert [len(read_video(clip).frames) for clip in Path("samples/media").glob("[!.]*")] == [5, 5]
+    assert len(list(Path("samples/earlier").rglob("*.png"))) == 2
+    assert cli("bench", "--media=samples") == 0
