@@ -448,6 +448,7 @@ def _requests(options: Options, suites: Sequence[Suite], command: str, call: Cal
         "batch_size": options.batch_size or BATCH_SIZE,
         "media": options.media or (),
         "name_patterns": options.names or (),
+        "without": options.without or (),
         "codec": LOSSLESS if options.lossless else CODEC,
         "weights": named_files("--weights", options.weights or []),
         "shard": shard or own_shard(bool(options.model), options.device),

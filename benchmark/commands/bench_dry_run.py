@@ -33,6 +33,7 @@ def print_cost(options: Options, requests: Sequence[Request], models: Sequence[L
 
     from ..judging.gate_files import read_gates
     from ..running.like_base import with_chosen_flow
+    from ..running.without import check_without
     from ..samples.unread_videos import warn_of_unread_videos
     from .dry_run.cost import dry_run
 
@@ -40,6 +41,7 @@ def print_cost(options: Options, requests: Sequence[Request], models: Sequence[L
     gates = read_gates(options.gates) if options.gates else None
     planned_requests = []
     for request in requests:  # the estimator of optical flow decides whether RAFT's time and download count
+        check_without(request, gates)
         folders = request.match_media()
         planned_requests.append(with_chosen_flow(replace(request, models=planned), folders, gates))
         for media in folders:

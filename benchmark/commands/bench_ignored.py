@@ -55,7 +55,7 @@ IGNORED: Table = {
     "domain": _NO_PROMPTS,
     "first_frames": (PREPARE, *_NO_PROMPTS),
     # How they are measured and judged
-    **dict.fromkeys(("weights", "fetch"), (PREPARE, MIXTURE)),
+    **dict.fromkeys(("weights", "fetch", "without"), (PREPARE, MIXTURE)),
     **dict.fromkeys(("flow", "dynamic_degree"), (PREPARE, NO_FLOW, *_NO_PROMPTS)),
     "base": (PREPARE, NO_BASE, *_NO_PROMPTS),
     "same_seed": (PREPARE, *_NO_PROMPTS),  # without a base, `same_seed_rule` warns
@@ -128,6 +128,6 @@ def _usable_networks(requests: Sequence[Request]) -> set[str | None]:
     for request in requests:
         folders = [SampleFolder(path, request.suite.name, "", "open", (), seeds=2) for path in request.media]
         networks |= networks_of_metrics(request, folders)
-        if request.same_seed:
+        if request.same_seed and "lpips" not in request.without:
             networks.add(LPIPS_TRUNK)
     return networks

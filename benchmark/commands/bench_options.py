@@ -149,6 +149,7 @@ class Options:
     metric: shared.Metric = None
     weights: shared.Weights = None
     fetch: shared.Fetch = False
+    without: shared.Without = None
     prompts: Annotated[
         Path | None,
         typer.Option(

@@ -48,6 +48,7 @@ class Measured(NamedTuple):
 def bench_unconditional(options: Options, sources: Sequence[ModelSource]) -> Measured:
     """Compare unconditional models with their teacher, print the answer and write the reports."""
     from .. import features
+    from ..features.without import check_keeps_dinov2
     from ..generating.generation import BATCH_SIZE
     from ..generating.shard import own_shard
     from ..metrics.sets.pairs import MAX_IMAGES, MIN_IMAGES
@@ -58,6 +59,7 @@ def bench_unconditional(options: Options, sources: Sequence[ModelSource]) -> Mea
     weights = named_files("--weights", options.weights or [])
     check_place("--out", out, folder=True)
     features.weights.check_paths(weights)
+    check_keeps_dinov2(options.without or ())
     if (out / "result.json").exists():
         raise UserError(f"{out} holds the result of a suite; give another --out")
     if own_shard().rank > 0:  # in a distributed run, rank 0 does all the work

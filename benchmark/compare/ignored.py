@@ -11,6 +11,7 @@ from pdmd.errors import warn
 
 from ..features.weights import SOURCES
 from ..judging.align.estimators import flow_of
+from ..judging.align.paired_values import can_compare
 from ..metrics.table import spec
 from ..results.causes import causes_of
 from ..results.saved import SavedResult, bench_command, is_result, read_saved
@@ -56,6 +57,7 @@ IGNORED: Table = {
     "name_patterns": (SAME_SEED_RESULTS, MANIFESTS),
     "weights": (RESULTS, ACCEPT),
     "fetch": (RESULTS, ACCEPT),
+    "without": (RESULTS, ACCEPT),
     "flow": (NO_FLOW, NO_CLIPS, SAME_SEED, SETS),
     "device": (NOTHING_MEASURED, NO_NETWORK, ACCEPT),
     "out": (NO_NEW_RESULT, OWN_PAGE, NO_FILES, ACCEPT),
@@ -97,8 +99,13 @@ def without_satisfied(settings: Mapping[str, Any], results: Sequence[SavedResult
         "suite": all(saved.result.suite == settings.get("suite") for saved in results),
         "clips": all(saved.has_clips for saved in results),
         "flow": all(flow_of(saved) == settings.get("flow") for saved in results),
+        "without": not any(_has_any(saved, settings.get("without", ())) for saved in results),
     }
     return {name: value for name, value in settings.items() if not is_satisfied.get(name)}
+
+
+def _has_any(saved: SavedResult, metrics: Sequence[str]) -> bool:
+    return any(can_compare(saved, metric) for metric in metrics)
 
 
 def warn_for_sides(sides: Sides, settings: Mapping[str, Any]) -> None:
@@ -193,6 +200,9 @@ def _as_arguments(options: Mapping[str, Any]) -> list[str]:
         if name == "weights":
             for network, file in value.items():
                 words += ["--weights", f"{network}={file}"]
+        elif name == "without":
+            for metric in value:
+                words += ["--without", metric]
         elif value is True:
             words.append(option_name(name))
         else:

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any
 from pdmd.errors import UserError
 
 from ..features import load
+from ..features.without import check_keeps_dinov2, networks_left_out
 from ..judging.align.pair_checks import NoPairsError, OnlyCountersError, OtherFormatError
 from ..judging.comparison import Comparison
 from ..judging.gate_files import Gates, read_gates
@@ -78,6 +79,7 @@ def as_pairs_or_sets(
     Raises UserError if the two sides cannot be compared, and if a comparison of sets lacks the weights of DINOv2.
     """
     gates = read_gates(gates_file) if gates_file else None
+    networks_left_out(settings.get("without", ()))  # refuses an unknown metric, even if nothing is measured
     sides = [base, student]
     if same_seed or any(map(is_sample, sides)):
         _check_same_seed_options(sides, same_noise, ballots, as_sets, settings)
@@ -181,6 +183,7 @@ def _as_sets(
     for side in sides:
         if not is_archive(side) and (is_result(side) or not side.is_dir()):
             raise UserError(f"{side} is not a set of images; give a folder of images, an .npz or a .zip")
+    check_keeps_dinov2(settings.get("without", ()))
     encoder = load("dinov2", settings.get("weights", {}), settings.get("device", "cpu"), settings.get("fetch", False))
     if encoder is None:
         advice = "add --fetch to compare the folders as sets, with DINOv2 (88 MB)"

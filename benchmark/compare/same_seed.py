@@ -19,6 +19,7 @@ from pdmd.errors import UserError
 from pdmd.media import frame_files
 from pdmd.media.kinds import IMAGES, VIDEOS
 
+from ..features.without import networks_left_out
 from ..judging.gate_files import Gates
 from ..results.saved import is_result, read_saved
 from ..running.ignored_options import warn_of_ignored_weights
@@ -46,23 +47,24 @@ def compare_samples(
     fetch: bool = False,
     quiet: bool = False,
     out: Path | None = None,
+    without: Sequence[str] = (),
     **settings: Any,
 ) -> SameSeedComparison:
     """Check two files, or every pair of two folders or results. Raises UserError for bad input.
 
     `rule` has the tolerance and the differences that may pass. `gates`, the user's file of limits, may add limits on
-    PSNR, SSIM and LPIPS. `weights`, `device` and `fetch` are for the network of LPIPS. `settings` say how the files of
-    folders are paired.
+    PSNR, SSIM and LPIPS. `weights`, `device`, `fetch` and `without` are for the network of LPIPS. `settings` say how
+    the files of folders are paired.
     """
     if gates and gates.has_suite_gates:
         keys = "min_psnr, min_ssim and max_lpips_to_base"
         raise UserError(
             f"gates {gates.source}: pairs from the same seed take only {keys}; give them a file of their own"
         )
-    warn_of_ignored_weights(weights or (), [LPIPS_TRUNK])
+    warn_of_ignored_weights(weights or (), {LPIPS_TRUNK} - networks_left_out(without))
     if rule.has_metrics or gates or weights or fetch:  # any of these asks for PSNR, SSIM and LPIPS to be measured
         rule = replace(rule, limits=gates.pair_limits if gates else {})
-        rule = with_metrics(rule, weights or {}, device, fetch)
+        rule = with_metrics(rule, weights or {}, device, fetch, without)
     if rule.lpips is None:
         warn_of_settings({"device": device}, NO_NETWORK)
     base_name, student_name = names_of(sides)

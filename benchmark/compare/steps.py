@@ -53,6 +53,10 @@ def compare_sides(
     user_metrics = checked_metrics(settings["metrics"], student) if settings.get("metrics") else ()
     settings["metrics"] = user_metrics
     sides = pair([base, student], gates, same_noise, **settings)
+    if sides.request and is_result(base):  # if the base is measured again, it must not lose a metric either
+        from ..running.without import check_keeps_gates_of  # slow to import
+
+        check_keeps_gates_of(read_saved(base), sides.request, gates)
     warn_for_sides(sides, settings)
     base_result, student_result = results_of(sides)
     aligned = align(base_result, student_result, same_noise)

@@ -15,6 +15,7 @@ sprites.py       the small encoder for the built-in test world `sprites`
 optional.py      keeps the failure of an optional network from ending a benchmark
 weights.py       finds and downloads the networks' weights
 weights_file.py  reads a file of weights
+without.py       which networks --without leaves out
 """
 
 from __future__ import annotations

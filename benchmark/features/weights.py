@@ -276,6 +276,8 @@ def fetch_missing(names: Collection[str], paths: Mapping[str, Path]) -> dict[str
     missing.sort(key=lambda name: not SOURCES[name].required)  # the paper's networks come before optional gigabytes
     for name in missing:
         _announce(name, source_of(name, paths))
+    if advice := how_to_leave_out(missing):
+        print(advice, file=sys.stderr, flush=True)
     for name in missing:
         try:
             fetched[name] = download(name, source_of(name, paths))
@@ -337,6 +339,18 @@ def metrics_of(name: str) -> str:
     """Return the names of the metrics that need a network, joined as in "a, b and c"."""
     metrics = ", ".join(metric for metric, row in METRICS.items() if row.network == name)
     return " and ".join(metrics.rsplit(", ", 1))
+
+
+def option_without(name: str) -> str:
+    """Return the option that leaves out a network, such as "--without prompt_match" for qwen_vl."""
+    metrics = [metric for metric, row in METRICS.items() if row.network == name]
+    return f"--without {metrics[0]}"
+
+
+def how_to_leave_out(names: Collection[str]) -> str:
+    """Return the line below a list of downloads, with the option against each of these networks. RAFT has none."""
+    options = [f"{option_without(name)} for {SOURCES[name].what}" for name in names if name != "raft"]
+    return f"to leave out a network, add {', '.join(options)}" if options else ""
 
 
 def fetch_command(name: str) -> str:

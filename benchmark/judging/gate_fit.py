@@ -96,11 +96,11 @@ def check_gates(gates: Gates, results: AlignedResults) -> None:
 
 
 def _failed_measurements(result: Result) -> dict[str, str]:
-    """Return why measuring failed, by metric. Either the metric's network failed, or it is a user's metric that could
-    not use the sample files."""
+    """Return why measuring failed, by metric. Either the metric's network failed or was left out, or it is a user's
+    metric that could not use the sample files."""
     causes = causes_of(result)
     user_metrics = [name for name in causes.unusable_files if name in user_metrics_of(result)]
-    return reasons_of(result, [*causes.failed_network, *user_metrics])
+    return reasons_of(result, [*causes.failed_network, *causes.without, *user_metrics])
 
 
 def unjudged_gates(gates: Gates, results: AlignedResults) -> dict[str, str]:

@@ -15,7 +15,7 @@ from pdmd.io.strict import read
 
 from ..samples.manifest import NotASample
 from . import compat
-from .schema import FailedNetwork, Missing, NoWeights, Result, UnusableFiles
+from .schema import FailedNetwork, LeftOut, Missing, NoWeights, Result, UnusableFiles
 
 #: The key in a result's provenance. Results up to version 0.9.0 lack it.
 CAUSES = "causes"
@@ -32,6 +32,7 @@ class Causes:
     chose_flow      whether something chose the estimator of optical flow, instead of leaving it to the default
     flow_chosen_by  what chose it: "option" (--flow), "base" (the stored result to compare with) or "gates" (the limits
                     that a comparison applies). Results up to version 0.12.0 lack this field
+    without         the metrics that --without has left out. It is stored only if there are any
     """
 
     no_weights: tuple[str, ...]
@@ -40,6 +41,7 @@ class Causes:
     not_samples: tuple[str, ...]
     chose_flow: bool
     flow_chosen_by: str = ""
+    without: tuple[str, ...] = ()
 
 
 def causes_record(missing: Sequence[Missing], left_out: Mapping[str, str], flow_chosen_by: str) -> dict[str, Any]:
@@ -59,8 +61,11 @@ def causes_record(missing: Sequence[Missing], left_out: Mapping[str, str], flow_
         not_samples=tuple(file for file, reason in left_out.items() if isinstance(reason, NotASample)),
         chose_flow=bool(flow_chosen_by),
         flow_chosen_by=flow_chosen_by,
+        without=metrics_with(LeftOut),
     )
     as_json = {key: list(value) if isinstance(value, tuple) else value for key, value in asdict(causes).items()}
+    if not causes.without:
+        del as_json["without"]
     return {CAUSES: as_json}
 
 

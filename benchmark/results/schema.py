@@ -100,6 +100,10 @@ class FailedNetwork(Missing):
     """The metric's optional network has failed."""
 
 
+class LeftOut(Missing):
+    """--without has left out the metric's network."""
+
+
 class UnusableFiles(Missing):
     """No sample could be scored."""
 

@@ -8,6 +8,7 @@ until_decided.py      the rounds of --until-decided
 load_user_metrics.py  loads the metrics of --metric
 metric_code.py        the checksums that identify the code of such a metric
 like_base.py          chooses the estimator of flow and checks the weights, so that a result fits its base and its gates
+without.py            refuses a --without that would leave a gate unjudged
 networks.py           loads the metrics' networks, and tries them before the first sample
 ranks.py              shares the scoring of a folder among the processes of torchrun
 first_frames.py       the input images of the image-to-video suite, and of models that edit images

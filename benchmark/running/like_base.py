@@ -38,7 +38,7 @@ def with_chosen_flow(request: Request, folders: Sequence[SampleFolder], gates: G
     If they call for RAFT, the request stays as it is, and `check_weights` later insists on RAFT's weights. Raises
     UserError if the options, the base and the gates call for different estimators.
     """
-    base = _stored_base(request)
+    base = stored_base_of(request)
     asked_flow = RAFT if request.dynamic_degree == "vbench" else request.flow  # VBench's dynamic degree needs RAFT
     base_flow = flow_of(base) if base else None
     if base and asked_flow and base_flow and asked_flow != base_flow:
@@ -122,7 +122,7 @@ def check_weights(
     """
     wanted = networks_of_metrics(request, folders)
     lacking = [name for name in SOURCES if name in wanted and name not in networks]
-    if base := _stored_base(request):
+    if base := stored_base_of(request):
         _check_against_base(base, networks, lacking, gates)
 
     for metric in request.needed:  # the metrics with gates that are not optional
@@ -194,7 +194,7 @@ def _how_to_get(names: Sequence[str]) -> str:
     return f"add --fetch or {own_files}, or run: {' && '.join(map(fetch_command, names))}"
 
 
-def _stored_base(request: Request) -> SavedResult | None:
+def stored_base_of(request: Request) -> SavedResult | None:
     """Return the base's earlier result; None if there is no base, or if this run measures the base itself."""
     file = request.base_file
     if file is None:

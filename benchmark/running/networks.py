@@ -38,6 +38,7 @@ from ..features.optional import (
     warn_of_failure,
 )
 from ..features.weights import SOURCES, FetchError, fetch_command, fetch_missing, missing_reason
+from ..features.without import networks_left_out
 from ..metrics.common.spec import MetricSpec
 from ..metrics.table import spec
 from ..same_seed.check import Rule
@@ -153,7 +154,7 @@ def networks_of_metrics(request: Request, matched: Sequence[SampleFolder]) -> se
     names = {scorer.table[name].network for name in metrics}
     if request.flow:  # the request names a version of DIS, which then estimates optical flow in place of RAFT
         names.discard("raft")
-    return names
+    return names - networks_left_out(request.without)
 
 
 def _load_network(name: str, paths: Mapping[str, Path], download: Path | UserError | None, device: str) -> Any:
@@ -236,7 +237,9 @@ def has_free_room(device: str) -> bool:
 
 def _scorer_without_networks(request: Request) -> Scorer:
     user_metrics = {metric.name: metric for metric in request.metrics}
-    return Scorer(request.suite, {}, request.command, device=request.device, user_metrics=user_metrics)
+    return Scorer(
+        request.suite, {}, request.command, device=request.device, user_metrics=user_metrics, without=request.without
+    )
 
 
 def make_scorer(request: Request, networks: Mapping[str, Any], domain: str) -> Scorer:
@@ -382,4 +385,4 @@ def same_seed_rule(request: Request) -> Rule | None:
     models_and_bases = {*request.names, *bases}
     if len(models_and_bases) < 2:
         warn("--same-seed has no effect without a base; name a second --model or --media")
-    return with_metrics(Rule(), request.weights, request.device, request.fetch)
+    return with_metrics(Rule(), request.weights, request.device, request.fetch, request.without)

@@ -23,6 +23,7 @@ from pdmd.teachers.interface import check_device
 
 from ..features import weights
 from ..features.dis import dis_version
+from ..features.without import networks_left_out
 from ..generating.generation import BATCH_SIZE
 from ..generating.shard import ALONE, Shard
 from ..results import provenance, schema
@@ -84,6 +85,7 @@ class Request:
     # or the "gates" name a metric of DIS.
     flow_chooser: str = "option"
     prefers_earlier_batch_size: bool = False  # whether a model with existing samples keeps their batch size
+    without: Sequence[str] = ()  # the metrics whose networks are neither downloaded nor run
 
     def __post_init__(self) -> None:
         for name, value in converted(vars(self)).items():  # a caller in Python may pass a str for a Path, for example
@@ -96,6 +98,7 @@ class Request:
     def _check_settings(self) -> None:
         """Raise UserError for a setting whose value is unknown or out of range."""
         weights.check_paths(self.weights)
+        networks_left_out(self.without)  # raises for a metric that cannot be left out
         check_known(f"no dynamic degree {self.dynamic_degree!r}", self.dynamic_degree, DYNAMIC_DEGREE)
         if self.flow:
             dis_version(self.flow)  # raises for an unknown version

@@ -71,6 +71,7 @@ from .ranks import score_on_all_ranks
 from .request import Request
 from .timed import EarlierRounds, generate_and_time
 from .unloaded import can_unload, give_back_memory, is_in_memory, loaded, takes_no_batches, unload
+from .without import check_without
 
 if TYPE_CHECKING:
     from rich.progress import Progress
@@ -105,6 +106,7 @@ def started(request: Request, matched: Sequence[SampleFolder], gates: Gates | No
     if request.first_frames and request.suite.frames != 1:  # image to video: note the image that each clip starts from
         folders = [with_inputs(folder, request.first_frames) for folder in folders]
     request = with_chosen_flow(request, folders, gates)  # estimate optical flow as the base or the gates call for
+    check_without(request, gates)
     generations, networks = _prepare(request, folders, gates)
 
     # Two commands must not write the same result at once. `pdmd bench` (`request.reports` is true) simply locks all its

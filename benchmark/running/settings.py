@@ -88,7 +88,7 @@ _SETTINGS_BY_CONVERTER: dict[Callable[[str, Any], Any], str] = {
     as_dtype: "dtype",
     _as_weights: "weights",
     partial(_one_or_more, convert=unchanged): "metrics",
-    partial(_one_or_more, convert=as_text): "allow needed gated untrained_solver",
+    partial(_one_or_more, convert=as_text): "allow needed gated untrained_solver without",
     partial(_one_or_more, convert=_as_pattern): "name_patterns names",
     partial(_one_or_more, convert=as_name): "lora",
     partial(_one_or_more, convert=as_path): "media",

@@ -17,6 +17,7 @@ from pdmd.io.progress import add_bar, progress_bars
 from pdmd.media import Clip, read_through
 
 from .. import features
+from ..features.without import networks_left_out
 from ..judging.checks import Check
 from ..metrics.quality.to_base import LPIPS_TO_BASE
 from ..scoring.workers import TaskProgress, in_parallel
@@ -25,17 +26,23 @@ from .check import CheckedPair, Pair, Rule, check_pair
 LPIPS_TRUNK = "lpips_trunk"
 
 
-def with_metrics(rule: Rule, weights: Mapping[str, Path], device: str, fetch: bool) -> Rule:
+def with_metrics(
+    rule: Rule, weights: Mapping[str, Path], device: str, fetch: bool, without: Sequence[str] = ()
+) -> Rule:
     """Return a copy of the rule that also measures PSNR and SSIM, and LPIPS if that network's weights are available.
 
     `weights` has the user's paths of weights by network, and `fetch` allows a download. Raises UserError if the rule
-    has a limit on LPIPS but the weights are missing.
+    has a limit on LPIPS but the weights are missing, or LPIPS is among the metrics of `without`.
     """
     features.weights.check_paths(weights)
     if device != "cpu":
         from pdmd.teachers.interface import check_device
 
         check_device(device)
+    if LPIPS_TRUNK in networks_left_out(without):
+        if LPIPS_TO_BASE in rule.limits:
+            raise UserError("the gates have a limit max_lpips_to_base; remove it, or leave out --without lpips")
+        return replace(rule, has_metrics=True, lpips=None)
     lpips = features.load(LPIPS_TRUNK, weights, device, fetch)
     if lpips is None and LPIPS_TO_BASE in rule.limits:
         raise UserError(f"max_lpips_to_base: {features.weights.missing_reason(LPIPS_TRUNK)}; add --fetch or --weights")

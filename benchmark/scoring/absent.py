@@ -9,9 +9,10 @@ from __future__ import annotations
 from pdmd.domains import domain_of
 
 from ..features import weights
+from ..features.without import option_against
 from ..metrics.table import CONTENT
 from ..results import provenance
-from ..results.schema import MEND_NETWORK, FailedNetwork, Missing, NoWeights
+from ..results.schema import MEND_NETWORK, FailedNetwork, LeftOut, Missing, NoWeights
 from ..samples.sample_folder import SampleFolder
 from ..suites import NO_PROMPTS
 from .scorer import GPU_BYTES, Scorer
@@ -53,6 +54,8 @@ def _without_network(metric: str, network: str, folder: SampleFolder, scorer: Sc
     compares_seeds = bool(scorer.table[metric].of_seeds)
     if compares_seeds and not folder.has_seeds:
         return Missing(metric, "a single image has no pair", "none: make several images of each prompt, or see --names")
+    if option := option_against(metric, scorer.without):
+        return LeftOut(metric, f"{option} left it out", f"none: repeat the command, and leave out {option}")
     if network in scorer.failures:
         return FailedNetwork(metric, provenance.without_folders(str(scorer.failures[network])), MEND_NETWORK)
 

@@ -89,6 +89,7 @@ class Scorer:
     flow_chooser  what asked for DIS as the estimator of flow: "option", "base" or "gates"; empty if nothing did
     device        the device of the networks
     user_metrics  the metrics of --metric, by name
+    without       the metrics of --without
     """
 
     suite: Suite
@@ -99,6 +100,7 @@ class Scorer:
     flow_chooser: str = ""
     device: str = "cpu"
     user_metrics: Mapping[str, UserMetric] = field(default_factory=dict)
+    without: Sequence[str] = ()
 
     @cached_property
     def table(self) -> Mapping[str, MetricSpec]:

@@ -18,7 +18,8 @@ from typing import Annotated
 
 import typer
 
-from pdmd.errors import check_known, first_line, visible
+from pdmd.commands import shared_options as shared
+from pdmd.errors import check_known, first_line, visible, warn
 from pdmd.libraries.installed import OPENCV, is_before, version_of
 from pdmd.libraries.requirements import FEATURES, FLOORS, LibraryError, advice_on, problem_of, require, unmet
 
@@ -37,6 +38,7 @@ def doctor(
             "NAME is raft, dinov3, lpips_trunk, dinov2, musiq or qwen_vl. Repeatable.",
         ),
     ] = None,
+    without: shared.Without = None,
 ) -> None:
     """Check that pdmd is installed correctly.
 
@@ -49,19 +51,27 @@ def doctor(
         check()
         raise typer.Exit(1)
     from pdmd.benchmark.features import weights
+    from pdmd.benchmark.features.without import networks_left_out
 
+    left_out = networks_left_out(without or ())
     if fetch:
         for name in fetch:
             check_known(f"--fetch {name}", name, weights.SOURCES)
-        for _, path in weights.find_each(fetch, {}, fetch=True):
+        for name in sorted(left_out.intersection(fetch)):
+            print(f"not downloading {weights.with_size(name)}, which --without leaves out", file=sys.stderr)
+        wanted = [name for name in fetch if name not in left_out]
+        for _, path in weights.find_each(wanted, {}, fetch=True):
             print(visible(path))
         return
+    if without:
+        warn("--without has no effect, since nothing is downloaded; add --fetch NAME, or leave it out")
     passed = check()
     if weights.can_run():  # torch is installed, which both the networks and the commands that fetch them need
         print(
             "\nWeights for metrics. Where there are none, the command below gets them, and so does pdmd bench --fetch:"
         )
         print(*weights.overview(), sep="\n")
+        print("To keep pdmd bench --fetch from downloading a network, add --without METRIC.")
     if not passed:
         raise typer.Exit(1)
 

@@ -76,8 +76,12 @@ GATES = (
 )
 FETCH = (
     "Download the networks that the metrics need, into the caches of torch hub and Hugging Face. The main networks "
-    "take 1.5 GB, and a large GPU also gets a 17 GB model for prompt accuracy. Without this option, pdmd measures "
-    "with the networks that you have, which pdmd doctor lists."
+    "take 1.5 GB, and a large GPU also gets a 17 GB model, unless you add --without prompt_match. Without --fetch, "
+    "pdmd measures with the networks that you have, which pdmd doctor lists."
+)
+WITHOUT = (
+    "Do not download or run this metric's network: prompt_match (17 GB), dinov3_similarity, lpips, content or "
+    "imaging_quality. The network's other metrics are left out too. Repeatable."
 )
 FLOW = (
     "Estimate optical flow with OpenCV's DIS, which needs no weights, instead of the network RAFT. The versions are "
@@ -92,5 +96,6 @@ Metric = Annotated[list[str] | None, Option(metavar="FILE.py:NAME", help=METRIC)
 Weights = Annotated[list[str] | None, Option(metavar="NAME=PATH", help=WEIGHTS)]
 Gates = Annotated[Path | None, Option(metavar="FILE", help=GATES)]
 Fetch = Annotated[bool, Option("--fetch", help=FETCH)]
+Without = Annotated[list[str] | None, Option(metavar="METRIC", help=WITHOUT)]
 Flow = Annotated[str | None, Option(metavar="NAME", help=FLOW)]
 Json = Annotated[Path | None, Option(metavar="FILE", help=JSON)]

@@ -14,7 +14,7 @@ from pdmd.memory.sizes import Size
 from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.sampling import local_lora_file
 
-from ...features.weights import SOURCES, WeightsSource, local_weights, source_of
+from ...features.weights import SOURCES, WeightsSource, local_weights, option_without, source_of
 from ...running.networks import has_room, networks_of_metrics
 from ...running.request import Request
 from .planned import PlannedModel
@@ -55,7 +55,9 @@ def _pipeline_download(name: str, architecture: Size | None) -> Download:
     return Download(f"{name} ({size / GB:.3g} GB, or half that in bfloat16)", size)
 
 
-def _network_download(source: WeightsSource, remark: str = "") -> Download:
+def _network_download(name: str, source: WeightsSource, remark: str = "") -> Download:
+    if name != "raft":  # clips always need their flow
+        remark += f"; {option_without(name)} leaves it out"
     number, unit = source.size.split()
     return Download(source.with_size + remark, float(number) * UNITS[unit] if unit in UNITS else None)
 
@@ -86,8 +88,8 @@ def _metric_downloads(request: Request, device: str) -> list[Download]:
         if name in needed and local_weights(name, request.weights) is None:
             missing[name] = source_of(name, request.weights)
     if "qwen_vl" not in missing or has_room(device):
-        return [_network_download(source) for source in missing.values()]
+        return [_network_download(name, source) for name, source in missing.items()]
     qwen_vl = missing.pop("qwen_vl")
-    others = [_network_download(source) for source in missing.values()]
+    others = [_network_download(name, source) for name, source in missing.items()]
     gpu_is_elsewhere = device.startswith("cuda") and not torch.cuda.is_available()
-    return [*others, _network_download(qwen_vl, ", on a large GPU")] if gpu_is_elsewhere else others
+    return [*others, _network_download("qwen_vl", qwen_vl, ", on a large GPU")] if gpu_is_elsewhere else others

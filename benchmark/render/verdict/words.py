@@ -33,6 +33,7 @@ from ...judging.comparison import Change, ChangeRow, Comparison, as_change
 from ...judging.gates import AT_EQUAL_CONTRAST, TYPICAL, Outcome
 from ...judging.paired_tests import Ratio, Share
 from ...metrics.table import DIS, MISSING_REASON_FROM, PROMPT_FIDELITY_METRICS, compares_seeds, spec, title
+from ...results.causes import causes_of
 from ...samples.speed import SPEED
 from ..result_report.overview import DISTANCE, DISTANCE_LEGEND, distance_text
 from ..result_report.summary import EARLY_STOP, counted
@@ -288,6 +289,7 @@ def _fetchable(absent: Sequence[str], measured: Set[str], comparison: Comparison
     """Return the `absent` metrics that could be measured after `--fetch` has downloaded their networks."""
     # qwen_vl is left out, because by default it runs only on a large GPU, even if it is downloaded.
     missing_networks = SOURCES.keys() - {"qwen_vl"} - {spec(metric).network for metric in measured}
+    missing_networks -= {spec(metric).network for metric in causes_of(comparison.results.student.result).without}
     is_test_world = "fidelity" in measured  # only pdmd's small synthetic domains have this metric
     if is_test_world:  # they do not need these two networks
         missing_networks -= {"dinov2", "musiq"}

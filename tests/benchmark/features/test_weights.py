@@ -253,6 +253,7 @@ def test_fetch_names_all_sizes_first_and_only_needs_the_papers_networks(released
     assert announced[0].splitlines() == [
         "downloading AlexNet (244 MB), for lpips",
         "downloading Qwen2.5-VL-7B (17 GB), for prompt_match",
+        "to leave out a network, add --without lpips for AlexNet, --without prompt_match for Qwen2.5-VL-7B",
     ]
     assert str(fetched["qwen_vl"]).startswith("cannot fetch the Qwen2.5-VL-7B")
     assert weights.fetch_missing(["lpips_trunk"], {}) == {}

@@ -1,0 +1,84 @@
+"""--without keeps a network from being downloaded or run, and never makes a job green."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+import pytest
+
+import pdmd
+from pdmd.benchmark.features import weights
+from pdmd.benchmark.features.without import networks_left_out
+from pdmd.errors import UserError
+from tests.benchmark.features.test_optional import BENCH, failing, missing_in  # noqa: F401
+
+WITHOUT = "--without=prompt_match"
+
+
+@pytest.fixture
+def downloaded(failing, monkeypatch, tmp_path) -> list[str]:  # noqa: F811
+    names: list[str] = []
+    monkeypatch.setattr(weights, "download", lambda name, _: names.append(name) or tmp_path / name)
+    return names
+
+
+def printed(capfd) -> str:
+    return " ".join("".join(capfd.readouterr()).split())
+
+
+@pytest.mark.parametrize(
+    ("metric", "advice"),
+    [
+        ("qwen_vl", "--without prompt_match"),
+        ("prompt_macth", "prompt_match"),
+        ("optical_flow", "--flow dis-2"),
+        ("sharpness", "no download"),
+    ],
+)
+def test_a_name_that_cannot_be_left_out_gets_advice(metric: str, advice: str) -> None:
+    with pytest.raises(UserError, match=advice):
+        networks_left_out([metric])
+
+
+def test_doctor_skips_the_network(downloaded, cli, capfd) -> None:
+    assert cli("doctor", "--fetch=qwen_vl", "--fetch=musiq", WITHOUT) == 0
+    assert downloaded == ["musiq"]
+    assert "17 GB" in printed(capfd)
+
+
+@pytest.mark.integration
+def test_the_dry_run_names_the_option_and_follows_it(downloaded, cli, capfd) -> None:
+    assert cli(*BENCH, "--dry-run") == 0
+    assert "--without imaging_quality" in printed(capfd)
+    assert cli(*BENCH, "--dry-run", "--without=imaging_quality") == 0
+    assert "MUSIQ" not in printed(capfd)
+
+
+@pytest.mark.integration
+def test_a_network_is_left_out_but_no_gate_is_lost(downloaded, cli, capfd) -> None:
+    assert cli(*BENCH, WITHOUT) == 0
+    assert sorted(downloaded) == ["dinov2", "musiq"]
+    assert "--without prompt_match" in missing_in("out/my-same")["prompt_match"]
+    assert cli("compare", "out/my-make", "out/my-same", WITHOUT) == 0
+    assert "no effect" not in printed(capfd)
+
+    # A gate that the user insists on is refused before the work, and also for stored results.
+    Path("gates.toml").write_text("[gate.prompt_match]\nmargin = 0.1\n[gate.sharpness]\nmargin = 0.3\n")
+    for command in [*BENCH, WITHOUT], ["compare", "out/my-make", "out/my-same"]:
+        assert cli(*command, "--gates=gates.toml") == 2
+        assert "--without prompt_match" in printed(capfd)
+
+    # By default the network runs. A base that has its metric then keeps its gate.
+    Path("sampled").unlink()
+    assert cli(*BENCH, "--out=full") == 0
+    assert "qwen_vl" in downloaded
+    assert "add --without" in printed(capfd)
+    assert cli("compare", "full/my-make", "out/my-same", WITHOUT, "--json=answer.json") == 1
+    assert "--without prompt_match left it out" in json.dumps(json.loads(Path("answer.json").read_text()))
+    for further in [], ["--dry-run"]:
+        assert cli(*BENCH, WITHOUT, "--base=full/my-make", *further) == 2
+        assert "gate would fail" in printed(capfd)
+    for settings in {"student": "out/my-same/media"}, {"student": "full/my-same", "flow": "dis-3"}:
+        with pytest.raises(UserError, match="gate would fail"):
+            pdmd.compare("full/my-make", without="prompt_match", **settings)
