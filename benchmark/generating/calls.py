@@ -14,7 +14,7 @@ from pdmd.errors import OptionError
 from pdmd.media import read_video
 from pdmd.prompt_files.prompt_set import FirstFrame, Prompt
 from pdmd.teachers import Pictured, References
-from pdmd.teachers.interface import only_image
+from pdmd.teachers.input_images import only_image
 
 from ..suites import DIVERSITY, Suite
 from .generation import Generation

@@ -38,7 +38,7 @@ from pdmd.prompt_files.foreign_prompts import MEDIA
 from pdmd.prompt_files.image_columns import DESCRIBED, described_images, source_images, unused_columns
 from pdmd.prompt_files.prompt_file import read_rows
 from pdmd.prompt_files.prompt_set import FirstFrame, Prompt, PromptSet
-from pdmd.teachers.interface import aspect_ratio, shape_warning
+from pdmd.teachers.input_images import aspect_ratio, shape_warning
 from pdmd.teachers.sources.published import HUB_IDS, TI2V_ADVICE
 
 from ..generate import generate

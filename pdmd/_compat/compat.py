@@ -154,7 +154,12 @@ MOVED_NAMES = {
     "pdmd.teachers.interface": {
         "Cond": "pdmd.protocol:Cond",
         "Pictured": "pdmd.teachers.compat:Pictured",
+        "References": "pdmd.teachers.input_images:References",
+        "aspect_ratio": "pdmd.teachers.input_images:aspect_ratio",
+        "each_image": "pdmd.teachers.input_images:each_image",
         "expert_at": "pdmd.plan:expert_at",
+        "only_image": "pdmd.teachers.input_images:only_image",
+        "shape_warning": "pdmd.teachers.input_images:shape_warning",
     },
     "pdmd.teachers.sources.published": {
         "MADE": "pdmd.teachers.sources.published:PUBLISHED",

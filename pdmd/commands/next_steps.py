@@ -13,7 +13,7 @@ from pdmd.domains import OPEN, domain_of
 from pdmd.io.files import write_text
 from pdmd.media import write_png
 from pdmd.teachers import UNCONDITIONAL
-from pdmd.teachers.interface import only_image
+from pdmd.teachers.input_images import only_image
 from pdmd.train.prompt_images import ImageFiles
 from pdmd.train.task import Task
 from pdmd.train.trigger_words import has_trigger, stated_triggers

@@ -308,7 +308,7 @@ def _count_stock(teacher: StockTeacher, counter: Weightless) -> Counts:
     net: Any = teacher.experts[0]
     surveyed = survey(teacher.loop(), teacher.settings, net)
     loop, example = surveyed.unguided, surveyed.example
-    latent = torch.zeros(1, *loop.latent)
+    latent = torch.zeros(1, *loop.latent_shape)
     encoding = counter.peak_of(lambda: loop.record(example.prompt, example.image))  # `record` runs the encoders
     decoding = counter.peak_of(lambda: loop.decode(latent, example))
     if decoding > MOST_UNTILED_BYTES and enable_tiles(teacher.pipeline.vae):
@@ -316,7 +316,7 @@ def _count_stock(teacher: StockTeacher, counter: Weightless) -> Counts:
     pass_counts = _count_forward(counter, net, lambda: loop.model_output(net, latent, torch.tensor([0.5]), example))
     prompt_elements = _elements(example.recordings[loop.name])
     is_guided = surveyed.guided.passes > 1
-    latent_elements = math.prod(surveyed.guided.latent)
+    latent_elements = math.prod(surveyed.guided.latent_shape)
     return Counts(surveyed.settings, latent_elements, is_guided, *pass_counts, encoding, decoding, prompt_elements)
 
 

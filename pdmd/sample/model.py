@@ -11,7 +11,7 @@ from torch import Tensor
 
 from pdmd.errors import UserError, warn
 from pdmd.teachers import References
-from pdmd.teachers.interface import Images, each_image, shape_warning
+from pdmd.teachers.input_images import Images, each_image, shape_warning
 from pdmd.teachers.prompt_text import prompt_warnings
 
 OFFLOADED = "{name} does not fit on {device}, so its idle parts are offloaded, which takes time"

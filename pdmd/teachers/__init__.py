@@ -28,6 +28,7 @@ original_names.py   the layer names in the original code of Stable Diffusion, FL
 device_advice.py    names an idle GPU, and a GPU that only emulates bfloat16
 frame_rate.py       warns if the frame rate of a pipeline's clips is a guess
 solvers.py          the noise of a seed, and the Euler steps of a teacher and of a student
+input_images.py     the images that come with prompts, and a warning about their shapes
 prompt_text.py      warns of prompts that are too long, or that use a web UI's syntax
 compat.py           what programs and runs of earlier versions need
 earlier_members.py  keeps the earlier names of a teacher's methods and attributes working
@@ -40,6 +41,7 @@ students/           a student's folder, its model card, and its files for other 
 from pdmd.plan import expert_at
 from pdmd.protocol import Cond
 from pdmd.teachers.compat import Pictured
+from pdmd.teachers.input_images import References
 from pdmd.teachers.interface import (
     EMBEDDED,
     MIXTURE,
@@ -50,7 +52,6 @@ from pdmd.teachers.interface import (
     Guidance,
     Lora,
     Prompts,
-    References,
     Teacher,
     check_device,
     compute_in,

@@ -137,9 +137,9 @@ def _is_zero(file: Path, keys: LayerKeys) -> bool:
     with safe_open(file, "pt") as opened:
         is_zero = {role: not opened.get_tensor(key).float().any() for role, key in keys.items()}
     factors = [role for role in keys if role.startswith(FACTORS) and not role.endswith(".bias")]
-    others = keys.keys() - {*factors, "alpha", "dora_scale"}
+    dense_roles = keys.keys() - {*factors, "alpha", "dora_scale"}
     has_no_product = not factors or any(is_zero.get(role) for role in (*factors, "alpha"))
-    return has_no_product and all(is_zero[role] and role not in ("weight", "bias") for role in others)
+    return has_no_product and all(is_zero[role] and role not in ("weight", "bias") for role in dense_roles)
 
 
 def _range(values: Collection[float]) -> str:

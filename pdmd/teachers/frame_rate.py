@@ -8,7 +8,7 @@ from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.published import PUBLISHED
 
 #: The pipelines whose frame rate pdmd knows from their makers.
-KNOWN = {model.blueprint.pipeline for model in PUBLISHED.values()}
+WITH_KNOWN_RATE = {model.blueprint.pipeline for model in PUBLISHED.values()}
 
 
 def frame_rate_warning(source: ModelSource, frames: int | None = None) -> str:
@@ -20,16 +20,17 @@ def frame_rate_warning(source: ModelSource, frames: int | None = None) -> str:
         return ""
     model = source.pipeline
     stated = {**model.settings, **source.options}
-    if model.files.class_name in KNOWN or "fps" in stated or (frames or stated.get("frames")) == 1:
+    if model.files.class_name in WITH_KNOWN_RATE or "fps" in stated or (frames or stated.get("frames")) == 1:
         return ""
 
     from pdmd.teachers.families.stock.arguments import default_fps, fps_in_call  # both load diffusers
     from pdmd.teachers.load_pipeline import own_family
 
-    kind = pipeline_class(model.files.class_name)
-    if kind is None or not length_argument(kind) or own_family(model, {}) or fps_in_call(kind):
+    pipeline_type = pipeline_class(model.files.class_name)
+    makes_clips = pipeline_type is not None and length_argument(pipeline_type)
+    if not makes_clips or own_family(model, {}) or fps_in_call(pipeline_type):
         return ""
-    fps = default_fps(kind)
+    fps = default_fps(pipeline_type)
     return (
         f"{source.name} states no frame rate, so pdmd guesses {fps} frames a second; to confirm or correct that, put "
         f'"fps": {fps} into its pdmd.json (docs/pdmd-json.md)'

@@ -11,7 +11,7 @@ from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from pathlib import Path
 from pkgutil import resolve_name
-from typing import TYPE_CHECKING, Any, Literal, Protocol, TypeAlias, get_args
+from typing import TYPE_CHECKING, Any, Literal, Protocol, get_args
 
 from pdmd import protocol
 from pdmd.errors import OptionError, UserError, check_choices, check_known, first_line
@@ -19,6 +19,7 @@ from pdmd.io.arguments import as_device, as_dtype
 from pdmd.libraries.differences import cpu_has_bfloat16
 from pdmd.teachers.device_advice import emulates_bfloat16
 from pdmd.teachers.earlier_members import alias_teacher_members, attribute_alias
+from pdmd.teachers.input_images import Images
 
 if TYPE_CHECKING:  # commands refuse bad input before they load torch
     import numpy as np
@@ -27,10 +28,6 @@ if TYPE_CHECKING:  # commands refuse bad input before they load torch
 
     from pdmd.io.progress import Update
 
-#: What comes with one prompt: an image, uint8 (H, W, 3) of any size, or a tuple of several reference images.
-References: TypeAlias = "np.ndarray | tuple[np.ndarray, ...]"
-#: The images of some prompts; None if the prompts have none.
-Images = Sequence[References] | None
 #: The names of small teachers that come with pdmd, and need no download. One more, `pans`, is a plain torch module and
 #: is listed elsewhere, in BUILT_IN_MODULES.
 EMBEDDED = ("sprites", "sprites-i2v", "mixture")
@@ -52,10 +49,6 @@ Dtype = Literal["float32", "bfloat16"]
 DTYPES = get_args(Dtype)
 #: How many default prompts `training_conditions` encodes and keeps in memory. Each takes about 10 MB for a large model.
 PROMPTS_IN_MEMORY = 256
-#: An image has the shape of the samples if their aspect ratios differ by at most this factor.
-SAME_SHAPE = 1.1
-#: The usual end of the warning about images of another shape.
-MAY_STRETCH = "crop such images, or the pipeline may stretch them"
 #: The supported device types, as torch names them.
 DEVICES = ("cpu", "cuda", "mps", "xpu", "hpu", "npu")
 #: Advice for replacing a CPU-only torch with a CUDA build.
@@ -80,41 +73,6 @@ class Prompts:
     def __getitem__(self, rows: Sequence[int]) -> Prompts:
         images = None if self.images is None else [self.images[i] for i in rows]
         return Prompts([self.texts[i] for i in rows], images)
-
-
-def each_image(references: References) -> tuple[np.ndarray, ...]:
-    return references if isinstance(references, tuple) else (references,)
-
-
-def only_image(references: References, model: str) -> np.ndarray:
-    """Return a prompt's image, for a model that takes only one. Raises UserError if there are several."""
-    images = each_image(references)
-    if len(images) > 1:
-        raise UserError(f"model {model} takes one image with a prompt, not {len(images)}")
-    return images[0]
-
-
-def aspect_ratio(references: References) -> float:
-    """Return the width of a prompt's first image, divided by its height."""
-    height, width = each_image(references)[0].shape[:2]
-    return float(width / height)
-
-
-def shape_warning(ratios: Mapping[str, float], size: tuple[int, int], outcome: str = MAY_STRETCH) -> str:
-    """Return a warning about the images whose shape differs from that of the samples; empty if there are none.
-
-    `ratios` has each image's aspect ratio, by the image's name. `size` is the height and width of the samples, and
-    `outcome` ends the warning.
-    """
-    height, width = size
-    misfits = [name for name, ratio in ratios.items() if not 1 / SAME_SHAPE <= ratio * height / width <= SAME_SHAPE]
-    if not misfits:
-        return ""
-    if len(ratios) > 1:
-        subject = f"{len(misfits):,} of {len(ratios):,} images, such as {misfits[0]}, have"
-    else:
-        subject = f"{misfits[0]} has"
-    return f"{subject} another shape than the samples, which are {width} wide and {height} high; {outcome}"
 
 
 @dataclass(frozen=True)

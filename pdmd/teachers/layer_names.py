@@ -65,7 +65,7 @@ class LayerNames:
             self.names |= {original_name(net, name).replace(".", "_"): name for name in self.parameters}
         #: Maps a layer's name in the original code, with underscores, to the one or more layers that diffusers has for
         #: it. It is empty unless original_names.py has a table for this transformer.
-        self.original = {name.replace(".", "_"): layers for name, layers in original_layers(net).items()}
+        self.layers_by_original_name = {name.replace(".", "_"): layers for name, layers in original_layers(net).items()}
 
     def targets(self, layer: str, part: str, count: int) -> Targets:
         """Return where the `count` rows of a file's layer go. `part` is "weight" or "bias".
@@ -99,7 +99,7 @@ class LayerNames:
         """
         targets = {}
         first_row = 0
-        for target in self.original.get(layer.removesuffix(".scale").replace(".", "_"), ()):
+        for target in self.layers_by_original_name.get(layer.removesuffix(".scale").replace(".", "_"), ()):
             name = f"{target}.{part}"
             if name not in self.parameters:
                 return {}
@@ -182,7 +182,7 @@ class EncoderNames:
 
     def __init__(self, encoders: Mapping[str, nn.Module]) -> None:
         #: The names of the encoders that are CLIP models.
-        self.clips = sorted(name for name, net in encoders.items() if type(net).__name__.startswith("CLIP"))
+        self.clip_encoders = sorted(name for name, net in encoders.items() if type(net).__name__.startswith("CLIP"))
         #: For each encoder: its parameters, by their names in its checkpoint.
         self.parameters: dict[str, dict[str, nn.Parameter]] = {}
         #: For each encoder: those names, by their `_lookup_key`.
@@ -190,7 +190,7 @@ class EncoderNames:
         for encoder, net in encoders.items():
             parameters = {}
             for name, parameter in net.named_parameters(remove_duplicate=False):
-                if encoder in self.clips and not name.startswith(("text_model.", "text_projection.")):
+                if encoder in self.clip_encoders and not name.startswith(("text_model.", "text_projection.")):
                     name = f"text_model.{name}"  # transformers 5 leaves out this prefix of CLIP's checkpoints
                 parameters[name] = parameter
             self.parameters[encoder] = parameters
@@ -218,11 +218,11 @@ class EncoderNames:
         """
         # In ComfyUI, "clip_g" is the second CLIP model, and any other "clip..." is the first.
         if comfyui_name == "clip_g":
-            return self.clips[1:]
+            return self.clip_encoders[1:]
         if comfyui_name and comfyui_name.startswith("clip"):
-            return self.clips[:1]
+            return self.clip_encoders[:1]
         if comfyui_name or (number == "3" and "text_encoder_3" not in self.names):
-            return [name for name in self.names if name not in self.clips]
+            return [name for name in self.names if name not in self.clip_encoders]
         return ["text_encoder" if number == "1" else f"text_encoder_{number}"]
 
 

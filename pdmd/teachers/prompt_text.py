@@ -17,7 +17,7 @@ from pdmd.teachers.sources.kinds import call_parameters
 #: A warning lists at most this many prompts.
 MAX_LISTED = 5
 #: A pair of where a prompt comes from, such as "--prompt" or "p.csv, line 3", and its text.
-Placed = tuple[str, str]
+PlaceAndText = tuple[str, str]
 
 
 def pipeline_limits(pipeline: Any, call: Mapping[str, Any]) -> list[TokenLimit]:
@@ -43,7 +43,9 @@ def pipeline_limits(pipeline: Any, call: Mapping[str, Any]) -> list[TokenLimit]:
     return limits
 
 
-def prompt_warnings(prompts: Sequence[Placed], limits: Sequence[TokenLimit], negative_prompt: str = "") -> list[str]:
+def prompt_warnings(
+    prompts: Sequence[PlaceAndText], limits: Sequence[TokenLimit], negative_prompt: str = ""
+) -> list[str]:
     """Return warnings about the prompts that are cut at these `limits`, or that have a web UI's weights or tags.
 
     The negative prompt gets separate warnings.
@@ -54,7 +56,7 @@ def prompt_warnings(prompts: Sequence[Placed], limits: Sequence[TokenLimit], neg
     return warnings
 
 
-def _cut_warnings(prompts: Sequence[Placed], limits: Sequence[TokenLimit]) -> list[str]:
+def _cut_warnings(prompts: Sequence[PlaceAndText], limits: Sequence[TokenLimit]) -> list[str]:
     """Return a warning for each encoder that cuts prompts.
 
     Encoders that cut the same prompts at the same length share a warning.
@@ -71,7 +73,7 @@ def _cut_warnings(prompts: Sequence[Placed], limits: Sequence[TokenLimit]) -> li
     return warnings
 
 
-def _syntax_warnings(prompts: Sequence[Placed]) -> list[str]:
+def _syntax_warnings(prompts: Sequence[PlaceAndText]) -> list[str]:
     """Return one warning about all prompts that have a web UI's syntax, or an empty list if none has."""
     places, example = [], ""
     for where, text in prompts:

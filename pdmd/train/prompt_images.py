@@ -20,7 +20,7 @@ from pdmd.io.files import typed_path
 from pdmd.prompt_files.image_columns import image_columns, row_images, unused_columns
 from pdmd.prompt_files.prompt_file import Log, Row, read_rows
 from pdmd.teachers import References, Teacher
-from pdmd.teachers.interface import MAY_STRETCH, aspect_ratio, shape_warning
+from pdmd.teachers.input_images import MAY_STRETCH, aspect_ratio, shape_warning
 from pdmd.teachers.sources.published import TI2V_ADVICE
 from pdmd.train.sizes import parse_sizes
 

@@ -27,7 +27,7 @@ from pdmd.io.progress import Update, add_bar, progress_bars
 from pdmd.prompt_files.compat import READINGS, with_only_image
 from pdmd.prompt_files.prompt_file import Log, Row, read_rows
 from pdmd.teachers import MIXTURE, MODULE, UNCONDITIONAL, Cond, Prompts, Teacher
-from pdmd.teachers.interface import each_image
+from pdmd.teachers.input_images import each_image
 from pdmd.teachers.prompt_text import prompt_warnings
 from pdmd.train.prompt_images import column_warning, images_for
 

@@ -29,7 +29,7 @@ def conditions(teacher, prompts=PROMPTS, images=IMAGES) -> list:
     """The embeddings of the prompts and of the first frames, as a run gets them: first stored, then read."""
     teacher.store(prompts, images, None)
     cond = teacher.encode(prompts, images)
-    return [[*cond.embeds], [*cond.given]]
+    return [[*cond.embeds], [*cond.frame_latents]]
 
 
 def is_close(first: object, second: object) -> bool:

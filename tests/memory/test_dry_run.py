@@ -246,6 +246,6 @@ def test_the_stated_cache_has_room_for_first_frames_in_float32(tiny, name):
     source, settings = find_model(str(tiny(name))), ["device=cuda", "prompt_count=1", "sizes=[32x64,64x64]"]
     config, teacher = make_config(None, source.name, None, settings), load_teacher(source)
     image = stock_pipelines.picture(0)
-    frames = sum(teacher.at_size(height, 64).encode(["a"], [image]).given.nbytes for height in (32, 64))
+    frames = sum(teacher.at_size(height, 64).encode(["a"], [image]).frame_latents.nbytes for height in (32, 64))
     text = 2 * sizes.PROMPT_TOKENS * teacher.pipeline.transformer.config.text_dim
     assert estimate.embedding_bytes(sizes.size_of_run(source, config), config) == text + frames

@@ -11,9 +11,9 @@ def recorded_moves(monkeypatch: pytest.MonkeyPatch) -> list[tuple[nn.Module, str
     """A list that from now on gets each network that is moved, with "cuda" or "cpu" for where it goes."""
     moves, move = [], runner.move
 
-    def record_and_move(net: nn.Module, device: torch.device, returns: bool = False) -> None:
+    def record_and_move(net: nn.Module, device: torch.device, keep_cpu_copy: bool = False) -> None:
         moves.append((net, device.type))
-        move(net, device, returns)
+        move(net, device, keep_cpu_copy)
 
     monkeypatch.setattr(runner, "move", record_and_move)
     return moves

@@ -81,8 +81,10 @@ def test_other_numbers_of_steps_grey_images_and_other_sizes(tmp_path, steps):
 
 def test_larger_images_are_asked_at_higher_noise_levels():
     config = DDPMScheduler().config
-    assert Schedule.read(config, 32).top == pytest.approx(0.96)
-    assert Schedule.read(config, 256).top == Schedule.read(config, 256).levels[-1] == pytest.approx(0.9937, abs=1e-4)
+    assert Schedule.read(config, 32).max_level == pytest.approx(0.96)
+    assert (
+        Schedule.read(config, 256).max_level == Schedule.read(config, 256).levels[-1] == pytest.approx(0.9937, abs=1e-4)
+    )
 
 
 @pytest.mark.integration

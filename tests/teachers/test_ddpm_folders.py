@@ -44,7 +44,7 @@ def test_a_short_schedule_gets_steps_that_it_has(model, cli, tmp_path, timesteps
     DDPMScheduler(timesteps).save_pretrained(model / "scheduler")
     assert cli("train", "--teacher", model, "--out", "run", *SHORT) == 0
     student = load_model(str(tmp_path / "run"))
-    assert student.grid[1] < load_teacher(str(model)).schedule.top
+    assert student.grid[1] < load_teacher(str(model)).schedule.max_level
     expected = stock_images(tmp_path / "run" / "student")
     assert torch.allclose((latents(student) / 2 + 0.5).clamp(0, 1), expected, atol=1e-4)
 

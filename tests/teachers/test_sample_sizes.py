@@ -13,7 +13,7 @@ from pdmd.sample import noise
 from pdmd.teachers.families import pipeline as pipeline_family
 from pdmd.teachers.families import wan_i2v
 from pdmd.teachers.families.flux2_klein import Flux2Klein
-from pdmd.teachers.interface import aspect_ratio, shape_warning
+from pdmd.teachers.input_images import aspect_ratio, shape_warning
 from pdmd.teachers.load import load_teacher
 from pdmd.teachers.load_pipeline import FAMILIES
 from pdmd.teachers.sources.model_source import find_model
@@ -111,7 +111,7 @@ def test_large_samples_are_decoded_and_encoded_in_smaller_batches_with_the_same_
     """The limits are in pixels, of one frame and of a whole clip. The last batch is short."""
     teacher, batches = load_teacher(str(tiny("wan2.2-i2v"))).at_size(16, 32), []
     vae, x, images = teacher.pipeline.vae, noise(teacher, range(3), 5), [picture(seed) for seed in range(3)]
-    pixels, first_frames = teacher.decode(x), teacher.encode(["a cross"] * 3, images).given
+    pixels, first_frames = teacher.decode(x), teacher.encode(["a cross"] * 3, images).frame_latents
     for layer in vae.quant_conv, vae.post_quant_conv:
         layer.register_forward_pre_hook(lambda layer, inputs: batches.append(len(inputs[0])))
     for limit, pixels_of_two in {"FRAME_AT_ONCE": 2 * 16 * 32, "PIXELS_AT_ONCE": 2 * 5 * 16 * 32}.items():
@@ -119,7 +119,7 @@ def test_large_samples_are_decoded_and_encoded_in_smaller_batches_with_the_same_
             patch.setattr(pipeline_family, limit, pixels_of_two)
             assert np.abs(teacher.decode(x).astype(int) - pixels).max() <= 1
     monkeypatch.setattr(wan_i2v, "PIXELS_AT_ONCE", 2 * 5 * 16 * 32)
-    torch.testing.assert_close(teacher.encode(["a cross"] * 3, images).given, first_frames)
+    torch.testing.assert_close(teacher.encode(["a cross"] * 3, images).frame_latents, first_frames)
     assert batches == [2, 1] * 3
 
 

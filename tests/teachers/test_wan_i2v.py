@@ -60,13 +60,13 @@ def test_clips_continue_from_their_own_first_frame(folder):
         torch.testing.assert_close(v[i : i + 1], teacher.guided(x[:1], t[:1], teacher.encode(same[:1], [image])))
     picked = bank[torch.tensor([1, 0])]
     torch.testing.assert_close(teacher.guided(x, t, picked), v.flip(0))
-    mask, latent = picked.given.split(4, dim=1)
+    mask, latent = picked.frame_latents.split(4, dim=1)
     assert mask[:, :, 0].eq(1).all()
     assert mask[:, :, 1:].eq(0).all()
     assert latent.shape[1:] == teacher.shape(5)
     size = sizes.find_size(str(folder))
     assert size is not None
-    assert size.prompt == sizes.PROMPT_TOKENS * 16 + picked.given[0].numel()
+    assert size.prompt == sizes.PROMPT_TOKENS * 16 + picked.frame_latents[0].numel()
 
 
 def test_a_prompt_can_carry_its_first_frame(folder):

@@ -119,5 +119,5 @@ def test_each_size_trains_on_first_frames_of_its_own_shape(tiny, tmp_path):
     settings = *TINY.split(), "sizes=[16x32,32x16]", f"prompts={tmp_path / 'prompts.jsonl'}"
     batches = prepare(make_config("phased", str(tiny("wan2.2-i2v")), None, settings)).batches
     for size, cropped in enumerate([image, image[:, 24:40]]):
-        trained_on = batches.encoded_prompts[Bucket(5, size)].read(torch.tensor([0])).given
-        assert torch.equal(trained_on, batches.sized_teachers[size].encode(["a red circle"], [cropped]).given)
+        trained_on = batches.encoded_prompts[Bucket(5, size)].read(torch.tensor([0])).frame_latents
+        assert torch.equal(trained_on, batches.sized_teachers[size].encode(["a red circle"], [cropped]).frame_latents)

@@ -36,7 +36,8 @@ from pdmd.teachers import Compute, References
 from pdmd.teachers.families.pipeline import LONGEST_PROMPT
 from pdmd.teachers.families.stock import arguments
 from pdmd.teachers.families.stock.prompts import takes_several_references
-from pdmd.teachers.interface import AS_PIPELINE, Images, TokenLimit, each_image, only_image
+from pdmd.teachers.input_images import Images, each_image, only_image
+from pdmd.teachers.interface import AS_PIPELINE, TokenLimit
 from pdmd.teachers.prompt_text import pipeline_limits
 from pdmd.teachers.sources.kinds import call_parameters, length_argument
 from pdmd.teachers.sources.model_source import ModelSource

@@ -36,9 +36,9 @@ SIDE = 32
 #: A timestep this close to an integer is rounded to it, because noise levels are only float32.
 ROUNDING = 0.01
 #: A schedule is short if it ends below this noise level. Stable Diffusion's ends at 0.936.
-SHORT = 0.93
+MIN_USUAL_END = 0.93
 #: The approximate number of training timesteps in a student's scheduler.
-TIMESTEPS = 1000
+STUDENT_TIMESTEPS = 1000
 
 
 def radius(t: Any) -> Any:
@@ -51,24 +51,24 @@ class Schedule:
     """A DDPM noise schedule in the flow's units.
 
     `levels` has the noise level t of each DDPM timestep, in ascending order. `prediction` is the network's prediction
-    type. Above the noise level `top`, a sample counts as pure noise and the network is evaluated at `top`.
+    type. Above the noise level `max_level`, a sample counts as pure noise and the network is evaluated at `max_level`.
     """
 
     levels: np.ndarray
     prediction: str
-    top: float
+    max_level: float
 
     @property
     def is_short(self) -> bool:
         """Whether the schedule ends while much of the image is left, as DDPM's betas do with fewer timesteps."""
-        return bool(self.levels[-1] < SHORT)
+        return bool(self.levels[-1] < MIN_USUAL_END)
 
     @staticmethod
     def read(config: Mapping[str, Any], side: int | None) -> Schedule:
         """Return the schedule in a scheduler's configuration.
 
-        `side` is the longer side of the images, which limits `top`. It is None for a student, which has learned the
-        highest noise level of its scheduler, and so needs no such limit.
+        `side` is the longer side of the images, which limits `max_level`. It is None for a student, which has learned
+        the highest noise level of its scheduler, and so needs no such limit.
 
         Raises UserError for an unknown kind of prediction, and for a scheduler of another kind of model.
         """
@@ -92,7 +92,7 @@ class Schedule:
     def _of_alphas_cumprod(alphas_cumprod: Tensor, prediction: str, side: int | None) -> Schedule:
         """Return the schedule that has this alpha^2 at each timestep.
 
-        Only a network that predicts noise has a `top` below 1.
+        Only a network that predicts noise has a `max_level` below 1.
         """
         signal = alphas_cumprod.double().numpy()
         alpha, sigma = np.sqrt(signal), np.sqrt(1 - signal)
@@ -108,25 +108,25 @@ class Schedule:
     def student_grid(self, wanted: Sequence[float]) -> tuple[float, ...]:
         """Return the noise levels at which a student takes its steps. These are usually the `wanted` levels.
 
-        A short schedule may end below the second wanted level. With a `top` of 0.7 and the levels 1, 0.75, 0.5, ...,
+        A short schedule may end below the second wanted level. If it ends at 0.7 and the levels are 1, 0.75, 0.5, ...,
         the network would be evaluated at 0.7 in both of the first two steps. All levels after the first are then
-        multiplied by `top`, which gives 1, 0.525, 0.35, ...
+        multiplied by `max_level`, which gives 1, 0.525, 0.35, ...
         """
-        if self.is_short and wanted[1] >= self.top:
-            return (wanted[0], *(self.top * t for t in wanted[1:]))
+        if self.is_short and wanted[1] >= self.max_level:
+            return (wanted[0], *(self.max_level * t for t in wanted[1:]))
         return tuple(wanted)
 
     def check_grid(self, grid: Sequence[float], name: str) -> None:
         """Raise UserError if the network `name` would get the same timestep in a student's first two steps."""
-        if grid[1] >= self.top:
+        if grid[1] >= self.max_level:
             raise UserError(
                 f"the student's second step starts at noise level {grid[1]:.3f}, but {name} cannot tell levels "
-                f"above {self.top:.3f} apart; lower shift or steps"
+                f"above {self.max_level:.3f} apart; lower shift or steps"
             )
 
     def timesteps(self, t: Tensor) -> Tensor:
         """Return the network's timesteps (n,) for the noise levels t (n,). They need not be integers."""
-        levels = t.detach().cpu().double().clamp(max=self.top).numpy()
+        levels = t.detach().cpu().double().clamp(max=self.max_level).numpy()
         exact = np.interp(levels, self.levels, np.arange(len(self.levels)))
         rounded = exact.round()
         timesteps = np.where(abs(exact - rounded) < ROUNDING, rounded, exact)
@@ -137,7 +137,7 @@ class Schedule:
 
         t is (n, 1, ..., 1).
         """
-        level = t.clamp(max=self.top)
+        level = t.clamp(max=self.max_level)
         alpha, sigma = (1 - level) / radius(level), level / radius(level)
         sample = x / radius(t)
         if self.prediction == NOISE:
@@ -156,13 +156,14 @@ class Schedule:
         That is simply 1, unless the network predicts noise. DDIM would then divide by alpha = 0, so it has to start
         lower.
 
-        With r(t) = t / (1 - t) = sigma / alpha, the student's step weights the predicted noise in proportion to r(top).
-        DDIM's step from t weights it in proportion to r(t) - r(s). So the level is the t with r(t) = r(top) + r(s),
-        which is a little above `top`. The two steps' weights of the initial noise then differ by at most 0.002.
+        With r(t) = t / (1 - t) = sigma / alpha, the student's step weights the predicted noise in proportion to
+        r(max_level). DDIM's step from t weights it in proportion to r(t) - r(s). So the level is the t with r(t) =
+        r(max_level) + r(s), which is a little above `max_level`. The two steps' weights of the initial noise then
+        differ by at most 0.002.
         """
         if self.prediction != NOISE:
             return 1.0
-        ratio = self.top / (1 - self.top) + s / (1 - s)
+        ratio = self.max_level / (1 - self.max_level) + s / (1 - s)
         return ratio / (1 + ratio)
 
     def scheduler_for(self, grid: Sequence[float]) -> DDIMScheduler:
@@ -173,7 +174,7 @@ class Schedule:
         from diffusers import DDIMScheduler
 
         steps = len(grid) - 1
-        spacing = TIMESTEPS // steps
+        spacing = STUDENT_TIMESTEPS // steps
         rising_levels = [*reversed(grid[1:-1]), self.first_level(grid[1])]
         levels = np.interp(np.arange(steps * spacing), spacing * np.arange(steps), rising_levels)
         signal = ((1 - levels) / radius(levels)) ** 2  # alpha^2, which diffusers calls alphas_cumprod

@@ -240,15 +240,12 @@ def _check_compute(compute: Compute) -> None:
 
 
 def _save_student(
-    teacher: Mixture, experts: Sequence[nn.Module], grid: Sequence[float], steps: Sequence[int], folder: Path
+    teacher: Mixture, experts: Sequence[nn.Module], grid: Sequence[float], expert_of_step: Sequence[int], folder: Path
 ) -> None:
-    """Write a file for each of a student's experts, and its student.json.
-
-    `grid` has the student's noise levels, and `steps` has the index of the expert that takes each step.
-    """
+    """Write a file for each of a student's experts, and its student.json."""
     for k, expert in enumerate(experts):
         save_file(expert.state_dict(), folder / f"expert_{k}.safetensors")
-    StudentFile(list(grid), list(steps), teacher.identity()).write(folder)
+    StudentFile(list(grid), list(expert_of_step), teacher.identity()).write(folder)
 
 
 def _start_student(teacher: Mixture, source: ModelSource, net: nn.Module, level: float) -> None:

@@ -388,16 +388,20 @@ def _load_teacher(source: ModelSource, options: TeacherOptions) -> ModuleTeacher
 
 
 def _save_student(
-    teacher: ModuleTeacher, experts: Sequence[nn.Module], grid: Sequence[float], steps: Sequence[int], folder: Path
+    teacher: ModuleTeacher,
+    experts: Sequence[nn.Module],
+    grid: Sequence[float],
+    expert_of_step: Sequence[int],
+    folder: Path,
 ) -> None:
-    """Write a file for each expert, student.json and STEPS_FILE. `steps` has the expert of each step."""
+    """Write a file for each expert, student.json and STEPS_FILE."""
     for k, expert in enumerate(experts):
         # The weights are copied, because safetensors refuses tensors that share memory or are not contiguous.
         weights = {name: x.cpu().clone().contiguous() for name, x in expert.state_dict().items()}
         save_file(weights, folder / f"expert_{k}.safetensors")
     record = teacher.identity() | {"name": teacher.name, "network_calls": teacher.network_calls(teacher.steps)}
-    StudentFile(list(grid), list(steps), record | {FINGERPRINT: asdict(teacher.fingerprint)}).write(folder)
-    rows = [{"expert": k} | step for k, step in zip(steps, teacher.caller.steps(grid), strict=True)]
+    StudentFile(list(grid), list(expert_of_step), record | {FINGERPRINT: asdict(teacher.fingerprint)}).write(folder)
+    rows = [{"expert": k} | step for k, step in zip(expert_of_step, teacher.caller.steps(grid), strict=True)]
     (folder / STEPS_FILE).write_text(json.dumps(rows, indent=1) + "\n")
 
 

@@ -108,9 +108,9 @@ def _error_ratio(caller: Caller, net: nn.Module, cond: Any, device: torch.device
     x0_difference = (z - velocity(z, 1.0)) - (-z - velocity(-z, 1.0))
     slope = float((x0_difference * z).sum() / (2 * z * z).sum())
     if schedule and schedule.prediction == NOISE:
-        # A DDPM network is evaluated at the noise level `top` in place of 1. Converting its predicted noise to x0 has
-        # multiplied its error by top / (1 - top), which is undone here.
-        slope *= (1 - schedule.top) / schedule.top
+        # A DDPM network is evaluated at the noise level `max_level` in place of 1. Converting its predicted noise to x0
+        # has multiplied its error by sigma / alpha, which is undone here.
+        slope *= (1 - schedule.max_level) / schedule.max_level
     if not abs(slope) <= max(MAX_SLOPE, MAX_SLOPE_PER_SHIFT * shift):  # written so that NaN fails too
         return math.inf
 

@@ -26,7 +26,7 @@ from pdmd.flow import velocity_from_x0
 from pdmd.io.progress import Update
 from pdmd.teachers.compat import Pictured
 from pdmd.teachers.families.wan import TIMESTEP_SCALE, Wan, settings_of
-from pdmd.teachers.interface import Images, References, only_image
+from pdmd.teachers.input_images import Images, References, only_image
 from pdmd.teachers.runtime.embeddings import Embeddings, Rows
 from pdmd.teachers.sources.model_files import Settings
 from pdmd.teachers.sources.published import WAN21_I2V, WAN_HEADS
@@ -37,29 +37,30 @@ PIXELS_AT_ONCE = 2**20
 
 @dataclass(frozen=True)
 class FirstFrames:
-    """An image-to-video condition: prompt embeddings (n, length, dim), and the encoded first frames in `given`.
+    """An image-to-video condition: prompt embeddings (n, length, dim), and the encoded first frames.
 
     The two models take the first frame in different ways, and `WanI2V.is_5b` tells them apart:
 
-    - For A14B, `given` has extra channels (n, c, t, h, w) that are concatenated to the noisy latent. They are a mask,
-      which is 1 for the first frame, and the latent of a clip that is grey after its first frame.
-    - For TI2V-5B, `given` is the first frame's latent (n, z, 1, h, w), which replaces the first noisy latent frame.
+    - For A14B, `frame_latents` has extra channels (n, c, t, h, w) that are concatenated to the noisy latent. They are a
+      mask, which is 1 for the first frame, and the latent of a clip that is grey after its first frame.
+    - For TI2V-5B, `frame_latents` is the first frame's latent (n, z, 1, h, w), which replaces the first noisy latent
+      frame.
 
-    `given` stays in host memory, because a network needs only the rows of one batch at a time.
+    `frame_latents` stays in host memory, because a network needs only the rows of one batch at a time.
     """
 
     embeds: Tensor
-    given: Tensor
+    frame_latents: Tensor
 
     def __len__(self) -> int:
         return len(self.embeds)
 
     def to(self, device: torch.device) -> FirstFrames:
-        return FirstFrames(self.embeds.to(device), self.given)
+        return FirstFrames(self.embeds.to(device), self.frame_latents)
 
     def __getitem__(self, index: Any) -> FirstFrames:
         rows = index.cpu() if isinstance(index, Tensor) else index
-        return FirstFrames(self.embeds[index], self.given[rows])
+        return FirstFrames(self.embeds[index], self.frame_latents[rows])
 
 
 def _with_mask(latent: Tensor, stride: int) -> Tensor:
@@ -174,7 +175,7 @@ class WanI2V(Wan):
         return np.asarray(only_image(image, self.name))
 
     def _encode_frames(self, images: Sequence[np.ndarray]) -> Tensor:
-        """Encode first frames as WanImageToVideoPipeline does, and return `FirstFrames.given` for them, on the CPU.
+        """Encode first frames as WanImageToVideoPipeline does, and return their `frame_latents`, on the CPU.
 
         Each image is uint8 (H, W, 3) of any size.
         """
@@ -196,20 +197,20 @@ class WanI2V(Wan):
 
     def velocity(self, net: nn.Module, x: Tensor, t: Tensor, cond: FirstFrames) -> Tensor:
         """Return a network's velocity. A14B, the usual case, gets the encoded first frame as extra channels."""
-        given = cond.given.to(x)
+        frame_latents = cond.frame_latents.to(x)
         if not self.is_5b:
-            return self.run(net, torch.cat([x, given], dim=1), TIMESTEP_SCALE * t, cond.embeds)
+            return self.run(net, torch.cat([x, frame_latents], dim=1), TIMESTEP_SCALE * t, cond.embeds)
 
-        # TI2V-5B gets the given latent in place of the first noisy frame, with noise level 0 for that frame's tokens.
+        # TI2V-5B gets that latent in place of the first noisy frame, with noise level 0 for that frame's tokens.
         frames = x.shape[2]
         levels = t[:, None].repeat(1, frames)  # of each latent frame
         levels[:, 0] = 0
         frame_tokens = math.prod(x.shape[3:]) // math.prod(self.pipeline.transformer.config.patch_size)
         levels = levels.repeat_interleave(frame_tokens, dim=1)  # of each token
-        v = self.run(net, torch.cat([given, x[:, :, 1:]], dim=2), TIMESTEP_SCALE * levels, cond.embeds)
-        # The first frame's velocity leads straight to the given latent, so every sample starts with it.
-        return torch.cat([velocity_from_x0(x[:, :, :1], given, t), v[:, :, 1:]], dim=2)
+        v = self.run(net, torch.cat([frame_latents, x[:, :, 1:]], dim=2), TIMESTEP_SCALE * levels, cond.embeds)
+        # The first frame's velocity leads straight to that latent, so every sample starts with it.
+        return torch.cat([velocity_from_x0(x[:, :, :1], frame_latents, t), v[:, :, 1:]], dim=2)
 
     def with_negative_prompt(self, cond: FirstFrames) -> FirstFrames:
         """Return the doubled batch for guidance. Both halves keep each sample's first frame."""
-        return FirstFrames(super().with_negative_prompt(cond.embeds), cond.given.repeat(2, 1, 1, 1, 1))
+        return FirstFrames(super().with_negative_prompt(cond.embeds), cond.frame_latents.repeat(2, 1, 1, 1, 1))

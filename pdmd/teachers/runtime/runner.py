@@ -62,11 +62,11 @@ def fit_on(device: torch.device, nets: Iterable[nn.Module]) -> bool:
     return sum(p.nbytes for p in weights) <= WEIGHTS_ON_GPU * (free + already_there)
 
 
-def move(net: nn.Module, device: torch.device, returns: bool = False) -> None:
+def move(net: nn.Module, device: torch.device, keep_cpu_copy: bool = False) -> None:
     """Move a network to a device. An adapter moves without its base, and a base without its adapters.
 
-    Set `returns` if the network goes to the GPU only briefly. Each frozen weight then remembers its CPU tensor in the
-    attribute CPU_COPY, and the move back to the CPU reuses that tensor instead of copying the weight.
+    Set `keep_cpu_copy` if the network goes to the GPU only briefly. Each frozen weight then remembers its CPU tensor in
+    the attribute CPU_COPY, and the move back to the CPU reuses that tensor instead of copying the weight.
     """
 
     def moved(x: Tensor) -> Tensor:
@@ -76,7 +76,7 @@ def move(net: nn.Module, device: torch.device, returns: bool = False) -> None:
             return x.to(device)
         if device == CPU:
             return x.to(CPU) if cpu_copy is None else cpu_copy
-        if returns:
+        if keep_cpu_copy:
             setattr(x, CPU_COPY, x.data)
         return x.to(device)
 
@@ -89,11 +89,10 @@ def move(net: nn.Module, device: torch.device, returns: bool = False) -> None:
 
 
 @contextmanager
-def offloaded(nets: Sequence[nn.Module], device: torch.device, again: bool = False) -> Iterator[None]:
+def offloaded(nets: Sequence[nn.Module], device: torch.device, keep_cpu_copy: bool = False) -> Iterator[None]:
     """Offload these networks from the device to the CPU for this block, and bring them back afterwards.
 
-    Set `again` if they will soon be offloaded again. They are then brought back with `move(..., returns=True)`, which
-    keeps their frozen weights on the CPU too, so that the next offloading copies nothing.
+    Set `keep_cpu_copy` if they will soon be offloaded again, so that the next offloading copies nothing.
     """
     on_device = [net for net in nets if place(net) == device and device != CPU]
     for net in on_device:
@@ -102,7 +101,7 @@ def offloaded(nets: Sequence[nn.Module], device: torch.device, again: bool = Fal
         yield
     finally:
         for net in on_device:
-            move(net, device, again)
+            move(net, device, keep_cpu_copy)
 
 
 def _set_attention_backend(net: Any, attention: str, device: torch.device) -> None:
@@ -249,10 +248,10 @@ class Runner(Teacher):
         to_load = [module for module in dict.fromkeys((base, net)) if place(module) != self.device]
         make_room = base in to_load and (self.compute.checkpointing or self.compute.offload)
         others = [module for module in self.movable if module is not base] if make_room else []
-        with offloaded(others, self.device, again=True):
+        with offloaded(others, self.device, keep_cpu_copy=True):
             try:
                 for module in to_load:
-                    move(module, self.device, returns=True)
+                    move(module, self.device, keep_cpu_copy=True)
                 yield
             finally:
                 for module in to_load:

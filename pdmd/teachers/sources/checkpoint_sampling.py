@@ -37,13 +37,13 @@ class CheckpointSampling:
     scheduler  the options in which its scheduler differs from the base model's
     marked     the part of `scheduler` that the file's marks state. Earlier versions of pdmd followed only this part
     clip_skip  how many of CLIP's last layers are skipped
-    ignored    warnings about what the checkpoint states and pdmd does not follow
+    warnings   about what the checkpoint states and pdmd does not follow
     """
 
     scheduler: dict[str, object]
     marked: dict[str, object]
     clip_skip: int
-    ignored: list[str]
+    warnings: list[str]
 
 
 def read_sampling(file: Path, opened: Any, is_xl: bool) -> CheckpointSampling:
@@ -55,7 +55,7 @@ def read_sampling(file: Path, opened: Any, is_xl: bool) -> CheckpointSampling:
     metadata = opened.metadata() or {}
     marked = _marked_options(names, metadata)
     scheduler = dict(marked)
-    ignored: list[str] = []
+    warnings: list[str] = []
 
     # Collect what the header and the .yaml state.
     training = stated_training(metadata)
@@ -68,7 +68,7 @@ def read_sampling(file: Path, opened: Any, is_xl: bool) -> CheckpointSampling:
         with explained(f"cannot read {config}, which configures {file.name}"):
             params = _entry(_read_yaml(config), "model", "params")
             if not isinstance(params, dict):
-                ignored.append(f"{config} is not used, because it has no model.params")
+                warnings.append(f"{config} is not used, because it has no model.params")
                 continue
             predictions.append(_prediction(params))
             zero_snr = zero_snr or "ZeroSNR" in str(params.get("denoiser_config"))
@@ -82,24 +82,28 @@ def read_sampling(file: Path, opened: Any, is_xl: bool) -> CheckpointSampling:
     if last_alpha < ZERO_SNR:
         zero_snr = True
     elif not math.isclose(last_alpha, LAST_ALPHA, rel_tol=0.1) and not yaml_has_schedule:
-        ignored.append(f"{file} stores a noise schedule of its own in alphas_cumprod, and is sampled with its base's")
+        warnings.append(f"{file} stores a noise schedule of its own in alphas_cumprod, and is sampled with its base's")
 
+    warnings += _unknown_prediction_warnings(file, predictions)
     # The first prediction type other than noise wins, because merged models often keep a stale "epsilon".
     for prediction in predictions:
         if prediction in ("v_prediction", "sample"):
             scheduler.setdefault("prediction_type", prediction)
-        elif prediction not in (None, "epsilon"):
-            ignored.append(f"{file} is said to predict {prediction!r}, which pdmd does not know")
 
     predicts_noise = "prediction_type" not in scheduler
     if zero_snr and not predicts_noise:
         scheduler["rescale_betas_zero_snr"] = True
     elif zero_snr and not marked:  # with the mark `ztsnr`, `scheduler` has the option already
-        ignored.append(f"{file} was trained with zero terminal SNR, and is sampled without, because it predicts noise")
+        warnings.append(f"{file} was trained with zero terminal SNR, and is sampled without, because it predicts noise")
 
     if is_xl and clip_skip > 1:
-        ignored.append(f"{file} states clip skip {clip_skip + 1}, but SDXL is trained and sampled with clip skip 2")
-    return CheckpointSampling(scheduler, marked, 0 if is_xl else clip_skip, ignored)
+        warnings.append(f"{file} states clip skip {clip_skip + 1}, but SDXL is trained and sampled with clip skip 2")
+    return CheckpointSampling(scheduler, marked, 0 if is_xl else clip_skip, warnings)
+
+
+def _unknown_prediction_warnings(file: Path, predictions: list[str | None]) -> list[str]:
+    unknown = [name for name in predictions if name not in (None, "epsilon", "v_prediction", "sample")]
+    return [f"{file} is said to predict {prediction!r}, which pdmd does not know" for prediction in unknown]
 
 
 def _marked_options(tensor_names: set[str], metadata: dict[str, str]) -> dict[str, object]:

@@ -39,13 +39,13 @@ def pipeline_class(name: str) -> Any:
     return candidate if is_pipeline and candidate is not diffusers.DiffusionPipeline else None
 
 
-def call_parameters(kind: Any) -> Mapping[str, inspect.Parameter]:
-    """Return the parameters of `__call__` in the pipeline class `kind`, without `self` and `**kwargs`."""
-    parameters = inspect.signature(kind.__call__).parameters
+def call_parameters(pipeline_type: Any) -> Mapping[str, inspect.Parameter]:
+    """Return the parameters of a pipeline's `__call__`, without `self` and `**kwargs`."""
+    parameters = inspect.signature(pipeline_type.__call__).parameters
     return {name: p for name, p in parameters.items() if name != "self" and p.kind is not p.VAR_KEYWORD}
 
 
-def length_argument(kind: Any) -> str | None:
-    """Return the argument for the number of frames in the pipeline class `kind`; None if it makes images."""
-    parameters = call_parameters(kind)
+def length_argument(pipeline_type: Any) -> str | None:
+    """Return a pipeline's argument for the number of frames; None if it makes images."""
+    parameters = call_parameters(pipeline_type)
     return next((name for name in LENGTH_ARGUMENTS if name in parameters), None)

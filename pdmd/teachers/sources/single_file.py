@@ -149,7 +149,7 @@ def converted(file: Path) -> Path:
         )
     if unused:
         warn_of_unused(file, unused)
-    for sentence in checkpoint.sampling.ignored:
+    for sentence in checkpoint.sampling.warnings:
         warn_once(sentence)
     return folder
 

@@ -52,14 +52,13 @@ def retime(unet: Any, old: Tensor, new: Tensor) -> None:
     layer.weight += (residual @ torch.linalg.pinv(new_features.T)).to(layer.weight.dtype)
 
 
-def save(teacher: Ddpm, experts: Sequence[nn.Module], grid: Sequence[float], steps: Sequence[int], to: Path) -> None:
-    """Write a student into the folder `to`.
-
-    `grid` has the N + 1 noise levels of its N steps in training, and `steps` the index of each step's expert.
-    """
+def save(
+    teacher: Ddpm, experts: Sequence[nn.Module], grid: Sequence[float], expert_of_step: Sequence[int], to: Path
+) -> None:
+    """Write a student into the folder `to`. `grid` has the noise levels of its training."""
     scheduler = teacher.schedule.scheduler_for(grid)
     scheduler.save_pretrained(to / "scheduler")
-    scheduler.set_timesteps(len(steps))
+    scheduler.set_timesteps(len(expert_of_step))
     trained_at = teacher.schedule.timesteps(torch.tensor(grid[:-1]))
     for name, expert in zip(expert_names(len(experts)), experts, strict=True):
         unet = copy.deepcopy(teacher.unet)  # on the CPU, and in the layout that safetensors needs
@@ -75,7 +74,7 @@ def save(teacher: Ddpm, experts: Sequence[nn.Module], grid: Sequence[float], ste
     identity = (
         identity_without_path(teacher.identity()) | {"name": public_name(teacher.source.spec)} | pin_record(teacher.pin)
     )
-    student = StudentFile([*levels.tolist(), 0.0], list(steps), identity)
+    student = StudentFile([*levels.tolist(), 0.0], list(expert_of_step), identity)
     student.write(to)
     card = unconditional_card(student, teacher.shape(1), expert_names(len(experts)), licence_in(teacher.source.folder))
     (to / CARD).write_text(card, encoding="utf-8")

@@ -77,7 +77,7 @@ def check_batch(loop: Loop, network: Network, conditions: Sequence[Condition], d
 
     Raises ValueError if the outputs differ. A network that takes no such batch may raise any error.
     """
-    latents = torch.randn(2, 1, *loop.latent, generator=torch.Generator().manual_seed(0)).to(loop.device)
+    latents = torch.randn(2, 1, *loop.latent_shape, generator=torch.Generator().manual_seed(0)).to(loop.device)
     levels = torch.tensor([[0.8], [0.4]], device=loop.device)
     first, second = map(Sample, latents, levels, conditions)
     calls = [loop.calls(*first), loop.calls(*second)]
@@ -105,10 +105,9 @@ def _joinable_groups(loop: Loop, calls: Sequence[Calls]) -> list[list[int]]:
     Prompts of different lengths, for example, may end up in different groups.
     """
     groups: list[list[int]] = []
-    rows = loop.rows
     for i, sample_calls in enumerate(calls):
         for group in groups:
-            if _can_join_calls(calls[group[0]], sample_calls, rows):
+            if _can_join_calls(calls[group[0]], sample_calls, loop.batch_sizes):
                 group.append(i)
                 break
         else:
@@ -116,22 +115,19 @@ def _joinable_groups(loop: Loop, calls: Sequence[Calls]) -> list[list[int]]:
     return groups
 
 
-def _can_join_calls(first: Calls, other: Calls, rows: Sequence[int]) -> bool:
-    """Return whether each call for one sample can be joined with the same call for the other sample.
-
-    `rows` has the batch size of each call that a step is expected to make.
-    """
-    if len(first.arguments) != len(rows) or len(other.arguments) != len(rows):
+def _can_join_calls(first: Calls, other: Calls, batch_sizes: Sequence[int]) -> bool:
+    """Return whether each call for one sample can be joined with the same call for the other sample."""
+    if len(first.arguments) != len(batch_sizes) or len(other.arguments) != len(batch_sizes):
         return False
-    return all(map(can_join, first.arguments, other.arguments, rows))
+    return all(map(can_join, first.arguments, other.arguments, batch_sizes))
 
 
 def _run_joined(loop: Loop, network: Network, calls: Sequence[Calls]) -> list[list[Any]]:
     """Run the network on the joined calls of a group. Return, for each sample, its output for each of its calls."""
     answers: list[list[Any]] = [[] for _ in calls]
-    for k, rows in enumerate(loop.rows):
-        args, kwargs = join([sample_calls.arguments[k] for sample_calls in calls], rows)
-        outputs = split(network(*args, **kwargs), len(calls), rows)
+    for k, batch_size in enumerate(loop.batch_sizes):
+        args, kwargs = join([sample_calls.arguments[k] for sample_calls in calls], batch_size)
+        outputs = split(network(*args, **kwargs), len(calls), batch_size)
         for sample_answers, output in zip(answers, outputs, strict=True):
             sample_answers.append(output)
     return answers
@@ -139,7 +135,7 @@ def _run_joined(loop: Loop, network: Network, calls: Sequence[Calls]) -> list[li
 
 def _model_output(loop: Loop, sample: Sample, calls: Calls, answers: list[Any]) -> Tensor:
     """Return what the pipeline hands to its scheduler if the network gives these answers for the sample."""
-    if calls.unchanged:
+    if calls.passes_prediction_on:
         return tree_leaves(answers)[0]
     return loop.model_output(lambda *args, **kwargs: answers.pop(0), *sample)
 

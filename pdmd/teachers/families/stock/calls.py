@@ -36,20 +36,20 @@ class RandomNetwork:
 
     def __init__(self, loop: Loop) -> None:
         self.loop = loop
-        self.shapes = cycle(loop.outputs)  # a template of the output for each call in a step, repeated for every step
+        self.templates = cycle(loop.output_templates)
         self.rng = torch.Generator().manual_seed(0)
         self.calls: list[DenoiserCall] = []
 
     def __call__(self, *args: Any, **kwargs: Any) -> Any:
-        output = tree_map_only(Tensor, self._random_like, next(self.shapes))
-        self.calls.append(DenoiserCall(by_place(args, kwargs), tree_map_only(Tensor, Tensor.clone, output)))
+        output = tree_map_only(Tensor, self._random_like, next(self.templates))
+        self.calls.append(DenoiserCall(by_path(args, kwargs), tree_map_only(Tensor, Tensor.clone, output)))
         return output
 
     def _random_like(self, y: Tensor) -> Tensor:
         return torch.randn(y.shape, generator=self.rng).to(self.loop.device, self.loop.dtype)
 
 
-def by_place(args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
+def by_path(args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
     """Flatten a call's arguments into a dict from path to value. Tensors are copied.
 
     Positional arguments have the paths "argument 1", "argument 2" and so on.
@@ -63,9 +63,9 @@ def by_place(args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
     return values
 
 
-def differing_places(ours: dict[str, Any], stock: dict[str, Any], tolerance: float = TOLERANCE) -> list[str]:
-    """Return the paths at which two calls differ. Both are results of `by_place`, and `stock` is the reference."""
-    return [place for place in stock | ours if not same(ours.get(place), stock.get(place), tolerance)]
+def differing_paths(ours: dict[str, Any], stock: dict[str, Any], tolerance: float = TOLERANCE) -> list[str]:
+    """Return the paths at which two calls differ. Both are results of `by_path`, and `stock` is the reference."""
+    return [path for path in stock | ours if not same(ours.get(path), stock.get(path), tolerance)]
 
 
 def same(ours: Any, stock: Any, tolerance: float = TOLERANCE) -> bool:

@@ -45,14 +45,11 @@ class Step(NamedTuple):
 
 
 class Calls(NamedTuple):
-    """The calls that a pipeline makes to its denoiser in one step.
-
-    arguments  the args and the kwargs of each call
-    unchanged  whether the pipeline hands the first call's prediction to the scheduler just as it is
-    """
+    """The calls that a pipeline makes to its denoiser in one step. `arguments` has the args and kwargs of each."""
 
     arguments: list[tuple[tuple[Any, ...], dict[str, Any]]]
-    unchanged: bool
+    #: Whether the pipeline hands the first call's prediction to the scheduler just as it is.
+    passes_prediction_on: bool
 
 
 class _Stop(Exception):  # noqa: N818 - no error
@@ -87,47 +84,40 @@ class Denoiser:
 class Loop:
     """One way to call a pipeline: with guidance or without.
 
-    A new loop has only the first five fields and its `scheduler`. survey.py then tries the pipeline out, and fills in
-    `name`, `arguments`, `parts`, `outputs` and `latent`.
-
-    denoiser   the name of the pipeline's U-Net or transformer
-    levels     converts between the scheduler's timesteps and noise levels
-    dropped    empty encoders by component name, which replace the pipeline's encoders while a recording is replayed
-    name       "guided" or "unguided": the key of this loop's recording in a Condition
-    arguments  the arguments of the pipeline's call, except for the prompt, its image and the steps
-    parts      components that replace the pipeline's own
-    outputs    what the denoiser returns in one step, for each of its calls, on the meta device
-    latent     the shape of the latent that the scheduler gets, without the batch
-    dtype      the precision of the pipeline. A teacher's is float32, because bfloat16 rounds the timestep 999 to 1000
-    rounded    pairs (exact, rounded) of small tensors, which untouched.py finds. A pipeline that normally runs in
-               bfloat16 may round an argument of the denoiser, which in this loop's float32 stays exact. So that the
-               denoiser gets what it normally gets, any argument that equals `exact` is replaced with `rounded`
+    The fields from `name` to `latent_shape` are filled in when the pipeline is surveyed.
     """
 
     pipeline: Any
     denoiser: str
     levels: NoiseLevels
     device: torch.device
-    dropped: Mapping[str, Any]
+    #: By the part's name. They replace the pipeline's encoders while a recording is replayed.
+    empty_encoders: Mapping[str, Any]
+    #: "guided" or "unguided": the key of this loop's recording in a Condition.
     name: str = ""
+    #: The arguments of the pipeline's call, except for the prompt, its image and the steps.
     arguments: Mapping[str, Any] = field(default_factory=dict)
-    parts: Mapping[str, Any] = field(default_factory=dict)
-    outputs: tuple[Any, ...] = ()
-    latent: tuple[int, ...] = ()
+    replaced_parts: Mapping[str, Any] = field(default_factory=dict)
+    #: What the denoiser returns for each call in one step, on the meta device.
+    output_templates: tuple[Any, ...] = ()
+    #: Of the latent that the scheduler gets, without the batch.
+    latent_shape: tuple[int, ...] = ()
+    #: The precision of the pipeline. A teacher's is float32, because bfloat16 rounds the timestep 999 to 1000.
     dtype: torch.dtype = torch.float32
-    rounded: tuple[tuple[Tensor, Tensor], ...] = ()
+    #: Pairs (exact, rounded) of small tensors. A pipeline that normally runs in bfloat16 may round an argument of the
+    #: denoiser, which in float32 stays exact. So any argument that equals `exact` is replaced with `rounded`.
+    roundings: tuple[tuple[Tensor, Tensor], ...] = ()
     #: The scheduler that is copied for each call, because a new one takes longer to make than the loop takes to run.
     scheduler: Any = None
 
     @property
-    def rows(self) -> list[int]:
+    def batch_sizes(self) -> list[int]:
         """The batch size of each call of the denoiser in one step."""
-        return [len(_predictions_by_row(output)) for output in self.outputs]
+        return [len(_predictions_by_row(output)) for output in self.output_templates]
 
     @property
     def passes(self) -> int:
-        """How many samples go through the denoiser in one step: two with classifier-free guidance."""
-        return sum(self.rows)
+        return sum(self.batch_sizes)
 
     def model_output(self, network: Network, sample: Tensor, t: Tensor, condition: Condition) -> Tensor:
         """Return what the pipeline hands to its scheduler for one latent (1, ...) at noise level t (1,).
@@ -141,7 +131,7 @@ class Loop:
         def denoise(*args: Any, **kwargs: Any) -> Any:
             if not in_second_step:
                 return idle_network()
-            if self.rounded:
+            if self.roundings:
                 args, kwargs = tree_map_only(Tensor, self._as_rounded, (args, kwargs))
             return network(*args, **kwargs)
 
@@ -202,7 +192,7 @@ class Loop:
         raise ValueError(f"it never calls its {self.denoiser}")
 
     def measured(self, network: Network, condition: Condition) -> Loop:
-        """Run one step with a real network. Return this loop with the `outputs` and `latent` that the step shows."""
+        """Run one step with a real network. Return this loop with the `output_templates` and `latent_shape`."""
         outputs = []
         scheduler = copy.copy(self.scheduler)
 
@@ -215,12 +205,12 @@ class Loop:
         (sample,) = self._until_stopped(condition, scheduler, denoise, steps=2)
         if len(sample) != 1:
             raise ValueError(f"its scheduler steps {len(sample)} latents for one prompt")
-        return replace(self, outputs=tuple(outputs), latent=tuple(sample.shape[1:]))
+        return replace(self, output_templates=tuple(outputs), latent_shape=tuple(sample.shape[1:]))
 
     def run(self, condition: Condition, scheduler: Any, network: Network, steps: int, output_type: str = "pt") -> Any:
         """Call the pipeline for a recorded condition, and return its output. The encoders do not run."""
         with self._copy(scheduler, network) as pipeline:
-            vars(pipeline).update(self.dropped)
+            vars(pipeline).update(self.empty_encoders)
             replay(pipeline, condition.recordings[self.name], self.device, self.dtype)
             return self._call(pipeline, condition.prompt, condition.image, steps, output_type)
 
@@ -253,15 +243,15 @@ class Loop:
         return scheduler
 
     def _as_rounded(self, argument: Tensor) -> Tensor:
-        """Return the replacement that `rounded` has for an argument of the denoiser, or else the argument itself."""
-        for exact, rounded in self.rounded:
+        """Return the replacement that `roundings` has for an argument of the denoiser, or else the argument itself."""
+        for exact, rounded in self.roundings:
             if (argument.shape, argument.device) == (exact.shape, exact.device) and torch.equal(argument, exact):
                 return rounded
         return argument
 
     def _idle_network(self) -> Network:
         """Return a network that answers each call with zeros in the shape of the denoiser's output."""
-        outputs = cycle(self.outputs)
+        outputs = cycle(self.output_templates)
 
         def idle(*args: Any, **kwargs: Any) -> Any:
             return tree_map_only(Tensor, lambda y: torch.zeros(y.shape, device=self.device), next(outputs))
@@ -278,7 +268,7 @@ class Loop:
         denoiser = Denoiser(getattr(self.pipeline, self.denoiser), network, self.device, self.dtype)
         attributes = vars(pipeline)  # setattr would also change the configuration, which the copy shares
         attributes.update(vars(self.pipeline))
-        attributes.update({name: copy.copy(part) for name, part in self.parts.items()})
+        attributes.update({name: copy.copy(part) for name, part in self.replaced_parts.items()})
         attributes.update({self.denoiser: denoiser, "scheduler": scheduler, "_progress_bar_config": {"disable": True}})
         attributes["progress_bar"] = EmptyTqdm  # even a disabled bar takes time to make
         if "watermark" in attributes:  # SDXL has one if invisible-watermark is installed; it would distort measurements

@@ -22,7 +22,7 @@ from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.families.stock.conditions import Condition, Conditions, PromptImage, pack, unpack
 from pdmd.teachers.families.stock.refusal import refusing
 from pdmd.teachers.families.stock.survey import Survey
-from pdmd.teachers.interface import Images, References, each_image, only_image
+from pdmd.teachers.input_images import Images, References, each_image, only_image
 from pdmd.teachers.runtime.embeddings import Rows
 from pdmd.teachers.runtime.lora import changes_sha256
 from pdmd.teachers.sources.kinds import call_parameters

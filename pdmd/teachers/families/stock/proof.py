@@ -26,7 +26,7 @@ from torch import Tensor, nn
 from torch.utils._pytree import tree_map_only
 
 from pdmd.flow import euler
-from pdmd.teachers.families.stock.calls import TOLERANCE, DenoiserCall, RandomNetwork, by_place, differing_places, same
+from pdmd.teachers.families.stock.calls import TOLERANCE, DenoiserCall, RandomNetwork, by_path, differing_paths, same
 from pdmd.teachers.families.stock.loop import Loop
 
 #: The teacher's velocity (1, ...) with a network, at x (1, ...) and t (1,).
@@ -49,8 +49,8 @@ class Echo(nn.Module):
         if not self.calls:
             raise ValueError("pdmd calls the network more often than the unmodified pipeline does")
         expected = self.calls.pop(0)
-        if places := differing_places(by_place(args, kwargs), expected.arguments):
-            raise ValueError(f"the network's {places[0]} differs from the unmodified pipeline's")
+        if paths := differing_paths(by_path(args, kwargs), expected.arguments):
+            raise ValueError(f"the network's {paths[0]} differs from the unmodified pipeline's")
         return tree_map_only(Tensor, lambda y: self.weight * y, expected.output)
 
 

@@ -171,7 +171,7 @@ def _loop_with_settings(loop: Loop, name: str, settings: Settings) -> Loop:
     assert isinstance(settings.guidance, float)
     arguments = stock_arguments(type(loop.pipeline), settings)
     parts = stock_parts(loop.pipeline, settings.guidance)
-    return replace(loop, name=name, arguments=arguments, parts=parts)
+    return replace(loop, name=name, arguments=arguments, replaced_parts=parts)
 
 
 def _record(loops: Sequence[Loop], prompt: str, image: PromptImage) -> Condition:
@@ -182,7 +182,7 @@ def _record(loops: Sequence[Loop], prompt: str, image: PromptImage) -> Condition
 
 def _decoded_size(loop: Loop, example: Condition) -> tuple[int, int, int]:
     """Decode a latent of zeros, and return the frames, height and width of the result."""
-    latent = torch.zeros(1, *loop.latent, device=loop.device)
+    latent = torch.zeros(1, *loop.latent_shape, device=loop.device)
     pixels = in_tiles_if_needed(loop.pipeline.vae, latent, lambda: loop.decode(latent, example))
     frames, _, height, width = pixels.shape
     return frames, height, width

@@ -227,13 +227,13 @@ class StockTeacher(PipelineTeacher):
         loops = {}
         for loop in self._loops:
             try:
-                sampling = untouched.sample_untouched(loop, condition, dtype)
+                trial = untouched.sample_untouched(loop, condition, dtype)
             except Exception as error:  # a pipeline can raise any kind of error, and may still work with Euler steps
                 reason = first_line(error)
                 self.warnings.append(f"teacher {self.name} could not be checked with its own scheduler: {reason}")
                 return
-            untouched.check_size(loop, condition, sampling)
-            loops[loop.name] = untouched.with_same_conditions(loop, condition, sampling, dtype)
+            untouched.check_no_explosion(loop, condition, trial)
+            loops[loop.name] = untouched.with_same_conditions(loop, condition, trial, dtype)
         guided, unguided = loops[self.survey.guided.name], loops[self.survey.unguided.name]
         self._adopt(replace(self.survey, guided=guided, unguided=unguided))
 
@@ -242,7 +242,7 @@ class StockTeacher(PipelineTeacher):
 
         They must be small enough to gain from it, and get the same outputs in a batch as alone.
         """
-        if math.prod(self.survey.guided.latent) > batches.LARGEST_JOINED_LATENT:
+        if math.prod(self.survey.guided.latent_shape) > batches.LARGEST_JOINED_LATENT:
             return False
         net = self.experts[0]
         try:
@@ -271,8 +271,10 @@ class StockTeacher(PipelineTeacher):
 
     def loop(self) -> Loop:
         """Return a bare loop for the pipeline. The survey then adds the arguments of the call."""
-        dropped = {part: empty_encoder(self.pipeline_files, part) for part in self.encoders}
-        return Loop(self.pipeline, self.denoiser, self.levels, self.device, dropped, scheduler=self.levels.scheduler(2))
+        empty_encoders = {part: empty_encoder(self.pipeline_files, part) for part in self.encoders}
+        return Loop(
+            self.pipeline, self.denoiser, self.levels, self.device, empty_encoders, scheduler=self.levels.scheduler(2)
+        )
 
     def _denoise_beside_encoders(self, *args: Any, **kwargs: Any) -> Any:
         """Call the teacher's network while the encoders are loaded. They are offloaded during the call."""
@@ -332,11 +334,11 @@ class StockTeacher(PipelineTeacher):
             with refusing(self.name, self.pipeline), torch.no_grad():
                 network = partial(self._denoise, self.experts[0])
                 self.surveys[frames] = at_length(self.survey, frames, network)
-        return self.surveys[frames].guided.latent
+        return self.surveys[frames].guided.latent_shape
 
     def _survey_of(self, x: Tensor) -> Survey:
         """Return the survey for the length of these latents. `shape` must have been called for that length."""
-        return next(survey for survey in self.surveys.values() if survey.guided.latent == x.shape[1:])
+        return next(survey for survey in self.surveys.values() if survey.guided.latent_shape == x.shape[1:])
 
     def grid(self, steps: int) -> tuple[float, ...]:
         return self._grid_with(self.levels.scheduler(steps), steps)

@@ -14,7 +14,7 @@ from typing import Any
 
 from pdmd.errors import out_of_memory
 from pdmd.teachers.families.stock import arguments
-from pdmd.teachers.families.stock.calls import DenoiserCall, RandomNetwork, differing_places
+from pdmd.teachers.families.stock.calls import DenoiserCall, RandomNetwork, differing_paths
 from pdmd.teachers.families.stock.conditions import Condition
 from pdmd.teachers.families.stock.loop import Loop
 from pdmd.teachers.families.stock.survey import Survey
@@ -56,8 +56,9 @@ def unused_settings(survey: Survey) -> list[str]:
 def _unsupported_settings(loop: Loop, settings: Settings, defaults: Settings) -> list[str]:
     """Return the changed settings that the pipeline has no use for, such as a frame rate for images."""
     pipeline_class = type(loop.pipeline)
-    # A pipeline takes guidance either as an argument, or as a guider, a component that pdmd supplies in `loop.parts`.
-    takes_guidance = bool(arguments.guidance_argument(pipeline_class) or loop.parts)
+    # A pipeline takes guidance either as an argument, or as a guider, a component that pdmd supplies in
+    # `loop.replaced_parts`.
+    takes_guidance = bool(arguments.guidance_argument(pipeline_class) or loop.replaced_parts)
     is_supported = {
         "fps": settings.frames > 1,
         "negative_prompt": "negative_prompt" in call_parameters(pipeline_class),
@@ -112,7 +113,7 @@ def _makes_calls(loop: Loop, example: Condition, steps: int, expected: list[Deno
     if len(calls) != len(expected):
         return False
     for call, expected_call in zip(calls, expected, strict=True):
-        if differing_places(call.arguments, expected_call.arguments, tolerance=0):
+        if differing_paths(call.arguments, expected_call.arguments, tolerance=0):
             return False
     return True
 
