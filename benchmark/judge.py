@@ -1,7 +1,7 @@
 """Step 5 of a benchmark, judge: a student's result and its base's result become a verdict.
 
 The gates judge each metric's values, which judging/align/ has paired prompt by prompt. Further rules count missing
-samples and visible artefacts. The worst status of all is the verdict. judging/gates.py lists the rules.
+samples and visible artefacts. The worst status of all is the verdict. judging/ has the rules.
 
 A false alarm is a failure of a student that is in fact good enough. The gates' confidence `level`, such as 0.95, sets
 the chance of one at 5 %, which the gates, the rounds and the baselines divide among themselves.
@@ -122,7 +122,7 @@ def _judge_by(aligned: Aligned, gates: Gates) -> Comparison:
     if aligned.first is None:
         comparison = apply_rules(aligned, gates)
     else:
-        comparison = _against_both_baselines(aligned, aligned.first, replace(gates, share=0.5))
+        comparison = _against_both_baselines(aligned, aligned.first, replace(gates, alpha_share=0.5))
     if round:  # report the confidence that the user asked for, and not the round's stricter one
         comparison = replace(comparison, level=overall_level)
     if round and comparison.passed and not round.may_pass:  # too few prompts so far, so the pass becomes undecided
@@ -193,14 +193,14 @@ def decide(gates: Gates, paired: Mapping[str, PairedValues], unjudged: Mapping[s
     `unjudged` gives a reason why it has no comparable values. Any other gate without values is NOT_MEASURED.
 
     A not-worse gate fails if the lower end of any row's interval exceeds the margin. So all these rows split the rate
-    of false alarms: at a level of 0.95, five rows get 1 % each. `gates.share` halves that if there are two baselines.
-    A pass needs the upper ends of all rows within their margins, so each upper end may use the whole 5 %.
+    of false alarms: at a level of 0.95, five rows get 1 % each. A pass needs the upper ends of all rows within their
+    margins, so each upper end may use the whole 5 %.
     """
     problems = {metric: values.problem for metric, values in paired.items() if values.problem} | dict(unjudged)
     measured = [gate for gate in gates.gates if gate.metric in paired and gate.metric not in problems]
     row_count = sum(len(losses_of(paired[gate.metric])) for gate in measured if gate.require == NOT_WORSE)
     alpha = 1 - gates.level
-    lower_tail = gates.share * alpha / max(1, row_count)
+    lower_tail = gates.alpha_share * alpha / max(1, row_count)
     upper_tail = alpha
     has_primary = any(not paired[gate.metric].is_secondary for gate in measured)
 

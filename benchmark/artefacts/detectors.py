@@ -127,19 +127,19 @@ def thumbnails_of(rows: Sequence[ItemRow]) -> np.ndarray:
 class Detector:
     """How one visible artefact is found, and how much its count proves.
 
-    find         returns which samples have the artefact, bool (n,)
-    paired       `find` compares a sample with its partner, so chance differences between good samples can trigger it
-    in_base      replaces `find` for the base's samples; None if `find` suits both models. For example, the student's
-                 `strangers` are counted against the base's `twins`
-    unambiguous  no good sample looks like this, so no statistical test is needed if most samples have the artefact
-    rare         good samples hardly ever have the artefact, so two cases are reported if the base has none
-    in_twos      the artefact always affects two samples of one model, as a duplicate does, so two cases are one piece
-                 of evidence. This has nothing to do with partners or with `paired`
-    needs        a column that older results lack. Unless both results have it, the artefact is not counted
+    find               returns which samples have the artefact, bool (n,)
+    compares_partners  `find` compares a sample with its partner, so chance differences of good samples can trigger it
+    in_base            replaces `find` for the base's samples; None if `find` suits both models. For example, the
+                       student's `strangers` are counted against the base's `twins`
+    unambiguous        no good sample looks like this, so no statistical test is needed if most samples have it
+    rare               good samples hardly ever have the artefact, so two cases are reported if the base has none
+    in_twos            the artefact always affects two samples of one model, as a duplicate does, so two cases are one
+                       piece of evidence
+    needs              a column that older results lack. Unless both results have it, the artefact is not counted
     """
 
     find: Callable[[Samples], np.ndarray]
-    paired: bool = False
+    compares_partners: bool = False
     in_base: Callable[[Samples], np.ndarray] | None = None
     unambiguous: bool = False
     rare: bool = False

@@ -118,7 +118,7 @@ _ROWS = (
         "still_start",
         "stand still at the start",
         STILL,
-        Detector(find.still_start, paired=True, needs="still_lead"),
+        Detector(find.still_start, compares_partners=True, needs="still_lead"),
         opt_in=True,
         cause="freeze",
     ),
@@ -129,7 +129,7 @@ _ROWS = (
     Fault("jerky", "repeat frames", UNSTABLE, Detector(above("repeated", 0.3)), cause="freeze"),
     Fault("cut", "jump to another scene", UNSTABLE, Detector(above("cuts", 0)), cause="jump"),
     Fault("flicker", "flicker", UNSTABLE, Detector(above("flicker", 0.01)), cause="jump"),
-    Fault("unsteady", "shake or boil", UNSTABLE, Detector(find.unsteady, paired=True)),
+    Fault("unsteady", "shake or boil", UNSTABLE, Detector(find.unsteady, compares_partners=True)),
     Fault(
         DRIFTING,
         "change their colours on the way",
@@ -137,8 +137,10 @@ _ROWS = (
         Detector(above("drift", 0.7), needs="drift"),
         is_from_training=True,
     ),
-    Fault(NOISY, "are noisy", UNFINISHED, Detector(find.noisy, paired=True), cause="noise", has_synonym=True),
-    Fault(SOFT, "are blurred", UNFINISHED, Detector(find.soft, paired=True), cause="blur", has_synonym=True),
+    Fault(
+        NOISY, "are noisy", UNFINISHED, Detector(find.noisy, compares_partners=True), cause="noise", has_synonym=True
+    ),
+    Fault(SOFT, "are blurred", UNFINISHED, Detector(find.soft, compares_partners=True), cause="blur", has_synonym=True),
     Fault(
         "blocky",
         "show a grid of blocks",
@@ -150,33 +152,41 @@ _ROWS = (
         "seamed",
         "have a straight line across the picture",
         UNSTABLE,
-        Detector(find.seamed, paired=True, needs="line"),
+        Detector(find.seamed, compares_partners=True, needs="line"),
         cause="pattern",
     ),
     Fault(
         "plastic",
         "look like plastic: smooth, with hard edges",
         BURNT,
-        Detector(find.plastic, paired=True, needs="sudden"),
+        Detector(find.plastic, compares_partners=True, needs="sudden"),
     ),
-    Fault("sharpened", "are sharpened too much", BURNT, Detector(find.sharpened, paired=True, needs="sudden")),
+    Fault(
+        "sharpened", "are sharpened too much", BURNT, Detector(find.sharpened, compares_partners=True, needs="sudden")
+    ),
     Fault(
         "harsh",
         "have too much contrast: black and white areas",
         BURNT,
-        Detector(find.harsh, paired=True, needs="lost"),
+        Detector(find.harsh, compares_partners=True, needs="lost"),
         cause="contrast",
     ),
     Fault(
-        "garish", "have burnt, garish colours", BURNT, Detector(find.garish, paired=True, needs="hues"), cause="colour"
+        "garish",
+        "have burnt, garish colours",
+        BURNT,
+        Detector(find.garish, compares_partners=True, needs="hues"),
+        cause="colour",
     ),
-    Fault("hazy", "are hazy", UNFINISHED, Detector(find.hazy, paired=True, needs="dark"), cause="contrast"),
-    Fault("dim", "are too dark", UNFINISHED, Detector(find.dim, paired=True, needs="light"), cause="brightness"),
+    Fault("hazy", "are hazy", UNFINISHED, Detector(find.hazy, compares_partners=True, needs="dark"), cause="contrast"),
+    Fault(
+        "dim", "are too dark", UNFINISHED, Detector(find.dim, compares_partners=True, needs="light"), cause="brightness"
+    ),
     Fault(
         BRIGHT,
         "are too bright",
         BURNT,
-        Detector(find.bright, paired=True, needs="light"),
+        Detector(find.bright, compares_partners=True, needs="light"),
         opt_in=True,
         cause="brightness",
     ),
@@ -184,10 +194,10 @@ _ROWS = (
         "tinted",
         "have a green or purple tint",
         BURNT,
-        Detector(find.tinted, paired=True, needs="green"),
+        Detector(find.tinted, compares_partners=True, needs="green"),
         cause="colour",
     ),
-    Fault("pale", "have lost their colour", UNFINISHED, Detector(find.pale, paired=True), cause="colour"),
+    Fault("pale", "have lost their colour", UNFINISHED, Detector(find.pale, compares_partners=True), cause="colour"),
     # Faults that a rule in judging/ counts against a reference
     Fault(
         WRONG_START,
@@ -358,6 +368,6 @@ def _run_detectors(samples: Samples, student: bool) -> dict[str, np.ndarray]:
             detected[name] = detector.in_base(samples)
         else:
             detected[name] = detector.find(samples)
-        if detector.paired:
+        if detector.compares_partners:
             detected[name] &= ~has_black_partner
     return detected

@@ -10,8 +10,8 @@ from typing import Any
 from pdmd.errors import warn
 
 from ..features.weights import SOURCES
+from ..judging.align.comparable_metrics import can_compare
 from ..judging.align.estimators import flow_of
-from ..judging.align.paired_values import can_compare
 from ..metrics.table import spec
 from ..results.causes import causes_of
 from ..results.saved import SavedResult, bench_command, is_result, read_saved

@@ -1,6 +1,6 @@
 """The details of judge.py, which turns two results into a verdict: "passed", "undecided" or "failed".
 
-Read judge.py first, and then gates.py, which lists all rules. The code uses these terms:
+Read judge.py first, and then the rules in gates.py and count_rules.py. The code uses these terms:
 
 check           what one rule, such as a gate or a count, has found. Its status is one of the three verdicts
 caveat          something that the verdict does not cover. It never changes the verdict
@@ -16,7 +16,7 @@ base.py             chooses which of several results is the base
 gate_files.py       reads the gates from a TOML file
 extended_gates.py   completes a file that extends the default gates
 gate_fit.py         checks that the gates fit the results
-gates.py            holds the rules by which losses and counts become statuses
+gates.py            holds the rules by which a loss becomes a status
 paired_tests.py     computes a loss and its confidence interval
 sensitivity.py      estimates what a gate could have shown, and how many prompts it needs
 checks.py           defines what every rule returns, and the verdict that follows
@@ -29,6 +29,7 @@ first_baseline.py   judges the losses that have added up since the first accepte
 
 These files count faulty samples:
 
+count_rules.py      holds the rules by which a count becomes a status
 missing_samples.py  counts the samples that the student lacks
 artefact_counts.py  counts the samples with each visible artefact
 damaged_pairs.py    counts the samples that are damaged versions of the base's sample or of their input image

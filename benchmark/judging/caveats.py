@@ -28,8 +28,9 @@ from ..results.stored_user_metrics import STATE_A_VERSION, is_edited, user_metri
 from ..samples.matching.file_names import listed
 from ..suites import SUITES
 from .align.aligned_results import AlignedResults
+from .align.comparable_metrics import can_compare, lost_embeddings, why_other_code
 from .align.estimators import alternative_in, networks_behind
-from .align.paired_values import CONTRAST, can_compare, lost_embeddings, why_other_code
+from .align.paired_values import CONTRAST
 from .align.values import Aligned
 from .checks import NOT_MEASURED, PASSED, UNDECIDED
 from .gate_files import Gate, Gates, default_gates

@@ -78,7 +78,7 @@ def _rough_interval(values: PairedValues, level: float) -> Interval | None:
         return None
     if isinstance(losses, Share):  # equal yes-or-no answers would give the t interval no width
         return losses.interval(_equal_tails(level))
-    low, high = losses.stated(of_drops.low), losses.stated(of_drops.high)
+    low, high = losses.as_loss(of_drops.low), losses.as_loss(of_drops.high)
     return replace(of_drops, low=min(low, losses.loss), high=max(high, losses.loss))
 
 

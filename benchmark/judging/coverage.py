@@ -14,7 +14,8 @@ from ..metrics.sets.coverage import NEIGHBOURS, covered, expected_coverage
 from ..metrics.table import CONTENT
 from ..stats import Interval
 from .align.aligned_results import AlignedResults
-from .align.paired_values import MIN_CONTENT_PROMPTS, can_compare, content_embeddings
+from .align.comparable_metrics import can_compare
+from .align.embedding_values import MIN_CONTENT_PROMPTS, content_embeddings
 
 
 @dataclass(frozen=True)

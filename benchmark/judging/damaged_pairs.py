@@ -36,9 +36,9 @@ from .align.aligned_results import AlignedResults
 from .artefact_counts import ArtefactCount, count_of
 from .caveats import Caveat
 from .checks import FAILED, PASSED, UNDECIDED, Check, worst
+from .count_rules import decide_majority
 from .framing import shared_parts
 from .gate_files import Gates
-from .gates import decide_majority
 from .sound_changes import changed_cells, stuck_cells, with_things_in_place, with_tone_of
 
 #: The limits in same_sample.py only allow for another GPU kernel. A good cache changes more: its median pair reaches

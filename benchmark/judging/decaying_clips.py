@@ -19,8 +19,8 @@ from ..samples.frame_format import format_of
 from .align.aligned_results import AlignedResults
 from .artefact_counts import HEADLINE_PROMPTS, HEADLINE_RISE, count_artefacts, count_of
 from .checks import FAILED, PASSED, Check
+from .count_rules import decide_majority
 from .gate_files import Gates
-from .gates import decide_majority
 
 #: A clip that moves more than its partner shows more new things. So its limits grow with the ratio of the two optical
 #: flows, to the power MOTION_POWER. They grow by at most the factor MAX_ALLOWANCE, since decay causes optical flow too.

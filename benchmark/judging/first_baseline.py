@@ -11,7 +11,7 @@ from dataclasses import replace
 from ..metrics.table import title
 from ..results.stored_user_metrics import is_edited
 from .align.aligned_results import AlignedResults
-from .align.paired_values import why_other_code
+from .align.comparable_metrics import why_other_code
 from .caveats import SAME_VERSION, WITHOUT_FIRST_BASELINE, Caveat
 from .checks import FAILED, UNDECIDED, Check
 from .comparison import Comparison

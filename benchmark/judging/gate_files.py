@@ -64,13 +64,13 @@ class Gate:
 
 @dataclass(frozen=True)
 class Gates:
-    """The content of a gates file, and two fields that judge.py sets: `share` and `is_early`.
+    """The content of a gates file, and two fields that judge.py sets: `alpha_share` and `is_early`.
 
     source           where the gates come from, for messages
     level            the confidence of all gates together, so 1 - level is the rate of false alarms. The counts of
                      artefacts have a separate rate of the same size
     suite            the suite that the file is meant for; None for any
-    share            the part of that rate that one comparison may use. It is half if the student is compared twice:
+    alpha_share      the part of that rate that one comparison may use. It is half if the student is compared twice:
                      with the base, and with the first baseline
     allow, forbid    the counts of faulty samples that may pass, and those that may not; see `allows`
     min_speedup      if given, the student must denoise this many times as fast as the base
@@ -85,7 +85,7 @@ class Gates:
     gates: tuple[Gate, ...]
     level: float = stats.LEVEL
     suite: str | None = None
-    share: float = 1.0
+    alpha_share: float = 1.0
     allow: tuple[str, ...] | None = None
     min_speedup: Positive | None = None
     is_default: bool = False

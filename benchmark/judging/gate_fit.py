@@ -23,7 +23,7 @@ from ..results.saved import SavedResult
 from ..results.schema import Result
 from ..results.stored_user_metrics import MetricCode, advice_to_measure_again, code_difference, user_metrics_of
 from .align.aligned_results import AlignedResults
-from .align.paired_values import can_compare, why_incomparable
+from .align.comparable_metrics import can_compare, why_incomparable
 from .caveats import why_one_sided
 from .extended_gates import extended
 from .gate_files import Gate, Gates, check_margin, default_gates

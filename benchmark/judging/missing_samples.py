@@ -36,8 +36,7 @@ def check_missing(results: AlignedResults) -> tuple[Check, ...]:
             # samples: an older base may list them, whereas the student rightly left them out.
             absent.append(prompt)
     total = len(absent) + present_samples
-    is_from_other_tool = results.student.may_lack_prompts
-    tolerated = MAX_DAMAGED_SHARE * total if is_from_other_tool else 0
+    tolerated = MAX_DAMAGED_SHARE * total if results.student.is_from_another_tool else 0
     if not absent and len(unreadable) <= tolerated:
         return ()
 

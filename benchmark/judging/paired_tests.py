@@ -64,7 +64,7 @@ class Difference:
         """The drop of all counted prompts together, in the unit of margins and reports."""
         if not self.n:
             return 0.0
-        return self.stated(self.drops[self.counted].sum() / self.weights[self.counted].sum())
+        return self.as_loss(self.drops[self.counted].sum() / self.weights[self.counted].sum())
 
     def average(self, values: np.ndarray) -> float:
         """Return the average of `first` or `second`, of the kind that `loss` compares."""
@@ -73,21 +73,21 @@ class Difference:
     def interval(self, tails: tuple[float, float]) -> Interval:
         """Return the interval of `loss`. `tails` are the chances that the true loss lies below and above it."""
         of_drops = stats.subset_interval(self.drops * self.counted, self.weights * self.counted, tails)
-        return Interval(self.stated(of_drops.low), self.stated(of_drops.high), of_drops.level, of_drops.method)
+        return Interval(self.as_loss(of_drops.low), self.as_loss(of_drops.high), of_drops.level, of_drops.method)
 
     def p_value(self) -> PValue:
         """Return the p-value of "no difference"."""
         return stats.sign_flip(self.drops[self.counted])
 
     @staticmethod
-    def stated(drop: float) -> float:
+    def as_loss(drop: float) -> float:
         """Return a drop in the unit of margins and reports."""
         return float(drop)
 
 
 class Ratio(Difference):
     """The scale of optical flow and sharpness. Drops are differences of logarithms, so that every prompt has the same
-    weight. The stated loss is the share that is lost: from 10 to 8 is a loss of 0.2."""
+    weight. The loss is the share that is lost: from 10 to 8 is a loss of 0.2."""
 
     name = "ratio"
 
@@ -105,7 +105,7 @@ class Ratio(Difference):
         return math.exp(super().average(np.log(np.maximum(values, self.floor))))
 
     @staticmethod
-    def stated(drop: float) -> float:
+    def as_loss(drop: float) -> float:
         return -math.expm1(min(-drop, math.log(MAX_GAIN)))  # 1 - exp(-drop), with a gain of at most MAX_GAIN
 
 
@@ -118,7 +118,7 @@ class SmallRatio(Ratio):
 
 
 class RisingRatio(Ratio):
-    """The scale "ratio" if lower values are better, so that `second` is the base. The stated loss is the share by which
+    """The scale "ratio" if lower values are better, so that `second` is the base. The loss is the share by which
     the student's value is higher: from 10 to 12 is a loss of 0.2."""
 
     @property
@@ -126,7 +126,7 @@ class RisingRatio(Ratio):
         return _floor_below(np.concatenate([self.first, self.second]))
 
     @staticmethod
-    def stated(drop: float) -> float:
+    def as_loss(drop: float) -> float:
         return math.expm1(min(drop, math.log(MAX_GAIN)))
 
 
@@ -149,7 +149,7 @@ class RatioOfMeans(Difference):
         return self.first
 
     @staticmethod
-    def stated(drop: float) -> float:
+    def as_loss(drop: float) -> float:
         return float(np.clip(drop, 1 - MAX_GAIN, 1))
 
 
@@ -159,7 +159,7 @@ class MeanShare(Difference):
     name = "share"
 
     @staticmethod
-    def stated(drop: float) -> float:
+    def as_loss(drop: float) -> float:
         return float(np.clip(drop, -1, 1))
 
 
@@ -212,7 +212,6 @@ class PairedValues:
     """A metric's values in the base and the student, float64 (n,), for the prompts `ids` that have a value in both.
 
     direction            which values are better: "higher" or "lower"
-    same                 whether both results measured the same files
     problem              why the metric cannot be judged, such as prompts without a pair of values; None if it can
     left_out             notes on damaged samples that were left out without causing a `problem`
     base_against_itself  whether the base's values come from comparing each of its samples with itself
@@ -229,7 +228,7 @@ class PairedValues:
     student: np.ndarray
     ids: tuple[str, ...] = ()
     unit: str = ""
-    same: bool = False
+    same_files: bool = False
     problem: str | None = None
     left_out: tuple[str, ...] = ()
     base_against_itself: bool = False
@@ -361,19 +360,19 @@ class PairedCounts:
         return float(self.student.mean() - self.base.mean())
 
     @property
-    def worse(self) -> int:
+    def worse_prompts(self) -> int:
         """How many prompts have the artefact in a larger share of the student's samples than of the base's."""
         return self._count_as_evidence(self._rise_by_prompt > 0)
 
     @property
-    def better(self) -> int:
+    def better_prompts(self) -> int:
         """How many prompts have the artefact in a smaller share of the student's samples than of the base's."""
         return self._count_as_evidence(self._rise_by_prompt < 0)
 
     @property
     def p(self) -> float:
         """The one-sided p-value of a sign test over prompts, which is small if the artefact has risen."""
-        return stats.sign_test(self.worse, self.better)
+        return stats.sign_test(self.worse_prompts, self.better_prompts)
 
     @cached_property
     def _rise_by_prompt(self) -> np.ndarray:

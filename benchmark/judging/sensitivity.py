@@ -57,7 +57,7 @@ class Sensitivity:
         drop = self._on_normal_scale(self.margin) + self._error_below * float(ndtri(POWER) - ndtri(self.tails[0]))
         if self.scale != Ratio.name:
             return drop
-        return Ratio.stated(drop) if self.direction == "higher" else RisingRatio.stated(drop)
+        return Ratio.as_loss(drop) if self.direction == "higher" else RisingRatio.as_loss(drop)
 
     @property
     def power(self) -> float:

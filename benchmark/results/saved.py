@@ -99,8 +99,8 @@ class SavedResult:
         return domain_of(str(self.result.generation.get("model", {}).get("domain"))).inapplicable_artefacts
 
     @property
-    def may_lack_prompts(self) -> bool:
-        """Whether prompts may lack samples: another tool made the files, and did not say how many there should be."""
+    def is_from_another_tool(self) -> bool:
+        """Whether another tool made the samples. pdmd then cannot know how many there should be."""
         model = self.result.generation.get("model", {})
         return model.get("kind") == "media" and "made_by" not in model
 

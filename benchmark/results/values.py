@@ -56,7 +56,7 @@ def values(saved: SavedResult, metric: str) -> Values:
     rows = saved.rows(metric)
     samples, missing, problems = _read_column(saved, rows, metric)
     prompts_without_rows = saved.result.expected - len({row["id"] for row in rows})
-    if prompts_without_rows > 0 and not saved.may_lack_prompts:
+    if prompts_without_rows > 0 and not saved.is_from_another_tool:
         problems[""] = f"{prompts_without_rows} of {saved.result.expected} are missing"
     outside_mean = {key_of(row) for row in rows if not saved.averaged(row)}
 

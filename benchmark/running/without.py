@@ -8,7 +8,7 @@ from pdmd.errors import UserError
 from pdmd.io.terminal import log
 
 from ..features.without import option_against
-from ..judging.align.paired_values import can_compare
+from ..judging.align.comparable_metrics import can_compare
 from ..judging.extended_gates import extended
 from ..judging.gate_files import Gates
 from ..metrics.table import CONTENT, METRICS

@@ -25,8 +25,8 @@ from pdmd.benchmark.artefacts.faults import BLANK, detectors, find_artefacts
 from pdmd.benchmark.judge import decide, for_round, judge
 from pdmd.benchmark.judging.align.values import align, align_saved
 from pdmd.benchmark.judging.checks import FAILED, PASSED, UNDECIDED, worst
+from pdmd.benchmark.judging.count_rules import ALLOWED_RISE, decide_artefacts
 from pdmd.benchmark.judging.gate_files import Gates, default_gates
-from pdmd.benchmark.judging.gates import ALLOWED_RISE, decide_artefacts
 from pdmd.benchmark.judging.paired_tests import PairedCounts, PairedValues
 from pdmd.benchmark.render.formats.markdown_text import grid
 from pdmd.benchmark.results.provenance import commit_text

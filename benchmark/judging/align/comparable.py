@@ -346,7 +346,7 @@ def _sample_formats(base: SavedResult, student: SavedResult, by_prompt: bool) ->
     samples of both results.
     """
     is_mixed = not all(map(base.averaged, base.items)) or not all(map(student.averaged, student.items))
-    by_other_tools = base.may_lack_prompts and student.may_lack_prompts
+    by_other_tools = base.is_from_another_tool and student.is_from_another_tool
     if by_prompt and (is_mixed or by_other_tools):
         return
     in_base, in_student = _averaged_formats(base), _averaged_formats(student)

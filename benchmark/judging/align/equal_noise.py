@@ -103,8 +103,7 @@ def under_equal_noise(paired: PairedValues, results: AlignedResults) -> tuple[Pa
         partner_is_pure_noise = (clip.partner_side, key_of(clip.partner)) in pure_noise_keys
         if clip.extra_noise and not partner_is_pure_noise:
             noisier.append(clip)
-    have_same_files = paired.same
-    if not (noisier or pure_noise) or have_same_files:
+    if not (noisier or pure_noise) or paired.same_files:
         return paired, []
 
     # A prompt's flow is a mean over its clips, so a change of one clip is divided by their number.

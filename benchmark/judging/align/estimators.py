@@ -15,7 +15,7 @@ from ...features.weights import RELEASED_TRUNKS, SOURCES, VGG, WeightsSource
 from ...metrics.table import FLOW, METRICS, spec
 from ...results.saved import SavedResult
 from ..gate_files import Gates
-from .paired_values import can_compare
+from .comparable_metrics import can_compare
 
 RAFT = "RAFT"  # what `flow_of` returns for RAFT, in place of the name of a version of DIS
 

@@ -81,7 +81,7 @@ def align_saved(base: SavedResult, student: SavedResult, same_noise: bool, by_pr
     results = check_comparable(base, student, same_noise, by_prompt)
     all_values, noise_notes = [], list[str]()
     for values in pair_all(results):
-        values = replace(values, same=results.same_files)
+        values = replace(values, same_files=results.same_files)
         if values.metric.removesuffix(DIS) in (FLOW, "steadiness"):
             # The metrics of motion (DIS marks OpenCV's estimator) need to know which prompts' clips hardly move.
             values = replace(values, nearly_still=results.nearly_still, moving_visibly=results.moving_visibly)

@@ -4,7 +4,7 @@ The base model is the model against which the student is judged, such as its tea
 can be as diverse as its base, and only this metric notices. The student's value is held against the base's
 `dinov3_similarity`, which says how similar the base's images are to each other.
 
-This needs both results, so SPEC has no formula. A comparison computes the metric (judging/align/paired_values.py).
+This needs both results, so SPEC has no formula. A comparison computes the metric (judging/align/embedding_values.py).
 """
 
 from __future__ import annotations

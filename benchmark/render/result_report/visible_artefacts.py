@@ -246,8 +246,8 @@ def _unpaired_counts(saved: SavedResult) -> dict[str, ModelCount]:
     counts = {}
     for name, has_artefact in find_artefacts(samples, student=False).items():
         detector = detectors()[name]
-        # A `paired` detector looks at a sample's partner. One with `in_base` treats the base and a student differently.
-        needs_comparison = detector.paired or detector.in_base
+        # A detector with `in_base` treats the base and a student differently.
+        needs_comparison = detector.compares_partners or detector.in_base
         if needs_comparison:
             continue
         lacks_column = detector.needs and not samples.has(detector.needs)  # as in a result of an older version

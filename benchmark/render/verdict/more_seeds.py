@@ -59,7 +59,9 @@ def next_seeds(comparison: Comparison) -> int:
     needed = seeds_needed(comparison)
     if not needed:
         return 0
-    has_other_tools_samples = comparison.results.base.may_lack_prompts or comparison.results.student.may_lack_prompts
+    has_other_tools_samples = (
+        comparison.results.base.is_from_another_tool or comparison.results.student.is_from_another_tool
+    )
     if has_other_tools_samples:
         return 0
     return needed if _seeds_now(comparison) < needed <= MAX_ADVISED_SEEDS else 0

@@ -270,5 +270,5 @@ def _suite_for_prompts(comparison: Comparison) -> str:
     If another tool made the clips, pdmd has only guessed the suite "motion". If both models' clips then start with the
     same frames, they are image-to-video, so the suite with first frames fits better.
     """
-    was_guessed = comparison.suite == "motion" and comparison.results.student.may_lack_prompts
+    was_guessed = comparison.suite == "motion" and comparison.results.student.is_from_another_tool
     return FIRST_FRAMES if was_guessed and comparison.shares_first_frames else comparison.suite

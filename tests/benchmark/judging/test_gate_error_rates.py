@@ -23,7 +23,7 @@ def test_a_simulated_student_loses_what_is_asked_whatever_the_real_one_lost(loss
     measured = unequal_models(20_000)
     paired = simulated(measured, {values.metric: loss for values in measured}, np.random.default_rng(1))
     for values in paired.values():
-        assert values.scale.stated(values.losses.drops.mean()) == pytest.approx(loss, abs=0.02), values.metric
+        assert values.scale.as_loss(values.losses.drops.mean()) == pytest.approx(loss, abs=0.02), values.metric
 
 
 def test_the_rates_tell_a_large_loss_from_none() -> None:

@@ -149,7 +149,7 @@ def test_few_prompts_fail_no_gate_that_has_to_show_a_loss() -> None:
         gates = Gates("here", (Gate("lpips", 0.05, require),))
         pairs = [PairedValues("lpips", "higher", np.full(n, 0.9), np.linspace(0.1, 0.11, n)) for n in (1, 2, 3, 4)]
         assert [decide(gates, {"lpips": pair}, {})[0].status for pair in pairs] == statuses
-        (same,) = decide(gates, {"lpips": replace(pairs[0], student=pairs[0].base, same=True)}, {})
+        (same,) = decide(gates, {"lpips": replace(pairs[0], student=pairs[0].base, same_files=True)}, {})
         assert same.status == PASSED
 
 
@@ -189,7 +189,7 @@ def test_the_prompts_that_an_undecided_gate_needs_decide_it() -> None:
 
 
 def test_two_families_of_gates_share_the_chance_of_a_false_alarm() -> None:
-    gates = Gates("here", (Gate("lpips", 0.05),), share=0.5)
+    gates = Gates("here", (Gate("lpips", 0.05),), alpha_share=0.5)
     assert decide(gates, {"lpips": pair("lpips", 0.0)}, {})[0].level == pytest.approx(0.975)
 
 

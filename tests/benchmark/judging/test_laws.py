@@ -21,9 +21,9 @@ from pdmd.benchmark.judge import decide
 from pdmd.benchmark.judging.align.comparable import check_comparable
 from pdmd.benchmark.judging.align.paired_values import pair_all
 from pdmd.benchmark.judging.checks import FAILED, PASSED, UNDECIDED, WORST_FIRST, worst
+from pdmd.benchmark.judging.count_rules import decide_artefacts
 from pdmd.benchmark.judging.distance import distance_over_prompts
 from pdmd.benchmark.judging.gate_files import NON_INFERIOR, default_gates
-from pdmd.benchmark.judging.gates import decide_artefacts
 from pdmd.benchmark.judging.paired_tests import PairedCounts, PairedValues
 from pdmd.benchmark.judging.thumbnails import NEEDS_NETWORK
 from pdmd.benchmark.metrics.table import title

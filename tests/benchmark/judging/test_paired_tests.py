@@ -22,8 +22,8 @@ YES, NO = (RNG.random(220) < 0.6).astype(float), (RNG.random(220) < 0.4).astype(
 def test_ratios_are_of_geometric_means_and_still_clips_count_as_the_floor() -> None:
     first, second = np.array([0.0, 0.0, 0.4, 0.005]), np.array([0.0, 0.04, 0.1, 0.0])
     assert Ratio(first, second).drops == pytest.approx([0, math.log(FLOW_FLOOR / 0.04), math.log(4), 0])
-    assert -Ratio.stated(-math.log(1.3)) == pytest.approx(0.3)
-    assert Difference.stated(0.2) == 0.2
+    assert -Ratio.as_loss(-math.log(1.3)) == pytest.approx(0.3)
+    assert Difference.as_loss(0.2) == 0.2
 
 
 def test_scales_by_metric() -> None:

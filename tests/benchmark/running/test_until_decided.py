@@ -16,8 +16,8 @@ from pdmd.benchmark.compare.accept import accept
 from pdmd.benchmark.generating.shard import own_shard
 from pdmd.benchmark.judge import decide, for_round
 from pdmd.benchmark.judging.checks import FAILED, PASSED, UNDECIDED
+from pdmd.benchmark.judging.count_rules import decide_artefacts, decide_majority
 from pdmd.benchmark.judging.gate_files import NON_INFERIOR, Gate, Gates
-from pdmd.benchmark.judging.gates import decide_artefacts, decide_majority
 from pdmd.benchmark.judging.paired_tests import PairedCounts, PairedValues
 from pdmd.benchmark.render.result_report.history import histories
 from pdmd.benchmark.results.schema import load
