@@ -1,10 +1,8 @@
 """The entry point of `pdmd compare` and `pdmd.compare`, which chooses how to compare a base with a student.
 
-The base is the model that the student is held against, such as its teacher. The paths of the two are called the sides.
-A "result" is the saved output of `pdmd bench`. There are three kinds of comparison:
+There are three kinds of comparison:
 
-- As pairs, which is the usual kind. The samples of two folders or results are matched prompt by prompt, and gates limit
-  the student's loss in each metric (steps.py).
+- As pairs, which is the usual kind. The samples of two folders or results are matched prompt by prompt (steps.py).
 - As sets. Two folders of images that have no pairs are compared by their distributions (../unpaired/).
 - From the same seed. Each sample is checked against its reference, which it should nearly equal (same_seed.py).
 """

@@ -1,11 +1,7 @@
 """Runs `pdmd compare` for two single files, or for two folders or results with --same-seed.
 
-This check is for changes that should leave the samples nearly the same, such as caching or quantisation. The
-"student" is the changed model and the "base" is the original. Each of the student's samples is compared with the sample
-that the base made from the same seed.
-
-pairs_or_sets.py calls this module with the two `sides`: the base's path and the student's. This module finds the pairs,
-and ../same_seed/ judges them.
+This check is for changes that should leave the samples nearly the same, such as caching or quantisation. This module
+finds the pairs, and ../same_seed/ judges them.
 """
 
 from __future__ import annotations

@@ -1,8 +1,6 @@
 """The steps of the usual `pdmd compare`, which judges a student against its base prompt by prompt.
 
-Each of the two paths, called sides, is a folder of samples or a saved result. `compare_sides` pairs their files, scores
-the sides that have no usable result, aligns the two results by prompt, and judges the differences with the gates, which
-limit the loss in each metric. The command and `pdmd.compare` call it through pairs_or_sets.py.
+The steps are: pair the files of both sides, score each side that has no usable result, align the results, and judge.
 """
 
 from __future__ import annotations
@@ -62,7 +60,6 @@ def compare_sides(
     aligned = align(base_result, student_result, same_noise)
     comparison = judge(aligned, gates, ballots)
 
-    # A metric's name ends in DIS if it was computed from the optical flow of OpenCV's DIS.
     measured = {name.removesuffix(DIS) for name in user_metrics_of(aligned.results.student.result)}
     for metric in user_metrics:
         # A margin means that the user wants a gate on this metric, so say if it was not even measured.
@@ -109,7 +106,7 @@ def results_of(sides: Sides) -> list[Path]:
 def _copy_stale_mark(old_result: Path, new_result: Path) -> None:
     """Mark a result that was measured again as stale if, and only if, the old result is stale.
 
-    A result is stale if a later benchmark failed to replace it. Measuring its samples again makes them no newer.
+    Measuring a stale result's samples again makes them no newer.
     """
     mark = new_result.with_name(STALE)
     mark.unlink(missing_ok=True)

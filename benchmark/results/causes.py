@@ -1,8 +1,7 @@
 """Records why a result lacks a metric or leaves out a file, in a form that code can test.
 
 result.json also explains these things in sentences, but the sentences are for people and may be reworded. So a result
-stores the causes as data in its provenance, the part of result.json that says how the samples were measured.
-`causes_record` makes that entry, and `causes_of` reads it back.
+stores the causes as data in its provenance.
 """
 
 from __future__ import annotations

@@ -1,11 +1,7 @@
 """The content of result.json as dataclasses, and the functions that write and read the file.
 
-A `Result` is one model's measurements on one suite of prompts: the mean of each metric, the metrics that are missing,
-and how the samples were made and measured. The values of single samples are in CSV files beside it (saved.py).
-The samples come from a model that pdmd ran, or from a folder of another tool's files, which has the kind "media".
-
-With --until-decided, a benchmark samples the prompts in rounds, and stops as soon as the comparison with another model
-has a verdict. Such a result may have fewer prompts than were planned.
+The values of single samples are in CSV files beside it (saved.py). The samples come from a model that pdmd ran, or from
+a folder of another tool's files, which has the kind "media".
 """
 
 from __future__ import annotations
@@ -139,7 +135,6 @@ class Result:
 
     @property
     def is_baseline(self) -> bool:
-        """Whether a user has accepted this result as the reference for later comparisons."""
         return "accepted" in self.provenance
 
     @property
@@ -166,7 +161,6 @@ class Result:
 
     @property
     def sampling(self) -> StoredSampling:
-        """The settings with which the model was sampled."""
         model = self.generation.get("model", {})
         settings = {key: model.get(key) for key in ("sampler", "steps", "shift", "guidance")}
         # Version 0.4.0 recorded no kind of noise. If it called a pipeline, it left the noise to that pipeline.
@@ -179,7 +173,6 @@ class Result:
         return read_speed(self.provenance.get(SPEED))
 
     def metric(self, name: str) -> Metric | None:
-        """Return the metric of this name, or None if the result lacks it."""
         return next((metric for metric in self.metrics if metric.name == name), None)
 
     def first_metric(self, names: Iterable[str]) -> Metric | None:

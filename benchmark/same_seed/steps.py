@@ -1,9 +1,4 @@
-"""Checks many pairs of files for a same-seed comparison. A pair is a reference and a new sample from the same seed.
-
-A `Rule` has the settings by which pairs are checked, such as the tolerance. `with_metrics` adds PSNR, SSIM and LPIPS to
-it. `check_all` then checks all pairs in parallel, each with `check_pair` from check.py. compare/same_seed.py calls
-both.
-"""
+"""Checks many pairs of files in parallel, for a same-seed comparison."""
 
 from __future__ import annotations
 
