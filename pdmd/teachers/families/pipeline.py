@@ -1,19 +1,7 @@
 """The base class of the teachers that are diffusers pipelines with prompts, such as Wan and Qwen-Image.
 
-`PipelineTeacher` does what all these model families have in common: it holds the settings, encodes prompts, applies
-guidance, decodes latents to pixels, and describes the pipeline of a student. Its base class `Runner` calls the
-networks. load_pipeline.py creates the teachers, and interface.py explains the methods that have no docstring here.
-
-Terms:
-
-    identity        a dict that says which model this is. Runs and results record it, to notice a changed model
-    expert          a network for one range of noise levels
-    part            a component of the pipeline, such as its text encoder
-    stock pipeline  diffusers' own pipeline, unmodified, with which users sample a finished student
-    grid            the noise levels of a sampler's steps, down to 0
-    Rows            the embedding of one prompt, as a dict of tensors
-    condition       the embeddings of a batch of prompts, in the form that `velocity` takes (`cond`)
-    pdmd.json       an optional file in a model's folder that states its settings
+`PipelineTeacher` holds the settings, encodes prompts, applies guidance, decodes latents to pixels, and describes the
+pipeline of a student. Its base class `Runner` calls the networks.
 """
 
 from __future__ import annotations
@@ -212,7 +200,6 @@ class PipelineTeacher(Runner):
 
     @property
     def negative_prompt_text(self) -> str:
-        """The negative prompt, which conditions the unconditional branch of guidance."""
         return self.settings.negative_prompt
 
     def set_negative_prompt(self, prompt: str) -> None:
@@ -341,7 +328,6 @@ class PipelineTeacher(Runner):
         return guide(v_cond, v_uncond, w)
 
     def turn_guidance_off(self) -> None:
-        """Set the guidance scale to 1. `weights` has the guidance scale of each expert."""
         self.guidance, self.weights = 1.0, [1.0] * len(self.weights)
 
     def differences(self) -> list[str]:

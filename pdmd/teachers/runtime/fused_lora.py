@@ -6,7 +6,6 @@ the adapter has no effect.
 
 `FusedLinear` instead passes the adapter's output into the base layer's matrix product, which sums in float32 and rounds
 only once (reports/lora). An output far below the layer's bias is still partly lost, and convolutions are not fused.
-train/rounding.py fuses adapters for training, and load_pipeline.py for sampling.
 """
 
 from __future__ import annotations

@@ -1,9 +1,5 @@
 """Writes a student's model card: the README.md that says what the student is, and has code to sample it.
 
-The code that saves a student calls `card`, or `unconditional_card` for a U-Net without prompts. Both fill in the
-templates below. A student has one or more "experts", which are networks that each make some of its steps. Its "base" is
-the model that it was distilled from, and the "stock" pipeline is diffusers' own, unmodified.
-
 Students get published, so this file also has the functions that keep the user's private paths out of their files.
 """
 
@@ -248,10 +244,7 @@ def further_lora_section(teacher: PipelineTeacher, transformers: int, activation
 
 
 def _licence_fields(teacher: PipelineTeacher) -> dict[str, str]:
-    """Return the templates' fields for the licence that a student inherits: as front matter, and in words.
-
-    A licence's `stated_in` names the base's file that states it, and is empty if no file does.
-    """
+    """Return the templates' fields for the licence that a student inherits: as front matter, and in words."""
     licence = teacher.students_licence
     if licence.stated_in:
         name = licence.identifier if licence.name == UNKNOWN else licence.name

@@ -1,23 +1,10 @@
 """Produces what diffusers, ComfyUI and LightX2V need to sample a LoRA student as pdmd does.
 
-That is a ComfyUI workflow, a LightX2V configuration, and instructions for the student's model card.
-pipeline_students.py calls `other_programs` when it saves the LoRA files.
+That is a ComfyUI workflow, a LightX2V configuration, and instructions for the student's model card. Each expert is a
+LoRA file, so a program must switch files between steps.
 
-A LoRA student consists of one or more LoRA files, called its "experts". Each expert makes some of the steps, so a
-program must switch files between steps. The files apply to the "base", the model that the student was trained on. Most
-bases have one transformer, and some have two. For example, a student of four steps on a base with two transformers has:
-
-    student.expert_count  2             the number of its LoRA files
-    student.experts       [0, 0, 1, 1]  the expert of each step, so its length is the number of steps
-    on                    [0, 1]        the transformer that each expert applies to; [0, 0] if there were only one
-    teacher.experts       two networks  the base's transformers, and not LoRA files
-
-The user may have merged a LoRA into the teacher before training. That is "the teacher's own LoRA". The student's files
-include its changes, but not every program can load all of them. `teacher.merged` has these changes as `FineTune`s:
-`factors` are the low-rank changes, `others` are dense changes of parameters, and `encoders` change the text encoders.
-
-`teacher.first_frames` says whether the model starts from an input image. `student.teacher` is the student's record of
-its base, and `student.grid` has the noise levels of its steps.
+If the user has merged a LoRA into the teacher ("the teacher's own LoRA"), the student's files include its changes. Not
+every program can load all of them.
 """
 
 from __future__ import annotations
@@ -239,8 +226,8 @@ def _loading_code(teacher: PipelineTeacher, base_name: str, student: StudentFile
 def _scheduler_code(teacher: PipelineTeacher, scheduler: Any) -> str:
     """Return a Python expression that makes the student's scheduler.
 
-    It usually lists the options that differ from their defaults. A `StockTeacher`, which serves the pipelines that pdmd
-    has no dedicated code for, saves the scheduler in the student's folder instead.
+    It usually lists the options that differ from their defaults. A `StockTeacher` saves the scheduler in the student's
+    folder instead.
     """
     scheduler_class = type(scheduler)
     if isinstance(teacher, StockTeacher):

@@ -1,21 +1,10 @@
 """Saves the students of diffusers pipelines, and loads their LoRA files again.
 
-A student has one or more "experts", which are networks that each make some of its steps. After full fine-tuning, it is
-saved as a whole pipeline folder (`save_pipeline`). After LoRA training, it is saved as one file for each expert
-(`save_lora`), which `attach` loads onto the "base", the model that the student was trained on.
-
-In both cases, student.json (`StudentFile`) has the noise levels (the "grid") and the expert of each step. For LoRA
-files, it also names the base. A base may have several transformers, so the list `on` says which of them each file
-applies to. For example, [0, 0, 1] puts two experts on the first transformer, and one on the second. docs/files.md
-describes the formats.
+After full fine-tuning, a student is saved as a whole pipeline folder. After LoRA training, it is saved as one file for
+each expert. docs/files.md describes the formats.
 
 The teacher is usually the base itself. But the user may have merged a LoRA into the base to make the teacher. A LoRA
 student's files then include that LoRA too, so that they work on the plain base.
-
-part      a component of a pipeline, such as the autoencoder
-FineTune  a change of weights. It has low-rank `factors` by layer, dense differences (`others`) by parameter, and the
-          changes of the text `encoders`
-scales    the numbers by which a quantised weight is multiplied when it is loaded
 """
 
 from __future__ import annotations
