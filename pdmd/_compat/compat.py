@@ -151,6 +151,10 @@ MOVED_NAMES = {
         "LONGEST_PROMPT": "pdmd.teachers.families.pipeline:LONGEST_PROMPT",
         "Text": "pdmd.teachers.runtime.embeddings:Text",
     },
+    "pdmd.teachers.families.module": {
+        "FAMILY": "pdmd.teachers.students.module_students:FAMILY",
+        "STEPS_FILE": "pdmd.teachers.students.module_students:STEPS_FILE",
+    },
     "pdmd.teachers.interface": {
         "Cond": "pdmd.protocol:Cond",
         "Pictured": "pdmd.teachers.compat:Pictured",

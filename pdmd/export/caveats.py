@@ -14,10 +14,10 @@ from pdmd.teachers.students.comfyui_base import base_files, published_files
 from pdmd.teachers.students.model_card import holds_all_experts, loses_lora_in_bfloat16, stated_name
 from pdmd.teachers.students.other_programs import (
     NO_LIGHTX2V,
+    has_one_expert_per_transformer,
     has_workflow,
     left_out_by_comfyui,
     obstacle_in_diffusers,
-    one_expert_each,
 )
 
 #: The way that works for every student.
@@ -32,7 +32,7 @@ def announce_lora(teacher: PipelineTeacher, student: StudentFile) -> None:
         warn(f"diffusers cannot use these files, because {obstacle}; {way}")
     if has_workflow(teacher, student):
         _announce_comfyui(teacher, stated_name(student.teacher))
-        if teacher.in_lightx2v and not one_expert_each(teacher, student.lora.on):
+        if teacher.in_lightx2v and not has_one_expert_per_transformer(teacher, student.lora.on):
             _note(NO_LIGHTX2V)
     _announce_fine_tune(student)
 

@@ -37,7 +37,7 @@ def as_lora(source: ModelSource) -> Export:
         _write_for_peft(to)
 
     file_bytes = sum(file.stat().st_size for file in files)
-    has_dense_differences = any(change.others for change in changes)
+    has_dense_differences = any(change.dense for change in changes)
     copies_in_memory = 3 if has_dense_differences else 2  # ComfyUI needs the factors folded into those differences
     return Export(write, memory=copies_in_memory * file_bytes, disk=COPIES * file_bytes)
 

@@ -105,7 +105,7 @@ def read_change(file: Path, parameters: Mapping[str, Tensor]) -> FineTune:
         for layer, (a, b) in change.factors.items():
             if parameters[f"{layer}.weight"].shape != (len(b), *a.shape[1:]):
                 raise ValueError(f"its layer {layer} has a different size")
-        for name, x in change.others.items():
+        for name, x in change.dense.items():
             if parameters[name].shape != x.shape:
                 raise ValueError(f"its {name} has a different size")
     except KeyError as error:

@@ -1,52 +1,41 @@
-"""The teacher for a user's own nn.Module, and the saving and loading of its students.
+"""The teacher for a user's own nn.Module.
 
 The user describes the module in a `FlowModel` (pdmd/flow_model.py). pdmd does not know the user's code, so
 `ModuleTeacher` tries it out at once, and explains what is wrong with it.
-
-A student's folder has the state dict of each expert, and no code. So only a caller who has the module can load the
-student.
 """
 
 from __future__ import annotations
 
 import hashlib
-import json
 from collections.abc import Iterator, Sequence
-from dataclasses import asdict, dataclass, replace
+from dataclasses import dataclass, replace
 from functools import cached_property
-from pathlib import Path
 from typing import Any
 
 import numpy as np
 import torch
-from safetensors.torch import load_file, save_file
 from torch import Tensor, nn
 from torch.utils._pytree import tree_leaves, tree_map
 
-from pdmd.errors import OptionError, UserError, explained, warn
+from pdmd.errors import OptionError, UserError, explained
 from pdmd.flow import guide, x0_from_velocity
 from pdmd.flow_model import CHANNELS, FlowModel
 from pdmd.io.checksums import json_sha256
 from pdmd.io.modes import ordinary_modes
 from pdmd.media.pixels import as_pixels
-from pdmd.plan import expert_at
 from pdmd.teachers.families.module_calls import Caller, described
 from pdmd.teachers.families.module_convention import convention_warning, sample_count
 from pdmd.teachers.families.module_copies import check_gradient, copy_of
 from pdmd.teachers.families.module_fingerprint import (
     COMPILED,
-    FINGERPRINT,
     Fingerprint,
     coarse_sha256,
     projections,
     weights_sha256,
 )
-from pdmd.teachers.family import Family, TeacherOptions, copy_weights, student_identity
+from pdmd.teachers.family import TeacherOptions
 from pdmd.teachers.interface import MODULE, Compute, Images, Lora, Prompts, Teacher
-from pdmd.teachers.sources.model_files import STUDENT_FILE, StudentFile
 from pdmd.teachers.sources.model_source import ModelSource
-from pdmd.teachers.sources.pipeline_folder import read_table
-from pdmd.teachers.sources.run_layout import run_of_checkpoint
 
 #: The noise levels at which a module is tried before it is used: both ends of their range in training, and the middle.
 TRIED_LEVELS = (0.02, 1.0, 0.5)
@@ -55,8 +44,6 @@ FINGERPRINT_LEVELS, FINGERPRINT_PROMPTS = (0.7, 0.2), 32
 #: A model's domain says what its samples show. Every user's module has the domain "open", which means anything. Only
 #: the toy modules that are built into pdmd have other domains.
 OPEN = "open"
-#: The file in a student's folder that describes each sampling step, so that code without pdmd can run the student.
-STEPS_FILE = "steps.json"
 
 
 @dataclass(frozen=True)
@@ -377,7 +364,7 @@ def _as_clips(pixels: object, count: int, frames: int | None) -> Tensor:
     return fitting[0].expand(-1, -1, 3, -1, -1).movedim(2, -1)
 
 
-def _load_teacher(source: ModelSource, options: TeacherOptions) -> ModuleTeacher:
+def load_teacher(source: ModelSource, options: TeacherOptions) -> ModuleTeacher:
     assert source.module
     if options.lora or options.settings or isinstance(options.guidance, Sequence):
         raise OptionError(f"{source.name} is a module, which takes no LoRA, no size and only one guidance")
@@ -385,74 +372,3 @@ def _load_teacher(source: ModelSource, options: TeacherOptions) -> ModuleTeacher
     negative_prompt = "" if options.guidance == 1 else source.module.negative_prompt
     model = replace(source.module, guidance=guidance, negative_prompt=negative_prompt)
     return ModuleTeacher(model, options.compute, source.settings.get("domain", OPEN))
-
-
-def _save_student(
-    teacher: ModuleTeacher,
-    experts: Sequence[nn.Module],
-    grid: Sequence[float],
-    expert_of_step: Sequence[int],
-    folder: Path,
-) -> None:
-    """Write a file for each expert, student.json and STEPS_FILE."""
-    for k, expert in enumerate(experts):
-        # The weights are copied, because safetensors refuses tensors that share memory or are not contiguous.
-        weights = {name: x.cpu().clone().contiguous() for name, x in expert.state_dict().items()}
-        save_file(weights, folder / f"expert_{k}.safetensors")
-    record = teacher.identity() | {"name": teacher.name, "network_calls": teacher.network_calls(teacher.steps)}
-    StudentFile(list(grid), list(expert_of_step), record | {FINGERPRINT: asdict(teacher.fingerprint)}).write(folder)
-    rows = [{"expert": k} | step for k, step in zip(expert_of_step, teacher.caller.steps(grid), strict=True)]
-    (folder / STEPS_FILE).write_text(json.dumps(rows, indent=1) + "\n")
-
-
-def _load_expert(folder: Path, index: int, net: nn.Module) -> nn.Module:
-    """Load the weights of a student's expert into `net`, and return `net`."""
-    path = folder / f"expert_{index}.safetensors"
-    with explained(f"cannot load {path}"):
-        # Layers may have been compiled only when the file was saved, or only now. So names are matched without
-        # torch.compile's prefix.
-        name_in_net = {name.replace(COMPILED, ""): name for name in net.state_dict()}
-        weights = {name_in_net.get(name.replace(COMPILED, ""), name): x for name, x in load_file(path).items()}
-        copy_weights(weights, net)
-    return net
-
-
-def _start_student(teacher: ModuleTeacher, source: ModelSource, net: nn.Module, level: float) -> None:
-    """Give the new network `net` the weights of the expert that the student `source` uses at this noise level."""
-    assert source.student
-    _load_expert(source.folder, expert_at(level, source.student.bounds), net)
-
-
-def _load_student(source: ModelSource, compute: Compute) -> tuple[Teacher, list[nn.Module], dict[str, Any]]:
-    """Return a student's teacher, its experts and its identity.
-
-    Raises UserError if the student was distilled from other weights than the module has now.
-    """
-    assert source.student
-    teacher = _load_teacher(source, TeacherOptions(compute))
-    checksums = [teacher.sha256, *(keys["sha256"] for keys in teacher.earlier_identities())]
-    if source.student.teacher.get("sha256") not in checksums:
-        raise UserError(f"{source.name} is the student of other weights than {teacher.name} has; give its own teacher")
-    _warn_of_changed_code(teacher, source)
-    experts = [_load_expert(source.folder, k, teacher.network()) for k in range(source.student.expert_count)]
-    identity = student_identity(source) | {"family": MODULE, "first_sample": teacher.first_sample}
-    return teacher, [net.requires_grad_(False) for net in experts], identity
-
-
-def _warn_of_changed_code(teacher: ModuleTeacher, source: ModelSource) -> None:
-    """Warn if a student is about to run with another forward or condition than it was trained with."""
-    assert source.student
-    file, record = source.folder / STUDENT_FILE, source.student.teacher
-    if source.checkpoint:
-        # The student's folder was made from a checkpoint just now, so it has the fingerprint of the current code. The
-        # fingerprint from the time of training is in the run's config.json.
-        file = run_of_checkpoint(source.checkpoint) / "config.json"
-        record = read_table(file)
-    if change := teacher.fingerprint.change_since(record.get(FINGERPRINT), file):
-        warn(
-            f"{teacher.name} does not compute what it did when {source.name} was distilled ({change}), and the student "
-            "runs with the same code; restore that code, or distil again with another out"
-        )
-
-
-FAMILY = Family(_load_teacher, _load_student, _save_student, _start_student)

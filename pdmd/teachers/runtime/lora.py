@@ -35,12 +35,12 @@ class FineTune:
     """What LoRA files change in a network.
 
     factors   the low-rank changes, by the name of the layer
-    others    the dense differences, by the name of the parameter
+    dense     the differences that are not low-rank, by the name of the parameter
     encoders  if the network is a denoiser, what the same files change in the text encoders, by the name of the encoder
     """
 
     factors: Factors
-    others: dict[str, Tensor]
+    dense: dict[str, Tensor]
     encoders: dict[str, FineTune] = field(default_factory=dict)
 
     def add(self, change: FineTune) -> None:
@@ -54,8 +54,8 @@ class FineTune:
                 first_a, first_b = self.factors[path]
                 a, b = torch.cat([first_a.cpu(), a.cpu()]), torch.cat([first_b.cpu(), b.cpu()], dim=1)
             self.factors[path] = a, b
-        for name, difference in change.others.items():
-            self.others[name] = self.others[name] + difference if name in self.others else difference
+        for name, difference in change.dense.items():
+            self.dense[name] = self.dense[name] + difference if name in self.dense else difference
         for name, encoder_change in change.encoders.items():
             self.encoders.setdefault(name, FineTune({}, {})).add(encoder_change)
 
@@ -117,8 +117,8 @@ def round_merged_weight(x: Tensor, dtype: torch.dtype) -> Tensor:
 
 def with_change(name: str, weight: Tensor, change: FineTune) -> Tensor:
     """Return the parameter `weight` with the change applied. `name` is the parameter's name in its network."""
-    if name in change.others:
-        weight = add_to_weight(weight, change.others[name])
+    if name in change.dense:
+        weight = add_to_weight(weight, change.dense[name])
     path = name.removesuffix(".weight")
     if name.endswith(".weight") and path in change.factors:
         a, b = (factor.to(weight.device) for factor in change.factors[path])
@@ -142,7 +142,7 @@ def change_encoder(encoder: nn.Module, change: FineTune) -> None:
 
     for path, (a, b) in change.factors.items():
         add(f"{path}.weight", product(a, b))
-    for name, difference in change.others.items():
+    for name, difference in change.dense.items():
         add(name, difference)
 
 
@@ -162,7 +162,7 @@ def changes_sha256(changes: Iterable[tuple[str, FineTune]]) -> str:
     for encoder, change in changes:
         for layer, (a, b) in sorted(change.factors.items()):
             digest.update(f"{encoder} {layer}".encode() + a.numpy().tobytes() + b.numpy().tobytes())
-        for name, x in sorted(change.others.items()):
+        for name, x in sorted(change.dense.items()):
             digest.update(f"{encoder} {name}".encode() + x.float().numpy().tobytes())
     return digest.hexdigest()
 

@@ -3,6 +3,7 @@
 pipeline_students.py  saves and loads students of pipelines, as a diffusers folder or as LoRA files
 pipeline_start.py     initialises a new student of a pipeline from another model (the setting `start_from`)
 ddpm_students.py      saves, loads and initialises students of unconditional U-Nets
+module_students.py    does the same for the students of a user's own nn.Module
 model_card.py         writes the folder's README.md
 other_programs.py     the files and instructions with which diffusers, ComfyUI and LightX2V run a LoRA student
 comfyui_base.py       the files from which ComfyUI loads that student's base

@@ -72,17 +72,19 @@ NO_LIGHTX2V = "LightX2V cannot run this student, because it needs exactly one ex
 Link = list[Any]
 
 
-def other_programs(teacher: PipelineTeacher, student: StudentFile, on: Sequence[int]) -> tuple[dict[str, Any], str]:
+def other_programs(
+    teacher: PipelineTeacher, student: StudentFile, transformer_of_expert: Sequence[int]
+) -> tuple[dict[str, Any], str]:
     """Return the files for other programs (name -> JSON content), and Markdown that explains how to use them."""
     base_name = stated_name(student.teacher)
     files: dict[str, Any] = {}
-    text = _diffusers_section(teacher, base_name, student, on)
+    text = _diffusers_section(teacher, base_name, student, transformer_of_expert)
     if has_workflow(teacher, student):
-        files["comfyui.json"] = workflow(teacher, base_name, student, on)
+        files["comfyui.json"] = workflow(teacher, base_name, student, transformer_of_expert)
         text = _comfyui_section(teacher, base_name, student) + text
-        if teacher.in_lightx2v and one_expert_each(teacher, on):
+        if teacher.in_lightx2v and has_one_expert_per_transformer(teacher, transformer_of_expert):
             files["lightx2v.json"] = _lightx2v_config(teacher, student)
-            text += _lightx2v_section(teacher, base_name, on)
+            text += _lightx2v_section(teacher, base_name, transformer_of_expert)
         elif teacher.in_lightx2v:
             text += f"\n### LightX2V\n\n{NO_LIGHTX2V}.\n"
     return files, _when_experts_take_over(student) + text
@@ -116,7 +118,7 @@ def left_out_by_comfyui(teacher: PipelineTeacher) -> str:
     """Return in words where the workflow skips changes by the teacher's own LoRA; empty if it skips none."""
     parts = []
     # ComfyUI patches only modules without submodules (`_load_list` in its ModelPatcher), and those have no such table.
-    changed_parameters = [name for fine_tune in teacher.merged for name in fine_tune.others]
+    changed_parameters = [name for fine_tune in teacher.merged for name in fine_tune.dense]
     if any("scale_shift_table" in name for name in changed_parameters):
         parts.append("tables of scales and shifts")
     if any(fine_tune.encoders for fine_tune in teacher.merged):
@@ -124,10 +126,10 @@ def left_out_by_comfyui(teacher: PipelineTeacher) -> str:
     return " and in ".join(parts)
 
 
-def _lightx2v_section(teacher: PipelineTeacher, base_name: str, on: Sequence[int]) -> str:
+def _lightx2v_section(teacher: PipelineTeacher, base_name: str, transformer_of_expert: Sequence[int]) -> str:
     """Return the model card's section with the command for LightX2V."""
     text = LIGHTX2V.format(
-        model_class="wan2.1_distill" if len(on) == 1 else "wan2.2_moe_distill",
+        model_class="wan2.1_distill" if len(transformer_of_expert) == 1 else "wan2.2_moe_distill",
         task="i2v --image_path IMAGE" if teacher.first_frames else "t2v",
         base=_original_name(base_name),
     )
@@ -143,38 +145,40 @@ def _original_name(name: str) -> str:
     return f"`{name.removesuffix('-Diffusers')}`" if HUB_ID.fullmatch(name) else "the base as its makers published it"
 
 
-def one_expert_each(teacher: PipelineTeacher, on: Sequence[int]) -> bool:
+def has_one_expert_per_transformer(teacher: PipelineTeacher, transformer_of_expert: Sequence[int]) -> bool:
     """Return whether each of the teacher's transformers carries exactly one expert, in order."""
-    return list(on) == list(range(len(teacher.experts)))
+    return list(transformer_of_expert) == list(range(len(teacher.experts)))
 
 
-def obstacle_in_diffusers(teacher: PipelineTeacher, student: StudentFile, on: Sequence[int]) -> str:
+def obstacle_in_diffusers(teacher: PipelineTeacher, student: StudentFile, transformer_of_expert: Sequence[int]) -> str:
     """Return why loading the LoRA files into diffusers' pipeline would not give the student; empty if it would."""
     pipeline_class = teacher.pipeline_class
     if not hasattr(pipeline_class, "load_lora_weights"):
         return f"{pipeline_class.__name__} loads no LoRA files"
-    if len(teacher.experts) > 1 and not one_expert_each(teacher, on):
+    if len(teacher.experts) > 1 and not has_one_expert_per_transformer(teacher, transformer_of_expert):
         return "the base's transformers do not carry one expert each"
     if _is_lora_student(teacher):
         return "their base is a LoRA student itself"
     if student.teacher.get(SCALED):
         return "it drops the scales of the base's weights"
     for fine_tune in teacher.merged:
-        if fine_tune.others:
+        if fine_tune.dense:
             return "the teacher's own LoRA changes more than low-rank factors hold"
         for encoder, change in fine_tune.encoders.items():
             takes_loras = encoder in pipeline_class._lora_loadable_modules
             has_only_loadable_layers = all(CLIP_LAYER.fullmatch(layer) for layer in change.factors)
-            if change.others or not takes_loras or not has_only_loadable_layers:
+            if change.dense or not takes_loras or not has_only_loadable_layers:
                 return f"it would leave out changes of {encoder} by the teacher's own LoRA"
     return ""
 
 
-def _diffusers_section(teacher: PipelineTeacher, base_name: str, student: StudentFile, on: Sequence[int]) -> str:
+def _diffusers_section(
+    teacher: PipelineTeacher, base_name: str, student: StudentFile, transformer_of_expert: Sequence[int]
+) -> str:
     """Return the model card's section on diffusers: code that samples the student, or why there is no such code."""
-    if obstacle := obstacle_in_diffusers(teacher, student, on):
+    if obstacle := obstacle_in_diffusers(teacher, student, transformer_of_expert):
         return NOT_IN_DIFFUSERS.format(obstacle) + (MERGE_THEM if holds_all_experts(teacher, student) else "")
-    lines = _loading_code(teacher, base_name, student, on)
+    lines = _loading_code(teacher, base_name, student, transformer_of_expert)
     switching_lines, callback_argument = _switching_code(teacher, student)
     image_argument = "image=IMAGE, " if teacher.first_frames else ""
     arguments = as_arguments({"num_inference_steps": len(student.experts), **teacher.stock_arguments})
@@ -199,7 +203,9 @@ def _activation_code(teacher: PipelineTeacher, student: StudentFile) -> list[str
     return ['experts = [[expert, "style"] for expert in experts]', "pipe.set_adapters(experts[0])"]
 
 
-def _loading_code(teacher: PipelineTeacher, base_name: str, student: StudentFile, on: Sequence[int]) -> list[str]:
+def _loading_code(
+    teacher: PipelineTeacher, base_name: str, student: StudentFile, transformer_of_expert: Sequence[int]
+) -> list[str]:
     """Return lines of code that load the base as `pipe`, with the student's scheduler and LoRA files."""
     class_name = teacher.pipeline_class.__name__
     scheduler = teacher.scheduler(student.grid)
@@ -216,7 +222,7 @@ def _loading_code(teacher: PipelineTeacher, base_name: str, student: StudentFile
     ]
     if getattr(teacher.pipeline, "guider", None):  # a component that applies guidance, which the student does not use
         lines.append("pipe.guider = pipe.guider.new(enabled=False)")
-    for number, transformer in enumerate(on, 1):
+    for number, transformer in enumerate(transformer_of_expert, 1):
         file = f'weight_name="expert_{number}.safetensors", adapter_name="expert_{number}"'
         where = ", load_into_transformer_2=True" if transformer > 0 else ""
         lines.append(f"pipe.load_lora_weights(FOLDER, {file}{where})")
@@ -291,7 +297,9 @@ def _lightx2v_config(teacher: PipelineTeacher, student: StudentFile) -> dict[str
     return config
 
 
-def workflow(teacher: PipelineTeacher, name: str, student: StudentFile, on: Sequence[int]) -> dict[str, Any]:
+def workflow(
+    teacher: PipelineTeacher, name: str, student: StudentFile, transformer_of_expert: Sequence[int]
+) -> dict[str, Any]:
     """Return a ComfyUI workflow that samples the student on the base called `name`.
 
     It is in the format that both ComfyUI's window and its server accept. Each expert has a sampler node, which makes
@@ -317,7 +325,7 @@ def workflow(teacher: PipelineTeacher, name: str, student: StudentFile, on: Sequ
         first_frame = graph.add("LatentCut", "First frame alone", samples=latent, dim="t", index=0, amount=1)
 
     # Sample.
-    for k, transformer in enumerate(on):
+    for k, transformer in enumerate(transformer_of_expert):
         model = graph.add(
             "LoraLoaderModelOnly",
             f"Expert {k + 1}",

@@ -127,7 +127,7 @@ def _apply_change(teacher: PipelineTeacher, net: nn.Module, change: FineTune) ->
         _fill_adapter(net, change)
         return
     differences = {f"{path}.weight": product(a, b) for path, (a, b) in change.factors.items()}
-    for name, difference in (*differences.items(), *change.others.items()):
+    for name, difference in (*differences.items(), *change.dense.items()):
         weight = net.get_parameter(name).data
         weight.copy_(round_merged_weight(weight + difference.to(weight), teacher.experts[0].get_parameter(name).dtype))
 
@@ -135,7 +135,7 @@ def _apply_change(teacher: PipelineTeacher, net: nn.Module, change: FineTune) ->
 def _fill_adapter(net: Adapted, change: FineTune) -> None:
     """Copy a change into a new adapter. Spare ranks keep their initialisation, so that they can still learn."""
     unadapted_layers = [path for path in change.factors if path not in net.paths]
-    out_of_reach = [*change.others, *unadapted_layers]
+    out_of_reach = [*change.dense, *unadapted_layers]
     if out_of_reach:
         raise ValueError(f"it changes {out_of_reach[0]}, which adapters leave alone; add --student full")
     adapter_layers = net.parts()

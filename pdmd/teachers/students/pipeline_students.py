@@ -52,17 +52,20 @@ DIFFERENCES = {"weight": "diff", "bias": "diff_b"}
 
 
 def save(
-    teacher: PipelineTeacher, experts: Sequence[Any], grid: Sequence[float], steps: Sequence[int], to: Path
+    teacher: PipelineTeacher, experts: Sequence[Any], grid: Sequence[float], expert_of_step: Sequence[int], to: Path
 ) -> None:
-    """Write a student's folder. `grid` has its noise levels, and `steps` the index of each step's expert.
+    """Write a student's folder.
 
     Adapters become LoRA files, and fully fine-tuned networks become a pipeline folder.
     """
-    student = StudentFile(list(grid), list(steps), _teacher_record(teacher))
+    student = StudentFile(list(grid), list(expert_of_step), _teacher_record(teacher))
     if all(isinstance(net, Adapted) for net in experts):
-        on = [teacher.experts.index(net.base) for net in experts]
-        changes = [_change_of_base(teacher, net, transformer) for net, transformer in zip(experts, on, strict=True)]
-        save_lora(teacher, changes, on, student, to)
+        transformer_of_expert = [teacher.experts.index(net.base) for net in experts]
+        changes = [
+            _change_of_base(teacher, net, transformer)
+            for net, transformer in zip(experts, transformer_of_expert, strict=True)
+        ]
+        save_lora(teacher, changes, transformer_of_expert, student, to)
     else:
         save_pipeline(teacher, experts, student, to, lambda k, folder: experts[k].save_pretrained(folder))
 
@@ -209,21 +212,25 @@ def _save_changed_encoder(teacher: PipelineTeacher, name: str, dtype: torch.dtyp
 
 
 def save_lora(
-    teacher: PipelineTeacher, changes: Iterable[FineTune], on: list[int], student: StudentFile, to: Path
+    teacher: PipelineTeacher,
+    changes: Iterable[FineTune],
+    transformer_of_expert: list[int],
+    student: StudentFile,
+    to: Path,
 ) -> None:
     """Write a LoRA student's folder: its LoRA files, student.json, the files for other programs, and the model card.
 
-    `changes` has each expert's change to the published base, and `on` the index of each expert's transformer. The
-    LoRA factor B is already multiplied by alpha / rank, so loaders use a strength of 1.
+    `changes` has each expert's change to the published base. The LoRA factor B is already multiplied by alpha / rank,
+    so loaders use a strength of 1.
     """
     student = _without_private_path(student)
     teacher.save_scheduler(student.grid, to)
-    for k, (change, transformer) in enumerate(zip(changes, on, strict=True)):
+    for k, (change, transformer) in enumerate(zip(changes, transformer_of_expert, strict=True)):
         _save_expert_files(teacher, change, _header(teacher, student, k, transformer), to, f"expert_{k + 1}")
-    files = [f"expert_{k + 1}.safetensors" for k in range(len(on))]
-    student = replace(student, lora=LoraFiles(teacher.spec, files, on))
+    files = [f"expert_{k + 1}.safetensors" for k in range(len(transformer_of_expert))]
+    student = replace(student, lora=LoraFiles(teacher.spec, files, transformer_of_expert))
     student.write(to)
-    program_files, instructions = other_programs(teacher, student, on)
+    program_files, instructions = other_programs(teacher, student, transformer_of_expert)
     for file, content in program_files.items():
         (to / file).write_text(json.dumps(content, indent=1) + "\n")
     (to / CARD).write_text(card(teacher, student, "lora", instructions), encoding="utf-8")
@@ -274,10 +281,10 @@ def _lora_tensors(change: FineTune, fold_factors: bool) -> dict[str, Tensor]:
     tensors: dict[str, Tensor] = {}
     factors = padded(change.factors)
     for layer, (a, b) in factors.items():
-        is_folded = fold_factors and f"{layer}.weight" in change.others
+        is_folded = fold_factors and f"{layer}.weight" in change.dense
         if not is_folded:
             tensors |= {f"{layer}.lora_A.weight": a, f"{layer}.lora_B.weight": b}
-    for name, x in change.others.items():
+    for name, x in change.dense.items():
         layer, _, kind = name.rpartition(".")
         if fold_factors and kind == "weight" and layer in factors:
             a, b = factors[layer]
@@ -311,7 +318,7 @@ def read_lora(file: Path, names: Collection[str]) -> FineTune:
             belongs_to_no_layer = not is_encoder and name not in names
             if belongs_to_no_layer:
                 name = layer
-            network_change.others[name] = x
+            network_change.dense[name] = x
     return change
 
 
@@ -366,9 +373,9 @@ def attach(base: PipelineTeacher, folder: Path, student: StudentFile) -> list[nn
     base.merged = [FineTune({}, {}) for _ in base.experts]
     for k, (name, transformer) in enumerate(zip(lora.files, lora.on, strict=True)):
         with explained(f"cannot load {folder / name} on {lora.base}"):
-            change = read_lora(folder / name, ())  # no parameter names are needed, since `change.others` is not used
+            change = read_lora(folder / name, ())  # no parameter names are needed, since `change.dense` is not used
             # All experts on one transformer have the same dense differences, so these are merged only once.
-            if not base.merged[transformer].others:
+            if not base.merged[transformer].dense:
                 base.merged[transformer] = merge_file(base.experts[transformer], folder / name, 1.0, with_factors=False)
             if k == 0:  # likewise, all experts have the same changes of the text encoders
                 base.change_encoders(change.encoders)

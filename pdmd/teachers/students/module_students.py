@@ -1,0 +1,101 @@
+"""Saves, loads and initialises the students of a user's own nn.Module.
+
+A student's folder has the state dict of each expert, and no code. So only a caller who has the module can load the
+student.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+from dataclasses import asdict
+from pathlib import Path
+from typing import Any
+
+from safetensors.torch import load_file, save_file
+from torch import nn
+
+from pdmd.errors import UserError, explained, warn
+from pdmd.plan import expert_at
+from pdmd.teachers.families.module import ModuleTeacher, load_teacher
+from pdmd.teachers.families.module_fingerprint import COMPILED, FINGERPRINT
+from pdmd.teachers.family import Family, TeacherOptions, copy_weights, student_identity
+from pdmd.teachers.interface import MODULE, Compute, Teacher
+from pdmd.teachers.sources.model_files import STUDENT_FILE, StudentFile
+from pdmd.teachers.sources.model_source import ModelSource
+from pdmd.teachers.sources.pipeline_folder import read_table
+from pdmd.teachers.sources.run_layout import run_of_checkpoint
+
+#: The file in a student's folder that describes each sampling step, so that code without pdmd can run the student.
+STEPS_FILE = "steps.json"
+
+
+def _save_student(
+    teacher: ModuleTeacher,
+    experts: Sequence[nn.Module],
+    grid: Sequence[float],
+    expert_of_step: Sequence[int],
+    folder: Path,
+) -> None:
+    """Write a file for each expert, student.json and STEPS_FILE."""
+    for k, expert in enumerate(experts):
+        # The weights are copied, because safetensors refuses tensors that share memory or are not contiguous.
+        weights = {name: x.cpu().clone().contiguous() for name, x in expert.state_dict().items()}
+        save_file(weights, folder / f"expert_{k}.safetensors")
+    record = teacher.identity() | {"name": teacher.name, "network_calls": teacher.network_calls(teacher.steps)}
+    StudentFile(list(grid), list(expert_of_step), record | {FINGERPRINT: asdict(teacher.fingerprint)}).write(folder)
+    rows = [{"expert": k} | step for k, step in zip(expert_of_step, teacher.caller.steps(grid), strict=True)]
+    (folder / STEPS_FILE).write_text(json.dumps(rows, indent=1) + "\n")
+
+
+def _load_expert(folder: Path, index: int, net: nn.Module) -> nn.Module:
+    """Load the weights of a student's expert into `net`, and return `net`."""
+    path = folder / f"expert_{index}.safetensors"
+    with explained(f"cannot load {path}"):
+        # Layers may have been compiled only when the file was saved, or only now. So names are matched without
+        # torch.compile's prefix.
+        name_in_net = {name.replace(COMPILED, ""): name for name in net.state_dict()}
+        weights = {name_in_net.get(name.replace(COMPILED, ""), name): x for name, x in load_file(path).items()}
+        copy_weights(weights, net)
+    return net
+
+
+def _start_student(teacher: ModuleTeacher, source: ModelSource, net: nn.Module, level: float) -> None:
+    """Give the new network `net` the weights of the expert that the student `source` uses at this noise level."""
+    assert source.student
+    _load_expert(source.folder, expert_at(level, source.student.bounds), net)
+
+
+def _load_student(source: ModelSource, compute: Compute) -> tuple[Teacher, list[nn.Module], dict[str, Any]]:
+    """Return a student's teacher, its experts and its identity.
+
+    Raises UserError if the student was distilled from other weights than the module has now.
+    """
+    assert source.student
+    teacher = load_teacher(source, TeacherOptions(compute))
+    checksums = [teacher.sha256, *(keys["sha256"] for keys in teacher.earlier_identities())]
+    if source.student.teacher.get("sha256") not in checksums:
+        raise UserError(f"{source.name} is the student of other weights than {teacher.name} has; give its own teacher")
+    _warn_of_changed_code(teacher, source)
+    experts = [_load_expert(source.folder, k, teacher.network()) for k in range(source.student.expert_count)]
+    identity = student_identity(source) | {"family": MODULE, "first_sample": teacher.first_sample}
+    return teacher, [net.requires_grad_(False) for net in experts], identity
+
+
+def _warn_of_changed_code(teacher: ModuleTeacher, source: ModelSource) -> None:
+    """Warn if a student is about to run with another forward or condition than it was trained with."""
+    assert source.student
+    file, record = source.folder / STUDENT_FILE, source.student.teacher
+    if source.checkpoint:
+        # The student's folder was made from a checkpoint just now, so it has the fingerprint of the current code. The
+        # fingerprint from the time of training is in the run's config.json.
+        file = run_of_checkpoint(source.checkpoint) / "config.json"
+        record = read_table(file)
+    if change := teacher.fingerprint.change_since(record.get(FINGERPRINT), file):
+        warn(
+            f"{teacher.name} does not compute what it did when {source.name} was distilled ({change}), and the student "
+            "runs with the same code; restore that code, or distil again with another out"
+        )
+
+
+FAMILY = Family(load_teacher, _load_student, _save_student, _start_student)
