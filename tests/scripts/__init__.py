@@ -1,1 +1,20 @@
-"""Programs that measure or generate something for the repository. Run them as `python -m tests.scripts.NAME`."""
+"""Programs that measure or generate something for the repository. Run them as `python -m tests.scripts.NAME`.
+
+To check a change:
+    training_checksums, sampling_checksums   print the same before and after, if training and sampling are unchanged
+    mutants                                  plants mistakes, and says whether the tests catch them
+    fuzz                                     feeds changed files to every reader
+
+To generate a page or a file:
+    commands_page, settings_page, reference_tables, card_peaks   pages and tables of the manual
+    ship_sets, train_tiny_sd, real_results                       data that the package or the tests carry
+
+To measure a report's figures:
+    the gates      gate_error_rates, flow_gate, early_verdicts, verdicts/
+    the artefacts  viewer_check, labelled_pairs
+    the metrics    dis_against_raft
+    real students  real_students, sound_draws
+    speed          overhead, metric_speed, pair_speed
+    the methods    paper_tables, training_length/, time_shift/, pans_diversity, image_diversity, saved_students
+    training       validation_warnings, vector_recipe, tiny_sd_student, pipeline_table
+"""

@@ -1,1 +1,20 @@
-"""What the tests share: tiny models, made-up clips, simulated devices and failures."""
+"""What the tests share. Look here before you write a fixture. The most used file of each group comes first.
+
+Tiny models          tiny_pipelines (the families), stock_pipelines, real_size_pipelines (no weights), tiny_sd/,
+                     foreign_models, single_files, edited_models, random_students, ddpm, exact_teachers, renderer,
+                     scaled_pans, stock_outputs
+Users' own code      own_modules, own_trainers, new_families
+Short trainings      short_settings, mixture_runs, trainers, round_trip (train, resume, export, sample), parallel_runs,
+                     thread_ranks
+The paper            paper_algorithm (an independent transcription), against_paper
+Made-up samples      moving_squares, two_folders, panning_clips, moving_photographs, film_clips, real_motion, true_flow,
+                     blank_clips, exact_clips, embeddings, random_tensors
+Damaged samples      viewer_students (a student's artefacts), engine_faults (an engine's bugs)
+Results and reports  result_folders, measured, overviews, paired_names, added_metrics, html_pages, browser
+Metrics' networks    published_networks (random weights), stand_in_network, tiny_judge, fingerprints, trained_weights
+Services             hub, github_action, trackers
+Devices              simulation/ (GPUs), moves, without_float64
+Failures             interruptions, forks, hostile_inputs, hostile_formats, sandbox
+Messages             wording (the phrases that tests may pin), scrambled
+The environment      installation, preloaded, versions, systems, folder_contents
+"""
