@@ -4,11 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from ...metrics.table import (
-    CONTENT,
-    LIKENESS,
-    SIMILARITY,
-)
+from ...metrics.table import CONTENT, LIKENESS, SIMILARITY
 from ...results import embeddings
 from ...results.saved import SavedResult
 from ...results.stored_user_metrics import (

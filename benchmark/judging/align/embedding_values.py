@@ -20,12 +20,7 @@ from ...metrics.diversity.prompts_alike import prompts_alike
 from ...metrics.diversity.seeds_alike import seeds_alike
 from ...metrics.quality.content import prompt_discrimination
 from ...metrics.quality.dinov3_likeness import likeness
-from ...metrics.table import (
-    CONTENT,
-    LIKENESS,
-    SIMILARITY,
-    spec,
-)
+from ...metrics.table import CONTENT, LIKENESS, SIMILARITY, spec
 from ...results import embeddings
 from ...results.embeddings import Embeddings
 from ...results.saved import Key, SavedResult, key_of

@@ -6,9 +6,7 @@ from collections.abc import Set
 
 from ...metrics.common.spec import MetricSpec
 from ...results.saved import Key, SavedResult
-from ...results.stored_user_metrics import (
-    spec_in,
-)
+from ...results.stored_user_metrics import spec_in
 from ...results.values import Values
 from ...samples.manifest import MAX_DAMAGED_SHARE
 from ...samples.matching.file_names import listed

@@ -17,15 +17,7 @@ from pdmd.io.strict import ANY
 from ...artefacts.detectors import Samples, blank, newly_pure_noise
 from ...metrics.diversity.pictures_alike import nearest
 from ...metrics.quality.sharpness import MIN_SHARPNESS
-from ...metrics.table import (
-    CONTENT,
-    LIKENESS,
-    PICTURES_ALIKE,
-    PROMPT_FIDELITY_METRICS,
-    SHARPNESS,
-    SIMILARITY,
-    spec,
-)
+from ...metrics.table import CONTENT, LIKENESS, PICTURES_ALIKE, PROMPT_FIDELITY_METRICS, SHARPNESS, SIMILARITY, spec
 from ...results.judging import is_custom
 from ...results.saved import Key, key_of
 from ...results.values import prompt_means

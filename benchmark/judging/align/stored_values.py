@@ -8,9 +8,7 @@ import numpy as np
 
 from ...results.judging import is_custom, judging_of
 from ...results.saved import Key
-from ...results.stored_user_metrics import (
-    user_metrics_of,
-)
+from ...results.stored_user_metrics import user_metrics_of
 from ...results.values import prompt_means, without_blank
 from ...samples.matching.file_names import listed
 from ..paired_tests import PairedValues
