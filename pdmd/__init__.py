@@ -8,7 +8,7 @@ The core's helpers:            draw, experts, trainees, protocol, errors, spelli
 The core's checks:             trainer_checks (the arguments), overrides (a user's subclass), loss_graph (a user's loss)
 The command line:              __main__, cli, commands/, habits (hints for other tools' options)
 The Python interface:          api, flow_model (a user's own module as a teacher), version
-A run's settings:              config, recipes/
+A run's settings:              training_settings (all settings), config (where their values come from), recipes/
 A run:                         train/, distributed/ (many processes), memory/ (estimates of memory and cost)
 Using a student:               sample/, export/
 The models:                    teachers/; domains/ (what prompts are about), sprites/ and pans/ (the test worlds)

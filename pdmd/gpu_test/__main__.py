@@ -92,8 +92,8 @@ def run_part(command: Sequence[str], seconds: float) -> dict[str, Any]:
         error = f"ended by signal {-code}" if code < 0 else f"exit code {code}"
         if log:
             error += f": {log[-1]}"
-    part = {"seconds": time.monotonic() - start, "rows": rows, "code": code, "error": error}
-    return part | {"log": "" if passed(part) else "\n".join(log)[-LOG_CHARACTERS:]}
+    part_report = {"seconds": time.monotonic() - start, "rows": rows, "code": code, "error": error}
+    return part_report | {"log": "" if passed(part_report) else "\n".join(log)[-LOG_CHARACTERS:]}
 
 
 def _run_with_time_limit(command: Sequence[str], seconds: float) -> tuple[list[str], int, str]:
@@ -120,9 +120,9 @@ def _run_with_time_limit(command: Sequence[str], seconds: float) -> tuple[list[s
         return output.read().splitlines(), code, timeout_message
 
 
-def passed(part: Mapping[str, Any]) -> bool:
+def passed(part_report: Mapping[str, Any]) -> bool:
     """Return whether a part ran to its end and all its checks passed."""
-    return not part["error"] and all(row.get("passed", True) for row in part["rows"])
+    return not part_report["error"] and all(row.get("passed", True) for row in part_report["rows"])
 
 
 def gpus() -> list[str]:
@@ -148,14 +148,14 @@ def run_parts(names: Sequence[str], device: str, tiny: bool, out: Path) -> bool:
             deadline *= TINY_TIME_FACTOR
         seconds_left = max(0.0, deadline - (time.monotonic() - start))
         print(f"{title} (at most {seconds_left:.0f} s)", flush=True)
-        part = run_part(_part_command(name, device, tiny, seconds_left), seconds_left)
-        print(part_text(part), flush=True)
+        part_report = run_part(_part_command(name, device, tiny, seconds_left), seconds_left)
+        print(part_text(part_report), flush=True)
 
-        report["parts"].append({"name": name, "title": title} | part)
+        report["parts"].append({"name": name, "title": title} | part_report)
         report["seconds"] = time.monotonic() - start
         write_text(out / f"{report_name}.json", json.dumps(report, indent=1) + "\n")
         write_text(out / f"{report_name}.md", page(report))
-        if name == "device" and part["code"] == BAD_INPUT:
+        if name == "device" and part_report["code"] == BAD_INPUT:
             break  # there is no such device
     print(f"report: {out / report_name}.md and .json")
     return all(map(passed, report["parts"]))
@@ -188,9 +188,9 @@ def page(report: Mapping[str, Any]) -> str:
     """Return the whole report as Markdown, given the content of its JSON file."""
     parts = report["parts"]
     checks = []
-    for part in parts:
-        checks += [row["passed"] for row in part["rows"] if "passed" in row]
-    finished = [part for part in parts if not part["error"]]
+    for part_report in parts:
+        checks += [row["passed"] for row in part_report["rows"] if "passed" in row]
+    finished = [part_report for part_report in parts if not part_report["error"]]
     commit = "unknown"
     if report["git"]:
         commit = report["git"]["commit"]
@@ -206,21 +206,24 @@ def page(report: Mapping[str, Any]) -> str:
 {len(finished)} of {report["planned"]} parts ran to their end; {sum(checks)} of {len(checks)} checks passed.
 
 """
-    sections = (f"\n## {part['title']}\n\n{part['seconds']:.0f} seconds.\n\n{part_text(part)}\n" for part in parts)
+    sections = (
+        f"\n## {part_report['title']}\n\n{part_report['seconds']:.0f} seconds.\n\n{part_text(part_report)}\n"
+        for part_report in parts
+    )
     return head + "".join(f"- {line}\n" for line in machine) + "".join(sections)
 
 
-def part_text(part: Mapping[str, Any]) -> str:
+def part_text(part_report: Mapping[str, Any]) -> str:
     """Return a part's rows as a Markdown table with a column for each key, followed by its error if it has one."""
-    columns = list(dict.fromkeys(chain.from_iterable(part["rows"])))  # every key once, in order of appearance
+    columns = list(dict.fromkeys(chain.from_iterable(part_report["rows"])))  # every key once, in order of appearance
     lines = []
     if columns:
         table = [columns, ["---"] * len(columns)]
-        for row in part["rows"]:
+        for row in part_report["rows"]:
             table.append([cell(row.get(column, "")) for column in columns])
         lines = [f"| {' | '.join(cells)} |" for cells in table]
-    if part["error"]:
-        lines.append(f"\n**Not finished**: {cell(part['error'])}")
+    if part_report["error"]:
+        lines.append(f"\n**Not finished**: {cell(part_report['error'])}")
     return "\n".join(lines)
 
 

@@ -20,7 +20,7 @@ from .array_file import array_frames, holds_array
 from .image_file import image_frames, image_times
 from .kinds import check_file, frame_files, holds_tensors, is_read_by_pillow
 from .timing import STILL_FPS, Times, resample_evenly
-from .video_file import OtherTimesError, seen_times, stated_times, video_frames
+from .video_file import OtherTimesError, decoded_times, packet_times, video_frames
 
 #: WebP encoders save a clip of identical frames as one image without a duration. So an image with this ending may be a
 #: clip that stands still, and is then given STILL_FRAMES frames.
@@ -66,7 +66,7 @@ class Clip:
     repeated frame is the same array each time.
 
     times  the timestamps of the frames that the file stores
-    shown  for each frame of the clip, the number of the stored frame; [0, 0, 1] shows the first frame twice
+    shown  for each frame of the clip, the index of the stored frame; [0, 0, 1] shows the first frame twice
     fps    the exact frame rate; None if the file has none
     still  whether the file holds a single frame that stays for a while, so that the clip fits every frame rate
     size   the width and height that the frames are resized to; None keeps their size
@@ -86,36 +86,38 @@ class Clip:
         return len(self.shown)
 
     def __iter__(self) -> Iterator[np.ndarray]:
-        numbers, counts = np.unique(self.shown, return_counts=True)
-        for frame, repeats in zip(self._read(set(numbers.tolist())), counts.tolist(), strict=True):
+        stored_indices, counts = np.unique(self.shown, return_counts=True)
+        for frame, repeats in zip(self._read(set(stored_indices.tolist())), counts.tolist(), strict=True):
             for _ in range(repeats):
                 yield frame
 
     def pick(self, indices: Sequence[int]) -> list[np.ndarray]:
         """Return the frames at these indices. The other frames are decoded, but not kept in memory."""
         wanted = self.shown[indices].tolist()
-        numbers = set(wanted)
-        frames = dict(zip(sorted(numbers), self._read(numbers), strict=True))
-        return [frames[number] for number in wanted]
+        stored_indices = set(wanted)
+        frames = dict(zip(sorted(stored_indices), self._read(stored_indices), strict=True))
+        return [frames[stored_index] for stored_index in wanted]
 
-    def _read(self, numbers: Collection[int]) -> Iterator[np.ndarray]:
-        """Yield the stored frames with these numbers, in the file's order and at the clip's size."""
-        for frame in self._decode(numbers):
+    def _read(self, stored_indices: Collection[int]) -> Iterator[np.ndarray]:
+        """Yield these stored frames, in the file's order and at the clip's size."""
+        for frame in self._decode(stored_indices):
             height, width = frame.shape[:2]
             if self.size is None or self.size == (width, height):
                 yield frame
             else:  # Lanczos keeps the most sharpness; blurring the reference would hide a student's blur
                 yield np.array(Image.fromarray(frame).resize(self.size, Image.Resampling.LANCZOS))
 
-    def _decode(self, numbers: Collection[int]) -> Iterator[np.ndarray]:
-        """Yield the stored frames with these numbers, from the decoder that fits the file."""
+    def _decode(self, stored_indices: Collection[int]) -> Iterator[np.ndarray]:
+        """Yield these stored frames, from the decoder that fits the file."""
         if self.path.is_dir():
-            return read_frames(self.path, numbers)
+            return read_frames(self.path, stored_indices)
         if holds_array(self.path):
-            return (frame for number, frame in enumerate(array_frames(self.path)) if number in numbers)
+            return (
+                frame for stored_index, frame in enumerate(array_frames(self.path)) if stored_index in stored_indices
+            )
         if not is_read_by_pillow(self.path):
-            return video_frames(self.path, self.times, numbers)
-        return (frame for number, frame in enumerate(image_frames(self.path)) if number in numbers)
+            return video_frames(self.path, self.times, stored_indices)
+        return (frame for stored_index, frame in enumerate(image_frames(self.path)) if stored_index in stored_indices)
 
     def whole(self) -> np.ndarray:
         """Return all frames as uint8 (F, H, W, 3). Raises UserError if they take more than MAX_ARRAY bytes."""
@@ -149,7 +151,7 @@ def read_through(path: Path, measure: Callable[[Clip], T], moving: bool = False,
     try:
         return measure(clip)
     except OtherTimesError:
-        return measure(_resampled_clip(path, seen_times(path), size))
+        return measure(_resampled_clip(path, decoded_times(path), size))
 
 
 def _read_times(path: Path) -> Times:
@@ -166,7 +168,7 @@ def _read_times(path: Path) -> Times:
             f"{path} is in a format for tensors that pdmd does not read; load it yourself, and pass the tensor in "
             "Python or save it as .npy"
         )
-    return image_times(path) if is_read_by_pillow(path) else stated_times(path)
+    return image_times(path) if is_read_by_pillow(path) else packet_times(path)
 
 
 def _resampled_clip(path: Path, times: Times, size: Size | None) -> Clip:
@@ -187,16 +189,16 @@ def read_video(path: Path, size: Size | None = None) -> Video:
     return read_through(path, lambda clip: Video(clip.whole(), clip.fps, clip.still), size=size)
 
 
-def read_frames(folder: Path, numbers: Collection[int]) -> Iterator[np.ndarray]:
-    """Yield the frames with these numbers from a folder of frames.
+def read_frames(folder: Path, stored_indices: Collection[int]) -> Iterator[np.ndarray]:
+    """Yield these frames from a folder of frames.
 
     Raises UserError if a frame cannot be read, or differs in size from the others.
     """
     files = frame_files(folder)
     shape = None
-    for number in sorted(numbers):
-        image_times(files[number])  # only for its checks, such as the limits of size
-        frame = next(image_frames(files[number]))
+    for stored_index in sorted(stored_indices):
+        image_times(files[stored_index])  # only for its checks, such as the limits of size
+        frame = next(image_frames(files[stored_index]))
         shape = shape or frame.shape
         if frame.shape != shape:
             raise UserError(f"{folder} has frames of different sizes")

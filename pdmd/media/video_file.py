@@ -51,7 +51,7 @@ class OtherTimesError(Exception):
     """The timestamps of a video's decoded frames differ from the timestamps of its packets."""
 
 
-def stated_times(path: Path) -> Times:
+def packet_times(path: Path) -> Times:
     """Return a video's presentation timestamps, which are read quickly from its packets, without decoding.
 
     The decoded frames may have other timestamps: an AVI stores decoding timestamps, and some packets hold no frame.
@@ -76,7 +76,7 @@ def stated_times(path: Path) -> Times:
         return _as_times(appearances, container, stream)
 
 
-def seen_times(path: Path) -> Times:
+def decoded_times(path: Path) -> Times:
     """Decode a whole video, and return the timestamps of its frames.
 
     Raises UserError if a frame is unreadable or damaged.

@@ -39,6 +39,7 @@ modes.py          `modes`, how well each method preserves the weights of modes
 The groups share these modules:
 students.py       the command's options, and how a student is trained
 model_results.py  measures the students and their teacher, and saves the results
+saved_lines.py    reads and writes the files of saved results
 verdict.py        the statistical tests of whether one model leads another; pure functions
 paper_page.py     a table's Markdown page, its CSV file, and its row in README.md
 """

@@ -141,7 +141,7 @@ def reproduce(
     files = named_files("--weights", weights or [])
 
     from pdmd.benchmark.results import provenance
-    from pdmd.reproduce.model_results import all_lines
+    from pdmd.reproduce.saved_lines import all_lines
     from pdmd.reproduce.students import ReproduceOptions
 
     command = provenance.command()

@@ -90,7 +90,7 @@ def _load_readings(
 
     The base model has a single set of clips, and no first expert.
     """
-    base_readings = find_readings(options, base_model(teacher_of(options, result.part.samples)))
+    base_readings = find_readings(options, base_model(teacher_of(options, result.part.sample_kind)))
     clips = {BASE: [base_readings.clips]}
     first_experts = {}
     for label, students in result.students.items():

@@ -25,7 +25,7 @@ from .students import ReproduceOptions, StudentRun, base_model, train, train_all
 from .tables import ALL_METHODS, BASE, TABLES, Part
 from .verdict import judge_part
 
-SWEEP = "sweep"  # names what the sweep's students generate, as a part's `samples` does, and the sweep's page
+SWEEP = "sweep"  # names what the sweep's students generate, as a part's `sample_kind` does, and the sweep's page
 LEARNING_RATES = (1e-4, 2e-4, 4e-4)
 SWEEP_SEED = 0  # so that the student with the chosen learning rate can be reused in the tables
 SWEEP_METRICS = ("fidelity", FRECHET, "factor_diversity", "sprites_distance")
@@ -123,7 +123,7 @@ are not the benchmark's; the folder `results` has them.
 
 def students_of(part: Part, options: ReproduceOptions, rates: Mapping[str, float]) -> dict[str, list[StudentRun]]:
     """Return the students of each row, one per training seed. `rates` has each method's learning rate."""
-    teacher = teacher_of(options, part.samples)
+    teacher = teacher_of(options, part.sample_kind)
     seeds = range(options.seeds or part.seeds)
     students = {}
     for label, variant in part.rows.items():
@@ -137,7 +137,9 @@ def prepare(parts: Sequence[Part], options: ReproduceOptions) -> dict[str, float
     Each student is measured right after its training, so a crash costs one student at most.
     """
     for part in parts:
-        base_model(teacher_of(options, part.samples))  # raises UserError for a wrong teacher before anything is trained
+        base_model(
+            teacher_of(options, part.sample_kind)
+        )  # raises UserError for a wrong teacher before anything is trained
     methods_without_lr = []
     for part in parts:
         for variant in part.rows.values():
@@ -148,12 +150,12 @@ def prepare(parts: Sequence[Part], options: ReproduceOptions) -> dict[str, float
     unmeasured: dict[StudentRun, list[Part]] = {}  # for each student, the parts that still lack its result
     for part in parts:
         for student in chain.from_iterable(students_of(part, options, rates).values()):
-            if not find_result(options, part.samples, student, part.with_readings):
+            if not find_result(options, part.sample_kind, student, part.with_readings):
                 unmeasured.setdefault(student, []).append(part)
 
     def benchmark_student(student: StudentRun) -> None:
         for part in unmeasured[student]:
-            results_of(options, part.samples, [student], part.with_readings)
+            results_of(options, part.sample_kind, [student], part.with_readings)
 
     # Train seed by seed, so that after an interruption the first seeds are complete in all rows.
     train_all(options, sorted(unmeasured, key=lambda student: student.seed), benchmark_student)
@@ -174,7 +176,7 @@ def make(name: str, options: ReproduceOptions, rates: Mapping[str, float]) -> Pa
 def part_result(part: Part, options: ReproduceOptions, rates: Mapping[str, float]) -> PartResult:
     """Read the results of a part's students, and test the part's claims."""
     students = students_of(part, options, rates)
-    by_name = results_of(options, part.samples, list(chain.from_iterable(students.values())), part.with_readings)
+    by_name = results_of(options, part.sample_kind, list(chain.from_iterable(students.values())), part.with_readings)
     results = {BASE: [by_name[BASE]]}
     for label, row_students in students.items():
         results[label] = [by_name[student.name] for student in row_students]
@@ -194,7 +196,7 @@ def plot(table: str, result: PartResult, options: ReproduceOptions) -> Path:
     """
     part_name = re.sub("[^a-z]+", "-", result.part.title.lower())
     path = options.out / f"{table}-{part_name}.png"
-    bench = options.runs / "bench" / result.part.samples
+    bench = options.runs / "bench" / result.part.sample_kind
     folders = {label: bench / by_seed[0].name for label, by_seed in result.results.items()}
     if not all((folder / "result.json").is_file() for folder in folders.values()):
         return path

@@ -1,22 +1,10 @@
-"""Measures the models of `pdmd reproduce` with the benchmark's suites, unless their results are saved.
-
-Training a student takes minutes to hours, but its result is only a few kilobytes. So results are saved and committed,
-as one line of JSON per model in OUT/results/SAMPLES.jsonl. A saved line is used if it names the same teacher and the
-same settings. Each line ends with the sha256 of its content, so that an edited line is noticed.
-
-The repository has these files compressed, as SAMPLES.jsonl.gz. A compressed file is only read, and only while there is
-no SAMPLES.jsonl. The first new result writes SAMPLES.jsonl with all lines.
-"""
+"""Measures the models of `pdmd reproduce` with the benchmark's suites, unless their results are saved."""
 
 from __future__ import annotations
 
 import dataclasses
-import gzip
 import json
-import zlib
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
-from functools import lru_cache
 from importlib.resources import files
 from pathlib import Path
 from typing import Any
@@ -33,13 +21,13 @@ from pdmd.benchmark.running.request import Request
 from pdmd.benchmark.suites import get_suite, load_prompts
 from pdmd.config import Config
 from pdmd.errors import UserError
-from pdmd.io.checksums import json_sha256
-from pdmd.io.files import identity_without_path, lock_folder, parse_json, wait_for_lock, write_text
+from pdmd.io.files import identity_without_path, lock_folder
 from pdmd.prompt_files.prompt_set import PromptSet, same_prompts
 from pdmd.sample import Guided, load_model
 from pdmd.teachers.load import load_teacher
 
 from . import readings
+from .saved_lines import file_to_read, lines_file, read_line, write_line
 from .students import SPEED_ONLY, ReproduceOptions, StudentRun, base_model, teacher_sha256
 from .tables import BASE, FLOW_READ
 
@@ -48,53 +36,53 @@ Model = StudentRun | Guided
 #: The columns that the tables read of items.csv, which has a row for each sample, besides the metrics' columns.
 COLUMNS = ("id", "seed", "prompt", "frames", "height", "width", "fps", FLOW_READ)
 #: For each kind of samples, the benchmark's suite that generates and measures them.
-SAMPLES = {
+SUITES_BY_KIND = {
     "images": get_suite("diversity"),
     "clips": get_suite("diversity", clips=True),
     "motion": get_suite("motion"),
     "motion-i2v": get_suite("motion-i2v"),
     "sweep": get_suite("diversity", clips=True),
 }
-#: Some tables also need "readings", which say what each clip shows (readings.py). Their lines go into freeze.jsonl.
+#: The stem of the file whose lines also have readings (readings.py).
 #: Such a line repeats the model's result, so that the result and the readings come from the same training run.
 WITH_READINGS = "freeze"
 #: The kinds of samples that have a file of prompts instead of their suite's prompts.
-PROMPTS = {"sweep": Path(str(files("pdmd.prompts").joinpath("sprites", "sweep.jsonl")))}
+PROMPTS_BY_KIND = {"sweep": Path(str(files("pdmd.prompts").joinpath("sprites", "sweep.jsonl")))}
 
 
-def teacher_of(options: ReproduceOptions, samples: str) -> str:
-    """Return the teacher of the models that generate these samples."""
-    return options.i2v_teacher if SAMPLES[samples].first_frames else options.teacher
+def teacher_of(options: ReproduceOptions, sample_kind: str) -> str:
+    """Return the teacher of the models that generate this kind of samples."""
+    return options.i2v_teacher if SUITES_BY_KIND[sample_kind].first_frames else options.teacher
 
 
-def suite_prompts(options: ReproduceOptions, samples: str) -> PromptSet:
-    """Return the prompts from which every model generates these samples."""
-    return load_prompts(SAMPLES[samples], "sprites", PROMPTS.get(samples), options.limit)
+def suite_prompts(options: ReproduceOptions, sample_kind: str) -> PromptSet:
+    """Return the prompts from which every model generates this kind of samples."""
+    return load_prompts(SUITES_BY_KIND[sample_kind], "sprites", PROMPTS_BY_KIND.get(sample_kind), options.limit)
 
 
 def results_of(
-    options: ReproduceOptions, samples: str, models: Sequence[Model], with_readings: bool = False
+    options: ReproduceOptions, sample_kind: str, models: Sequence[Model], with_readings: bool = False
 ) -> dict[str, SavedResult]:
     """Return the results of these models by name, and the base model's result under the name BASE.
 
     A model without a saved result is measured, and its result is saved. With `with_readings`, the results are kept in
     the file WITH_READINGS, together with their readings.
     """
-    base = base_model(teacher_of(options, samples))
+    base = base_model(teacher_of(options, sample_kind))
     by_name: dict[str, Model] = {BASE: base, **{model.name: model for model in models}}
     results = {}
     for name, model in by_name.items():
-        if saved := find_result(options, samples, model, with_readings):
+        if saved := find_result(options, sample_kind, model, with_readings):
             results[name] = saved
 
     missing = [name for name in by_name if name not in results]
     if missing:
         # Measuring a model compares it with the base model's samples, and a saved line has no samples. So make sure
         # that they exist.
-        result_with_samples(options, samples, base)
+        result_with_samples(options, sample_kind, base)
     for name in missing:
-        results[name] = result_with_samples(options, samples, by_name[name])
-        save_result(options, samples, by_name[name], results[name], with_readings)
+        results[name] = result_with_samples(options, sample_kind, by_name[name])
+        save_result(options, sample_kind, by_name[name], results[name], with_readings)
 
     # A saved result may have been measured in another way, such as with another version of the estimator of flow.
     for result in results.values():
@@ -102,35 +90,35 @@ def results_of(
     return results
 
 
-def base_at_guidance(options: ReproduceOptions, samples: str, scales: Sequence[float]) -> list[SavedResult]:
+def base_at_guidance(options: ReproduceOptions, sample_kind: str, scales: Sequence[float]) -> list[SavedResult]:
     """Return the result of the base model at each of these guidance scales."""
     models = []
     for scale in scales:
-        model = Guided(load_teacher(teacher_of(options, samples), scale))
+        model = Guided(load_teacher(teacher_of(options, sample_kind), scale))
         model.name += f"-w{scale:g}"
         models.append(model)
-    results = results_of(options, samples, models)
+    results = results_of(options, sample_kind, models)
     return [results[model.name] for model in models]
 
 
-def result_with_samples(options: ReproduceOptions, samples: str, model: Model) -> SavedResult:
+def result_with_samples(options: ReproduceOptions, sample_kind: str, model: Model) -> SavedResult:
     """Return a model's full result from its folder in `options.runs`. Unlike a saved line, that folder has the samples.
 
     The model is measured first if the folder has no result of it.
     """
     loaded = load_model(str(model.folder(options))) if isinstance(model, StudentRun) else model
-    out = options.runs / "bench" / samples
+    out = options.runs / "bench" / sample_kind
     request = Request(
-        SAMPLES[samples],
+        SUITES_BY_KIND[sample_kind],
         [loaded],
         out,
-        prompts=PROMPTS.get(samples),
+        prompts=PROMPTS_BY_KIND.get(sample_kind),
         limit=options.limit,
         batch_size=16,
         reports=False,
-        base=base_model(teacher_of(options, samples)).name,
+        base=base_model(teacher_of(options, sample_kind)).name,
     )
-    if not _has_result(out / loaded.name, loaded, suite_prompts(options, samples)):
+    if not _has_result(out / loaded.name, loaded, suite_prompts(options, sample_kind)):
         with lock_folder(out, print):  # another process may be measuring the same model
             print(f"{out}: {loaded.name}", flush=True)
             run_suite(request)
@@ -177,34 +165,17 @@ def _by_prompt(saved: SavedResult, metric: str) -> Mapping[str, float]:
     return by_prompt.means
 
 
-def lines_file(options: ReproduceOptions, samples: str) -> Path:
-    """Return the path of the file with one kind of results, such as "images", "motion", "freeze" or "modes"."""
-    return options.out / "results" / f"{samples}.jsonl"
-
-
-def save_line(options: ReproduceOptions, samples: str, model: Model, content: Mapping[str, Any]) -> None:
+def save_line(options: ReproduceOptions, file_stem: str, model: Model, content: Mapping[str, Any]) -> None:
     """Write a model's line, with the teacher and the settings that `find_line` checks. It replaces an earlier line."""
-    write_line(options, samples, model.name, {**_identity(options, model), **content})
+    write_line(options, file_stem, model.name, {**_identity(options, model), **content})
 
 
-def write_line(options: ReproduceOptions, samples: str, name: str, content: Mapping[str, Any]) -> None:
-    """Write `content` as the line with this name, replacing an earlier line. The file stays sorted by name."""
-    row = {"model": name, **content}
-    line = json.dumps(row | {"sha256": json_sha256(row)}) + "\n"
-    options.runs.mkdir(parents=True, exist_ok=True)
-    with (options.runs / "results.lock").open("ab") as lock:
-        wait_for_lock(lock)  # another process may be saving a result
-        file = lines_file(options, samples)
-        others = [text for text in _lines(_file_to_read(file)) if _model_name(text) != name]
-        write_text(file, "".join(sorted([*others, line], key=_model_name)))
-
-
-def find_line(options: ReproduceOptions, samples: str, model: Model) -> dict[str, Any] | None:
+def find_line(options: ReproduceOptions, file_stem: str, model: Model) -> dict[str, Any] | None:
     """Return a model's saved line, or None if there is no line with the model's teacher and settings.
 
     Raises UserError if the line was edited.
     """
-    row = read_line(options, samples, model.name)
+    row = read_line(options, file_stem, model.name)
     if row is None:
         return None
     identity = _identity(options, model)
@@ -217,24 +188,9 @@ def find_line(options: ReproduceOptions, samples: str, model: Model) -> dict[str
     return row if saved_identity == identity else None
 
 
-def read_line(options: ReproduceOptions, samples: str, name: str) -> dict[str, Any] | None:
-    """Return the parsed line with this name, or None if there is none. Raises UserError if the line was edited."""
-    file = _file_to_read(lines_file(options, samples))
-    text = next((line for line in _lines(file) if _model_name(line) == name), None)
-    if text is None:
-        return None
-    try:
-        row = parse_json(text)
-        saved_checksum = row.pop("sha256")
-        intact = saved_checksum == json_sha256(row)
-    except (ValueError, KeyError, AttributeError):
-        intact = False
-    if not intact:
-        raise UserError(f"{file}: the line of {name} was changed; restore it, or delete it to measure again")
-    return row
-
-
-def save_result(options: ReproduceOptions, samples: str, model: Model, saved: SavedResult, with_readings: bool) -> None:
+def save_result(
+    options: ReproduceOptions, sample_kind: str, model: Model, saved: SavedResult, with_readings: bool
+) -> None:
     """Write a model's line with its result and the columns of its CSV files that the tables read."""
     metrics = [metric.name for metric in saved.result.metrics]
     content = {
@@ -244,7 +200,7 @@ def save_result(options: ReproduceOptions, samples: str, model: Model, saved: Sa
     }
     if with_readings:
         content |= readings.to_json(saved, model.folder(options) if isinstance(model, StudentRun) else None)
-    save_line(options, WITH_READINGS if with_readings else samples, model, content)
+    save_line(options, WITH_READINGS if with_readings else sample_kind, model, content)
 
 
 def find_readings(options: ReproduceOptions, model: Model) -> readings.Readings:
@@ -255,19 +211,19 @@ def find_readings(options: ReproduceOptions, model: Model) -> readings.Readings:
 
 
 def find_result(
-    options: ReproduceOptions, samples: str, model: Model, with_readings: bool = False
+    options: ReproduceOptions, sample_kind: str, model: Model, with_readings: bool = False
 ) -> SavedResult | None:
     """Return a model's saved result, or None if there is none for the prompts that these options select.
 
     Raises UserError if the saved line was edited.
     """
-    kind = WITH_READINGS if with_readings else samples
-    row = find_line(options, kind, model)
+    file_stem = WITH_READINGS if with_readings else sample_kind
+    row = find_line(options, file_stem, model)
     if row is None:
         return None
-    file = _file_to_read(lines_file(options, kind))
+    file = file_to_read(lines_file(options, file_stem))
     result = schema.from_json(row["result"], file)
-    if not same_prompts(result.generation, suite_prompts(options, samples)):
+    if not same_prompts(result.generation, suite_prompts(options, sample_kind)):
         return None
     items = pd.DataFrame(row["items"]).to_dict("records")
     prompts = pd.DataFrame(row["prompts"]).to_dict("records")
@@ -291,44 +247,3 @@ def _as_stored(content: dict[str, Any]) -> dict[str, Any]:
     """Return a dict as it is read back from JSON, with lists for tuples, so that it can be compared with a file's."""
     stored: dict[str, Any] = json.loads(json.dumps(content))
     return stored
-
-
-def all_lines(options: ReproduceOptions) -> set[str]:
-    """Return the lines of all readable files of results. Each line is one measurement of a model."""
-    lines: set[str] = set()
-    for path in options.out.glob("results/*.jsonl*"):
-        plain = path.with_name(path.name.removesuffix(".gz"))
-        if plain.suffix == ".jsonl":
-            with suppress(UserError):  # a damaged file only stops the tables that need it
-                lines.update(_lines(_file_to_read(plain)))
-    return lines
-
-
-def _file_to_read(file: Path) -> Path:
-    """Return the file of results itself, or its compressed copy if only the copy exists."""
-    compressed = file.with_name(f"{file.name}.gz")
-    return compressed if compressed.is_file() and not file.is_file() else file
-
-
-def _lines(file: Path) -> list[str]:
-    """Return the lines of a plain or compressed file, or [] if it is absent. Raises UserError if it is damaged."""
-    if not file.is_file():
-        return []
-    try:
-        text = _decompress(file.read_bytes()) if file.suffix == ".gz" else file.read_text(encoding="utf-8")
-    except (gzip.BadGzipFile, EOFError, zlib.error, UnicodeDecodeError) as error:
-        raise UserError(f"{file} is damaged; restore it, or delete it to measure again") from error
-    return text.splitlines(keepends=True)
-
-
-@lru_cache(maxsize=1)  # a table looks up hundreds of lines in one file
-def _decompress(content: bytes) -> str:
-    # gzip accepts an empty file. It would pass for a file without results, and every student would be trained again.
-    if not content:
-        raise EOFError("the file is empty")
-    return gzip.decompress(content).decode("utf-8")
-
-
-def _model_name(line: str) -> str:
-    """Return the model's name in a line, without parsing the whole line."""
-    return line.partition('"model": "')[2].partition('"')[0]

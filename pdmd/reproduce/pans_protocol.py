@@ -12,7 +12,7 @@ from itertools import product
 
 import numpy as np
 
-from .pans_trials import LATENTS, PansMethod, Subject, Teacher, Trial, column, measured, saved_line
+from .pans_trials import LATENTS, PansMethod, PansModel, Teacher, Trial, column, measured_values, saved_line
 from .pans_worlds import PANS, World
 from .students import ReproduceOptions
 
@@ -73,10 +73,10 @@ class MotionAndBlur:
     blur: np.ndarray
 
 
-def outcome(options: ReproduceOptions, models: Sequence[Subject]) -> MotionAndBlur:
+def motion_and_blur(options: ReproduceOptions, models: Sequence[PansModel]) -> MotionAndBlur:
     """Return the motion and blur of students or teachers of one world. Unmeasured models are measured first, and
     trained if need be."""
-    teacher, *values = measured(options, [Teacher(models[0].world), *models])
+    teacher, *values = measured_values(options, [Teacher(models[0].world), *models])
     return MotionAndBlur(100 * column(values, "speed") / teacher["speed"], column(values, "blur"))
 
 
@@ -106,10 +106,10 @@ def choose_rates(options: ReproduceOptions, sweeps: Sweeps = RATES) -> dict[Pans
     """Return each row's learning rate with the least blur on the tuning seeds. Motion plays no part in the choice."""
     # Train and measure all students in one call, so that several processes can share the work. The results are saved,
     # so the loop below only reads them.
-    measured(options, all_tuning_trials(options, sweeps))
+    measured_values(options, all_tuning_trials(options, sweeps))
     chosen = {}
     for row, rates in sweeps.items():
-        blur = {lr: outcome(options, tuning_trials(options, row, lr)).blur.mean() for lr in rates}
+        blur = {lr: motion_and_blur(options, tuning_trials(options, row, lr)).blur.mean() for lr in rates}
         chosen[row] = min(rates, key=lambda lr: blur[lr])
     return chosen
 

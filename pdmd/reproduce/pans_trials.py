@@ -32,10 +32,10 @@ from pdmd.sample import Guided, Sampler, load_model
 from pdmd.teachers.sources.run_layout import CHECKPOINTS
 
 from . import pans_spread
-from .model_results import read_line, write_line
 from .pans_spread import LATENT_CLIPS, STUDENT_CLIPS, TEACHER_CLIPS
 from .pans_worlds import PANS, World, teacher_of
 from .replicates import Values, means_of, training_compute
+from .saved_lines import read_line, write_line
 from .students import ReproduceOptions
 from .tables import FAST_MOTION
 
@@ -148,7 +148,7 @@ class Trial:
         return student
 
 
-Subject = Teacher | Trial
+PansModel = Teacher | Trial
 
 
 @cache
@@ -174,66 +174,66 @@ def _network(name: str, weights: Path) -> Any:
     return features.load(name, {name: weights})
 
 
-def _identity(options: ReproduceOptions, subject: Subject, way: str) -> dict[str, Any]:
+def _identity(options: ReproduceOptions, model: PansModel, measurement: str) -> dict[str, Any]:
     """Return what a saved line must agree with to be used.
 
     That is the teacher's checksum, the model's settings and the limit on the number of prompts. If the options name a
-    file of weights for this way's network, such as RAFT, the checksum of that file must agree too.
+    file of weights for this measurement's network, such as RAFT, the checksum of that file must agree too.
     """
-    limit = None if way == LATENTS else options.limit
-    identity = {"teacher_sha256": _sha256(WEIGHTS), "settings": subject.identity(options), "limit": limit}
-    if way in options.weights:
-        identity["weights"] = _sha256(options.weights[way])
+    limit = None if measurement == LATENTS else options.limit
+    identity = {"teacher_sha256": _sha256(WEIGHTS), "settings": model.identity(options), "limit": limit}
+    if measurement in options.weights:
+        identity["weights"] = _sha256(options.weights[measurement])
     return identity
 
 
-def _results_file(way: str) -> str:
-    return PANS_DIVERSITY if way in (LPIPS, DINOV2) else FAST_MOTION
+def _results_file(measurement: str) -> str:
+    return PANS_DIVERSITY if measurement in (LPIPS, DINOV2) else FAST_MOTION
 
 
-def saved_line(options: ReproduceOptions, subject: Subject, way: str) -> dict[str, Any] | None:
+def saved_line(options: ReproduceOptions, model: PansModel, measurement: str) -> dict[str, Any] | None:
     """Return the saved line of a measurement, or None if there is no line with this teacher and these settings."""
-    line = read_line(options, _results_file(way), f"{subject.name} {way}")
-    identity = _identity(options, subject, way)
+    line = read_line(options, _results_file(measurement), f"{model.name} {measurement}")
+    identity = _identity(options, model, measurement)
     if line and identity.items() <= line.items():  # the line has every key and value of the identity
         return line
     return None
 
 
-def measured(options: ReproduceOptions, subjects: Sequence[Subject], way: str = LATENTS) -> list[Values]:
+def measured_values(options: ReproduceOptions, models: Sequence[PansModel], measurement: str = LATENTS) -> list[Values]:
     """Return the values of each model. Models that have no saved values are trained and measured first.
 
     A first pass skips the models that another process is working on, and a second pass waits for them.
     """
     for wait in False, True:
-        for subject in subjects:
-            if not saved_line(options, subject, way):
-                _measure_and_save(options, subject, way, wait)
-    lines = [saved_line(options, subject, way) for subject in subjects]
+        for model in models:
+            if not saved_line(options, model, measurement):
+                _measure_and_save(options, model, measurement, wait)
+    lines = [saved_line(options, model, measurement) for model in models]
     return [line["values"] for line in lines if line]
 
 
-def _measure_and_save(options: ReproduceOptions, subject: Subject, way: str, wait: bool) -> None:
+def _measure_and_save(options: ReproduceOptions, model: PansModel, measurement: str, wait: bool) -> None:
     """Measure a model and save its line. If another process has locked the model, `wait` for it or do nothing."""
     try:
         # If the folder is locked, `lock_folder` waits when it is given a log, and raises UserError when it is not.
-        lock = lock_folder(options.runs / "locks" / subject.name, log=print if wait else None)
+        lock = lock_folder(options.runs / "locks" / model.name, log=print if wait else None)
     except UserError:
         if wait:
             raise
         return
     with lock:
-        if saved_line(options, subject, way):  # the other process may have saved it meanwhile
+        if saved_line(options, model, measurement):  # the other process may have saved it meanwhile
             return
-        print(f"{subject.name}: {way}", flush=True)
-        if way == LATENTS:
-            values = _measure_latents(options, subject)
-        elif way in SUITE_METRICS:
-            values = _measure_by_suite(options, subject, way)
+        print(f"{model.name}: {measurement}", flush=True)
+        if measurement == LATENTS:
+            values = _measure_latents(options, model)
+        elif measurement in SUITE_METRICS:
+            values = _measure_by_suite(options, model, measurement)
         else:
-            values = _measure_diversity(options, subject, way)
-        content = _identity(options, subject, way) | {"values": values, "commit": provenance.commit_text()}
-        write_line(options, _results_file(way), f"{subject.name} {way}", content)
+            values = _measure_diversity(options, model, measurement)
+        content = _identity(options, model, measurement) | {"values": values, "commit": provenance.commit_text()}
+        write_line(options, _results_file(measurement), f"{model.name} {measurement}", content)
 
 
 def true_motion(model: Sampler, prompts: Sequence[str]) -> Values:
@@ -243,56 +243,56 @@ def true_motion(model: Sampler, prompts: Sequence[str]) -> Values:
     return {"speed": float(speed.mean()), "blur": float(blur.mean())}
 
 
-def _measure_latents(options: ReproduceOptions, subject: Subject) -> Values:
+def _measure_latents(options: ReproduceOptions, model: PansModel) -> Values:
     """Return a model's true speed and blur.
 
     A student also gets the blur of its earlier checkpoint, if that still exists. Its checkpoints are then deleted.
     """
-    teacher = teacher_of(subject.world, options.runs)
-    values = true_motion(subject.load(options), teacher.prompts)
-    if isinstance(subject, Trial):
-        checkpoints = subject.folder(options) / CHECKPOINTS
-        checkpoint = checkpoints / f"step-{subject.config(options).checkpoint_every:06d}"
+    teacher = teacher_of(model.world, options.runs)
+    values = true_motion(model.load(options), teacher.prompts)
+    if isinstance(model, Trial):
+        checkpoints = model.folder(options) / CHECKPOINTS
+        checkpoint = checkpoints / f"step-{model.config(options).checkpoint_every:06d}"
         if checkpoint.exists():
-            earlier = load_student(checkpoint, None if subject.world == PANS else teacher)
+            earlier = load_student(checkpoint, None if model.world == PANS else teacher)
             values["earlier_blur"] = true_motion(earlier, teacher.prompts)["blur"]
         shutil.rmtree(checkpoints, ignore_errors=True)  # each is a copy of all networks
     return values
 
 
-def _measure_by_suite(options: ReproduceOptions, subject: Subject, way: str) -> Values:
+def _measure_by_suite(options: ReproduceOptions, model: PansModel, measurement: str) -> Values:
     """Return the means of the motion suite's metrics, as `pdmd bench` measures them."""
     request = Request(
         MOTION,
-        [subject.load(options)],
-        options.runs / "bench" / FAST_MOTION / way,
+        [model.load(options)],
+        options.runs / "bench" / FAST_MOTION / measurement,
         limit=options.limit,
         weights=options.weights,
-        flow="dis-2" if way == DIS else None,
+        flow="dis-2" if measurement == DIS else None,
         quiet=True,
         reports=False,
     )
     (result,) = run_suite(request)
-    return means_of(result.parent, *SUITE_METRICS[way])
+    return means_of(result.parent, *SUITE_METRICS[measurement])
 
 
-def _measure_diversity(options: ReproduceOptions, subject: Subject, way: str) -> Values:
-    """Return the measures of diversity by the network `way`, whose weights must be in the options.
+def _measure_diversity(options: ReproduceOptions, model: PansModel, measurement: str) -> Values:
+    """Return the measures of diversity by the network `measurement`, whose weights must be in the options.
 
-    The network sees only a few decoded clips of each prompt. The way LPIPS also measures the true diversity, which
-    needs no decoding. So it draws many more latents, LATENT_CLIPS, and decodes only some of them.
+    The network sees only a few decoded clips of each prompt. LPIPS comes with the true diversity, which needs no
+    decoding. So it draws many more latents, LATENT_CLIPS, and decodes only some of them.
     """
-    network = _network(way, options.weights[way])
-    model = subject.load(options)
-    prompts = pans_spread.prompts_of(subject.world, options.limit)
-    if isinstance(subject, Trial):
-        seed, decoded_clips = subject.seed, STUDENT_CLIPS
+    network = _network(measurement, options.weights[measurement])
+    sampler = model.load(options)
+    prompts = pans_spread.prompts_of(model.world, options.limit)
+    if isinstance(model, Trial):
+        seed, decoded_clips = model.seed, STUDENT_CLIPS
     else:
         seed, decoded_clips = 0, TEACHER_CLIPS
-    if way == DINOV2:
-        latents = pans_spread.draw_latents(model, prompts, seed, decoded_clips)
+    if measurement == DINOV2:
+        latents = pans_spread.draw_latents(sampler, prompts, seed, decoded_clips)
         return pans_spread.similarity(latents, network)
-    latents = pans_spread.draw_latents(model, prompts, seed, LATENT_CLIPS)
+    latents = pans_spread.draw_latents(sampler, prompts, seed, LATENT_CLIPS)
     return pans_spread.spread_and_lpips(latents, decoded_clips, network)
 
 

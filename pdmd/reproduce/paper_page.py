@@ -21,7 +21,7 @@ from pdmd.io.outputs import write_output
 
 from .students import ReproduceOptions, StudentRun
 from .tables import BASE, FLOW_READ, Part
-from .verdict import ALPHA, FAILS, HOLDS, NEAR_BASE, NEAR_EACH_OTHER, UNDECIDED, Ordering, Row, seed_means
+from .verdict import ALPHA, FAILS, HOLDS, NEAR_BASE, NEAR_EACH_OTHER, UNDECIDED, Ordering, RowValues, seed_means
 
 #: The names of the quantities that the tables `modes` and `figure2` compare.
 MODES, FROM_FLOW = "modes' weights", "distance from the exact flow"
@@ -62,7 +62,7 @@ batch size and the same numbers of student and critic updates, unless the page s
 
 @dataclass(frozen=True)
 class PartResult:
-    """The outcome of a part, which is one comparison of a table. The mappings are by the label of a row.
+    """The outcome of a part. The mappings are by the label of a row.
 
     students   each row's students, one for each training seed
     results    their results from the benchmark; the teacher's result is under the label BASE
@@ -75,7 +75,7 @@ class PartResult:
     students: Mapping[str, Sequence[StudentRun]]
     results: Mapping[str, Sequence[SavedResult]]
     metrics: Sequence[str]
-    rows: Mapping[str, Row]
+    rows: Mapping[str, RowValues]
     orderings: Sequence[Ordering]
 
     @property
@@ -127,10 +127,10 @@ def seeds_text(seeds: Sequence[int]) -> str:
     return f"Means of training seeds {seeds[0]} to {seeds[-1]}." if len(seeds) > 1 else f"Training seed {seeds[0]}."
 
 
-def means_table(rows: Mapping[str, Row], metrics: Sequence[str]) -> str:
+def means_table(rows: Mapping[str, RowValues], metrics: Sequence[str]) -> str:
     """Return a Markdown table of the metrics' means over training seeds."""
 
-    def cells(row: Row) -> list[str]:
+    def cells(row: RowValues) -> list[str]:
         return [mean_text(seed_means(row[metric]), 4) for metric in metrics]
 
     return grid(("", *metrics), [(label, *cells(row)) for label, row in rows.items()])
@@ -176,7 +176,7 @@ def count_verdicts(orderings: Sequence[Ordering]) -> tuple[int, int, int, int]:
     """Return how many orderings hold, are reversed, and are undecided. The fourth number counts those of the undecided
     that are marked †, because the two models differ in fidelity."""
     verdicts = [ordering.verdict for ordering in orderings]
-    unequal = len([ordering for ordering in orderings if ordering.is_unequal])
+    unequal = len([ordering for ordering in orderings if ordering.fidelities_differ])
     return verdicts.count(HOLDS), verdicts.count(FAILS), verdicts.count(UNDECIDED), unequal
 
 
@@ -283,6 +283,6 @@ def cell(ordering: Ordering) -> str:
         text = f"**{text}**"
     elif ordering.verdict == FAILS:
         text = f"~~{text}~~"
-    if ordering.is_unequal:
+    if ordering.fidelities_differ:
         text += " †"
     return text

@@ -41,11 +41,10 @@ from .students import ReproduceOptions, StudentRun, base_model, train_all
 from .tables import THREE_METHODS, Variant
 
 REPLICATES, FIRST_SEED = 8, 100
-#: The rows that are not students: the teacher, and the undistilled teachers, which sample it in few steps with and
-#: without CFG.
-TEACHER, UNTRAINED, UNGUIDED = "teacher", "untrained", "unguided"
+#: The rows that are not students.
+TEACHER, UNDISTILLED_CFG, UNDISTILLED_NO_CFG = "teacher", "untrained", "unguided"
 #: The steps of the undistilled teachers, with and without CFG. Both have the NFE of a student.
-UNTRAINED_STEPS, UNGUIDED_STEPS = 2, 4
+STEPS_WITH_CFG, STEPS_WITHOUT_CFG = 2, 4
 #: Each student's method and settings, by row. `generator_steps`, the number of student updates, is chosen so that each
 #: student takes the training compute of the default run of `phased`.
 STUDENTS = {
@@ -95,8 +94,8 @@ class Replicate:
         teacher = base_model(self.options.teacher).teacher
         models = {
             TEACHER: Guided(teacher),
-            UNTRAINED: Guided(teacher, UNTRAINED_STEPS),
-            UNGUIDED: Guided(_unguided_teacher(self.options.teacher), UNGUIDED_STEPS),
+            UNDISTILLED_CFG: Guided(teacher, STEPS_WITH_CFG),
+            UNDISTILLED_NO_CFG: Guided(_unguided_teacher(self.options.teacher), STEPS_WITHOUT_CFG),
         }
         for row, model in models.items():
             model.name = f"{row}-seed{self.seed}"

@@ -23,7 +23,7 @@ from .students import ReproduceOptions
 from .tables import BASE, CURVE_METHODS, FLOW_READ, GUIDANCE_SCALES, Part, at_equal_compute, label_at
 from .verdict import (
     Ordering,
-    Row,
+    RowValues,
     judge_part,
     leads,
     select_prompts,
@@ -48,8 +48,8 @@ def base_by_guidance(results: Sequence[PartResult], options: ReproduceOptions) -
     """
     sections = []
     for result in results:
-        saved_by_scale = base_at_guidance(options, result.part.samples, LOWER_GUIDANCE)
-        rows: dict[str, Row] = {}
+        saved_by_scale = base_at_guidance(options, result.part.sample_kind, LOWER_GUIDANCE)
+        rows: dict[str, RowValues] = {}
         for w, saved in zip(LOWER_GUIDANCE, saved_by_scale, strict=True):
             rows[f"w = {w:g}"] = read_values([saved], result.metrics)
         rows["default w"] = result.rows[BASE]
@@ -77,7 +77,7 @@ def by_stated_motion(results: Sequence[PartResult], options: ReproduceOptions) -
     return sections
 
 
-def compare_flow_leads(part: Part, subset: Mapping[str, Row], others: Mapping[str, Row]) -> list[Ordering]:
+def compare_flow_leads(part: Part, subset: Mapping[str, RowValues], others: Mapping[str, RowValues]) -> list[Ordering]:
     """Return, for each claim, the verdict on whether its lead in flow is larger on a subset of the prompts.
 
     For example: does phased beat sgts by more where the prompt leaves the motion open? `subset` and `others` are the
@@ -149,7 +149,7 @@ def curves(results: Sequence[PartResult], options: ReproduceOptions) -> list[Sec
     sections = []
     for result in results:
         rows = _rows_by_guidance(result, options)
-        rows_by_samples[result.part.samples] = rows
+        rows_by_samples[result.part.sample_kind] = rows
         sections.append(_means_section(result, rows))
     picture = options.out / "curves.png"
     plot_curves(rows_by_samples, picture)
@@ -159,17 +159,17 @@ The numbers are the CFG scales. The bars are standard errors over training seeds
     return [Section("The curves", text), *sections]
 
 
-def _rows_by_guidance(result: PartResult, options: ReproduceOptions) -> dict[str, list[Row]]:
+def _rows_by_guidance(result: PartResult, options: ReproduceOptions) -> dict[str, list[RowValues]]:
     """Return the values at each of GUIDANCE_SCALES, for each method and for the base model."""
-    rows: dict[str, list[Row]] = {}
+    rows: dict[str, list[RowValues]] = {}
     for method in CURVE_METHODS:
         rows[method] = [result.rows[label_at(method, w)] for w in GUIDANCE_SCALES]
-    base_results = base_at_guidance(options, result.part.samples, GUIDANCE_SCALES)
+    base_results = base_at_guidance(options, result.part.sample_kind, GUIDANCE_SCALES)
     rows[BASE] = [read_values([saved], result.metrics) for saved in base_results]
     return rows
 
 
-def _means_section(result: PartResult, rows: Mapping[str, Sequence[Row]]) -> Section:
+def _means_section(result: PartResult, rows: Mapping[str, Sequence[RowValues]]) -> Section:
     """Return the section that tests CURVE_CLAIMS on each method's means over the guidance scales."""
     means = {}
     for label, by_scale in rows.items():
@@ -180,7 +180,7 @@ def _means_section(result: PartResult, rows: Mapping[str, Sequence[Row]]) -> Sec
     return Section(f"{result.part.title}: means over all guidance scales", orderings=judged)
 
 
-def mean_over_guidance(rows: Sequence[Row], metric: str) -> pd.DataFrame:
+def mean_over_guidance(rows: Sequence[RowValues], metric: str) -> pd.DataFrame:
     """Return a metric's means over `rows`, one for each guidance scale, as (training seeds, prompts)."""
     means = []
     for seed in rows[0][metric].index:
@@ -189,7 +189,7 @@ def mean_over_guidance(rows: Sequence[Row], metric: str) -> pd.DataFrame:
     return pd.DataFrame(means)
 
 
-def plot_curves(curves: Mapping[str, Mapping[str, Sequence[Row]]], to: Path) -> None:
+def plot_curves(curves: Mapping[str, Mapping[str, Sequence[RowValues]]], to: Path) -> None:
     """Plot a panel for each kind of samples, with a curve for each model.
 
     `curves[samples][label]` has a model's values at each guidance scale.
@@ -206,7 +206,7 @@ def plot_curves(curves: Mapping[str, Mapping[str, Sequence[Row]]], to: Path) -> 
     write_plot(to, figure)
 
 
-def _plot_curve(axis: Axes, label: str, by_scale: Sequence[Row], metric: str) -> None:
+def _plot_curve(axis: Axes, label: str, by_scale: Sequence[RowValues], metric: str) -> None:
     """Plot one model's metric against its fidelity, with a labelled point and error bars for each guidance scale."""
     # x and y are (guidance scales, training seeds). y is NaN where no clip has a legible object.
     missing = math.nan * by_scale[0]["fidelity"]  # all NaN, in place of a metric that a row lacks

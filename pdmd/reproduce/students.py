@@ -129,12 +129,11 @@ class StudentRun:
             f"fake_lr={CRITIC_LR_FACTOR * self.lr:g}",
             *(text for text in options.overrides if text.partition("=")[0] != "lr"),
         ]
-        # `last_phase` is a factor that lengthens the second of two phases. With 4, the usual 240 + 240 student updates
-        # become 240 + 960. `early_steps` are the first phase's updates, and `generator_steps` those of both.
-        if self.variant.last_phase > 1:
+        # With a factor of 4, the usual 240 + 240 student updates become 240 + 960.
+        if self.variant.last_phase_factor > 1:
             usual_steps = make_config(self.variant.method, self.teacher, self.recipe, settings).generator_steps
             first_phase = usual_steps // 2
-            second_phase = self.variant.last_phase * (usual_steps - first_phase)
+            second_phase = self.variant.last_phase_factor * (usual_steps - first_phase)
             settings += [f"early_steps={first_phase}", f"generator_steps={first_phase + second_phase}"]
         return settings
 

@@ -47,7 +47,6 @@ class Variant:
     name            appears in the name of the student's folder
     settings        key=value, as for `--set`
     lr              the learning rate; None means the best of three rates that are tried for the method
-    last_phase      a factor: with 4, the second of two phases gets four times its usual updates
     default_recipe  whether the settings override the recipe that users get, instead of the tables' recipe
     """
 
@@ -55,7 +54,7 @@ class Variant:
     method: str
     settings: tuple[str, ...] = ()
     lr: float | None = None
-    last_phase: int = 1
+    last_phase_factor: int = 1  # with 4, the second of two phases gets four times its usual updates
     default_recipe: bool = False
 
 
@@ -63,11 +62,10 @@ class Variant:
 class Part:
     """One comparison between the variants in `rows`, by label, and the base model.
 
-    samples        what each model generates, such as "images" or "motion"; a key of SAMPLES in model_results.py
+    sample_kind    what each model generates, such as "images" or "motion"; a key of SUITES_BY_KIND in model_results.py
     metrics        the metrics on which the claims are tested. A model that ignores its prompts can seem diverse or
                    lively, so a claim only gets a verdict if its two rows have about equal prompt accuracy
     claims         which row should lead which, such as "phased > sgts; base > phased"
-    fidelity       whether the claims are also tested on prompt accuracy itself
     seeds          the number of training seeds for each row
     looks          how often the data were analysed while training seeds were being added. Each analysis is another
                    chance of a false finding, so the p-values are multiplied by this number
@@ -75,11 +73,11 @@ class Part:
     """
 
     title: str
-    samples: str
+    sample_kind: str
     rows: Mapping[str, Variant]
     metrics: tuple[str, ...]
     claims: str = ""
-    fidelity: bool = False
+    tests_fidelity: bool = False
     seeds: int = 3
     looks: int = 1
     with_readings: bool = False
@@ -106,13 +104,13 @@ class Table:
 
 
 def images_and_clips(
-    rows: Mapping[str, Variant], claims: str, fidelity: bool = True, seeds: int = 3, title: str = ""
+    rows: Mapping[str, Variant], claims: str, tests_fidelity: bool = True, seeds: int = 3, title: str = ""
 ) -> tuple[Part, Part]:
     """Return two parts that compare the same rows: in the diversity of images, and in the motion of clips."""
     images, clips = (f"{title}: images", f"{title}: clips") if title else ("Images", "Clips")
     return (
-        Part(images, "images", rows, DIVERSITY, claims, fidelity, seeds),
-        Part(clips, "motion", rows, MOTION, claims, fidelity, seeds),
+        Part(images, "images", rows, DIVERSITY, claims, tests_fidelity, seeds),
+        Part(clips, "motion", rows, MOTION, claims, tests_fidelity, seeds),
     )
 
 
@@ -133,7 +131,7 @@ INTERVALS_4 = {
     "nested": PHASE_COUNTS["4 phases"],
     "disjoint": Variant("phased-4-disjoint", "phased", ("phases=4", "interval=disjoint")),
 }
-LONGER_PHASE = {"1 x": PHASED, "4 x": Variant("phased-longer", "phased", last_phase=4)}
+LONGER_PHASE = {"1 x": PHASED, "4 x": Variant("phased-longer", "phased", last_phase_factor=4)}
 TWICE_THE_UPDATES = {
     "sgts": SGTS,
     "sgts, 2 x": Variant("sgts-longer", "sgts", ("generator_steps=960",)),
@@ -243,7 +241,9 @@ TABLES = {
     "phases": Table(
         "The number of phases and the boundary between two",
         (
-            *images_and_clips(PHASE_COUNTS, "2 phases > 1 phase; 4 phases > 2 phases", fidelity=False, title="Phases"),
+            *images_and_clips(
+                PHASE_COUNTS, "2 phases > 1 phase; 4 phases > 2 phases", tests_fidelity=False, title="Phases"
+            ),
             *images_and_clips(
                 BOUNDARIES,
                 "after step 1 > after step 2; after step 3 > after step 2",
@@ -267,7 +267,7 @@ TABLES = {
         images_and_clips(
             TWICE_THE_UPDATES,
             "phased, 2 x > sgts, 2 x; phased, 2 x > sgts; sgts > sgts, 2 x; phased > phased, 2 x; base > phased, 2 x",
-            fidelity=False,
+            tests_fidelity=False,
         ),
         "Does the cost of SGTS, or of a phase, grow with training? The learning rates stay the same, and the student "
         "and critic updates are doubled. Phased shares its updates between two experts, so at 2 x each expert has as "

@@ -25,8 +25,8 @@ from .replicates import (
     REPLICATES,
     STUDENTS,
     TEACHER,
-    UNGUIDED,
-    UNTRAINED,
+    UNDISTILLED_CFG,
+    UNDISTILLED_NO_CFG,
     Replicate,
     measured_replicates,
     training_compute,
@@ -39,8 +39,8 @@ from .verdict import ALPHA, holm, t_test, why_fidelities_differ
 Replicates = Sequence[Mapping[str, Mapping[str, Any]]]
 LABELS = {
     TEACHER: "teacher",
-    UNTRAINED: "undistilled, 2 steps with CFG",
-    UNGUIDED: "undistilled, 4 steps without CFG",
+    UNDISTILLED_CFG: "undistilled, 2 steps with CFG",
+    UNDISTILLED_NO_CFG: "undistilled, 4 steps without CFG",
     "dmd": "DMD, one step",
     "few-step": "DMD, four steps",
     "sgts": "SGTS",
@@ -70,7 +70,7 @@ PROTOCOLS = {
         "Does Phased DMD beat SGTS with one network, in motion, diversity or closeness to the teacher?\n"
         "In the results that come with pdmd, no lead is established.",
         "protocol.md",
-        (TEACHER, UNTRAINED, "dmd", "sgts", "phased"),
+        (TEACHER, UNDISTILLED_CFG, "dmd", "sgts", "phased"),
         (("phased", "sgts"),),
     ),
     PAPER_BASELINES: Protocol(

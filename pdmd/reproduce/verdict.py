@@ -32,7 +32,7 @@ NEAR_EACH_OTHER, NEAR_BASE = 0.02, 0.05
 ROUNDING = 1e-9  # smaller differences are rounding errors
 
 #: A row's values by metric. Each DataFrame is (training seeds, prompt ids), with NaN where a prompt has no value.
-Row = Mapping[str, pd.DataFrame]
+RowValues = Mapping[str, pd.DataFrame]
 
 
 @dataclass(frozen=True)
@@ -51,7 +51,6 @@ class Ordering:
 
     p               the larger p-value after Holm's adjustment; None if either p-value is missing
     verdict         HOLDS, FAILS (the reverse holds) or UNDECIDED
-    is_unequal      whether the ordering is undecided because the fidelities differ
     """
 
     metric: str
@@ -66,7 +65,7 @@ class Ordering:
     reason: str = ""
     p: float | None = None
     verdict: str = UNDECIDED
-    is_unequal: bool = False
+    fidelities_differ: bool = False
 
     @property
     def claim(self) -> str:
@@ -119,13 +118,13 @@ def holm(p_values: Sequence[float]) -> list[float]:
     return adjusted
 
 
-def why_fidelities_differ(first: float, second: float, base: float, with_base: bool = False) -> str:
+def why_fidelities_differ(first: float, second: float, base: float, first_is_base: bool = False) -> str:
     """Return why two models with these fidelities may not be compared in diversity or motion, or "" if they may.
 
     They may be compared if they are within 2 percentage points of each other, and both within 5 points of the base
-    model. `with_base` says that the first model is the base model itself. Then only the limit of 5 points applies.
+    model. With `first_is_base`, only the limit of 5 points applies.
     """
-    if not with_base and abs(first - second) > NEAR_EACH_OTHER + ROUNDING:
+    if not first_is_base and abs(first - second) > NEAR_EACH_OTHER + ROUNDING:
         return f"fidelity {first:.3f} against {second:.3f}"
     for fidelity in first, second:
         if abs(fidelity - base) > NEAR_BASE + ROUNDING:
@@ -168,7 +167,7 @@ def _with_verdict(ordering: Ordering, adjusted: float) -> Ordering:
         reason = ""
         verdict = HOLDS if ordering.lead > 0 else FAILS
     p = None if None in (ordering.p_over_prompts, ordering.p_over_seeds) else adjusted
-    return replace(ordering, p=p, verdict=verdict, reason=reason, is_unequal=fidelities_differ)
+    return replace(ordering, p=p, verdict=verdict, reason=reason, fidelities_differ=fidelities_differ)
 
 
 def judge_seeds(values: Mapping[str, Sequence[float]], pairs: Pairs, metric: str) -> list[Ordering]:
@@ -195,13 +194,13 @@ def seed_means(values: pd.DataFrame) -> list[float]:
     return [float(np.mean(row.dropna().to_numpy())) for _, row in values.iterrows() if row.count()]
 
 
-def select_prompts(rows: Mapping[str, Row], ids: Container[str]) -> dict[str, Row]:
+def select_prompts(rows: Mapping[str, RowValues], ids: Container[str]) -> dict[str, RowValues]:
     """Return the rows with only the prompts in `ids`."""
 
     def select(values: pd.DataFrame) -> pd.DataFrame:
         return values[[key for key in values if key in ids]]
 
-    selected: dict[str, Row] = {}
+    selected: dict[str, RowValues] = {}
     for label, row in rows.items():
         selected[label] = {metric: select(values) for metric, values in row.items()}
     return selected
@@ -219,7 +218,7 @@ def paired_values(first: pd.DataFrame, second: pd.DataFrame) -> tuple[np.ndarray
     return a, b
 
 
-def leads(rows: Mapping[str, Row], pair: tuple[str, str], metric: str) -> np.ndarray:
+def leads(rows: Mapping[str, RowValues], pair: tuple[str, str], metric: str) -> np.ndarray:
     """Return how far a pair's first model leads the second, (training seeds, prompts).
 
     A lead is a difference on the metric's scale, which is logarithmic for flow. It is positive if the first model is
@@ -237,7 +236,7 @@ def leads(rows: Mapping[str, Row], pair: tuple[str, str], metric: str) -> np.nda
     return scale(second, first).drops
 
 
-def why_rows_are_unequal(rows: Mapping[str, Row], pair: tuple[str, str]) -> str:
+def why_rows_are_unequal(rows: Mapping[str, RowValues], pair: tuple[str, str]) -> str:
     """Return why a pair of rows may not be compared in diversity or motion, or "" if it may."""
 
     def mean_fidelity(label: str) -> float:
@@ -245,17 +244,17 @@ def why_rows_are_unequal(rows: Mapping[str, Row], pair: tuple[str, str]) -> str:
 
     first, second = pair
     return why_fidelities_differ(
-        mean_fidelity(first), mean_fidelity(second), mean_fidelity(BASE), with_base=first == BASE
+        mean_fidelity(first), mean_fidelity(second), mean_fidelity(BASE), first_is_base=first == BASE
     )
 
 
-def judge_part(part: Part, rows: Mapping[str, Row]) -> list[Ordering]:
+def judge_part(part: Part, rows: Mapping[str, RowValues]) -> list[Ordering]:
     """Return the verdict on every claim of a comparison, for each of its metrics that the rows have.
 
     Holm's method adjusts the p-values over the claims, separately for each metric.
     """
     metrics = [metric for metric in part.metrics if metric in rows[BASE]]
-    if part.fidelity:  # whether the claims are also tested on fidelity itself
+    if part.tests_fidelity:
         metrics.insert(0, "fidelity")
     orderings = []
     for metric in metrics:

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from pdmd.reproduce.model_results import all_lines, lines_file, read_line, write_line
+from pdmd.reproduce.saved_lines import all_lines, lines_file, read_line, write_line
 from pdmd.reproduce.students import ReproduceOptions
 
 TABLE = "fast-motion"

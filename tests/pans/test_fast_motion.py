@@ -58,7 +58,7 @@ def test_the_findings_have_the_ablations_saved_figures():
     rates = pans_protocol.choose_rates(SAVED, pans_protocol.RATES | pans_protocol.ABLATION_RATES)
     judged, findings = JudgedStudents(SAVED, rates), rows_of(ROOT / "docs/findings.md")
     for row in pans_protocol.PHASED, *pans_protocol.ABLATIONS:
-        result = pans_protocol.outcome(SAVED, judged.trials(row, pans_protocol.MAIN_SEEDS))
+        result = pans_protocol.motion_and_blur(SAVED, judged.trials(row, pans_protocol.MAIN_SEEDS))
         assert f"| {row.label} | {result.motion.mean():.0f} | {result.blur.mean():.3f} |" in findings
 
 
@@ -77,8 +77,8 @@ def test_the_ablations_are_tuned_and_tested_like_the_main_rows(monkeypatch):
         return MotionAndBlur(motion + noise, np.full(len(trials), 0.1 + trials[0].lr))
 
     for module in fast_motion, pans_protocol:
-        monkeypatch.setattr(module, "outcome", outcome)
-    monkeypatch.setattr(pans_protocol, "measured", lambda *_: [])
+        monkeypatch.setattr(module, "motion_and_blur", outcome)
+    monkeypatch.setattr(pans_protocol, "measured_values", lambda *_: [])
     section = fast_motion.ablations(JudgedStudents(SAVED, {pans_protocol.PHASED: 6e-5}), trains=True)
     assert section.count("**more motion**") == section.count("**6e-05: ") == len(pans_protocol.ABLATIONS)
 
@@ -108,7 +108,7 @@ def test_a_lead_in_motion_counts_only_at_equal_blur(monkeypatch, blur, verdict):
         is_phased = trials[0].row == pans_protocol.PHASED
         return MotionAndBlur((90 if is_phased else 50) + noise, np.full(len(trials), blur if is_phased else 0.1))
 
-    monkeypatch.setattr(fast_motion, "outcome", outcome)
+    monkeypatch.setattr(fast_motion, "motion_and_blur", outcome)
     table = fast_motion.verdicts(JudgedStudents(SAVED, {pans_protocol.PHASED: 1e-4}))
     assert table.count(verdict) == len(pans_protocol.MAIN) - 1
 

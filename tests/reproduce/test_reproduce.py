@@ -167,7 +167,7 @@ def test_the_reader_reads_as_it_did() -> None:
 def test_a_longer_student_differs_only_in_the_steps_of_its_last_phase() -> None:
     options = ReproduceOptions(overrides=("lr=1e-3", "generator_steps=10"))
     short, longer = (
-        StudentRun(v, "sprites", 1e-3, 1).config(options) for v in (PHASED, Variant("x", "phased", last_phase=4))
+        StudentRun(v, "sprites", 1e-3, 1).config(options) for v in (PHASED, Variant("x", "phased", last_phase_factor=4))
     )
     assert longer == replace(short, early_steps=5, generator_steps=25)
     assert (short.lr, short.fake_lr, short.seed, short.generator_steps) == (1e-3, 2e-3, 1, 10)

@@ -25,11 +25,11 @@ from pdmd.reproduce.pans_trials import (
     LPIPS,
     PANS_DIVERSITY,
     PansMethod,
-    Subject,
+    PansModel,
     Teacher,
     Trial,
     column,
-    measured,
+    measured_values,
     saved_line,
 )
 from pdmd.reproduce.pans_worlds import PANS, World
@@ -70,7 +70,7 @@ def make(options: ReproduceOptions) -> Path:
     options = replace(options, weights={name: path for name, path in paths.items() if path})
     if LPIPS in options.weights:
         for way, world in product(options.weights, TRUE_MEASURE):
-            measured(options, [Teacher(world), *chain(*_trials(options, world).values())], way)
+            measured_values(options, [Teacher(world), *chain(*_trials(options, world).values())], way)
     elif not any(saved_results(options, world) for world in TRUE_MEASURE):
         raise UserError(f"{features.weights.missing_reason(LPIPS)}; add --fetch, or --weights {LPIPS}=FILE")
     page = options.out / f"{PANS_DIVERSITY}.md"
@@ -106,7 +106,7 @@ def _trials(options: ReproduceOptions, world: World) -> dict[PansMethod, list[Tr
     return {row: judged.trials(row, MAIN_SEEDS, world) for row in RATES}
 
 
-def _saved_values(options: ReproduceOptions, subject: Subject) -> Values:
+def _saved_values(options: ReproduceOptions, subject: PansModel) -> Values:
     values: Values = {}
     for way in LPIPS, DINOV2:
         line = saved_line(options, subject, way)

@@ -15,7 +15,7 @@ import numpy as np
 from pdmd.benchmark.render.formats.markdown_text import grid
 from pdmd.benchmark.render.result_report.paper import PAPER, PHASED, SGTS
 from pdmd.reproduce import pans_protocol as pans
-from pdmd.reproduce.pans_trials import RAFT, Subject, Teacher, column, saved_line
+from pdmd.reproduce.pans_trials import RAFT, PansModel, Teacher, column, saved_line
 from pdmd.reproduce.pans_worlds import PANS
 from pdmd.reproduce.replicates import STUDENTS, TEACHER, Values, means_of, measured_replicates
 from pdmd.reproduce.students import ReproduceOptions
@@ -93,7 +93,7 @@ def diversity_table() -> str:
     return grid(["DINO similarity ↓ / LPIPS ↑", *columns, *(f"paper: {base}" for base in bases)], lines)
 
 
-def on_pans(models: Sequence[Subject]) -> str:
+def on_pans(models: Sequence[PansModel]) -> str:
     """The means of these models by RAFT."""
     values = []
     for model in models:

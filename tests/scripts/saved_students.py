@@ -13,7 +13,7 @@ from typing import Any, Protocol
 from pdmd.benchmark.results import provenance
 from pdmd.errors import UserError
 from pdmd.io.files import lock_folder
-from pdmd.reproduce.model_results import read_line, write_line
+from pdmd.reproduce.saved_lines import read_line, write_line
 from pdmd.reproduce.students import ReproduceOptions
 from pdmd.teachers.sources.run_layout import CHECKPOINTS
 

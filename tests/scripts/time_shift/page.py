@@ -91,7 +91,7 @@ def _tuning_table(study: Study) -> str:
 def plot(study: Study, path: Path) -> None:
     """Motion and blur against the shift, with a line for each method and a dot for each seed."""
     figure = Figure(figsize=(8, 3.8), dpi=130, layout="constrained")
-    teacher, shifts = pans_protocol.outcome(study.options, [TEACHER]), list(BY_SHIFT)
+    teacher, shifts = pans_protocol.motion_and_blur(study.options, [TEACHER]), list(BY_SHIFT)
     measures = {"motion": "motion, % of the teacher's", "blur": "blur"}
     for axes, (measure, title) in zip(figure.subplots(1, 2), measures.items(), strict=True):
         for method in METHODS:

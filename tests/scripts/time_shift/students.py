@@ -10,7 +10,7 @@ from typing import Any
 
 from pdmd.api import distill
 from pdmd.reproduce.pans_protocol import PHASED, RATES, SGTS, SGTS_FINISHED, TRAJECTORY, TUNING_SEEDS, MotionAndBlur
-from pdmd.reproduce.pans_trials import PansMethod, Teacher, Trial, column, measured, true_motion
+from pdmd.reproduce.pans_trials import PansMethod, Teacher, Trial, column, measured_values, true_motion
 from pdmd.reproduce.replicates import Values
 from pdmd.reproduce.students import ReproduceOptions
 from pdmd.sample import Sampler
@@ -80,7 +80,7 @@ class Student:
 
 
 def outcome(options: ReproduceOptions, students: Sequence[Student]) -> MotionAndBlur:
-    (teacher,), values = measured(options, [Teacher()]), complete(options, students)
+    (teacher,), values = measured_values(options, [Teacher()]), complete(options, students)
     return MotionAndBlur(100 * column(values, "speed") / teacher["speed"], column(values, "blur"))
 
 
