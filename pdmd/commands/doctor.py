@@ -1,8 +1,6 @@
 """The command `pdmd doctor`, which checks whether this installation can train and measure.
 
-Each check is a function that returns the text of its "ok" line, or raises an error for a "FAIL" line. A "feature" is a
-part of pdmd that needs certain packages, such as "compare" or "models". `unmet(feature)` returns the packages that the
-feature lacks (pdmd/libraries/requirements.py).
+Each check is a function that returns the text of its "ok" line, or raises an error for a "FAIL" line.
 """
 
 from __future__ import annotations
@@ -106,7 +104,7 @@ def _packages() -> str:
     """Return the installed versions. Raises LibraryError if a package is too old, or if `pdmd compare` lacks a
     package."""
     require("compare")
-    too_old = [package for package, floor in FLOORS.items() if is_before(package, floor)]  # FLOORS: the lowest versions
+    too_old = [package for package, floor in FLOORS.items() if is_before(package, floor)]
     if too_old:
         raise LibraryError(f"pdmd {advice_on({package: FLOORS[package] for package in too_old})}")
     installed = [package for package in SHOWN if version_of(package)]
