@@ -92,7 +92,7 @@ def _check_sampling_has_a_model(options: Options) -> None:
     if options.media and (options.steps, options.guidance, options.negative_prompt) != (None, None, None):
         raise UserError("--steps, --guidance, --negative-prompt are for sampling a teacher; --media is already there")
     if not options.model and (options.lora or options.lora_strength or options.scheduler):
-        raise UserError("--lora, --lora-strength and --scheduler change a pipeline; name it with --model")
+        raise UserError("--lora, --lora-strength and --scheduler change a model; name it with --model")
     if spacing_options(options.shift, options.timesteps) and not options.model:
         raise UserError("--shift and --timesteps change a pipeline; name it with --model")
     if has_only_media and (options.height or options.width):

@@ -92,7 +92,7 @@ class Options:
         typer.Option(
             "--with-teacher",
             help="Also measure the original model, for comparison. For a student, this is its teacher, with the "
-            "settings used in training. With --lora, it is the model without the LoRA.",
+            "settings used in training and the student's --lora. For a pipeline, it is the model without the LoRA.",
         ),
     ] = False
     with_untrained: Annotated[

@@ -24,8 +24,8 @@ OWN_TEACHER = (
 
 # How a pipeline is sampled, in `pdmd sample` and `pdmd bench`.
 LORA = (
-    "Apply a LoRA to a pipeline: a .safetensors file, or owner/name/FILE on the Hugging Face hub. Repeat the option "
-    "to apply several LoRAs together."
+    "Apply a LoRA to a pipeline or a student: a .safetensors file, or owner/name/FILE on the Hugging Face hub. Repeat "
+    "the option to apply several LoRAs together."
 )
 SCHEDULER = (
     "Sample a pipeline with another scheduler. Give a class of diffusers, such as LCMScheduler, or euler for the "

@@ -92,6 +92,20 @@ def test_an_export_knows_if_two_files_are_a_pair(tmp_path, capfd, name, count) -
     assert "warning" not in capfd.readouterr().err
 
 
+@pytest.mark.integration
+def test_a_student_of_an_earlier_release_asks_its_teacher_about_pairs(tmp_path, capfd) -> None:
+    base = tiny_pipelines.wan_two(tmp_path / "base")
+    files = [write_style(base, tmp_path / f"style-{seed}.safetensors", seed) for seed in range(2)]
+    student = write_student(base, 2, tmp_path / "student", "full")
+    record = json.loads((student / "student.json").read_text())
+    del record["teacher"]["boundaries"]
+    (student / "student.json").write_text(json.dumps(record))
+    assert load_model(student, lora=files).identity["added_lora"]["transformers"] == [0, 1]
+    shutil.rmtree(base)
+    load_model(student, lora=files)
+    assert "every expert gets all LoRA files" in capfd.readouterr().err
+
+
 def test_pairs_must_be_complete(tiny, tmp_path, capfd) -> None:
     student = write_student(tiny("wan2.2"), 2, tmp_path / "student")
     load_model(student, lora=write_style(tiny("wan2.2"), tmp_path / "dance_HIGH.safetensors"))

@@ -178,7 +178,7 @@ def test_samples_of_added_up_experts_are_not_reused(wan, tmp_path, cli, monkeypa
         return read_video(file).frames
 
     with monkeypatch.context() as earlier:
-        earlier.setattr("pdmd.sample.resolve._can_copy_denoiser", lambda *_: False)
+        earlier.setattr("pdmd.sample.expert_files._can_copy_denoiser", lambda *_: False)
         added_up = clip_in("out")
     corrected = clip_in("fresh")
     assert not np.array_equal(added_up, corrected)
