@@ -141,7 +141,7 @@ def test_header_and_yaml_say_how_to_sample(tmp_path, header, model, scheduler, c
     file.with_suffix(".yaml").write_text(json.dumps({"model": {"params": model}}))
     sampling = single_file.read_checkpoint(file).sampling
     assert find_model(str(file)).settings == ({"call": {"clip_skip": 1}} if clip_skip else {})
-    assert (sampling.scheduler, sampling.clip_skip, sampling.ignored) == (scheduler, clip_skip, [])
+    assert (sampling.scheduler, sampling.clip_skip, sampling.warnings) == (scheduler, clip_skip, [])
 
 
 @pytest.mark.integration
