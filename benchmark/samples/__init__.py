@@ -14,4 +14,7 @@ preview.py        the few frames of a clip that reports show
 spool.py          keeps such frames on disk, from scoring until the reports are written
 rounds.py         the prompts of each round of --until-decided, and the round's share of the error rates
 speed.py          what a sample cost, and the speed-up between two models
+
+A folder's record is its generation.json, which says which model, suite and prompts made the samples. A sample's `id` is
+the id of its prompt, so the samples of one prompt share their id and differ in their seed.
 """

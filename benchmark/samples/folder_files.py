@@ -1,9 +1,5 @@
 """Lists the images or videos in a folder that any tool has written, and says why each other file is left out.
 
-`media_files` is the first step in measuring a folder that has no list of its samples. not_samples.py then removes
-copies and grids of several samples, and matching/ assigns the remaining files to prompts. The `has_...` functions let
-commands guess what a folder holds.
-
 A subfolder of numbered images, such as frame_0001.png and frame_0002.png, is called a folder of frames. Where videos
 are wanted, it counts as one clip. An image with a video's name, such as wan_00001.png beside wan_00001.mp4, is that
 video's preview.
@@ -66,8 +62,7 @@ def media_files(folder: Path, images: bool, others: Collection[Path] = ()) -> Fo
         if reason := _why_a_duplicate(path, kinds.keys()):
             left_out[file] = reason
         elif not images and kinds[path] == "image" and path.suffix.lower() != STILL_CLIPS:
-            # `_images_or_videos` also returns still images that lie among animations. A still WebP (the extension
-            # STILL_CLIPS) can be read as a clip that does not move. Any other is left out, but with a reason.
+            # A still WebP (STILL_CLIPS) among animations can be read as a clip that does not move. No other image can.
             left_out[file] = "is a single image"
         else:
             files.append(PurePosixPath(file))
@@ -145,7 +140,6 @@ def video_files(folder: Path, others: Collection[Path] = ()) -> list[Path]:
 
 
 def image_files(folder: Path) -> list[Path]:
-    """Return all still images in a folder and its subfolders."""
     return [path for path in _walk(folder, {}, clips=False) if kind_of(path) == "image"]
 
 
@@ -199,7 +193,6 @@ def has_videos(folder: Path) -> bool:
 
 
 def has_images(folder: Path) -> bool:
-    """Return whether there is an image in a folder or its subfolders."""
     return any(kind_of(path) == "image" for path in _walk(folder, {}, clips=False))
 
 

@@ -1,18 +1,7 @@
 """Decides whether two samples can be compared, by their size and frame rate, and says how to convert them if not.
 
-Optical flow is measured in pixels per frame, so it depends on both the size and the frame rate. Only samples that agree
-in both are averaged (scoring/prompts.py) or compared. The modules in judging/align/ check this before scoring
-(pair_checks.py), for whole results (comparable.py), and pair by pair (aligned_results.py).
-
-GIFs complicate this, because they show each frame for whole hundredths of a second, so that 7 fps become 7.14. There
-are two tests, which both need equal sizes:
-
-    matches  The frame rates are the same. If just one of the files is a GIF, its rounding is allowed for.
-    fits     They match, or one rate looks like a GIF's rounding of the other, as in an MP4 that was made from a GIF.
-             This looser test decides whether two samples can be compared.
-
-The two models of a comparison are the base and the student. If their formats do not fit, `how_to_match` writes the
-advice for the error message, usually with an ffmpeg command. items.csv is a result's table with a row for each sample.
+Optical flow is measured in pixels per frame, so only samples that agree in both are averaged or compared. GIFs
+complicate this, because they show each frame for whole hundredths of a second, so that 7 fps become 7.14.
 """
 
 from __future__ import annotations
@@ -30,9 +19,8 @@ from pdmd.media.kinds import IMAGES, VIDEOS
 
 RATE_TOLERANCE = 0.01  # relative; video containers round the frame rate
 MIN_COMMON_RATE = 4  # fps, roughly; below it, too few frames are left to measure motion
-#: A clip that was once a GIF shows each frame for whole hundredths of a second, so 7 fps become 7.14. Such a rate is
-#: comparable with the original up to this relative difference. That only holds below MAX_ROUNDED_FPS, because 25 fps
-#: are a rate in their own right and not a rounded 24.
+#: A GIF's rounding may change a frame rate by this share. That only holds below MAX_ROUNDED_FPS, because 25 fps are a
+#: rate in their own right and not a rounded 24.
 ROUNDED_TOLERANCE, MAX_ROUNDED_FPS = 0.05, 20
 #: Downscaling may change an aspect ratio by this share: models round their sizes, as 1280x720 to 832x480.
 ASPECT_TOLERANCE = 0.05
@@ -44,7 +32,6 @@ class FrameFormat:
 
     size    WIDTHxHEIGHT, in pixels
     fps     None if the file states no frame rate
-    gif     whether the file is a GIF. Its frame rate is rough, because a frame stays for whole hundredths of a second
     frames  the number of frames, if it is known. Clips of different lengths still have the same format
     file    the sample's file name, which is only used for advice
     """
@@ -138,7 +125,6 @@ def how_to_match(pairs: FormatPairs, folders: Sequence[Path]) -> str:
 
 
 def _unused_folder_name() -> str:
-    """Return the first of converted-1, converted-2 and so on that does not exist in the working directory."""
     number = 1
     while os.path.lexists(f"converted-{number}"):
         number += 1

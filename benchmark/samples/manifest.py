@@ -38,7 +38,6 @@ NO_SEED = ", without a seed"  # is appended if nothing states the seed
 
 #: A comparison fails if more than this share of another tool's samples are damaged.
 MAX_DAMAGED_SHARE = 0.05
-#: `_stale_prefix` tries the paths of this many rows.
 ROWS_TRIED = 20
 
 
@@ -83,7 +82,6 @@ class Sample:
         return not self.why.endswith(NO_SEED)
 
 
-#: The fields of a line in a manifest.
 FIELDS = ("id", "prompt", "seed", "file", "sha256", "identity")
 
 
@@ -128,7 +126,7 @@ def read_manifest(path: Path, torn_tail: bool = False) -> list[Sample]:
 
 
 def _parse_line(text: str, path: Path, number: int) -> dict[str, Any]:
-    """Return the JSON object in a line. Raises UserError, naming the file and the line's `number`, if it has none."""
+    """Return the JSON object in a line. Raises UserError if it has none."""
     cause = ""
     try:
         row = parse_json(text)

@@ -1,6 +1,6 @@
 """Finds images that tools save beside their samples: grids of samples, copies in another size or format, and previews.
 
-Such images would distort the metrics, so `sample_files` leaves them out when it lists another tool's folder.
+Such images would distort the metrics.
 
 A file's name or its unusual size makes it a suspect. That is usually not enough, because a prompt may contain a word
 such as "grid", and samples may differ in size. So the suspect's pixels are compared with those of the samples. Files
@@ -304,7 +304,6 @@ def _grids_and_unnamed_copies(pictures: _Pictures, files: Sequence[File]) -> dic
 
 
 def _original_of(pictures: _Pictures, file: File, samples: Sequence[File]) -> File | None:
-    """Return the first of the `samples` that an image is a copy of, or None."""
     for sample in samples:
         if pictures.is_copy(file, sample):
             return sample

@@ -1,8 +1,7 @@
 """Previews of clips: the few small frames that reports show. An image is a clip of one frame.
 
-A preview has the clip's first frame, and a strip of evenly spaced frames. The reports ask for it with `preview_of`.
-Scoring decodes each clip anyway, so it collects these frames in a PreviewFrames, and stores them in a temporary file,
-the spool (spool.py). `preview_of` only decodes a clip if the spool does not have it.
+Scoring decodes each clip anyway, so it collects these frames and puts them into the spool. `preview_of` only decodes a
+clip if the spool does not have it.
 """
 
 from __future__ import annotations

@@ -1,11 +1,7 @@
 """Plans the rounds of `pdmd bench --until-decided`: their sizes, their prompts, and their shares of the error rates.
 
-With that option, pdmd samples a few prompts, compares the model with its base, and only samples more prompts if the
-verdict is still undecided. A suite of 220 prompts has rounds that end after 16, 32, 64, 128 and 220 prompts. Each
-verdict is another chance to fail a good model or to pass a bad one. So the rounds split the error rates that a single
-verdict would have. Every round but the last is called "early".
-
-running/until_decided.py runs the rounds.
+A suite of 220 prompts has rounds that end after 16, 32, 64, 128 and 220 prompts. Each round's verdict is another chance
+to fail a good model or to pass a bad one. So the rounds split the error rates that a single verdict would have.
 """
 
 from __future__ import annotations
@@ -59,7 +55,6 @@ class Round:
 
 
 def rounds_of(planned: int) -> list[Round]:
-    """Return the rounds of a benchmark with this many prompts. The last round has all of them."""
     sizes = [size for size in EARLY_ROUNDS if size < planned]
     return [Round(size, planned) for size in (*sizes, planned)]
 

@@ -1,10 +1,6 @@
 """Defines SampleFolder, the input of scoring: a folder of images or clips that are matched to their prompts.
 
-A folder that pdmd has generated has two files besides the samples. manifest.jsonl lists the samples (manifest.py), and
-generation.json, which is called the folder's record, says which model, suite and prompts made them. `read_media` opens
-such a folder. For another tool's folder, matching/prompts.py builds the SampleFolder and its record.
-
-A sample's `id` is the id of its prompt. A test world is a tiny built-in kind of samples, such as "sprites".
+`read_media` opens a folder that pdmd has generated. For another tool's folder, see matching/prompts.py.
 """
 
 from __future__ import annotations
@@ -124,7 +120,6 @@ class SampleFolder:
         return replace(self, name=name, record=self._record_with(name=name))
 
     def _record_with(self, **facts: Any) -> dict[str, Any]:
-        """Return a copy of the record with further facts about the model."""
         return {**self.record, "model": {**self.record["model"], **facts}}
 
     def first_frame(self, sample: Sample) -> str:

@@ -1,12 +1,4 @@
-"""How fast a model samples (Speed), and how much faster a student is than the base it is compared with (Speedup).
-
-`pdmd bench` times a model while it generates samples, and stores the Speed in the result. A comparison reads both
-speeds back with `read_speed`, and divides them with `speedup`. Both classes also put their numbers into words for the
-reports.
-
-NFE is the number of function evaluations: how often the denoising network is called for one sample. docs/metrics.md
-defines the speed and the speed-up for users.
-"""
+"""How fast a model samples (Speed), and how much faster a student is than the base it is compared with (Speedup)."""
 
 from __future__ import annotations
 
@@ -19,7 +11,7 @@ import numpy as np
 from pdmd.errors import UserError
 from pdmd.io.strict import Count, Range, read
 
-#: The key under which a result stores a model's speed. It also names the gate (the pass-or-fail rule) on the speed.
+#: The key under which a result stores a model's speed. It also names the gate on the speed.
 SPEED = "speed"
 #: Reports only name a part of sampling that takes more than this share of the time. Some models have no text encoder.
 MIN_SHARE_SHOWN = 0.001

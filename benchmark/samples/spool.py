@@ -80,7 +80,6 @@ class Spool:
 
 
 def spool() -> Spool:
-    """Return the spool of this process."""
     return _spool_of(os.getpid())
 
 

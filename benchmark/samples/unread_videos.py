@@ -1,8 +1,4 @@
-"""Makes sure that no video in another tool's folder is passed over in silence.
-
-`suite_for_folders` chooses clips where the images are only their previews. `warn_of_unread_videos` names the videos
-that are still not measured.
-"""
+"""Makes sure that no video in another tool's folder is passed over in silence."""
 
 from __future__ import annotations
 

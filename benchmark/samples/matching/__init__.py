@@ -19,4 +19,18 @@ Both ways use these helpers:
 
 file_names.py     splits a file name into words and numbers
 text_index.py     looks items up by a text, or by the beginning of a text
+
+These two names show the terms of this folder:
+
+    rank0_a_red_fox-0.png        rank0 | a red fox | 0
+    rank1_two_dogs-1.png         rank1 | two dogs  | 1
+
+name         a file's whole path within its folder. The file's own name is the last part of that path
+number       any word with a digit in it
+column       a position at which most names of a folder have a number, here the first and the last
+key          what is left of a name without the ignored columns, such as "aredfox". Equal keys mean the same prompt
+group        the files of a folder that have the same key
+marked seed  a number that the name itself calls a seed, as in cat_seed42.png. It is never part of a key
+side         one of the two folders of a comparison. A file's partner has the same key on the other side
+known texts  the ids and texts of a folder's prompts, where a manifest or a suite states them
 """

@@ -1,11 +1,6 @@
 """Splits a file name into words and numbers, so that letter case, spaces and punctuation do not matter.
 
-The other modules of this folder use it to work out which prompt and seed a sample has. For example, `name_of` turns
-"cats/A_red_Fox-seed42.png" into the words "cats", "a", "red", "fox" and "seed42". `compact` joins such words into a
-key, which is the string by which two names are compared.
-
-A single name only reveals times, random ids, and numbers that the word "seed" marks. What its other numbers mean is
-decided from whole folders, in name_rule.py.
+For example, `name_of` turns "cats/A_red_Fox-seed42.png" into the words "cats", "a", "red", "fox" and "seed42".
 """
 
 from __future__ import annotations
@@ -42,7 +37,6 @@ MIN_TIMES, MIN_SECONDS_PER_FILE, MAX_SECONDS_PER_RUN = 3, 2, 90 * 24 * 3600
 COUNTED = re.compile(r"(?:.*[-_ ])?(?:\d{5,}_|0\d{4,})", re.DOTALL)
 #: A longer run of digits is not read as a number.
 MAX_DIGITS = 20
-#: How many texts `listed` shows.
 MAX_LISTED = 3
 
 

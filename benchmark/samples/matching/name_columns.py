@@ -1,20 +1,4 @@
-"""Arranges the file names of one folder as a table, with a row for each file.
-
-A column is a position at which most of the names have a "number", which here is any word with a digit in it. These
-names have two columns, the first and the last:
-
-    rank0_a_red_fox-0.png        rank0 | a red fox | 0
-    rank1_two_dogs-1.png         rank1 | two dogs  | 1
-
-A name's key is what remains of it when some columns are left out. Without both columns, the first name has the key
-"aredfox". Files with the same key are taken to show the same prompt. This module finds the columns and computes the
-keys, and name_rule.py decides which columns to leave out.
-
-A "name" is a file's whole path within that folder, so it may start with the names of subfolders. The file's "own name"
-is the last part of that path.
-
-A marked seed is a number that the name itself calls a seed, as in cat_seed42.png. It is never part of a key.
-"""
+"""Finds the columns in the file names of one folder, and computes the names' keys."""
 
 from __future__ import annotations
 
@@ -93,11 +77,10 @@ class NameColumn:
 class FolderNames:
     """The file names of one folder as a table. A `row` is the index of a file.
 
-    names        each file's name, split into words
     seeds        the column of marked seeds; None if the names mark no seeds
     columns      all other columns, from left to right
     added_words  the words that this folder adds to all its names, and the folder that it is compared with does not,
-                 such as "student". name_rule.py sets them, and keys leave them out by default
+                 such as "student". Keys leave them out by default
     """
 
     def __init__(self, names: Sequence[Name]) -> None:
@@ -131,8 +114,6 @@ class FolderNames:
         `depth` is the number of enclosing folders whose words count, or None for all of them. So "pets/cats/a.png" has
         the key "petscatsa" by default, "catsa" with depth 1, and "a" with depth 0. A number in a column stays at any
         depth, unless that column is ignored: with depth 0, "run1/cats/a.png" gives "run1a" if "run1" is in a column.
-
-        With `keep_added`, the keys keep the `added_words`.
         """
         ignored_columns = frozenset(ignored)
         cache_key = ignored_columns, depth, keep_added
@@ -188,7 +169,6 @@ def _seed_column(names: Sequence[Name]) -> NameColumn | None:
 
 
 def _is_majority(entries: Sequence[Sized]) -> bool:
-    """Return whether more than half of the entries, one for each file, are not empty."""
     filled = [entry for entry in entries if entry]
     return 2 * len(filled) > len(entries)
 

@@ -1,15 +1,7 @@
 """Turns what name_rule.py has decided about a folder's file names into a label for each file, and a line for the log.
 
-A column is a position at which most names of a folder have a number. name_rule.py ignores the columns that do not
-identify the prompt, and what remains of a name is its key. If it has ignored the last column of a_red_fox-0.png and
-a_red_fox-1.png, both files get the prompt "a_red_fox", with the seeds 0 and 1. The log line says so, because the user
-may have to correct that guess with --names.
-
-Some names mark their seed with a word, as cat_seed42.png does. `folder.seeds` is then the column of these seeds, and
-otherwise it is None. Marked seeds are never part of a key.
-
-In this module, a `side` is one of the folders that are compared, with what has been decided about its names. A `row` is
-the index of a file. `has_sample_groups` is true if some prompt has several samples, on either side.
+If the last column of a_red_fox-0.png and a_red_fox-1.png is ignored, both files get the prompt "a_red_fox", with the
+seeds 0 and 1. The log line says so, because the user may have to correct that guess with --names.
 """
 
 from __future__ import annotations
@@ -22,7 +14,6 @@ from .file_names import is_number
 from .name_columns import NameColumn
 from .name_sides import DEPTHS, FolderState
 
-#: What the log line says of a number that identifies the prompt.
 TELLS_PROMPT = "tells the prompt"
 
 
@@ -77,10 +68,7 @@ def labels_of(side: FolderState, has_sample_groups: bool) -> list[Label]:
 
 
 def _seed_column(side: FolderState, has_sample_groups: bool) -> NameColumn | None:
-    """Return the column that holds the seeds, or None if no column tells all samples of a prompt apart.
-
-    If the names mark their seeds, as cat_seed42.png does, only that column is tried.
-    """
+    """Return the column that holds the seeds, or None if no column tells all samples of a prompt apart."""
     if side.folder.seeds:
         candidates = [side.folder.seeds]
     elif has_sample_groups:

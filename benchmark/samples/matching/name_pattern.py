@@ -5,9 +5,6 @@
     {prompt+1}                      0000.mp4 is the prompt 1, for a tool that counts from 0
 
 A pattern describes the end of a file's path. Letter case and the file's extension do not matter.
-
-`parse_pattern` turns the option's text into a NamePattern. prompts.py then calls `NamePattern.read` for each file, and
-`samples_by_pattern` for the files that fit. `ambiguity_warning` checks whether the user may have meant another pattern.
 """
 
 from __future__ import annotations
@@ -202,7 +199,6 @@ def samples_by_pattern(matches: dict[str, PatternMatch]) -> list[Sample]:
         id_parts = [match.folders if folders_differ else "", *match.categories, match.prompt]
         id = "/".join(part for part in id_parts if part)
         if match.seed is None:
-            # A Sample has an id, the prompt's text (unknown here), a seed, a file, and `why` it was matched so.
             samples.append(Sample(id, "", files_so_far[id], file, why=PATTERN + NO_SEED))
         else:
             samples.append(Sample(id, "", match.seed, file, why=PATTERN))

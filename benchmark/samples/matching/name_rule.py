@@ -1,27 +1,11 @@
 """Decides what each number in a folder's file names means: it identifies the prompt, is a seed, or means nothing.
 
-A comparison pairs each of a student's files with the base model's file for the same prompt, but tools put all sorts of
-numbers into names. For example, fox_step500_0.png and fox_0.png show the same prompt, while clip_1.png and clip_2.png
-do not. pairing.py calls `read_names` with the files of one folder or of both, and then pairs the files by what is left
-of their names. These terms are used throughout:
-
-    side         a folder's names (`side.folder`), and what has been decided about them so far (name_sides.py)
-    column       a position at which most names of a folder have a number (name_columns.py). Its `values` are these
-                 numbers, file by file, and `distinct` is their set. A side's `prompt_columns` are those not yet ignored
-    kind         what a column's numbers look like, such as "time", "id", "process" (rank0), "counter" (ComfyUI's
-                 running number) or "plain" (a bare number). Times, ids and processes are the INCIDENTAL kinds
-    order        a column `counts_files` if it numbers the files consecutively. It `follows_order` if it does that, or
-                 holds times or processes. Two folders may agree in such a column whatever their files show
-    key          what is left of a name without the ignored columns; files with the same key show the same prompt
-    group        the files of a folder that have the same key. `side.groups(columns)` gives the size of each group if
-                 these columns are ignored too
-    partner      a file with the same key in the other folder
-    known texts  the ids and texts of a folder's prompts, where a manifest or a suite states them
+Tools put all sorts of numbers into names. For example, fox_step500_0.png and fox_0.png show the same prompt, while
+clip_1.png and clip_2.png do not.
 
 A number identifies the prompt, unless one of these rules makes pdmd ignore it. They apply in this order:
 
 1. The name marks it as a seed, as cat_seed42 does. cat_s42 does too, if several names share each such number.
-   name_columns.py has applied this rule already, and keeps these "marked seeds" in `side.folder.seeds`.
 2. It is the same in all names of a folder, and the other folder does not have it, such as step500 in all the student's
    names. The same goes for words.
 3. The folders disagree on it, as fox_17 and fox_93 do: without it, clearly more names have a partner.
@@ -31,8 +15,6 @@ A number identifies the prompt, unless one of these rules makes pdmd ignore it. 
 
 There is one special case. If the names do nothing but count the files, and the two folders count differently, rules 3
 to 5 are skipped and the files are paired by their order.
-
-name_labels.py turns the decisions into a label for each file, and a line for the log.
 """
 
 from __future__ import annotations
@@ -102,7 +84,7 @@ def read_names(
             doubt = _ignore_disagreeing(base, student)  # rule 3
     if not by_order:
         _ignore_incidental(sides)  # rule 4
-        _find_samples(sides, grouped)  # rule 5: ignores the number that tells a prompt's samples apart
+        _find_samples(sides, grouped)  # rule 5
 
     has_sample_groups = any(side.has_sample_groups for side in sides)
     labels = [labels_of(side, has_sample_groups) for side in sides]
@@ -382,7 +364,6 @@ def _candidate_columns(side: FolderState, other: FolderState) -> list[NameColumn
 
 
 def _subsets(columns: Sequence[NameColumn]) -> list[frozenset[NameColumn]]:
-    """Return all subsets of the columns, from the empty set to the whole set."""
     subsets: list[frozenset[NameColumn]] = []
     for size in range(len(columns) + 1):
         subsets += [frozenset(subset) for subset in combinations(columns, size)]
@@ -435,7 +416,6 @@ def _ignore_incidental(sides: Sequence[FolderState]) -> None:
 
 
 def _needed_by_no_side(sides: Sequence[FolderState], columns: Sequence[Set[NameColumn]]) -> bool:
-    """Return whether each side can do without its columns. `columns` has a set for each side."""
     return all(_is_not_needed(side, side_columns) for side, side_columns in zip(sides, columns, strict=True))
 
 

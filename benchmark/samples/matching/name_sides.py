@@ -1,13 +1,6 @@
-"""The state of one folder, or side of a comparison, while name_rule.py interprets the numbers in its file names.
+"""The state of one side of a comparison, while name_rule.py interprets the numbers in its file names.
 
-A column is a position at which most names of the folder have a number (name_columns.py). name_rule.py marks the columns
-that do not identify the prompt as ignored. What remains of a name is its key, and files with the same key show the same
-prompt. For example, cat_0.png and cat_1.png both have the key "cat" once their last column is ignored.
-
-A "marked seed" is a number that the name itself calls a seed, as in cat_seed42.png. It is not part of the key.
-
-Most methods take further columns, `without`, so that name_rule.py can see what ignoring them would do before it
-decides.
+Most methods take further columns, `without`, so that a rule can see what ignoring them would do before it decides.
 """
 
 from __future__ import annotations
@@ -28,7 +21,6 @@ class FolderState:
     """A folder's file names, and what has been decided about them so far.
 
     folder       the names, as a table of columns
-    known_texts  the ids and texts of the folder's prompts, where a manifest or a suite states them
     ignored      the columns that do not identify the prompt
     """
 

@@ -1,7 +1,6 @@
 """Finds the prompt that a file is named after, by the prompt's id or its text.
 
-prompts.py calls `named_after` for a folder that has no manifest to list its samples. These forms of names are
-understood, where N is the seed:
+These forms of names are understood, where N is the seed:
 
     ID    ID_seedN    seedN_ID    ID_N    ID-N    ID/seedN    ID/N
 
@@ -9,13 +8,10 @@ The text of the prompt may stand in place of the ID, and a long text may be cut.
 folder may mix these forms. Three things in a name are ignored:
 
 - a running number at its beginning
-- a timestamp or a UUID, which are words of the `kind` "time" or "id"
+- a timestamp or a UUID
 - "added words", which all names have but the prompts do not, such as "student"
 
 The list of prompts may also state the file that each prompt belongs to (`Prompt.file`), as a list of captions does.
-
-Names and prompts are compared by their keys, which ignore letter case and punctuation (see `compact` in file_names.py).
-If the user gives a pattern with --names, prompts.py calls `prompts_named` and `prompts_by_line` instead.
 """
 
 from __future__ import annotations
@@ -185,7 +181,6 @@ def states_ids(prompts: Sequence[Prompt]) -> bool:
 
 
 def _named_once(named: Mapping[str, Prompt]) -> dict[str, Prompt]:
-    """Drop the prompts that several sample ids refer to."""
     times = Counter(named.values())
     return {key: prompt for key, prompt in named.items() if times[prompt] == 1}
 
@@ -239,7 +234,7 @@ def _split_off_seed(name: Name, added: Set[str] = frozenset()) -> _PromptAndSeed
     The seed is the number that the word "seed" marks, or else the number at the end of the name. `added` words may
     follow that number. If the file's own name has only a seed, the prompt's words come from the name of its folder.
     """
-    # `seeds` is by the index of the word. A word's depth is 0 in the file's own name, and 1 in the name of its folder.
+    # `seeds` is by the index of the word.
     seeds = {i: seed for i, seed in name.marked_seeds().items() if name.words[i].depth <= 1}
     if seeds:  # the last one counts: in plant_seed_3_seed_42, "seed 3" belongs to the prompt
         last_seed = seeds[max(seeds)]

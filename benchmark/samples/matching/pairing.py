@@ -1,22 +1,12 @@
 """Builds the table of samples, which says which file belongs to which prompt and seed. A result keeps it in items.csv.
 
-`table_from_names` builds the table for one folder whose prompts are unknown, from the file names alone. `joint_table`
-pairs the samples of the two sides of a comparison, the base and the student, and gives partners the same id. For
-example, it pairs the base's a_red_fox-0.png with the student's "A red fox_seed0.png".
-
-A sample's prompt is "known" if a manifest lists it, if the user's pattern for the names (--names) gives it, or if the
-file is named after one of the benchmark's prompts (prompts.py). A sample's `why` records which of these applied.
-
-Any other sample is `only_named`, and its prompt and seed are guessed from its file name. `read_names` does that for
-whole folders. Its result is called the `reading`, and has a `Label` for each file: the part of the name that stands for
-the prompt, and the seed.
-
-Pairing takes three steps:
+For example, `joint_table` pairs the base's a_red_fox-0.png with the student's "A red fox_seed0.png", in three steps:
 
 1. The samples of each side are grouped into units. A unit is one prompt with its samples.
-2. Units are paired. A unit has keys for each of WAYS, such as its prompt's text or its file's name. Two units are
-   paired by the first way in which they fit only each other. This takes linear time in the number of units.
+2. Units are paired by what they have in common, such as their prompt's text or their file's name.
 3. The samples of each pair of units get the same id, and seeds that can be compared.
+
+If no manifest, pattern or suite tells a sample's prompt, the prompt and the seed are guessed from the file's name.
 """
 
 from __future__ import annotations

@@ -1,10 +1,8 @@
 """Matches a folder's images or videos to the prompts of a suite, whichever tool made them. The folder is only read.
 
-running/request.py calls `match` for each folder that the user wants measured, and gets a SampleFolder that is ready for
-scoring. Five ways of matching are tried, in this order:
+Five ways of matching are tried, in this order:
 
 1. The folder has a manifest.jsonl and a generation.json, as `pdmd bench` writes them. These files say everything.
-   generation.json is called the folder's record.
 2. The folder has a manifest.jsonl with the id, seed and file of each sample, and optionally its prompt. A row belongs
    to the suite if the suite has a prompt with that id, and with the same text if the row states one. If no row belongs
    to the suite, the manifest has its own prompts.
@@ -13,9 +11,7 @@ scoring. Five ways of matching are tried, in this order:
 5. No prompt is known. Each file then counts as a separate prompt, unless the names show that several files are seeds of
    one prompt (pairing.py).
 
-A suite is one of pdmd's benchmarks, such as "motion". It has a set of prompts for each domain: "open" for real models,
-and others for pdmd's small test worlds. Unless the user names the domain, all these sets are tried. A sample's `id` is
-the id of its prompt, so the samples of one prompt share their id and differ in their seed.
+A suite has a set of prompts for each domain. Unless the user names the domain, all these sets are tried.
 """
 
 from __future__ import annotations

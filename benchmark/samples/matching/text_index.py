@@ -1,7 +1,6 @@
 """An index that looks items up by a text, or by the beginning of a text.
 
-named_prompts.py uses it to find the prompt that a file is named after, and pairing.py to find a file with the same name
-in another folder. Both need the lookup by a beginning, because tools cut long prompts to fit them into a file name.
+Tools cut long prompts to fit them into a file name, so a name may be only the beginning of its prompt.
 """
 
 from __future__ import annotations
