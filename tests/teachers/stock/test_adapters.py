@@ -122,7 +122,7 @@ def test_original_names_agree_with_diffusers_converter(name):
 def test_diffusers_lora_converter_names_a_layer_for_other_kinds_too():
     """Without pdmd's table, only the converter of plain LoRAs knows this name."""
     names = LayerNames(built("flux1").transformer, diffusers.FluxPipeline.lora_state_dict)
-    names.original = {}
+    names.layers_by_original_name = {}
     targets = names.targets("double_blocks_0_img_attn_qkv", "weight", 96)
     assert {name: rows[0] for name, rows in targets.items()} == {
         f"transformer_blocks.0.attn.to_{x}.weight": 32 * k for k, x in enumerate("qkv")
