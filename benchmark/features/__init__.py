@@ -16,6 +16,8 @@ optional.py      keeps the failure of an optional network from ending a benchmar
 weights.py       finds and downloads the networks' weights
 weights_file.py  reads a file of weights
 without.py       which networks --without leaves out
+
+A network is required if the metrics of the Phased DMD paper need it, and otherwise optional.
 """
 
 from __future__ import annotations

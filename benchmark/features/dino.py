@@ -74,8 +74,7 @@ def preprocess(images: np.ndarray, side: int) -> torch.Tensor:
 
 
 class Dinov2(Network):
-    """DINOv2 ViT-S/14 (Oquab et al., arXiv 2304.07193) through transformers, which a laptop can run. It is the encoder
-    behind the metrics of content."""
+    """DINOv2 ViT-S/14 (Oquab et al., arXiv 2304.07193) through transformers, which a laptop can run."""
 
     def __init__(self, weights: Path, device: str = "cpu") -> None:
         self.path = file_of(weights, "dinov2")

@@ -1,8 +1,4 @@
-"""The interfaces that the benchmark's networks and estimators of optical flow implement, and the helpers they share.
-
-An `Estimator` is anything that a metric is computed with. A `Network` is an estimator with weights, such as DINOv3. A
-`FlowEstimator` computes optical flow, with weights (raft.py) or without (dis.py). score.py calls them for each sample.
-"""
+"""The interfaces that the benchmark's networks and estimators of optical flow implement, and the helpers they share."""
 
 from __future__ import annotations
 

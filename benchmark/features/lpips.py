@@ -116,11 +116,9 @@ class Lpips(Network):
         return record
 
     def takes(self, frame: np.ndarray) -> bool:
-        """Return whether a frame is large enough for LPIPS."""
         return min(frame.shape[:2]) >= MIN_IMAGE_SIDE
 
     def try_on(self, frames: np.ndarray) -> None:
-        """Run the network once and discard the result, so that a failure shows before the samples are generated."""
         if self.takes(frames[0]):
             self.distances(frames)
 

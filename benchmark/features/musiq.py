@@ -152,7 +152,6 @@ class Musiq(Network):
         return self.record("musiq")
 
     def try_on(self, frames: np.ndarray) -> None:
-        """Run once and discard the score, so that a fault shows before hours of sampling."""
         self.quality(frames)
 
     @torch.no_grad()

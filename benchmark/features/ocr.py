@@ -43,14 +43,12 @@ class Ocr(Estimator):
         return frozenset(self.engine.text_rec.postprocess_op.character)
 
     def label(self, height: int, width: int) -> str:
-        """Return the reader's name and version, which are the same for images of any size."""
         return f"PP-OCRv6 small, rapidocr {version('rapidocr')}"
 
     def provenance(self) -> dict[str, Any]:
         return {"name": "PP-OCRv6 small", "rapidocr": version("rapidocr")}
 
     def try_on(self, frames: np.ndarray) -> None:
-        """Read one frame, only to see that the model runs."""
         self.read(frames[0])
 
     def read(self, image: np.ndarray) -> list[str]:

@@ -1,8 +1,8 @@
 """Keeps the failure of an optional network from costing a benchmark its main result.
 
-weights.py marks the networks of the paper's metrics as required. Its other networks, such as MUSIQ, are optional. Code
-that loads or calls a network does so inside `guarded`, which turns an optional network's error into a `NetworkError`.
-The benchmark then continues, and only that network's metrics are missing, with the error as their reason.
+Code that loads or calls a network does so inside `guarded`, which turns an optional network's error into a
+`NetworkError`. The benchmark then continues, and only that network's metrics are missing, with the error as their
+reason.
 """
 
 from __future__ import annotations

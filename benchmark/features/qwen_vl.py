@@ -90,7 +90,6 @@ class QwenVL(Network):
             raise UserError(self.problem)
 
     def try_on(self, frames: np.ndarray) -> None:
-        """Run once and discard the score, so that a fault shows before hours of sampling."""
         self.shows("a test", frames)
 
     def give_way(self) -> None:

@@ -1,7 +1,7 @@
 """Estimates optical flow with RAFT-large (Teed and Deng, ECCV 2020), as VBench runs it, on torchvision's network.
 
-The metrics of motion get their flow from `Raft.pairs`. RAFT encodes both frames of a pair into features, and the first
-frame also into a context, at one cell for each 8 x 8 pixels. Recurrent units then refine the flow in 20 iterations.
+RAFT encodes both frames of a pair into features, and the first frame also into a context, at one cell for each 8 x 8
+pixels. Recurrent units then refine the flow in 20 iterations.
 
 VBench's `raft-things.pth` and torchvision's `raft_large` with C_T_V1 weights are the same network from the same
 training, on FlyingChairs and FlyingThings3D, so both files are accepted. Small frames are upscaled first, and their
@@ -192,7 +192,7 @@ class OnDevice:
 class Raft(Network):
     """The estimator behind the metrics `optical_flow` and `dynamic_degree`."""
 
-    suffix = ""  # for the names of these two metrics; OpenCV's estimator DIS has "_dis"
+    suffix = ""
     guesses_on_blank_frames = True  # it reports motion even where there is nothing to see
 
     def __init__(self, weights: Path, device: str = "cpu") -> None:
@@ -213,7 +213,6 @@ class Raft(Network):
         return self.record("raft_large", training=self.training, iterations=ITERATIONS)
 
     def try_on(self, frames: np.ndarray) -> None:
-        """Compute one flow and discard it, so that a fault shows before hours of sampling."""
         next(self.pairs(frames))
 
     def pairs(self, frames: Iterable[np.ndarray], interval: int = 1, max_batch: int = 0) -> Iterator[PairFlow]:

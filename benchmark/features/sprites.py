@@ -1,8 +1,8 @@
 """Wraps the small encoder of `sprites` (pdmd/sprites/frame_encoder.py) as one of the benchmark's networks.
 
-`sprites` is pdmd's built-in test world: tiny clips of simple moving shapes. For its samples, this encoder takes the
-place of DINOv3 and LPIPS, in the metrics `sprites_similarity`, `sprites_distance` and `frechet_sprites`. The weights
-come with the package, and torch is imported only when such a sample is measured.
+For the samples of `sprites`, this encoder takes the place of DINOv3 and LPIPS, in the metrics `sprites_similarity`,
+`sprites_distance` and `frechet_sprites`. The weights come with the package, and torch is imported only when such a
+sample is measured.
 """
 
 from __future__ import annotations

@@ -4,12 +4,8 @@ The user's own file or folder comes first (`--weights NAME=PATH`), and then the 
 Face hub. Nothing is downloaded unless the user adds `--fetch`. Without its weights, a metric is missing from the
 result, which then names the command that gets them.
 
-Start with `SOURCES`, the table of networks, and with `find`. In all functions, `name` is a key of SOURCES, and `paths`
-holds the user's `--weights` options by that name. "The hub" alone means Hugging Face's.
-
-A network is "required" if the metrics of the Phased DMD paper need it, and otherwise "optional". A network may have an
-"alternative", a second variant that the user chooses by giving its repository as the PATH. Only the trunk of LPIPS, the
-network that extracts its features, has one: `--weights lpips_trunk=timm/vgg16.tv_in1k` replaces AlexNet by VGG-16.
+In all functions, `name` is a key of SOURCES, and `paths` holds the user's `--weights` options by that name. "The hub"
+alone means Hugging Face's.
 """
 
 from __future__ import annotations

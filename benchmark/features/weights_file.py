@@ -1,7 +1,6 @@
 """Reads a file of weights safely, and explains what is wrong with a file that does not hold the expected network.
 
-The networks in this folder call `read` with the path that weights.py has found. The argument `network` is always a key
-of weights.SOURCES, which has the names and the advice for error messages.
+The argument `network` is always a key of weights.SOURCES, which has the names and the advice for error messages.
 """
 
 from __future__ import annotations

@@ -16,4 +16,7 @@ world/                metrics of the built-in test worlds, which need no downloa
 sets/                 how close are two sets of images that have no prompts?
 
 table.py lists all metrics by name, and common/ has what their files share. To add a metric, see docs/own-metric.md.
+
+A test world, such as `sprites`, is a built-in domain so simple that a program, its reader, can tell what a sample
+shows. It describes a sample by a few factors, such as shape and colour.
 """

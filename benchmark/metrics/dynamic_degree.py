@@ -5,8 +5,7 @@ mean length of the longest 5 % of its flow vectors. The clip is dynamic if about
 threshold. This follows VBench (vbench/dynamic_degree.py) to the letter.
 
 RAFT, the network that estimates the flow, also reports motion in blank frames, which have nothing to follow. The metric
-counts that motion, as VBench does, but `DynamicDegree` also notes what the verdict would be without it. Such notes go
-into a clip's `facts`, which become columns of items.csv, the table with a row for each clip.
+counts that motion, as VBench does, but `DynamicDegree` also notes what the verdict would be without it.
 """
 
 from __future__ import annotations
@@ -151,7 +150,6 @@ class DynamicDegree:
             self.scores_without_blank.append(0.0 if pair.blank else score)
 
     def verdict(self) -> Dynamic:
-        """Return VBench's verdict on the pairs so far."""
         return dynamic(self.scores, self.clip.height, self.clip.width)
 
     def value(self) -> float:

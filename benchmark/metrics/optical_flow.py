@@ -43,7 +43,7 @@ def clip_magnitude(pairs: Sequence[float]) -> float:
 
 
 class OpticalFlow:
-    """Measures the mean flow of one clip. Call `add` for each pair of frames, and then `value`."""
+    """Measures the mean flow of one clip."""
 
     def __init__(self, clip: ClipView) -> None:
         self.clip = clip

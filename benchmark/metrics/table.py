@@ -2,10 +2,6 @@
 
 Suites, results and gates files refer to metrics by these names. A metric of optical flow has a second name, such as
 "optical_flow_dis", for values that OpenCV's DIS has measured instead of RAFT. `spec` accepts both names.
-
-Below the table are the groups of metrics that comparisons and reports ask for. There, "the base" is the model that a
-student is compared with, and a "gate" limits the student's loss in one metric. The "built-in world" is pdmd's toy
-domain of sprites.
 """
 
 from __future__ import annotations

@@ -18,4 +18,10 @@ saving.py           saves a model's set as an ordinary result, for compare, repo
 images.py           generates or reads a set of images, and embeds it; generated images are cached
 result.py           computes the metrics of a set, with their intervals
 report.py           writes the table, sets.json and the sheets of samples
+
+Terms:
+reference  the set that the others are scored against: the base's images, or the teacher's from the seeds 0, 1, 2 ...
+ladder     the teacher sampled with more and more steps of one solver. Each number of steps is a rung
+standing   a model's place on a ladder, by its kernel distance
+identity   a dict that describes a model: the checksum of its weights, and how it is sampled
 """

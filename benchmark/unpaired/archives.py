@@ -4,8 +4,8 @@
 In an .npz, the images are the array `arr_0`, or else the first array, as uint8 (n, height, width, 3). Nothing is
 unpickled, and only one image at a time is taken out of the file.
 
-folders.py calls `open_archive` for `pdmd compare`. Both classes here offer the same three things: `count` is the number
-of images, `read(index)` returns an image, and `left_out` describes what else the file holds.
+Both classes here offer the same three things: `count` is the number of images, `read(index)` returns an image, and
+`left_out` describes what else the file holds.
 """
 
 from __future__ import annotations

@@ -1,8 +1,5 @@
 """Finds visible artefacts, such as blank or noisy images, that nearly all of a student's images have.
 
-folders.py compares two sets of images that are not paired by prompt: the student's, and those of a base model. Such an
-artefact fails that comparison.
-
 The detectors in ../artefacts/ compare a sample's statistics with those of its partner, the base's sample for the same
 prompt. Here an image has no partner. So each image is compared with an imagined typical image of the base instead,
 which has the base's median of each statistic.

@@ -2,8 +2,8 @@
 cannot be paired by prompt. The first side is the base, and the second is the student.
 
 The images are embedded with DINOv2, and result.py computes the distances, precision and coverage. These metrics are
-only reported: no gate (a limit on a metric) applies to them. The comparison fails only for too many unreadable files,
-or for a visible artefact in nearly all of the student's images.
+only reported: no gate applies to them. The comparison fails only for too many unreadable files, or for a visible
+artefact in nearly all of the student's images.
 """
 
 from __future__ import annotations

@@ -1,9 +1,7 @@
 """Makes an ImageSet: the DINOv2 embeddings of a set of images, which the metrics need, and a few images for reports.
 
-For `pdmd bench`, `generated` samples an unconditional model. That is slow, so the images are cached, and pdmd ships the
-sets of one published teacher (shipped.py). For `pdmd compare`, `read_set` reads the images of a folder or an archive.
-
-A model's `identity` is a dictionary that describes its weights and how it is sampled. It is part of the cache's key.
+Sampling an unconditional model is slow, so the images are cached, and pdmd ships the sets of one published teacher
+(shipped.py).
 """
 
 from __future__ import annotations

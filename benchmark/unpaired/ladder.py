@@ -1,8 +1,7 @@
 """Expresses a model's quality as a number of the teacher's steps, as in "as good as 16 steps of Euler".
 
-A ladder is the teacher sampled with more and more steps of one solver, and each number of steps is a rung. Each rung
-has a kernel distance (as in KID) to the teacher's reference images, which falls as the steps rise. A model's kernel
-distance places it between two rungs. unconditional.py builds the ladders.
+Each rung has a kernel distance (as in KID) to the teacher's reference images, which falls as the steps rise. A model's
+kernel distance places it between two rungs.
 """
 
 from __future__ import annotations

@@ -1,13 +1,4 @@
-"""Turns an unconditional model's scores into a result that saving.py can store. unconditional.py does this for each
-model.
-
-The scores are measured against the "reference", a set of the teacher's images from the seeds 0, 1, 2 and so on. Their
-intervals come from a jackknife, which splits the images into groups, and computes each metric again with groups left
-out. These recomputed values are the "replicates". A stored result has a pseudo-value for each group, which is that
-group's contribution to the metric. So two results can be compared group by group, as others are prompt by prompt.
-
-An "identity" is a dict that describes a model: the checksum of its weights, and how it is sampled.
-"""
+"""Turns an unconditional model's scores into a result that saving.py can store."""
 
 from __future__ import annotations
 

@@ -1,11 +1,6 @@
 """Reports a comparison of unpaired sets of images, for `pdmd compare` and for `pdmd bench` on unconditional models.
 
-One or more sets are scored against a reference set. They are unpaired, because whole sets are compared, and not one
-image with another. No metric has a pass mark. A "check" can fail only for damaged files or for an artefact in nearly
-all images.
-
-SetsReporter supplies the content, and its base class in render/formats/reporter.py turns that into terminal output,
-Markdown, HTML, JUnit XML and JSON. `SetsReporter.record` has the keys of the JSON. A "sheet" is a grid of samples.
+No metric has a pass mark. A check can fail only for damaged files, or for an artefact in nearly all images.
 """
 
 from __future__ import annotations
@@ -84,7 +79,6 @@ class SetsReporter(Reporter[SetComparison]):
         return [Check("sets", comparison.verdict, "; ".join([comparison.title, *comparison.summary]))]
 
     def record(self) -> dict[str, Any]:
-        """Return the comparison as the content of the JSON file."""
         comparison = self.comparison
         sets = {}
         for row in comparison.rows:

@@ -1,8 +1,4 @@
 """Computes the metrics of a set of images against a reference set, and holds the outcome of a comparison of sets.
-folders.py and unconditional.py call `score_set`, and report.py shows their SetComparison.
-
-All metrics work on DINOv2 embeddings (n, d). Their intervals come from a jackknife, which splits the images into
-groups, and computes the metric again with groups left out. These recomputed values are the "replicates".
 
 The kernel distance (as in KID) has two estimates. The paired estimate is more precise, but needs the reference model's
 images from the same noise as the set.
@@ -97,7 +93,6 @@ class SetScores:
 
     @property
     def distance(self) -> float:
-        """Return the value of the most precise kernel distance."""
         return self.metrics[self.kernel].value
 
     @property

@@ -1,5 +1,5 @@
 """Saves the measurements of a model without prompts as an ordinary result, so that `pdmd compare`, `pdmd report` and
-`pdmd history` work on it. `pdmd bench` uses this for unconditional models and for the toy teacher `mixture`.
+`pdmd history` work on it.
 
 An ordinary result has a value of each metric for each prompt, and comparisons need these values for their intervals.
 But the metrics here belong to a whole set. So the samples are dealt out to GROUPS groups, which take the place of
@@ -57,9 +57,6 @@ class GroupedMetric:
 class MeasuredSet:
     """One model's measured samples, ready to be saved.
 
-    suite       the name of the benchmark
-    name        the model's name
-    identity    the record by which pdmd recognises the model, such as the checksum of its weights
     seeds       the seed of each sample
     images      the first samples, each uint8 (H, W, 3); empty if the samples are not images
     columns     further columns of items.csv, with a value for each sample

@@ -1,5 +1,5 @@
 """Tests whether two sets of images show the same subjects, as sets from the same prompts do. Such sets are not
-independent draws, which the metrics of sets assume, so folders.py warns about them.
+independent draws, which the metrics of sets assume.
 
 This is a permutation test. Among independent draws, an image's nearest neighbour lies in the other set no more often
 than it would if the images were dealt out to the sets at random. Images of the same prompt, however, are each other's

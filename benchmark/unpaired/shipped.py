@@ -36,8 +36,7 @@ class ShippedSet:
 
 
 def sampler_record(identity: Mapping[str, Any], encoder_sha256: str, first_seed: int) -> dict[str, Any]:
-    """Return everything that decides a set's embeddings, which is the key that `find` looks for. `identity` is the
-    model's identity, with the checksum of its weights and its sampler."""
+    """Return everything that decides a set's embeddings, which is the key that `find` looks for."""
     model = {key: value for key, value in identity.items() if key not in OF_THE_MACHINE}
     return {"model": model, "encoder": encoder_sha256, "preprocessing": PREPROCESSING, "first_seed": first_seed}
 

@@ -2,13 +2,11 @@
 
 The answer for each model is the number of steps that the teacher needs to be as good.
 
-To find that number, the teacher samples with more and more steps, such as 4, 8, 12 and 20. Each of these samplers is a
-"rung", and together they are a "ladder". A model's kernel distance (as in KID) places it between two rungs, which is
-its "standing" (ladder.py). There are two ladders: one of Euler steps, and one of a predictor-corrector solver.
+Two ladders give that number: one of Euler steps, and one of a predictor-corrector solver.
 
-The "reference" is a set of images that the teacher draws from the seeds 0, 1, 2 and so on. By default it is
-"converged": the teacher takes so many steps that more would hardly change its images. If the user names a number of
-steps, the reference is the teacher with that many Euler steps instead, and there is only Euler's ladder.
+By default the reference is "converged": the teacher takes so many steps that more would hardly change its images. If
+the user names a number of steps, the reference is the teacher with that many Euler steps instead, and there is only
+Euler's ladder.
 
 All other sets share a second range of seeds, which begins at SECOND_DRAW, and are scored against the reference. They
 are the measured models, the rungs, and the "second draw". The second draw is the reference's sampler once more, and

@@ -1,8 +1,4 @@
-"""Diagnoses: what it says about a student if a comparison with its base model fails.
-
-A metric or an artefact names one of these sentences as its `diagnosis`. If the student fails that check,
-render/verdict/remedies.py looks up what the user could try.
-"""
+"""Diagnoses: what it says about a student if a comparison with its base model fails."""
 
 STILL = "the student moves too little"
 ALIKE = "the samples are too much alike"

@@ -8,9 +8,6 @@ of_flow     a ClipView. The formula returns a FlowMeter, which then gets a PairF
 of_reading  a ReadingView, with what a test world's reader sees in one sample
 
 The field `details` may hold a further function, which gets the values of all samples as ClipsByPrompt.
-
-A test world, such as `sprites`, is a built-in domain so simple that a program, its reader, can tell what a sample
-shows. items.csv is a result's table with a row for each sample.
 """
 
 from __future__ import annotations

@@ -1,15 +1,4 @@
-"""`MetricSpec`, which describes a metric to pdmd, and the confidence intervals that a metric can choose from.
-
-Each metric's file defines a MetricSpec, and table.py lists them by name. A user's own metric (`--metric`) can be a
-MetricSpec too. Scoring, comparing and reporting read from it how to treat the metric.
-
-Most metrics have a value for each prompt, and a result reports their mean with its interval. When a student is compared
-with a base model, a metric's gate decides whether the student passes. The gate's margin is the loss that it allows. If
-the samples cannot tell, the gate is undecided. The gates together give the comparison's verdict.
-
-A suite is one benchmark: prompts and seeds with a question, such as motion or diversity. A test world is a built-in
-synthetic domain, such as `sprites`, and its reader is the code that recognises what one of its samples shows.
-"""
+"""`MetricSpec`, which describes a metric to pdmd, and the confidence intervals that a metric can choose from."""
 
 from __future__ import annotations
 

@@ -7,7 +7,7 @@ imaging_quality.py  how the network MUSIQ rates it
 prompt_match.py     whether a vision-language model sees the prompt in it
 words_right.py      whether the words that the prompt asks for can be read in it
 
-These compare it with the samples of the base model, against which the student is judged:
+These compare it with the samples of the base:
 
 content.py          whether it looks most like the base's samples of the same prompt
 dinov3_likeness.py  how similar it is to the base's images of the same prompt

@@ -1,8 +1,8 @@
 """The metric `content` says whether a student's samples look most like the base model's samples of the same prompt.
 
-The base model is the model against which the student is judged, such as its teacher. The student's samples for one
-prompt are compared with the base's samples for every prompt, by DINOv2's embeddings of the middle frames. The prompt's
-value is the share of the other prompts that are less similar than the right prompt. So 1 is perfect, and 0.5 is chance.
+The student's samples for one prompt are compared with the base's samples for every prompt, by DINOv2's embeddings of
+the middle frames. The prompt's value is the share of the other prompts that are less similar than the right prompt. So
+1 is perfect, and 0.5 is chance.
 
 This needs both results, so SPEC has no formula. A comparison computes the metric (judging/align/embedding_values.py).
 """

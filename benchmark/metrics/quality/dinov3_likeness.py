@@ -1,8 +1,7 @@
 """The metric `dinov3_likeness` says how similar a student's images are to the base model's images of the same prompt.
 
-The base model is the model against which the student is judged, such as its teacher. A student that ignores its prompt
-can be as diverse as its base, and only this metric notices. The student's value is held against the base's
-`dinov3_similarity`, which says how similar the base's images are to each other.
+A student that ignores its prompt can be as diverse as its base, and only this metric notices. The student's value is
+held against the base's `dinov3_similarity`, which says how similar the base's images are to each other.
 
 This needs both results, so SPEC has no formula. A comparison computes the metric (judging/align/embedding_values.py).
 """

@@ -25,7 +25,6 @@ STRIP_ROWS = 32  # SSIM works on strips that fit into the processor's cache
 class PairMetric:
     """A metric of two samples from the same seed.
 
-    title     its name for people
     gate      the key of its limit in a gates file, which has the rules for passing a comparison; such as "min_psnr"
     digits    the number of decimals that are printed
     interval  computes the confidence interval of its mean

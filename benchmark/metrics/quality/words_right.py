@@ -1,7 +1,6 @@
 """The metric `words_right` is the share of the words that a prompt asks for which can be read in the image.
 
-A prompt asks for words by putting them in double quotation marks, as in: a sign that says "Open today". features/ocr.py
-reads the image, and calls `words_right` with the lines that it has found.
+A prompt asks for words by putting them in double quotation marks, as in: a sign that says "Open today".
 """
 
 from __future__ import annotations

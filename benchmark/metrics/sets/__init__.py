@@ -10,4 +10,8 @@ coverage.py          how much of the reference the set reaches
 jackknife.py         the confidence intervals of these four metrics
 pairs.py             the cosines of all pairs of two sets
 modes.py             the metrics of the teacher `mixture`, whose samples are points
+
+The intervals come from the jackknife, which splits both sets into groups and computes a metric again without some of
+them. Each such value is a replicate, and `kept_groups`, bool (replicates, GROUPS), says which groups each replicate
+keeps. Row i of a set belongs to group i mod GROUPS.
 """

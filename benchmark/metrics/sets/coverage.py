@@ -3,10 +3,6 @@
 Both sets are embeddings (n, d) of length 1. Each row of the reference has a neighbourhood, which reaches as far as its
 fifth nearest neighbour in the reference. Coverage is the share of these neighbourhoods that hold a sample, so it drops
 when modes are lost. A neighbourhood's edge is given as a cosine, and whatever has a larger cosine lies inside.
-
-The confidence interval comes from the jackknife (jackknife.py). It splits both sets into groups, and computes the
-metric again without some of them. Each such value is a replicate, and `kept_groups`, bool (replicates, GROUPS), says
-which groups each replicate keeps.
 """
 
 from __future__ import annotations

@@ -1,7 +1,4 @@
-"""The Fréchet distance, as in FID, says how far apart the means and the covariances of two sets of embeddings are.
-
-unpaired/ computes it between a model's images and a reference set, such as the teacher's images.
-"""
+"""The Fréchet distance, as in FID, says how far apart the means and the covariances of two sets of embeddings are."""
 
 from __future__ import annotations
 

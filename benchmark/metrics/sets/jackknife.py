@@ -1,9 +1,7 @@
 """Confidence intervals for the metrics that compare a set of samples with a reference set, such as coverage.
 
-Such a metric is no mean over prompts, so its error is estimated by the jackknife. A set is an array with one embedding
-in each row. The rows of both sets are split into GROUPS groups, and the metric is computed again with some groups left
-out. Each of those values is a replicate, and the spread of the replicates gives the interval. Groups are left out of
-both sets, so the interval includes the chance in drawing the reference.
+Such a metric is no mean over prompts, so its error is estimated by the jackknife. Groups are left out of both sets, so
+the interval includes the chance in drawing the reference.
 """
 
 from __future__ import annotations

@@ -2,9 +2,6 @@
 
 Both sets are embeddings (n, d) of length 1, and the kernel of two embeddings is (1 + cosine)^3. The distance is the
 squared maximum mean discrepancy (MMD): the kernel's mean within each set, minus twice its mean across the sets.
-
-The confidence interval comes from the jackknife (jackknife.py). It splits both sets into groups, and computes the
-metric again without some of them. Each such value is a replicate.
 """
 
 from __future__ import annotations
@@ -66,11 +63,7 @@ def paired_kernel_distance(twins: np.ndarray, samples: np.ndarray) -> float:
 
 
 def kernel_distance_replicates(reference: np.ndarray, samples: np.ndarray, kept_groups: np.ndarray) -> np.ndarray:
-    """Return the `kernel_distance` of each replicate, as an array (replicates,). The kernel is computed only once.
-
-    `kept_groups`, bool (replicates, GROUPS), says which groups each replicate keeps. Row i of a set belongs to the
-    group i mod GROUPS.
-    """
+    """Return the `kernel_distance` of each replicate, as an array (replicates,). The kernel is computed only once."""
 
     def kernel_sums(a: np.ndarray, b: np.ndarray) -> np.ndarray:
         """Return `_kernel_sum` over the rows that each replicate keeps (replicates,)."""

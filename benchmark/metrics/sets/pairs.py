@@ -1,4 +1,4 @@
-"""Computes the cosines of all pairs of two sets of embeddings, which precision, coverage and the kernel distance need.
+"""Computes the cosines of all pairs of two sets of embeddings.
 
 The whole matrix would take much memory, so it comes in blocks. This file also limits the size of a set.
 """

@@ -36,11 +36,7 @@ def precision(reference: np.ndarray, samples: np.ndarray) -> float:
 
 
 def precision_replicates(reference: np.ndarray, samples: np.ndarray, kept_groups: np.ndarray) -> np.ndarray:
-    """Return the `precision` of each replicate (replicates,), without computing the pairs again for each replicate.
-
-    The replicates give the confidence interval (jackknife.py). Each keeps only some groups of rows of both sets, as
-    `kept_groups`, bool (replicates, GROUPS), says.
-    """
+    """Return the `precision` of each replicate (replicates,), without computing the pairs again for each replicate."""
     edges = neighbourhood_replicates(reference, kept_groups) - TIE  # (replicates, rows of the reference)
     # `widest` is each neighbourhood's widest edge in any replicate. `blocks` collects `is_inside` for each block of
     # samples, because the cosines are computed a block at a time.

@@ -1,6 +1,6 @@
 """Metrics of the built-in test worlds, such as `sprites`, whose samples are coloured shapes that move.
 
-A test world is so simple that a program, its reader, can tell what a sample shows. Open fidelity.py first.
+Open fidelity.py first.
 
 fidelity.py            whether a sample shows what its prompt states, by the reader
 factor_diversity.py    how much a prompt's samples vary in what the prompt leaves open, by the reader

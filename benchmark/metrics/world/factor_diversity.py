@@ -1,8 +1,7 @@
 """The metric `factor_diversity` says how much the samples of one prompt vary in whatever the prompt leaves open.
 
-It exists only in the built-in test worlds. There a sample is described by a few factors, such as shape and colour, and
-a program, the reader, reads each factor's value from the pixels. If a prompt states no colour, its seeds should give
-different colours. The metric is the mean normalised entropy of the factors that are left open, from 0 to 1.
+It exists only in the built-in test worlds. If a prompt states no colour, its seeds should give different colours. The
+metric is the mean normalised entropy of the factors that are left open, from 0 to 1.
 """
 
 from __future__ import annotations

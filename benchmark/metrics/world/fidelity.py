@@ -1,8 +1,6 @@
 """The metric `fidelity`, which reports call prompt accuracy, says whether a sample shows what its prompt states.
 
-It exists only in the built-in test worlds. There a prompt states some factors, such as colour and direction, and a
-program, the reader, reads each factor from the sample's pixels. The value is the share of the stated factors that the
-sample shows.
+It exists only in the built-in test worlds. The value is the share of the stated factors that the sample shows.
 """
 
 from __future__ import annotations

@@ -1,8 +1,5 @@
 """The reports of a comparison between a student and its base. Start at comparison_reporter.py.
 
-`pdmd compare` reports one comparison. `pdmd bench` and `pdmd report` show several students in one table, which is
-called the overview. The sentences of both come from ../verdict/.
-
 comparison_reporter.py  the content of the terminal, Markdown, HTML, JUnit and JSON reports
 comparison_page.py      the samples and plots that only the HTML page or a notebook shows
 decay_plot.py           the page's plot of clips that decay over time

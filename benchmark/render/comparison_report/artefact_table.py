@@ -1,9 +1,8 @@
 """Builds the table that says how many samples of a base and of its students have each artefact, such as flicker.
 
-The page of a comparison and the table of several models both show it. An artefact can be counted in two ways. The
-unpaired count covers all samples of one model. The paired count covers only the samples that a comparison has matched
-with the base's, and the verdict rests on it. This module starts from the unpaired counts and puts in the paired counts,
-so that the table agrees with the verdicts.
+An artefact can be counted in two ways. The unpaired count covers all samples of one model. The paired count covers only
+the samples that a comparison has matched with the base's, and the verdict rests on it. This module starts from the
+unpaired counts and puts in the paired counts, so that the table agrees with the verdicts.
 """
 
 from __future__ import annotations

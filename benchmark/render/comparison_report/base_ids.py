@@ -2,7 +2,6 @@
 
 A sample's id is usually that of its prompt, and is the same in all results. Without prompts, the id is the file's name,
 which may differ between two folders. Each comparison then pairs the files anew, and may rename the ids on either side.
-This module translates those ids back to the ids in the base's stored result.
 """
 
 from __future__ import annotations

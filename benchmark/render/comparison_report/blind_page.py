@@ -87,7 +87,6 @@ def _write_copies(pair: BlindPair, folder: Path) -> dict[str, Path]:
 
 
 def _plays_at(path: Path, size: Size) -> bool:
-    """Return whether a file is an MP4 of this size that browsers play."""
     original = format_in(path.parent, moving=True, file=path.name)
     return playable(path) == MIME[".mp4"] and original is not None and original.pixels == size
 

@@ -1,16 +1,7 @@
 """Chooses the samples and plots that show a comparison in a browser or in a notebook.
 
-A comparison judges a student against a base model. A metric may have a gate, which fails if the student is worse by
-more than the gate's margin.
-
-The HTML page has the verdict, the table of metrics, and the prompts that changed most, with base and student side by
-side. ComparisonReporter renders it from templates/comparison.html.j2, and takes the template's variables from
-`exhibits`. A notebook shows less: the summary, and the pair of samples that lost most.
-
-A Change says how one metric differs between the two models. Its `prompts` run from the greatest loss to the greatest
-gain, and a prompt's `loss` is positive if the student is worse. An ArtefactCount has the numbers of samples with an
-artefact, as `base` and `student`, and lists the student's affected `prompts`. `comparison.faults` has these counts, and
-`comparison.failed` the names of the metrics and artefacts that have failed.
+The page shows the prompts that changed most, with base and student side by side. A notebook shows only the summary, and
+the pair of samples that lost most.
 """
 
 from __future__ import annotations
@@ -81,7 +72,6 @@ def exhibits(comparison: Comparison) -> dict[str, Any]:
 
 
 def _label(side: str, model: str) -> str:
-    """Return the name under which the page shows a model, such as "base: wan", or just "base" if that is its name."""
     return side if model == side else f"{side}: {model}"
 
 
@@ -151,7 +141,6 @@ def _gained_in(count: ArtefactCount, comparison: Comparison) -> str:
 
 
 def _has_loss(change: Change) -> bool:
-    """Return whether the student is worse than the base in at least one prompt."""
     return bool(change.prompts) and change.prompts[0].loss > 0
 
 

@@ -1,14 +1,4 @@
-"""Supplies the content of the reports of `pdmd compare`: the terminal, Markdown, JUnit XML, JSON and the HTML page.
-
-The base class Reporter (render/formats/reporter.py) writes these five formats. ComparisonReporter fills them for a
-student that was compared with its base prompt by prompt. The sentences and tables come from render/verdict/.
-
-A comparison consists of checks. A check is usually a gate, which limits the loss in one metric, or a count of the
-samples that have an artefact. An "answer" is a check whose text is a sentence for people.
-
-The base may be a baseline, a result that the user has accepted as the reference. If it has replaced earlier baselines,
-the student is also compared with the first of them (`comparison.first`), so that a series of small losses is noticed.
-"""
+"""Supplies the content of the reports of `pdmd compare`: the terminal, Markdown, JUnit XML, JSON and the HTML page."""
 
 from __future__ import annotations
 
@@ -145,12 +135,10 @@ class ComparisonReporter(Reporter[Comparison]):
         return record
 
     def exhibits(self) -> dict[str, Any]:
-        """Return the variables that the page's template needs besides the comparison and its findings."""
         return comparison_page.exhibits(self.comparison) | {"headline": headline_of(self.comparison)}
 
 
 def _without_means(cells: Sequence[str]) -> list[str]:
-    """Return a row of the main table without the columns "base" and "student"."""
     return [cell for head, cell in zip(tables.HEAD, cells, strict=True) if head not in ("base", "student")]
 
 
@@ -226,10 +214,7 @@ def _folded_sections(comparison: Comparison) -> list[tuple[str, str]]:
 
 
 def _changed_most(change: Change) -> list[list[str]]:
-    """Return table rows for the prompts with a metric's greatest losses, followed by those with its greatest gains.
-
-    `change.prompts` runs from the greatest loss to the greatest gain, and a gain is a negative `loss`.
-    """
+    """Return table rows for the prompts with a metric's greatest losses, followed by those with its greatest gains."""
     losses = [prompt for prompt in change.prompts if prompt.loss > 0][:SHOWN_PROMPTS]
     gains = [prompt for prompt in change.prompts if prompt.loss < 0][-SHOWN_PROMPTS:]
     return [_prompt_row(prompt) for prompt in (*losses, *gains)]

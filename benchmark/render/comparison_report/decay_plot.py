@@ -1,8 +1,4 @@
-"""Prepares the plot "decay over time" of a comparison's page.
-
-A clip decays if it burns, discolours or melts as it goes on (artefacts/decay.py). The plot shows the decay over time
-for the base and the student. The frames of the worst pair of clips are at the top of the page (featured_samples.py).
-"""
+"""Prepares the plot "decay over time", which shows how clips burn, discolour or melt as they go on."""
 
 from __future__ import annotations
 
@@ -19,8 +15,6 @@ from ..formats.time_plot import TimePlot, time_plot
 
 @dataclass(frozen=True)
 class DecayPlot:
-    """The plot with its caption."""
-
     plot: TimePlot
     caption: str
 

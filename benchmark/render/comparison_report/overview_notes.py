@@ -1,16 +1,4 @@
-"""Writes the lines around the overview, which is the table of several models that `pdmd bench` prints.
-
-The overview's first row is the base, the model that all others are compared with. Each other row shows what a model
-"keeps": for each topic, such as motion, its metric as a share of the base's. A row also has a verdict, which is passed,
-failed or undecided. NFE is the number of network calls for one sample.
-
-overview_rows.py and report.py call one function for each kind of line:
-
-advice_for           what to do about the models that did not pass
-against_undistilled  what a student gains over the undistilled teacher, which is its teacher with fewer steps
-differences          the changes in metrics that have no column
-warn_of_fast_base    a warning if the wrong model seems to be the base
-"""
+"""Writes the lines around the overview: advice, changes in further metrics, and warnings."""
 
 from __future__ import annotations
 

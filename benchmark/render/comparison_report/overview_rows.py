@@ -1,15 +1,7 @@
-"""Fills the overview, which is the table of several models that `pdmd bench` and `pdmd report` show.
+"""Fills the overview from the verdicts of the models.
 
-The first result is the base, with which the other models are compared. Each of them is a student or an undistilled
-teacher, which is a teacher that was sampled with fewer steps, to show what a student has to beat.
-
-- A model's row shows its "shares": its metrics as fractions of the base's.
-- A gate is a limit on the loss in one metric. A model's Verdict has a `status`, such as passed or failed. The status is
-  empty if the gates cannot be applied to the model's result, so `if row.status` means that the model was judged.
-- A headline is a sentence that gives the reason for a verdict. A student's headline stands above the table, where it
-  is called an `Answer`. The headline of any other model goes into the details of its row.
-
-report.py first calls `model_rows`, and then `overview_with_sentences`, which adds the text around the table.
+A student's headline stands above the table, and that of an undistilled teacher goes into the details of its row. A
+model whose result does not fit the gates has an empty status.
 """
 
 from __future__ import annotations

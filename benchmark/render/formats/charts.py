@@ -1,7 +1,7 @@
 """Computes the axes, bar charts and histograms of the HTML pages, and formats the numbers in charts and tables.
 
 This module draws nothing. The Jinja templates in render/templates turn a `Chart` into SVG. Positions along an axis are
-in percent of the chart's width. A label is the name under which a report shows a model.
+in percent of the chart's width.
 """
 
 from __future__ import annotations
@@ -25,8 +25,6 @@ TOLERANCE = 1e-9  # relative, for rounding errors
 
 @dataclass(frozen=True)
 class Axis:
-    """An axis from `low` to `high`, with ticks."""
-
     low: float
     high: float
     ticks: tuple[float, ...]

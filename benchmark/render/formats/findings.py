@@ -1,7 +1,6 @@
 """Lays out the findings of a comparison for people, in the terminal or as Markdown.
 
-Each kind of comparison puts its sentences and its table into a `Findings`. reporter.py then passes that to `terminal`
-or `markdown`, so that both formats say the same. The texts may hold names from users' files, so they are escaped here.
+The texts may hold names from users' files, so they are escaped here.
 """
 
 from __future__ import annotations
@@ -83,7 +82,6 @@ def terminal(findings: Findings, width: int) -> Group:
 
 
 def _column_widths(findings: Findings) -> list[int]:
-    """Return the number of characters that each column of the table needs."""
     widths = []
     for column in zip(findings.head, *findings.rows, strict=True):
         widths.append(max(cell_len(visible(cell)) for cell in column))

@@ -1,8 +1,8 @@
 """Computes the plot "where the motion went", which shows whether a model lost motion in its slow or its fast clips.
 
-It is a quantile-quantile plot of the clips' optical flow. The x axis has the base, which is the model that the others
-are compared with, and the y axis has each other model. A curve below the diagonal means lost motion. The clips are
-matched by rank and not by prompt, because the same noise need not give two models the same speed.
+It is a quantile-quantile plot of the clips' optical flow. The x axis has the base, and the y axis has each other model.
+A curve below the diagonal means lost motion. The clips are matched by rank and not by prompt, because the same noise
+need not give two models the same speed.
 
 templates/flow_plot.html.j2 draws the plot. Positions are in percent of the plot, from its top left.
 """

@@ -1,8 +1,4 @@
-"""Writes the checks of a comparison as JUnit XML, so that a CI system shows each check as a test.
-
-A check is what one rule of the comparison found, such as whether the student kept enough motion. reporter.py builds a
-`suite` from the checks, wraps the suites in a `root`, and gets the file's text from `document`.
-"""
+"""Writes the checks of a comparison as JUnit XML, so that a CI system shows each check as a test."""
 
 from __future__ import annotations
 

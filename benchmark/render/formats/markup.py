@@ -1,8 +1,7 @@
 """Renders the Jinja templates to HTML pages that are safe to open and to share.
 
 A page quotes prompts and file names, which can hold anything. So the templates escape all text, and every page has a
-content security policy that blocks everything from outside. Reports call `render`; most of the other functions are
-helpers for templates.
+content security policy that blocks everything from outside.
 """
 
 from __future__ import annotations

@@ -1,12 +1,7 @@
 """The base class that writes a comparison in five formats: the terminal, Markdown, JUnit XML, JSON and an HTML page.
 
 There are three kinds of comparison: prompt by prompt, of samples from the same seed, and of unpaired sets. Each kind
-has a subclass of `Reporter`, whose abstract methods supply the words, the table and the pictures. report.py then calls
-`show`, `markdown`, `junit`, `json` and `page`, which are the same for all kinds.
-
-A comparison consists of checks, each the outcome of one rule, such as a limit on a metric. Its verdict is "passed",
-"undecided" or "failed", and its caveats say what the verdict does not cover. `Findings` are the words and the table
-that people read.
+has a subclass of `Reporter`, whose abstract methods supply the words, the table and the pictures.
 """
 
 from __future__ import annotations
@@ -115,7 +110,6 @@ class Reporter(ABC, Generic[Result]):
         return json.dumps(self.record(), allow_nan=False, **self.json_layout) + "\n"
 
     def page(self) -> str:
-        """Return the HTML page."""
         page_findings = self.findings(Medium.PAGE)
         return markup.render(
             self.template,

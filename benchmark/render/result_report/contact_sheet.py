@@ -2,10 +2,7 @@
 
 For a motion suite, a row shows some frames of one clip. For any other suite, a row shows one prompt's samples from all
 seeds. The rows are spread evenly from one end of a metric to the other, and a numbered list below the picture says what
-each row shows. report.py calls `write_picture`.
-
-A saved result has two tables, whose values are strings: `items` has a line for each sample, and `prompts` a line for
-each prompt.
+each row shows.
 """
 
 from __future__ import annotations
@@ -102,7 +99,6 @@ def _worst_prompts_first(saved: SavedResult, metric: str) -> list[Mapping[str, s
 
 
 def _first_measured(metrics: Sequence[str], rows: Sequence[Mapping[str, str]]) -> str:
-    """Return the first of these metrics for which any row has a value, or "" if there is none."""
     for metric in metrics:
         if any(row.get(metric) for row in rows):
             return metric

@@ -1,14 +1,11 @@
 """Chooses the opening of an HTML page: the samples at its top, which show what the headline is about.
 
-The opening consists of scenes. A scene shows one prompt, with the base, which is the model that the others are compared
-with, before the students. It has one of three layouts:
+The opening consists of scenes. A scene shows one prompt, with the base before the students. It has one of three
+layouts:
 
     SEEDS         a row for each model and a column for each seed, which shows a loss of diversity
     OVER_TIME     a row for each model and a column for each moment of its clip, which shows decay
     SIDE_BY_SIDE  one large sample of each model. As many such scenes as fit share one row
-
-`choose_opening` picks the models and the prompts, and `opening_scenes` then loads their samples. A label is the name
-under which the page shows a model.
 """
 
 from __future__ import annotations
@@ -112,7 +109,7 @@ def choose_opening(
 def _labels_to_show(saved: Mapping[str, SavedResult], failed: str) -> list[str]:
     """Return the labels of up to MAX_MODELS models: the base, the student that `failed`, and then the other students.
 
-    Undistilled teachers, which are teachers sampled with few steps, are only shown if there is no student.
+    Undistilled teachers are only shown if there is no student.
     """
     base, *others = saved
     students = [label for label in others if not is_undistilled(saved[label].result)]

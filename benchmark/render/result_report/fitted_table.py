@@ -7,8 +7,6 @@ A table that is too wide loses these things in turn, until it fits:
 3. the speed-up, and the means of the metrics;
 4. the middle of long names;
 5. the remaining shares, and the NFE.
-
-A "head" is the title of a column, and a "share" is a model's value as a percentage of the base's.
 """
 
 from __future__ import annotations

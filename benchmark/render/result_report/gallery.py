@@ -1,10 +1,8 @@
-"""Loads the samples of a page, as many as there is room for. The pages of results, comparisons and histories use it.
+"""Loads the samples of a page, as many as there is room for.
 
-The opening, which is the samples at the top of the page, gets its room first. The gallery below has groups of prompts,
-each under a heading. The groups take turns, so that a full page still has the best example of every heading. Clips
-whose videos do not fit are shown as still frames. Once pictures do not fit either, the other prompts are left out.
-
-A label is the name under which the page shows a model.
+The opening gets its room first. The gallery below has groups of prompts, each under a heading. The groups take turns,
+so that a full page still has the best example of every heading. Clips whose videos do not fit are shown as still
+frames. Once pictures do not fit either, the other prompts are left out.
 """
 
 from __future__ import annotations

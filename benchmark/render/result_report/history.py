@@ -1,12 +1,6 @@
 """Shows how the results of a suite develop over time, as history.html and history.png with a curve for each metric.
 
-`histories` reads results into `Point`s and orders them, by date or by the step of their checkpoint. `curves` turns the
-points into a `Curve` of `Dot`s for each metric, and `write` draws these. The page also shows one prompt's samples
-through time.
-
-A suite is a benchmark's set of prompts and metrics, and a result is what one model scored in it. A baseline is a result
-that the user has accepted as the reference for comparisons. Baselines are marked in the plots. A baseline also records
-the metrics of the baselines that it replaced, so these appear as points too.
+A baseline also records the metrics of the baselines that it replaced, so these appear as points too.
 """
 
 from __future__ import annotations
@@ -284,7 +278,6 @@ def write(by_suite: Mapping[str, Sequence[Point]], out: Path, prompt: str | None
 
 
 def _prompt_ids(by_suite: Mapping[str, Sequence[Point]]) -> list[str]:
-    """Return the ids of the prompts in all results, each once."""
     ids: list[str] = []
     for point in chain.from_iterable(by_suite.values()):
         if point.path:
@@ -332,10 +325,7 @@ def _has_media(saved: SavedResult) -> bool:
 
 
 def _change_over_time(means: Means, names: Sequence[str], prompt_id: str) -> float:
-    """Return a prompt's highest value minus its lowest, in the first of the metrics `names` that has values for it.
-
-    `means` has each value by the result's label, then by the metric's name, and then by the prompt's id.
-    """
+    """Return a prompt's highest value minus its lowest, in the first of the metrics `names` that has values for it."""
     for name in names:
         numbers = [by_metric[name][prompt_id] for by_metric in means.values() if prompt_id in by_metric.get(name, {})]
         if numbers:
@@ -394,7 +384,6 @@ def _draw_curve(ax: Axes, curve: Curve) -> None:
 
 
 def _label_time_axis(ax: Axes, points: Sequence[Point]) -> None:
-    """Set the range and the labels of the x axis. Dates are horizontal, and names are slanted."""
     ticks = _ticks(points)
     slant: dict[str, Any] = {} if points[0].by_date else {"rotation": 30, "ha": "right", "rotation_mode": "anchor"}
     ax.set_xticks([*ticks], [_shortened(visible(label)) for label in ticks.values()], fontsize=8, **slant)

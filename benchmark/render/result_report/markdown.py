@@ -1,12 +1,4 @@
-"""Writes the text of report.md, for one result or for several results on the same prompts.
-
-report.py calls `markdown` for one result, and `joint` for several. Most helpers return a list of lines, which is empty
-if there is nothing to say. The HTML page reuses `facts`, `note` and `next_command`.
-
-A result is what one model scored in a suite, which is a set of prompts and metrics. A label is the name under which a
-report shows a model. Of several results, the first is the base, which the others are compared with. A "ruined" sample
-is blank, pure noise or frozen.
-"""
+"""Writes the text of report.md, for one result or for several results on the same prompts."""
 
 from __future__ import annotations
 
@@ -101,7 +93,6 @@ def markdown(saved: SavedResult, picture: Sequence[str]) -> str:
 
 
 def _section(heading: str, lines: Sequence[str]) -> list[str]:
-    """Return these lines under a heading, or [] if there are no lines."""
     return ["", f"## {heading}", "", *lines] if lines else []
 
 
@@ -122,7 +113,6 @@ def _missing_metrics(result: Result) -> list[str]:
 
 
 def _problems(result: Result) -> list[str]:
-    """Return a list item for each sample that has problems."""
     lines = []
     for sample, problems in result.problems.items():
         reasons = "; ".join(sorted(set(problems.values())))
@@ -144,7 +134,6 @@ def _how_to_read(result: Result) -> list[str]:
 
 
 def _paragraphs(texts: Iterable[str]) -> list[str]:
-    """Return each text that is not empty as an escaped paragraph."""
     lines = []
     for text in texts:
         if text:
@@ -176,8 +165,7 @@ def metric_details(metric: Metric, result: Result) -> str:
 def joint(saved: Mapping[str, SavedResult], folder: Path, overview: Overview | None) -> str:
     """Return the report of several results, given by label, for a report.md in `folder`.
 
-    It begins with the `overview`, which is the table of all models with their verdicts, if there is one. All metrics
-    follow, and then links to each result's separate report.
+    It begins with the `overview`, if there is one. All metrics follow, and then links to each result's separate report.
     """
     results = [entry.result for entry in saved.values()]
     lines = [f"# {escape(results[0].suite)}", ""]

@@ -1,16 +1,8 @@
 """The table that compares several models, with the sentences above and below it.
 
-The first row is the base, usually the teacher, and every other model is compared with it. A row shows what the model
-costs, its main metrics, how much it keeps in each topic, and its verdict. A topic is a property such as "motion" or
-"diversity", which one of several metrics measures. What a model keeps is its value as a share of the base's, such as
-93 %. The verdict comes from the gates, which limit how much a model may lose in each metric.
-
-A "head" is the heading of a column. Motion may have two columns: "mean motion" compares the means over all prompts, and
-"typical motion" is the geometric mean of the prompts' ratios, in which a slow clip counts as much as a fast one.
-
-`overview_of` in report.py fills an `Overview`. Markdown and the HTML page show all of it. The terminal leaves out the
-legend, and the columns that it has no room for. It keeps the "key" columns longest: those that decide a verdict, and
-those that answer the suite's question.
+A row shows what a model costs, its main metrics, how much it keeps in each topic, and its verdict. Motion may have two
+columns: "mean motion" compares the means over all prompts, and "typical motion" is the geometric mean of the prompts'
+ratios, in which a slow clip counts as much as a fast one.
 """
 
 from __future__ import annotations
@@ -65,9 +57,7 @@ class Answer:
 class ModelRow:
     """One model's row in the table, with what the report says about that model.
 
-    label             the name under which the report shows the model
     verdict           the text in the column "verdict"
-    speedup           how much faster it is than the base
     kept              its value as a share of the base's, by topic; a `share` of 1 means the same as the base
     details           further findings about it, which `Overview.remarks` joins into a line below the table
     changes           a line on the change of each metric that has no share in the table
@@ -79,8 +69,6 @@ class ModelRow:
     evidence          the prompt whose samples best illustrate that answer, as {the prompt's id: the reason to show it}
     key_metrics       the metrics that decide its verdict, or answer the suite's question
     key_topics        the topics in `kept` that belong to these metrics
-
-    `motion_is_at_fault` says whether its motion keeps it from passing.
     """
 
     label: str
@@ -189,7 +177,6 @@ class Overview:
 
     @property
     def key_topics(self) -> list[str]:
-        """The topics that decide any model's verdict, or answer the suite's question."""
         return _each_once(row.key_topics for row in self.rows)
 
     @property
@@ -352,7 +339,6 @@ class Overview:
         return paragraphs
 
     def _column_explanations(self) -> list[str]:
-        """Return a sentence for each of the table's columns that needs an explanation."""
         sentences = []
         for name in self.metrics:
             spec = spec_in(self.rows[-1].saved.result, name)

@@ -2,8 +2,7 @@
 
 The paper has four metrics: optical flow, dynamic degree, DINOv3 similarity and LPIPS. Each needs a network whose
 weights the user may not have downloaded. A metric without weights then stands in. For example, OpenCV's DIS replaces
-the network RAFT for optical flow, and the metric's name ends in _dis, which is the constant DIS. Reports use the
-sentences here to say so, and to tell the user how to get the paper's metrics.
+the network RAFT for optical flow, and the metric's name ends in _dis, which is the constant DIS.
 """
 
 from __future__ import annotations
@@ -186,7 +185,6 @@ def _lacking(result: Result) -> list[str]:
 
 
 def _networks(metrics: Sequence[str]) -> list[str]:
-    """Return the names of the networks that these metrics need, each once."""
     return list(dict.fromkeys(str(spec(name).network) for name in metrics))
 
 

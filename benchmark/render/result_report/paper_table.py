@@ -162,7 +162,6 @@ def _network(metric: Metric, result: Result) -> str:
 
 
 def _role(label: str, judged: Mapping[str, ModelRow]) -> str:
-    """Return BASE, STUDENT or UNDISTILLED, or "" if the models were not compared."""
     if not judged:
         return ""
     if label == next(iter(judged)):

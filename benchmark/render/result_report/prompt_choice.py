@@ -1,11 +1,6 @@
 """Chooses the prompts whose samples a page shows: ordinary ones, extreme ones, and those with artefacts.
 
-A label is the name under which the page shows a model. Of several models, the first is the base, and the others are the
-students that are compared with it. "Flow" is optical flow, the measure of motion.
-
-An "ordinary" prompt is one whose values are near the median, so that it gives a fair impression of a model. The
-"candidates" of a gallery are pairs of a heading and its prompt ids, with the best examples first. `each_once` cuts them
-down to the groups that are shown.
+An "ordinary" prompt is one whose values are near the median, so that it gives a fair impression of a model.
 """
 
 from __future__ import annotations
@@ -74,8 +69,8 @@ def all_are_images(saved: Mapping[str, SavedResult]) -> bool:
 def ordinary_prompts(saved: Mapping[str, SavedResult], by_label: Means, artefacts: ArtefactTable) -> list[str]:
     """Return the prompt ids for the top of a page, the most ordinary first, or [] if no metric can rank them.
 
-    The order is that of `nearest_to_median` in the suite's main metric, such as the flow. Prompts with a ruined sample,
-    which is blank, noisy or frozen, come last.
+    The order is that of `nearest_to_median` in the suite's main metric, such as the flow. Prompts with a ruined sample
+    come last.
     """
     name = _first_with_values(by_label, chain.from_iterable(TOPICS.values()))
     if name is None:
@@ -247,7 +242,6 @@ def mean_over_models(by_label: Means, name: str) -> dict[str, float]:
 
 
 def _first_with_values(by_label: Means, names: Iterable[str]) -> str | None:
-    """Return the first of these metrics in which all models have a value for some shared prompt, or None."""
     for name in names:
         if mean_over_models(by_label, name):
             return name

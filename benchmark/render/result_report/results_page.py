@@ -1,12 +1,4 @@
-"""Builds report.html, the page of one result or of several results on the same prompts.
-
-`results_page` collects the variables of templates/results.html.j2. A page has room for only a few samples, so
-prompt_choice.py chooses the prompts to show, and gallery.py loads their samples.
-
-A result is one model's benchmark. A label is the name under which the page shows that model. Of several results, the
-first is the base, and the others are the students that are compared with it. The opening is the samples at the top of
-the page.
-"""
+"""Builds report.html, the page of one result or of several results on the same prompts."""
 
 from __future__ import annotations
 
@@ -52,10 +44,7 @@ class FirstScreen:
 
 
 def results_page(saved: Mapping[str, SavedResult], folder: Path, overview: Overview | None = None) -> str:
-    """Return the HTML page of these results, given by label, for a report.html in `folder`.
-
-    The page begins with the `overview`, which is the table of all models with their verdicts, if there is one.
-    """
+    """Return the HTML page of these results, given by label, for a report.html in `folder`."""
     results = {label: entry.result for label, entry in saved.items()}
     first = next(iter(results.values()))
     paper = paper_rows(first)  # published numbers for this suite, shown for comparison

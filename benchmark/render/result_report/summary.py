@@ -1,7 +1,4 @@
-"""Writes the sentence that the report of a single result begins with: the model's speed and its main metrics.
-
-For the sentence on two results, see render/verdict/headline.py.
-"""
+"""Writes the sentence that the report of a single result begins with: the model's speed and its main metrics."""
 
 from __future__ import annotations
 

@@ -1,19 +1,8 @@
 """Prints a benchmark's results in the terminal. `show_results` is the entrance.
 
-A single result gets a small table of its metrics, followed by the samples that are not part of the means. Several
-models get their `Overview` (overview.py): a verdict for each student, and one table that compares all models with the
-first, the base. A column such as "sharpness kept" is a "share": the model's value as a percentage of the base's. A
-"head" is the title of a column. "The paper" is Phased DMD, whose metrics pdmd measures if it has their networks.
-
-An overview is printed in this order:
-
-1. the `answers`: for each student, a headline with its verdict, and a list of remarks on it;
-2. the table;
-3. the notes, which here means all further lines of facts below the table (`_notes`);
-4. the advice, and the path of the report.
-
-A terminal is short, so remarks are dropped until the output fits. Output to a pipe or a file, such as a CI log, has all
-remarks. fitted_table.py fits the table to the width. `visible` escapes the control characters in a text.
+A single result gets a small table of its metrics. Several models get their overview, with each student's headline above
+it, and the notes and the advice below. A terminal is short, so remarks are dropped until the output fits. Output to a
+pipe or a file, such as a CI log, has all remarks.
 """
 
 from __future__ import annotations
@@ -154,7 +143,6 @@ def show_overview(
 
 
 def _verdicts(overview: Overview, remarks: Sequence[Sequence[str]]) -> list[RenderableType]:
-    """Return each student's headline, followed by its entry of `remarks` as a list."""
     parts: list[RenderableType] = []
     for answer, student_remarks in zip(overview.answers, remarks, strict=True):
         parts.append(Text(visible(answer.headline), "bold"))
@@ -171,7 +159,6 @@ def _more_in_report(dropped_columns: int, dropped_remarks: int) -> str:
 
 
 def _report_line(report: Path) -> str:
-    """Return the last line, which names the `report` and the files beside it."""
     tables = tables_in_words(report.parent)
     return f"report: {visible(report)} and report.md" + (f", with {tables}" if tables else "")
 
@@ -197,11 +184,7 @@ def _with_caption(table: FittedTable, overview: Overview) -> list[RenderableType
 
 
 def _notes(overview: Overview) -> list[Text]:
-    """Return the lines below the table, the most important first.
-
-    These are the `caveats` that make a mean doubtful, a line of details for each model (`overview.remarks`), the
-    samples that are left out of the means, the overview's other `notes`, and whether times are missing.
-    """
+    """Return the lines below the table, the most important first."""
     notes = [Text(visible(line), "yellow") for line in overview.caveats]
     one_line_each = len(overview.remarks) > MAX_WRAPPED_REMARKS
     for remark in overview.remarks:

@@ -1,8 +1,7 @@
 """Computes the plots of quality against cost on the page of several models.
 
 There is a plot for each topic, such as motion or diversity. Its x axis is the cost of a sample, in seconds or in
-network evaluations (NFE). Its y axis is the share that a model keeps of the base's value; the base is the model that
-the others are compared with.
+network evaluations (NFE). Its y axis is the share that a model keeps of the base's value.
 
 templates/overview.html.j2 draws the plots. Positions are in percent of the plot, from its top left.
 """

@@ -1,12 +1,8 @@
 """The table that counts how many samples of each model have each visible artefact, such as flicker or a frozen clip.
 
-Reports show the table folded, and the terminal shows a line or two from it. `unpaired_table` fills it from results
-alone. A comparison adds more (comparison_report/artefact_table.py): it pairs each sample with its partner, which is the
-sample for the same prompt from the base, the model that the others are compared with.
-
 A count alone is no alarm, because good models have artefacts too. Only a comparison can fail it. A student's count
-"stands out" if it is clearly above the base's, or if the base has no such sample at all. Samples that are "ruined",
-that is, blank, pure noise or frozen, are also named in lines outside the table.
+"stands out" if it is clearly above the base's, or if the base has no such sample at all. Ruined samples are also named
+in lines outside the table.
 """
 
 from __future__ import annotations
@@ -150,7 +146,6 @@ class ArtefactTable:
         return detectors()[count.name].unambiguous or count.stands_out or len(self.columns) == 1
 
     def ruined_prompts(self) -> set[str]:
-        """Return the ids of the prompts for which any model has a ruined sample."""
         prompts: set[str] = set()
         for column in self.columns.values():
             for count in filter(self.is_ruin, column.values()):

@@ -5,13 +5,6 @@ of the page must all be about the same finding, so they all take it from here:
 
 - For a failed comparison, it is the first of `ranked_failures`.
 - For an undecided comparison, it is the `leading_count`, or else the first of `ranked_estimates`.
-
-A finding is a Check. Its evidence is either the Outcome of a gate, which limits the loss in one metric, or an
-ArtefactCount, which says how many samples have an artefact. A check that `is_repeat` duplicates another check, and is
-skipped.
-
-A user may accept a result as the baseline for later comparisons, and replace it over time. pdmd then also compares the
-student with the first such baseline. That comparison is `comparison.first`, and its checks are `since_first`.
 """
 
 from __future__ import annotations
@@ -34,7 +27,6 @@ SINCE_FIRST = " since the first baseline"
 
 
 def since_words(check: Check) -> str:
-    """Return SINCE_FIRST for a check against the first baseline, and "" for a check against the base."""
     return SINCE_FIRST if check.since_first else ""
 
 

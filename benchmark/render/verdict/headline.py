@@ -1,13 +1,10 @@
 """Writes the headline of a comparison: the verdict, the answer to the suite's question, and the cause of the verdict.
 
-An example is "FAILED: 5 of 10 clips stand still, and it keeps only 48 % of the motion (39 to 62)". "It" is the student,
-and the share is relative to the base, the model that the student is compared with. A failure begins with its cause, and
-the other verdicts begin with the answer. All report formats take the headline from `headline_of`.
+An example is "FAILED: 5 of 10 clips stand still, and it keeps only 48 % of the motion (39 to 62)". A failure begins
+with its cause, and the other verdicts begin with the answer.
 
 A headline has at most MAX_WORDS words. Each verdict therefore has a few wordings, and the fullest wording that fits is
 used. Advice such as "try 4 seeds" is dropped first, and the answer never. What does not fit follows as remarks.
-
-Terms:
 
     gate            a limit, called the margin, on the loss in one metric
     count           how many samples have an artefact. Its `brief` is a phrase such as "5 of 10 clips flicker", and
@@ -122,8 +119,6 @@ def with_summary(comparison: Comparison) -> Comparison:
     first = None if comparison.first is None else with_summary(comparison.first)
     headline = headline_of(comparison)
     caveats = [remark.text for remark in headline.remarks if remark.is_tone or not remark.is_shown_below]
-    # An answer is a check with a sentence for people. It gets no line if another check reports the same fault under a
-    # better name (`is_repeat`), or if it is a minor count.
     answers = []
     for answer in words.answers(comparison):
         count = answer.evidence

@@ -4,14 +4,6 @@ passed     `kept_words`     "it keeps 96 % of the motion (92 to 103)"
 failed     `failure_words`  "it keeps only 48 % of the motion (39 to 62)"
 undecided  `estimate_of`    "it may have lost 30 % of the motion"
 
-Here "it" is the student, and a share is relative to the base, which is the model that the student is compared with. A
-gate is a rule that limits the student's loss in one metric, and its margin is the largest loss that it allows. An
-Outcome is a gate's decision. A Change says how one metric differs between the models.
-
-A Change has one or two "rows". Each is one way of measuring the change, and `Change.judged` is the row to quote. A row
-has an estimate with its interval: `change.judged.change` is student minus base, so that -0.3 means 30 % less motion.
-A "loss" is positive if the student is worse. The "plain" row measures the metric as it is. Two metrics have a second:
-
 - Motion is also measured in the "typical prompt", which gives each moving prompt the same weight.
 - Sharpness grows with contrast, so it is also measured "at equal contrast". Words about that row also give the
   sharpness "as measured". If less contrast explains a loss of sharpness, the words say so.

@@ -1,8 +1,8 @@
 """Chooses what a reader needs from the main table of a comparison: the rows that decide the verdict, and the rows that
 answer the suite's question.
 
-These are the "key" rows. A terminal shows only the key rows, and says in one line what became of the others. For
-example, if a student fails on sharpness in the motion suite, the key rows are those of sharpness and of optical flow.
+A terminal shows only these key rows, and says in one line what became of the others. For example, if a student fails on
+sharpness in the motion suite, the key rows are those of sharpness and of optical flow.
 """
 
 from __future__ import annotations

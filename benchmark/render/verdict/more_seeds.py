@@ -1,9 +1,4 @@
-"""Works out how many seeds would decide an undecided verdict, how long they take, and which command samples them.
-
-A comparison holds a student against a base model, with a "gate" for each metric that limits the student's loss. It is
-undecided if a confidence interval is too wide for its gate to pass or fail. More seeds for each prompt can narrow the
-interval. next_step.py builds its advice from the functions here.
-"""
+"""Works out how many seeds would decide an undecided verdict, how long they take, and which command samples them."""
 
 from __future__ import annotations
 

@@ -1,16 +1,8 @@
-"""Writes the line "What to do" that follows a comparison that did not pass. The reports call `next_step`.
+"""Writes the line "What to do" that follows a comparison that did not pass.
 
 After a failure, the advice is about the most important cause, and usually says what to change in training
 (remedies.py). After an undecided verdict, it says which samples to look at, and how to get enough samples for a verdict
 (more_seeds.py).
-
-The student is the model being judged, and the base is the model that it is compared with. A Check is what one rule of
-the comparison found, and a cause is a Check that did not pass. There are two kinds of rules. A "gate" limits the loss
-in one metric, and its `evidence` is an Outcome. A "count" counts the samples that have a fault, which is an artefact
-such as flicker. Some faults come with fixed advice (artefacts/faults.py).
-
-A "baseline" is a result that the user has stored with --accept, to serve as the base of later comparisons. The student
-is then also compared with the first baseline that was ever accepted; a Check from that comparison has `since_first`.
 """
 
 from __future__ import annotations

@@ -1,11 +1,8 @@
-"""Suggests what to change in training or sampling when a student fails a comparison. next_step.py calls `remedy`.
+"""Suggests what to change in training or sampling when a student fails a comparison.
 
 Metrics and artefacts map to a few diagnoses, such as "the student moves too little" (metrics/common/diagnoses.py). Each
 diagnosis has a list of remedies, and only those that apply to this student are shown. For example, a student that was
 trained with SGTS is not told to use SGTS. docs/symptoms.md has the evidence for the remedies.
-
-The remedies name three of pdmd's methods: "phased" is Phased DMD, "sgts" is DMD with stochastic gradient truncation,
-and "trajectory" is a regression on the teacher's steps, which needs no critic.
 """
 
 from __future__ import annotations

@@ -1,13 +1,4 @@
-"""Expresses a student's metrics as shares of its base's metrics, such as "93 % of the motion (88 to 98)".
-
-Headlines, the JSON of a comparison and the table of several models all use these shares. They group metrics into topics
-(metrics/table.py), and call each topic by a noun. For example, optical flow is "motion", and LPIPS is "diversity".
-
-A Change says how one metric differs between the two models. It has one or two rows, each an estimate with its interval,
-and `judged` is the row to quote. Optical flow has a row for the arithmetic mean, and a second row for the "typical
-prompt", which is the geometric mean. Sharpness has a second row "at equal contrast", which discounts a change of
-contrast. A row's `stopped` says how many more prompts stand still in the student than in the base.
-"""
+"""Expresses a student's metrics as shares of its base's metrics, such as "93 % of the motion (88 to 98)"."""
 
 from __future__ import annotations
 

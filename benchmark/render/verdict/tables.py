@@ -1,25 +1,10 @@
 """Builds the rows and legends of the tables that compare a student with its base.
 
-comparison_reporter.py and comparison.html.j2 lay out three tables from them:
+The main table has a row for each metric and for each other reason why the student has not passed. The table of gates
+says how large a loss each gate could have caught.
 
-- The main table has the columns HEAD. Its `main_rows` consist of `check_rows`, `table_rows` and `speed_rows`, and it
-  has a `legend`.
-- The table of gates has the columns GATE_HEAD. Its `gate_rows` say how large a loss each gate could have caught.
-- `origins` lists where the two results come from, and how each interval was computed.
-
-A gate limits the loss in one metric to a margin, and an Outcome is its decision. An ordinary ("not-worse") gate fails
-if the loss is shown to exceed the margin. A non-inferior gate fails unless the loss is shown to be within the margin.
-
-A check is the finding of any rule: of a gate, or of a count of the samples that have an artefact. Its status is passed,
-failed, or undecided if the evidence does not suffice. A baseline is a result that the user has accepted as a reference.
-A check that is `since_first` compares the student with the first baseline ever accepted, and not with the base.
-
-A Change says how one metric differs between the models. Each way of measuring that is a ChangeRow: an estimate with its
-interval, which may become a TableRow. Most metrics have one ChangeRow, without a name. Two metrics have two:
-
-- Optical flow has MEAN, which compares the arithmetic means, and TYPICAL, which averages the prompts' ratios
-  geometrically.
-- Sharpness has its nameless row, and AT_EQUAL_CONTRAST, which discounts a change of contrast.
+An ordinary ("not-worse") gate fails if the loss is shown to exceed the margin. A non-inferior gate fails unless the
+loss is shown to be within the margin.
 """
 
 from __future__ import annotations
@@ -125,7 +110,6 @@ class CheckRow:
 
 
 def main_rows(comparison: Comparison) -> list[CheckRow | TableRow]:
-    """Return all rows of the main table: the checks that block a pass, the metrics, and the speed."""
     return [*check_rows(comparison), *table_rows(comparison), *speed_rows(comparison)]
 
 

@@ -1,23 +1,4 @@
-"""Describes the findings of a comparison in plain words, which all report formats share.
-
-A comparison judges a student against its base, the model that it is compared with. Each finding is a Check, and there
-are two main kinds:
-
-- A gate limits the student's loss in one metric to a margin, such as 20 % less motion. The Check's evidence is an
-  Outcome, which says what the gate decided. A Change has the metric's values.
-- A count says how many samples have an artefact, such as clips that stand still. Its evidence is an ArtefactCount.
-
-A Change has one or two "rows", and each row is an estimate of the change with its confidence interval. Most metrics
-have only the main row. Optical flow has a second row for geometric means, which reports call "the typical prompt", and
-sharpness has a second row at equal contrast. Two attributes of a Change are used throughout:
-
-    judged  the row that the words describe. It starts as the worst row, and `with_leading_row` may choose the other
-    losses  the two ends of that row's interval, as (least loss, most loss). Positive means that the student is worse,
-            and negative that it is better. So (-0.05, 0.07) reaches from a gain of 0.05 to a loss of 0.07
-
-The main entry points are `answers`, which gives a sentence for each metric, and `notes` and `background`, which give
-the lines below the table. The other functions supply phrases and numbers, also to headline.py and tables.py.
-"""
+"""Describes the findings of a comparison in plain words, which all report formats share."""
 
 from __future__ import annotations
 
@@ -57,10 +38,7 @@ ROW_WORDS = {TYPICAL: "in the typical prompt ", AT_EQUAL_CONTRAST: "at equal con
 
 
 def answers(comparison: Comparison) -> list[Check]:
-    """Return the answers about the base, followed by the answers about the first accepted baseline.
-
-    An answer is a Check whose `text` is a sentence for people. Its status is empty if nothing judges the finding.
-    """
+    """Return the answers about the base, followed by the answers about the first accepted baseline."""
     return current_answers(comparison) + answers_since_first(comparison)
 
 
@@ -91,8 +69,7 @@ def current_answers(comparison: Comparison) -> list[Check]:
 def answers_since_first(comparison: Comparison) -> list[Check]:
     """Return an answer for each failure or significant loss since the first accepted baseline.
 
-    A baseline is a result that the user has accepted as the base of later comparisons. When it is replaced, pdmd keeps
-    the first baseline, so that a series of small losses is noticed.
+    When a baseline is replaced, pdmd keeps the first baseline, so that a series of small losses is noticed.
     """
     first = comparison.first
     if first is None:
@@ -321,10 +298,7 @@ def each_count_once(checks: Iterable[Check]) -> list[Check]:
 
 
 def notable_counts(comparison: Comparison) -> list[Check]:
-    """Return the counts that have not failed but are worth a remark, with the most frequent artefact first.
-
-    A check that `is_repeat` is skipped, because another check reports the same fault under a better name.
-    """
+    """Return the counts that have not failed but are worth a remark, with the most frequent artefact first."""
     counts = [(check, count) for check, count in comparison.with_evidence(ArtefactCount) if count.notable]
     counts.sort(key=lambda pair: -pair[1].student)
     return each_count_once(check for check, _ in counts if check.status != FAILED and not check.is_repeat)
