@@ -28,7 +28,6 @@ OTHER_OPTIONS = {
     "sample": {
         "model": "the model as an argument: pdmd sample MODEL",
         "seeds": "--seed N once for each seed",
-        "prompts": "one --prompt TEXT; for a file of prompts, use pdmd bench --prompts FILE",
     },
     "bench": {
         **dict.fromkeys(["videos_path", "videos", "images"], "--media DIR"),

@@ -36,6 +36,8 @@ from ..suites import DIVERSITY, FIRST_FRAMES, MOTION, Suite, load_prompts
 OWN_FILES = (RECORD, *MANIFESTS, "media")
 #: The subfolder that is locked. Locking a folder clears its half-written files, and --out may hold other people's.
 LOCKED = ".pdmd"
+#: The columns that are named like an option. A file cannot set these for each prompt.
+SETTING_COLUMNS = ("seed", "negative_prompt", "steps", "guidance", "frames", "height", "width")
 
 
 @dataclass(frozen=True)
@@ -57,7 +59,12 @@ def check_prompts(job: PromptJob, outline: Outline | None) -> None:
         _prompts_for(outline, job)
     else:
         load_prompts(MOTION, "open", job.file)
-    read_rows(job.file, warn)
+    columns: set[str] = set()
+    for _, row in read_rows(job.file, warn):
+        columns.update(row)
+    if unused := [name for name in SETTING_COLUMNS if name in columns]:
+        options = ", ".join(f"--{name.replace('_', '-')}" for name in unused)
+        warn(f"{job.file}: pdmd does not use its {', '.join(unused)}; to set that for all prompts, give {options}")
 
 
 def sample_prompts(model: Any, job: PromptJob) -> None:
@@ -75,8 +82,8 @@ def sample_prompts(model: Any, job: PromptJob) -> None:
         previous = record_in(job.out)
         if previous and previous["media"].get("frames") != generation.suite.frames:
             set_aside(job.out, OWN_FILES, "samples", "samples of another length")
-        samples = generate(generation, job.out, add_bar(bars, f"{model.name}: samples"), log=_log)
-    _log(f"{len(samples)} samples are in {job.out / 'media'}, and manifest.jsonl has their prompts and seeds")
+        generate(generation, job.out, add_bar(bars, f"{model.name}: samples"), log=_log)
+    _log(f"the samples are in {job.out / 'media'}, and manifest.jsonl has their prompts and seeds")
     print(visible(job.out))
 
 

@@ -53,9 +53,10 @@ LAYOUTS = {
             "Make a clip with the student of a run": 'pdmd sample runs/wan --prompt "a dog runs" --device cuda',
             "Add a LoRA, such as a style": 'pdmd sample runs/wan --lora mine.safetensors --prompt "a dog runs"',
             "See two seeds in one picture": 'pdmd sample sprites --prompt "a red circle" --seed 0 --seed 1',
+            "Sample a file of prompts": "pdmd sample runs/wan --prompts prompts.txt --out samples",
         },
         {
-            "Common options": "--prompt --image --seed --out --device",
+            "Common options": "--prompt --prompts --image --seed --out --device",
             "Size": "--frames --height --width",
             "Sampling": "--steps --guidance --negative-prompt --scheduler --shift --timesteps --lora "
             "--lora-strength --dtype",
@@ -73,6 +74,9 @@ LAYOUTS = {
             "Measure the diversity of images that another tool made": (
                 "pdmd bench --suite diversity --media images/ --fetch"
             ),
+            "Download the metrics' networks, but not the 17 GB for prompt accuracy": (
+                "pdmd bench --model runs/wan --device cuda --fetch --without prompt_match"
+            ),
             "Make first frames, to measure an image-to-video model later": (
                 "pdmd bench prepare-i2v --model Qwen/Qwen-Image --out frames --device cuda"
             ),
@@ -86,7 +90,7 @@ LAYOUTS = {
             "Sampling": "--steps --guidance --negative-prompt --scheduler --shift --timesteps --lora "
             "--lora-strength --height --width --batch-size --dtype",
             "Reading --media": "--names --domain",
-            "Metrics": "--metric --weights --flow --dynamic-degree --same-seed",
+            "Metrics": "--metric --weights --without --flow --dynamic-degree --same-seed",
             "Output": "--json --lossless --quiet",
         },
     ),
@@ -98,6 +102,9 @@ LAYOUTS = {
             "Judge two results of pdmd bench, and write a test report for CI": (
                 "pdmd compare bench/motion/pans bench/motion/pans-phased --junit gates.xml"
             ),
+            "Download the metrics' networks, except the one for prompt accuracy": (
+                "pdmd compare base-clips/ student-clips/ --fetch --without prompt_match"
+            ),
             "Check that a change to your code has not altered the samples": "pdmd compare references/ new/ --same-seed",
             "Store a result as the baseline for later comparisons": (
                 'pdmd compare baseline bench/motion/pans --accept --reason "first baseline"'
@@ -107,7 +114,7 @@ LAYOUTS = {
             "Common options": "--suite --gates --fail-if-undecided --device --fetch --out",
             "Checking samples from the same seed": "--same-seed --tolerance --allow",
             "Pairing and measuring": "--as --names --prompts --clips --other-noise --downscale --metric --weights "
-            "--flow",
+            "--without --flow",
             "Output": "--html --markdown --junit --json --quiet",
             "Storing a baseline": "--accept --reason",
             "Letting people vote": "--blind --question --votes",

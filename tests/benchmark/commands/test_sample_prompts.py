@@ -87,6 +87,12 @@ def test_each_prompt_gets_its_image(cli, capfd) -> None:
     assert "images are not used" in capfd.readouterr().err
 
 
+def test_a_column_of_seeds_is_named(cli, capfd) -> None:
+    Path("table.csv").write_text("prompt,seed\na cat,5\n")
+    assert cli("sample", "my.py:picture", "--prompts=table.csv") == 0
+    assert "--seed" in capfd.readouterr().err
+
+
 @pytest.mark.parametrize(
     ("options", "cause"),
     [
