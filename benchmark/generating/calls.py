@@ -1,8 +1,4 @@
-"""Calls a model with a batch of prompts, seeds and first frames, on behalf of generate.py.
-
-A batch is a list of `rows`, each with a prompt and a seed. A prompt's first frame is the image that an image-to-video
-model starts from, or the image that an editing model edits.
-"""
+"""Calls a model with a batch of prompts, seeds and first frames."""
 
 from __future__ import annotations
 
@@ -49,8 +45,7 @@ def _read_images(files: FirstFrame) -> References:
 def check_length(generation: Generation, frames: int) -> None:
     """Raise UserError if the suite needs clips, but the model has made a sample whose number of `frames` is 1.
 
-    The suite is the benchmark's set of prompts. This check concerns only a model that does not state its length
-    (`model.frames` is 0). Other models are checked before they are sampled.
+    This check concerns only a model that does not state its length. Other models are checked before they are sampled.
     """
     model, suite = generation.model, generation.suite
     suite_needs_clips = suite.frames is None
@@ -59,7 +54,6 @@ def check_length(generation: Generation, frames: int) -> None:
 
 
 def needs_clips_message(model_name: str, suite: Suite) -> str:
-    """Return the refusal of an image model in a suite of clips."""
     advice = "leave out --clips" if suite.name == DIVERSITY.name else f"use --suite {DIVERSITY.name}"
     return f"model {model_name} makes single images, but suite {suite.name} needs clips; {advice}"
 

@@ -2,10 +2,10 @@
 
 Samples can take hours, so they are never thrown away. If the folder holds the samples of another model, sampler or
 prompt file, `make_room` moves them into out/earlier/SAMPLER-HASH/, together with their result. They are restored when
-that model is run again. The file generation.json, called the record, tells which model has made a folder's samples.
+that model is run again.
 
-`make_room_for_result` also moves two other things into earlier/, which are never restored: a baseline (a result that
-the user has accepted for later comparisons), and any files of the user's that are named like those of a result.
+A baseline, and any files of the user's that are named like those of a result, are moved into earlier/ too. They are
+never restored.
 
 A teacher's folder can have two names. Usually it is the teacher's NAME, but if another model of the benchmark is called
 NAME too, such as its student, the folder is NAME-teacher. So the samples may exist already under the other name. They
@@ -99,7 +99,6 @@ def make_room(out: Path, record: Mapping[str, Any]) -> None:
 
 
 def _has_samples(folder: Path) -> bool:
-    """Return whether the folder's media/ holds anything but hidden files."""
     return any((folder / "media").glob("[!.]*"))
 
 

@@ -1,11 +1,4 @@
-"""Describes everything that determines a model's samples: the suite, the prompts, the model and the file format.
-
-generate.py takes such a Generation and makes its samples. Two things are derived from it here. A sample's identity is a
-hash by which a later run recognises the sample, and reuses its file. The record is the content of generation.json,
-which says how the samples of a folder were made.
-
-A model has an `identity` too. That is not a hash but a dict, which says what the model is and how it is run.
-"""
+"""Describes everything that determines a model's samples: the suite, the prompts, the model and the file format."""
 
 from __future__ import annotations
 

@@ -1,9 +1,6 @@
 """Lets a run resume after any sample. It finds the files of a folder that are still valid, and keeps them listed.
 
-generate.py calls `resume_on_all_ranks` before it makes the first sample, and `finish_on_all_ranks` after the last.
-A model's identity is a dict that says which model it is and how it is sampled. A sample's identity is a hash of
-everything that determines the sample, including its model's identity. Throughout this file, `wanted` maps the identity
-of each sample that the run asks for to its prompt and seed, and `out` is the model's folder.
+`wanted` maps the identity of each sample that the run asks for to its prompt and seed.
 
 A manifest has a line for each sample, with its identity, its file and the file's checksum. The folder holds:
 
@@ -74,7 +71,7 @@ def resume(generation: Generation, out: Path, wanted: Mapping[str, tuple[Prompt,
     has_wanted_samples = any(sample.identity in wanted for sample in _listed_samples(out))
     if not has_wanted_samples:
         make_room(out, record)  # sets another model's samples aside, and restores this model's earlier ones
-    # The record, generation.json, says how the samples are made. Reused samples keep the schedule that it had for them.
+    # Reused samples keep the schedule that the record had for them.
     write_record(out, record | recorded_schedule(out, record))
     for half_written in (out / "media").glob(PART):
         half_written.unlink()

@@ -1,7 +1,6 @@
 """Divides a benchmark among the processes (ranks) that torchrun has started.
 
-A Shard is one process's place among them. The commands get it from `own_shard`, and hand it to the steps of the
-benchmark. Without torchrun the shard is ALONE, so the same code serves one process and many.
+Without torchrun the shard is ALONE, so the same code serves one process and many.
 """
 
 from __future__ import annotations

@@ -1,10 +1,7 @@
 """Writes samples to files in a thread, so that a model can make the next batch while the last batch is encoded.
 
-generate.py hands each batch to a SampleWriter. Writing overlaps with sampling only if the model leaves the CPU free;
-otherwise the model waits for each write. The "encoder" is the video or PNG encoder.
-
-A "function" in this file is a model that the user has given as a Python function. pdmd does not know on which device
-such a function computes, so it measures how busy the CPU is during a call.
+Writing overlaps with sampling only if the model leaves the CPU free. If the model is a user's Python function, pdmd
+does not know on which device it computes, so it measures how busy the CPU is during a call.
 """
 
 from __future__ import annotations
@@ -40,8 +37,7 @@ MAX_IDLE_CPU_SHARE = 0.25
 class NewSample:
     """A sample that has no file yet. `video` is uint8 (frames, H, W, 3).
 
-    `identity` is the hash of everything that determines the sample. That includes the autocast state, which belongs to
-    the model's thread. So the writing thread cannot compute the hash itself.
+    Its `identity` includes the autocast state of the model's thread, so the writing thread cannot compute it.
     """
 
     identity: str

@@ -15,4 +15,8 @@ first_frames.py       the input images of the image-to-video suite, and of model
 unloaded.py           keeps models in memory only while they are needed
 batch_size.py         chooses how many samples are generated at once
 timed.py              times a model while generate.py calls it
+
+A request names `models`, whose samples pdmd generates, and `media`, which are folders of samples that other tools have
+made. "Networks" are always those of the metrics, and `networks` maps a name such as "raft" to the loaded network. A
+stored base is a base that an earlier run has measured.
 """

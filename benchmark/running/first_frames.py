@@ -1,19 +1,15 @@
 """Provides the input image of each prompt: the first frame in the image-to-video suite, or the image that an editing
 model edits in the diversity suite. This file calls both "first frames".
 
-A benchmark calls `with_first_frames` on its Generation, which holds a suite, its prompts and the model to sample. The
-first frames come from one of three places:
+They come from one of three places:
 
 1. The folder of --first-frames (`attach`).
 2. The image files that the user's prompt file names (`named_files`).
-3. The renderer of a test world, which is a built-in toy domain such as `sprites` (`Renders`).
+3. The renderer of a test world (`Renders`).
 
 To fill such a folder, `pdmd bench prepare-i2v` calls `prepare`. A prompt's `image` field describes its first frame in
 words, and a text-to-image or text-to-video model gets this description as its prompt. The frames are generated like
 samples: resumable, sharded across ranks, and hashed in manifest.jsonl.
-
-`prompt.first_frame` is the image file, once it is found. `model.first_frames` and `suite.first_frames` are booleans
-that say whether the model or suite starts from an image. A model that does so and has `frames == 1` edits images.
 """
 
 from __future__ import annotations

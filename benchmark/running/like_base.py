@@ -1,13 +1,10 @@
 """Makes sure that a run measures in the same way as the result that it will be compared with.
 
-The base is the result that the others are judged against, and a stored base is a base that an earlier run has measured.
-A gate is a limit on how much worse than the base one metric may be. Values can be compared only if they come from the
-same estimator and the same weights. Optical flow, for example, is estimated either by the network RAFT or by a version
-of OpenCV's DIS, which needs no weights. Throughout, a `flow` is the name of such an estimator.
+Values can be compared only if they come from the same estimator and the same weights. Throughout, a `flow` is the name
+of an estimator of optical flow: RAFT, or a version of DIS.
 
 So a run uses the estimators of its stored base. Without one, it uses those that the gates' metrics name. Only if
-neither decides does the choice depend on which weights a machine has. The same rule holds for `pdmd bench`,
-`pdmd compare` and calls from Python. Nothing is downloaded here.
+neither decides does the choice depend on which weights a machine has. Nothing is downloaded here.
 """
 
 from __future__ import annotations

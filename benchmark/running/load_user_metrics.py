@@ -1,17 +1,12 @@
 """Loads the metrics of `--metric FILE.py:NAME` and of `metrics=[...]`, and refuses those that cannot work.
 
-request.py calls `load_metrics` for each benchmark. The user gives a plain function of one sample, or a MetricSpec,
-which also says what the values mean. Each becomes a UserMetric (scoring/call_user_metrics.py), which has three
-checksums for three purposes:
+The user gives a plain function of one sample, or a MetricSpec. Each becomes a UserMetric, which has three checksums:
 
 cache_key     decides whether cached scores can be reused. Any edit of the metric's files changes it
 code          decides whether two stored results have measured the same thing. It ignores edits that change no value,
               such as a new comment (metric_code.py)
 spec.version  is a short checksum of the source. It replaces any version that the user has stated, which is kept as
               `code.stated_version`
-
-A MetricSpec may state a `margin`. The metric then gets a "gate", which limits how much worse than its base model a
-student may be. A metric's `source` is what messages call it, such as "--metric my_metrics.py:redness".
 """
 
 from __future__ import annotations

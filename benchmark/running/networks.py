@@ -1,10 +1,6 @@
 """Sets up the scoring of a request: loads the metrics' networks, and checks that they can measure its samples.
 
-session.py calls these functions before the first sample is generated, so that a problem shows before hours of sampling.
-A request names what to benchmark: models, which generate their samples, and media, which are folders of existing
-samples. "Network" always means a network that measures, and `networks` maps a name such as "raft" to the loaded
-network. A domain says which prompts the samples show: "open" for real models, or a tiny built-in test world such as
-"sprites".
+This happens before the first sample is generated, so that a problem shows before hours of sampling.
 
 The networks for the metrics of the Phased DMD paper are required, so their failure ends the run. All others are
 optional. If an optional network fails, a NetworkError takes its place in `networks`, and the run continues without its
@@ -277,8 +273,7 @@ def check_sizes(request: Request, networks: Mapping[str, Any]) -> None:
 
 
 def check_gated_metrics(request: Request, networks: Mapping[str, Any], folders: Sequence[SampleFolder]) -> None:
-    """Raise UserError if a metric that has a gate cannot be measured on one of the folders or models. A gate is a limit
-    on how much worse a metric may get, so without the metric there would be no verdict."""
+    """Raise UserError if a metric that has a gate cannot be measured on one of the folders or models."""
     to_check = list(folders)
     if request.gates or request.metrics:
         to_check += [_planned_folder(request, model) for model in request.models]
@@ -322,8 +317,8 @@ def log_matching(request: Request, folders: Sequence[SampleFolder]) -> None:
 def _check_user_metrics(request: Request, scorer: Scorer, media: SampleFolder) -> None:
     """Warn of each of the user's own metrics, from --metric, that cannot be measured on a folder.
 
-    Raises UserError instead if the metric has a `margin`, the loss that it allows, since that is a gate which could not
-    be judged. A metric that is meant for another suite, such as one of flow in a suite of images, always just warns.
+    Raises UserError instead if the metric has a margin, since its gate could not be judged. A metric that is meant for
+    another suite, such as one of flow in a suite of images, always just warns.
     """
     measured_user_metrics = [metric.user for metric in scorer.metrics_for(media)]
     for metric in request.metrics:

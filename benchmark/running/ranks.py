@@ -28,13 +28,13 @@ from ..scoring.scorer import Scorer
 def score_on_all_ranks(media: SampleFolder, scorer: Scorer, shard: Shard, progress: Update) -> Scorer:
     """Measure this rank's share of a folder, and return a scorer that has the scores of all ranks.
 
-    `shard` has this process's rank, and gathers values from all ranks. All ranks must call this function.
+    All ranks must call this function.
     """
     ranks = _ranks_like_the_first(media, scorer, shard)
     own_rows: Rows = {}  # the calls below fill this dict with each cache entry that this rank reads or makes
     if shard.rank in ranks:
         position = ranks.index(shard.rank)
-        groups = scorer.groups(media)[position :: len(ranks)]  # a group is one clip, or the images of one prompt
+        groups = scorer.groups(media)[position :: len(ranks)]
         scores = score_groups(media, groups, replace(scorer, gathered=own_rows), progress)
         if dinov2 := scorer.content_encoder:  # also embed each sample's middle frame, which comparisons need
             items: list[Item] = []

@@ -1,11 +1,4 @@
-"""The Request, which says what a benchmark run measures, and how.
-
-The commands and the Python functions turn their options into a Request, and run.py carries it out. A run measures two
-kinds of things: `models`, whose samples it generates, and `media`, which are folders of samples that other tools have
-made. Each of them gets a subfolder of `out` for its result. One result may be the base, against which the others are
-judged. A gate is a limit on how much worse than the base a metric may be. A suite says which prompts, seeds and metrics
-are used. Optical flow is estimated by the network RAFT, or by OpenCV's DIS, which needs no weights.
-"""
+"""The Request, which says what a benchmark run measures, and how. run.py carries it out."""
 
 from __future__ import annotations
 

@@ -1,25 +1,17 @@
 """Looks after everything around the steps of a benchmark run: checks, locks, ranks, GPU memory and progress bars.
 
-A run measures models, which pdmd samples, and "media", which are folders of samples that other tools have made. Each
-gets a result in a folder of its own. The base is the result that the others are judged against, and gates limit how
-much they may lose against it. A "test world" is a built-in toy domain, such as `sprites`.
-
 `make_results` in run.py opens a Session with `started`, and then takes three steps:
 
 1. `generate` makes each model's samples.
 2. `folders_to_score` loads the metrics' networks, such as RAFT, and returns the folders of samples.
 3. Each folder is scored inside `scoring`.
 
-An ordinary run does this once. With --until-decided it does so in several rounds with more and more prompts, such as
-16, 32, 64, 128 and then all 220. Every round but the last is "early".
+An ordinary run does this once. With --until-decided it does so in several rounds with more and more prompts.
 
-"Networks" are always those of the metrics. If `shares_gpu` is true, they need the same GPU as the models, and the two
-take turns. The networks are first loaded for a trial, so that a problem shows before hours of sampling. They are
-unloaded for step 1, and loaded again in step 2.
+If the metrics' networks need the same GPU as the models, the two take turns. The networks are first loaded for a trial,
+so that a problem shows before hours of sampling. They are unloaded for step 1, and loaded again in step 2.
 
 In a distributed run, all ranks make the same calls. They share the generating and the scoring, and rank 0 writes.
-`request.shard` has this process's `rank` and the `count` of ranks. `shard.gather(x)` returns the x of every rank, so
-`shard.gather(x)[0]` gives every rank the x of rank 0.
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
 """Converts and checks the settings that are passed by keyword to the benchmark's Python functions.
 
-A caller may pass a str for a path, or a single value where a list is expected. CONVERTERS has a function for each
-setting that turns such a value into the type that pdmd uses. A converter takes the setting's name and its value, and
-raises UserError for a value of the wrong type. The general converters are in pdmd/io/arguments.py.
+A caller may pass a str for a path, or a single value where a list is expected. A converter takes the setting's name and
+its value, and raises UserError for a value of the wrong type.
 """
 
 from __future__ import annotations
@@ -50,8 +49,7 @@ def _as_pattern(name: str, pattern: object) -> str:
 
 
 def _as_gates(name: str, gates: object) -> object:
-    """Return the path of a file of gates, which are the limits by which a comparison passes or fails. `pdmd.results`
-    also takes gates that are parsed already. These are a dataclass, and are returned as they are."""
+    """Return the path of a file of gates. Gates that are parsed already are returned as they are."""
     return gates if is_dataclass(gates) else as_path(name, gates)
 
 

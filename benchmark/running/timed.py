@@ -1,10 +1,7 @@
 """Times a model while it generates a suite's samples, to give the speed that its result reports.
 
-A suite is a benchmark's set of prompts and seeds, and a `Generation` says which of its samples a model has to make.
-session.py calls `generate_and_time` in place of a plain `generate`. Only the batches that are really generated are
-timed, and never the samples that are reused from an earlier run.
-
-With --until-decided, a run samples a model in several "rounds" of further prompts, and the speed covers all rounds.
+Only the batches that are really generated are timed, and never the samples that are reused from an earlier run. With
+--until-decided, the speed covers all rounds.
 """
 
 from __future__ import annotations
@@ -172,8 +169,7 @@ def timing(model: Timed, stopwatch: Stopwatch | None = None) -> Iterator[Stopwat
 
 
 def speed_of(model: Timed, stopwatch: Stopwatch, batch_size: int, first_sample: str) -> Speed:
-    """Return the speed of a model, from a stopwatch that has timed at least one batch. `first_sample` is the hash of
-    everything that determines the suite's first sample, by which a later run can tell that the speed still holds."""
+    """Return the speed of a model, from a stopwatch that has timed at least one batch."""
     from pdmd.sample.stopwatch import DECODER, DENOISING, TEXT_ENCODER, hardware
 
     seconds = stopwatch.seconds_a_sample()

@@ -1,10 +1,7 @@
 """Keeps only one model in memory at a time, so that a benchmark can compare models that do not fit there together.
 
-`pdmd bench` makes one Memory, and a Group for each set of models that are loaded together. `Memory.lazy_models_of`
-loads a group once, and returns a LazyModel for each of its models. A LazyModel stands in for the real model: it knows
-facts such as the model's name and size, and loads the model again when a sample is needed.
-
-The functions at the end take any model. A model that is not a LazyModel is always in memory.
+A LazyModel stands in for the real model, and loads it again when a sample is needed. Any other model is always in
+memory.
 """
 
 from __future__ import annotations
@@ -97,9 +94,6 @@ class LazyModel:
     The other fields are copied from that model. The `name`, `domain` and `fps` may be changed here, and `load` passes
     them on to the real model.
 
-    domain         the kind of prompts that the model understands, such as "open" for any prompt
-    first_frames   whether the model starts from an input image
-    identity       a record by which pdmd recognises the model, such as the checksum of its weights
     sampling       how it is sampled, in words
     size           the height and width of its samples, with 0 where they are not known
     one_at_a_time  whether it takes no batches

@@ -1,10 +1,7 @@
 """Plans the rounds of `pdmd bench --until-decided`, which stops sampling a student once its verdict is clear.
 
-Each round samples and scores further prompts. It then judges every student that is still undecided against the base,
-usually the teacher, by the gates, which limit how much worse each metric may be. A student's result names its round, so
-any later comparison applies that round's rule, and gives the same verdict.
-
-run.py takes the work of each round from `rounds_until_decided`. The sizes of the rounds are in samples/rounds.py.
+Each round samples and scores further prompts, and then judges every student that is still undecided. A student's result
+names its round, so any later comparison applies that round's rule, and gives the same verdict.
 """
 
 from __future__ import annotations

@@ -19,4 +19,11 @@ input_images.py       the signatures of the images that image-to-video clips sta
 kept_frames.py        keeps a few frames for DINOv2 and the reports, so that a clip is not decoded again
 flow_pass.py          measures a single metric of optical flow on one clip
 python_inputs.py      reads the files, tensors and images that the functions of api.py are given
+
+item       one sample with what was measured on it; a row of items.csv. It has 0 frames if it could not be read
+group      the samples that are scored together: one clip, or all images of one prompt
+problem    the reason why a sample or a prompt has no value of a metric
+facts      what the metrics note about a sample beside their values
+estimator  the network or formula that computes a metric
+reader     recognises what a sample of a test world, such as `sprites`, shows. Other samples have no reader
 """

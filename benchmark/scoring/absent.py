@@ -1,7 +1,6 @@
 """Explains why a result lacks a metric that its suite wants.
 
-score.py adds these explanations to the result. Each is a Missing, with the metric's name, the reason, and the command
-that would measure the metric. In place of a command, "none" says that there is no such command.
+In place of the command that would measure the metric, "none" says that there is no such command.
 """
 
 from __future__ import annotations
@@ -19,11 +18,7 @@ from .scorer import GPU_BYTES, Scorer
 
 
 def absent_metrics(folder: SampleFolder, scorer: Scorer) -> list[Missing]:
-    """Return an explanation for each metric that cannot be measured on this folder at all.
-
-    Such a metric needs either a network that is not loaded, or a reader. A reader tells from the pixels what a sample
-    shows, and only pdmd's synthetic test worlds, such as `sprites`, have one.
-    """
+    """Return an explanation for each metric that lacks a network or a reader, and so cannot be measured at all."""
     wanted = scorer.wanted_metrics(folder)
     missing = []
     for name in scorer.suite.metrics:
@@ -43,7 +38,6 @@ def absent_metrics(folder: SampleFolder, scorer: Scorer) -> list[Missing]:
 
 
 def _without_reader(metric: str, folder: SampleFolder) -> Missing:
-    """Explain the absence of a metric that needs a reader to check samples against their prompts."""
     if folder.domain == NO_PROMPTS:
         return Missing(metric, "the prompts of these files are not known", "none")
     return Missing(metric, f"this version cannot check {folder.domain!r} prompts", "none")

@@ -4,9 +4,6 @@ RAFT has no way to say "I do not know". On a plain grey clip with a little grain
 a failed training often ends in such clips. The metrics of motion are still reported as RAFT and VBench define them. But
 each clip also gets a second set of values, in which such pairs of frames count as standing still. Comparisons between
 models use that second set.
-
-score.py calls `flow_pairs`, which marks each such pair as blank. The checks work on a frame's Structure: a blurred copy
-of the frame on a coarse grid of points, without its smooth background.
 """
 
 from __future__ import annotations

@@ -1,8 +1,6 @@
 """A cache of scores on disk, so that the same files are not measured twice.
 
-Start with `ScoreCache.complete`, which returns the cached scores and measures the rest. A score belongs to a group: the
-samples that are scored together, which are one clip or all images of one prompt. It has an item with the measurements
-of each sample. A "row" is a score or an item as JSON.
+Start with `ScoreCache.complete`. A "row" is a score or an item as JSON.
 
 The cache key is a hash of everything that a score depends on: the suite, its metrics, the number of samples per prompt,
 the samples' bytes and prompt, the estimators, each metric's `version` and STATISTICS_VERSION. These versions are raised
@@ -169,7 +167,7 @@ def _can_be_cached(score: PromptScore) -> bool:
 
     Any problem that the score reports then lies in the files' content, and would occur again.
     """
-    if not all(item.frames for item in score.items):  # an unreadable file has 0 frames
+    if not all(item.frames for item in score.items):
         return False
     problems = list(score.problems.values())
     for item in score.items:
@@ -199,14 +197,12 @@ def write(cache_file: CacheFile | None, row: Mapping[str, Any]) -> None:
 
 
 def row_of(item: Item) -> dict[str, Any]:
-    """Return what was measured of an item, as JSON."""
     row = {key: value for key, value in vars(item).items() if key not in SAMPLE_FIELDS}
     row[STATISTICS_KEY] = row.pop("statistics")
     return row | {"vectors": {file: vector.tolist() for file, vector in item.vectors.items()}}
 
 
 def _restored(samples: Sequence[Sample], row: Mapping[str, Any]) -> PromptScore:
-    """Return the score of these samples, rebuilt from its cached row."""
     items = [Item.of(sample) for sample in samples]
     for item, stored in zip(items, row["items"], strict=True):
         vectors = {file: np.asarray(vector, np.float32) for file, vector in stored["vectors"].items()}

@@ -1,9 +1,8 @@
 """Calls the formula of a user's metric (--metric) in such a way that score.py can treat it like a built-in metric.
 
-running/load_user_metrics.py makes a UserMetric, and the Scorer takes its `guarded_spec`. A formula is the user's code
-that computes a value. It gets a "view": one sample (`of_sample`), the images of one prompt (`of_seeds`), or a clip
-(`of_flow`). It returns None or NaN for a sample that has no value. Only `of_flow` differs: it returns a meter, which is
-then fed the clip's optical flow. A sample's `facts` are a dict of notes that are saved beside its values.
+A formula is the user's code that computes a value. It gets a view: one sample (`of_sample`), the images of one prompt
+(`of_seeds`), or a clip (`of_flow`). It returns None or NaN for a sample that has no value. Only `of_flow` differs: it
+returns a meter, which is then fed the clip's optical flow.
 
 Unlike pdmd's own formulas, a user's formula need not be thread-safe, and it gets its frames as an array. Any error in
 it ends the run, with a message that names the metric's file and the sample.
@@ -199,13 +198,10 @@ class UserMetric:
 
         Two cases get only a warning:
 
-        - The metric needs prompts and got none, and it has no `margin`, the loss that a student is allowed. Without a
-          margin it cannot fail a comparison, so its missing values cannot hide a failure.
+        - The metric needs prompts and got none, and it has no margin. It then cannot fail a comparison, so its missing
+          values cannot hide a failure.
         - The first sample without a value is blank. The fault is then the model's, and a comparison will report it.
         """
-        # A value belongs to a single sample (an Item) or to all samples of a prompt (a group), so collect both kinds.
-        # Each has its `values`, and in `problems` the reason for each metric that has no value. `item.frames` is 0 if
-        # the sample could not be read.
         readable: list[Item | PromptScore] = []
         for group in groups:
             readable += [item for item in group.items if item.frames]

@@ -1,10 +1,6 @@
 """Collects what result.json records beside a metric's mean: the estimator's label, and a dict of details.
 
-score.py calls this once for each metric. The details are the formats of the samples, such as their size and frame rate,
-together with whatever the metric's own `details` function returns. Their order is the order in result.json.
-
-An estimator is the network or formula that computes a metric. An `Item` is one scored sample, with 0 frames if it is
-unreadable. A metric that `needs_reader` belongs to a built-in test world, whose "reader" can tell what a sample shows.
+The order of the details is their order in result.json.
 """
 
 from __future__ import annotations
@@ -57,8 +53,7 @@ def _details_of_images(
 ) -> dict[str, Any]:
     """Return the metric's own details, with the number of `seeds` for each prompt and the sizes of the images.
 
-    The three cases differ only in the order of the keys, and in whether the sizes are stated. `of_seeds` marks a metric
-    that compares all seeds of a prompt.
+    The three cases differ only in the order of the keys, and in whether the sizes are stated.
     """
     if not metric.spec.needs_reader:
         return {"seeds_a_prompt": seeds, "size": _sizes_of(images)} | metric_details

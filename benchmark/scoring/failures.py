@@ -1,7 +1,6 @@
-"""Tells the user what went wrong while a folder was scored. result.py calls these functions when it makes a result.
+"""Tells the user what went wrong while a folder was scored.
 
-A folder in which nothing could be measured is an error. Some metrics use an optional network, such as MUSIQ, without
-which the benchmark can continue. If such a network has failed on some samples, the user gets only a warning.
+A folder in which nothing could be measured is an error. An optional network that has failed gets only a warning.
 """
 
 from __future__ import annotations

@@ -1,8 +1,4 @@
-"""Measures a single metric of optical flow on one clip, without the rest of a benchmark.
-
-The functions of api.py use this, and so does a comparison that measures clips again. In a benchmark, score.py instead
-computes the flow once for all metrics.
-"""
+"""Measures a single metric of optical flow on one clip, without the rest of a benchmark."""
 
 from __future__ import annotations
 

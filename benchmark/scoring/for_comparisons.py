@@ -1,8 +1,6 @@
 """Adds features to a folder's scores that no metric needs yet. They are stored for a comparison with another result.
 
-They are DINOv2's embedding of each sample's middle frame, and the signature of each image that a clip had to start
-from. A signature is a small summary of a picture, from which artefacts are detected (artefacts/signature.py). score.py
-calls `with_features_for_comparisons` as its last step.
+They are DINOv2's embedding of each sample's middle frame, and the signature of each image that a clip starts from.
 """
 
 from __future__ import annotations
@@ -32,7 +30,7 @@ from .workers import TaskProgress
 
 def with_features_for_comparisons(scored: Scored, folder: SampleFolder, scorer: Scorer, progress: Update) -> Scored:
     """Return the scores with the samples' checksums, the signatures of their input images, and their embeddings.
-    `scored.items` has an Item for each sample, and these are changed in place.
+    The items are changed in place.
 
     The embeddings are left out if DINOv2 is not loaded. If it fails, the result records that failure under the metric
     "content", which is CONTENT[0].

@@ -1,12 +1,6 @@
-"""Helps score.py with the suites that score images: it reads each image, and says which of a prompt's images count.
+"""Reads the samples of a suite that scores images, and says which of a prompt's images count.
 
-A suite is a benchmark's set of prompts and metrics. The suites for images give a value to each prompt, from the
-prompt's images for several seeds. If pdmd has generated the samples, a prompt needs all of them. An `Item` holds what
-has been measured of one sample, and becomes a row of items.csv.
-
-A clip in such a suite is represented by its middle frame. The exception is a "test world", one of pdmd's built-in
-synthetic domains, whose metrics look at the whole clip. Only a test world has a reader (`folder.reader`), which
-recognises a sample's "factors": the attributes that a prompt can ask for, such as a colour.
+A clip in such a suite is represented by its middle frame, except in a test world, whose metrics look at the whole clip.
 """
 
 from __future__ import annotations
@@ -104,7 +98,7 @@ def images_that_count(
 
 
 def _is_not_black(items: Sequence[Item]) -> list[bool]:
-    """Return for each image of a prompt whether it counts. Black images count only if too few others would remain."""
+    """Black images count only if too few others would remain."""
     return [not is_skipped for is_skipped in skipped_as_black([item.statistics for item in items])]
 
 

@@ -1,8 +1,7 @@
 """Finds the images that image-to-video clips had to start from, and computes their signatures.
 
-A signature is a small summary of a picture on a grid of cells (artefacts/signature.py). A result stores those of the
-input images, so that a comparison can check whether each clip really starts from its image. Without the input image, a
-clip's first frame is compared with that of the base, the model that the student is judged against.
+A result stores these signatures, so that a comparison can check whether each clip really starts from its image. Without
+the input image, a clip's first frame is compared with the base's.
 """
 
 from __future__ import annotations

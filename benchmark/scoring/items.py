@@ -1,7 +1,6 @@
 """The containers that score.py fills with values, and the CSV files that are made from them.
 
-An Item is one sample, a PromptScore is a group of samples, and Scored is a whole folder. For each metric, a sample or a
-prompt has either a value or a "problem", which is the reason why it has no value.
+An Item is one sample, a PromptScore is a group of samples, and Scored is a whole folder.
 """
 
 from __future__ import annotations
@@ -60,7 +59,6 @@ class Item:
 
     @staticmethod
     def of(sample: Sample) -> Item:
-        """Return a sample's item, without any measurements yet."""
         return Item(sample.id, sample.seed, sample.prompt, sample.file, sample.why)
 
     @staticmethod
@@ -184,7 +182,6 @@ def items_csv(items: Sequence[Item]) -> str:
 
 
 def _facts(item: Item) -> dict[str, Any]:
-    """Return a sample's facts and statistics as cells, by the name of their column."""
     return {name: _cell(fact) for name, fact in item.facts.items()} | dict(item.statistics)
 
 

@@ -1,7 +1,6 @@
 """Keeps a few frames of a clip while the clip is scored, so that later steps need not decode it again.
 
-DINOv2 needs the middle frame, and the reports need a preview of several small frames. Both are put into the spool, a
-temporary store on disk that lasts until this process ends (samples/spool.py).
+DINOv2 needs the middle frame, and the reports need a preview of several small frames. Both are put into the spool.
 """
 
 from __future__ import annotations
@@ -59,7 +58,6 @@ class KeptFrames:
             self.preview.add(index, frame)
 
     def keep(self) -> None:
-        """Put the collected frames into the spool, unless the clip is tiny."""
         if len(self.clip) * self.frame_pixels < MIN_PIXELS:
             return
         with suppress(OSError):  # the file is gone, which the later steps report

@@ -1,7 +1,6 @@
 """Runs a scoring function over a folder, with the cache, the threads and the progress bar around it.
 
-score.py supplies the function, which scores one group of samples. A group is one clip, or all images of one prompt. A
-pass takes every group through that function once, for a given list of metrics.
+A pass takes every group of samples through that function once, for a given list of metrics.
 """
 
 from __future__ import annotations
@@ -79,9 +78,8 @@ def _has_earlier_statistics(item: Item) -> bool:
 def _merge(score: PromptScore, user_score: PromptScore) -> None:
     """Add the values, problems and facts from the pass of a user's metrics to a group's `score`.
 
-    An item is one sample, and its facts are what the metrics have noted beside their values. Each fact is a column of
-    items.csv. pdmd reads its own facts from there, so they are never replaced. Raises MetricError if a user's metric
-    has the name of such a fact.
+    Each fact is a column of items.csv. pdmd reads its own facts from there, so they are never replaced. Raises
+    MetricError if a user's metric has the name of such a fact.
     """
     score.values |= user_score.values
     score.problems |= user_score.problems
@@ -103,7 +101,6 @@ def one_pass(
     score_group: ScoreGroup,
     progress: Update,
 ) -> list[PromptScore]:
-    """Return the score of each group in these metrics."""
 
     def score_with_retry(samples: Sequence[Sample], task: TaskProgress) -> PromptScore:
         """Score a group. If the memory runs out, unload the vision-language model and try once more."""
@@ -122,8 +119,8 @@ def one_pass(
 def _cache_for(folder: SampleFolder, scorer: Scorer, metrics: Sequence[ActiveMetric]) -> ScoreCache:
     """Return the cache of the scores that these metrics give, in their present versions and with these networks."""
     versions = {metric.name: metric.user.cache_key if metric.user else metric.spec.version for metric in metrics}
-    # pdmd's toy models have a "reader", which recognises what a sample shows, such as its colour. The cache holds these
-    # readings too. `choices_name` changes whenever the reader reports other things, so it serves as their version.
+    # The cache holds the reader's readings too. `choices_name` changes whenever the reader reports other things, so it
+    # serves as their version.
     reader = folder.reader
     if reader and reader.choices_name != reader.name:
         versions[reader.name] = reader.choices_name
@@ -133,7 +130,6 @@ def _cache_for(folder: SampleFolder, scorer: Scorer, metrics: Sequence[ActiveMet
 
 
 def _worker_count(scorer: Scorer, metrics: Sequence[ActiveMetric]) -> int:
-    """Return how many threads score groups at the same time."""
     if any(metric.user and metric.user.directory for metric in metrics):
         # This metric's file chose its own working directory, and the metric may be called there. All threads share the
         # working directory, so no other thread may open a sample meanwhile.

@@ -1,8 +1,5 @@
 """Turns the scored groups of a folder into the prompts over which score.py takes each metric's mean.
 
-A group is what was scored together: one clip, or all images of one prompt. A PromptScore holds either a group or a
-prompt, and each of its `items` is one sample. Its `problems` say why a value is missing.
-
 Optical flow and diversity depend on a sample's format, that is, its size and frame rate. So a group whose format
 differs from that of most prompts is left out of the means.
 """
@@ -35,7 +32,6 @@ def averaged_prompts(
     prompts = [PromptScore(items) for items in clips_by_prompt.values()]
     for prompt in prompts:
         for metric in metrics:
-            # This stores the mean in the prompt's values, or the reason why there is none in its problems.
             record(prompt, metric.name, partial(_mean_of_clips, prompt.items, metric.name))
     return prompts
 

@@ -1,7 +1,6 @@
 """Reads the samples that a user's code passes to pdmd's Python functions, such as the metric functions of api.py.
 
-A sample is one clip or image. It may be given as a file, which is read as in a benchmark. It may also be in memory, for
-example as an array, a tensor or a list of frames, which `as_pixels` converts.
+A sample may be a file, which is read as in a benchmark, or an array, a tensor or a list of frames in memory.
 """
 
 from __future__ import annotations

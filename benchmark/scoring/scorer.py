@@ -1,20 +1,12 @@
 """Decides which metrics apply to a folder of samples, and which network or formula computes each.
 
-A suite is a set of prompts and metrics, such as `motion`. A domain is what the prompts are about: the open world, or a
-built-in test world such as `sprites`. A test world has a reader, which recognises exactly what a sample shows, and may
-have a small network of its own, its encoder.
-
-running/networks.py makes a Scorer, and score.py asks it for `metrics_for(folder)`. That list is built in steps:
+`metrics_for(folder)` builds its list in steps:
 
     asked_for       what the suite or the user names, such as optical flow
     named_metrics   the part of `asked_for` that fits the folder's domain
     sample_metrics  the metrics of single samples, such as sharpness, which are often measured without being asked for
     wanted_metrics  what the folder should get: the last two lists together, without metrics of the set as a whole
     metrics_for     what it can get: the `wanted_metrics` with a formula for such samples, and with loaded networks
-
-Each metric is described by a MetricSpec. The field that holds its formula says what the metric looks at: one sample
-(`of_sample`), a clip's optical flow (`of_flow`), all images of a prompt (`of_seeds`), what the reader sees
-(`of_reading`), or the whole folder (`of_folder`). Optical flow is estimated by the network RAFT, or by OpenCV's DIS.
 """
 
 from __future__ import annotations
@@ -109,7 +101,6 @@ class Scorer:
 
     @property
     def asked_for(self) -> list[str]:
-        """The metrics that the suite or the user names."""
         return [*self.suite.metrics, *self.user_metrics]
 
     @property

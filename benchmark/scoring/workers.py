@@ -1,8 +1,4 @@
-"""Measures several samples in parallel threads, on all cores that this process may use.
-
-The entrance is `in_parallel`, to which the cache of scores (cache.py) hands the samples that it lacks. Each task
-reports its progress through a TaskProgress, which is also how a running task learns that it should stop.
-"""
+"""Measures several samples in parallel threads, on all cores that this process may use. Start with `in_parallel`."""
 
 from __future__ import annotations
 

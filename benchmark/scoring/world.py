@@ -1,11 +1,7 @@
 """Computes the scores that only the samples of a test world have.
 
-A test world, such as `sprites`, is a built-in toy domain in which the truth about each sample is known. Its reader
-recognises a sample's factors, such as the colour and the shape of its objects. Its encoder is a small network that
-embeds a sample.
-
-`score_reading` applies both to one sample. Every result of a test world stores its embeddings in embeddings.npz. From
-these, `against_base` computes the Fréchet distance to the base, which is the model that the others are compared with.
+The world's reader recognises a sample's factors, such as the colour and the shape of its objects. Its encoder embeds a
+sample, for the Fréchet distance to the base.
 """
 
 from __future__ import annotations
@@ -40,9 +36,7 @@ def score_reading(
 ) -> None:
     """Apply the world's reader and encoder to a sample's frames, uint8 (F, H, W, 3), and fill in the sample's `item`.
 
-    The `item` holds the sample's scores. It gets the embedding, and the value of each metric that is computed from what
-    the reader sees (`of_reading`). Its `facts`, which are values other than metrics, get the flow that the reader sees
-    in a clip, or the factors that it sees in an image. If a step fails, the reason goes into the item's `problems`.
+    If a step fails, the reason goes into the item's `problems`.
     """
     reader = folder.reader
     assert reader
