@@ -80,7 +80,7 @@ def _classify(folder: Path, images: bool, others: Collection[Path]) -> tuple[dic
     kinds: dict[Path, Kind] = {}
     unusable: dict[Path, str] = {}
     skipped = _identities_of_others(folder, others)
-    for path in sorted(_walk(folder, unusable, clips=not images, seen=skipped)):
+    for path in sorted(_walk(folder, unusable, frames_as_clip=not images, seen=skipped)):
         if reason := _why_unusable(path):
             unusable[path] = reason
             continue
@@ -135,12 +135,12 @@ def _clip_name(video: Path) -> str:
 
 def video_files(folder: Path, others: Collection[Path] = ()) -> list[Path]:
     """Return all videos and animations in a folder and its subfolders, apart from those in the `others`."""
-    files = _walk(folder, {}, clips=False, seen=_identities_of_others(folder, others))
+    files = _walk(folder, {}, frames_as_clip=False, seen=_identities_of_others(folder, others))
     return [path for path in files if kind_of(path) == "video"]
 
 
 def image_files(folder: Path) -> list[Path]:
-    return [path for path in _walk(folder, {}, clips=False) if kind_of(path) == "image"]
+    return [path for path in _walk(folder, {}, frames_as_clip=False) if kind_of(path) == "image"]
 
 
 def is_folder_of_frames(folder: Path) -> bool:
@@ -186,14 +186,14 @@ def has_videos(folder: Path) -> bool:
     """
     if _is_one_clip(folder):
         return True
-    for path in _walk(folder, {}, clips=True):
+    for path in _walk(folder, {}, frames_as_clip=True):
         if kind_of(path) == "video" and (path.is_file() or is_named_as_frame(frame_files(path)[0])):
             return True
     return False
 
 
 def has_images(folder: Path) -> bool:
-    return any(kind_of(path) == "image" for path in _walk(folder, {}, clips=False))
+    return any(kind_of(path) == "image" for path in _walk(folder, {}, frames_as_clip=False))
 
 
 def _is_one_clip(folder: Path) -> bool:
@@ -204,7 +204,7 @@ def _is_one_clip(folder: Path) -> bool:
         return False
     if not frames or not is_named_as_frame(frames[0]):
         return False
-    return not any(path.is_dir() or kind_of(path) == "video" for path in _walk(folder, {}, clips=True))
+    return not any(path.is_dir() or kind_of(path) == "video" for path in _walk(folder, {}, frames_as_clip=True))
 
 
 def _identity(folder: Path) -> tuple[int, int]:
@@ -219,7 +219,7 @@ def _identities_of_others(folder: Path, others: Collection[Path]) -> set[tuple[i
 
 def has_numbered_folders(folder: Path) -> bool:
     """Return whether some subfolder holds numbered images, which may be the frames of a clip."""
-    return any(path.is_dir() for path in _walk(folder, {}, clips=True))
+    return any(path.is_dir() for path in _walk(folder, {}, frames_as_clip=True))
 
 
 def _relative_name(path: Path, folder: Path) -> str:
@@ -227,9 +227,9 @@ def _relative_name(path: Path, folder: Path) -> str:
 
 
 def _walk(
-    folder: Path, unusable: dict[Path, str], clips: bool, seen: set[tuple[int, int]] | None = None
+    folder: Path, unusable: dict[Path, str], frames_as_clip: bool, seen: set[tuple[int, int]] | None = None
 ) -> Iterator[Path]:
-    """Yield the files in a folder and its subfolders. With `clips`, a folder of frames is yielded like a file.
+    """Yield the files in a folder and its subfolders. With `frames_as_clip`, a folder of frames counts as a file.
 
     `seen` has the `_identity` of the folders to skip. Each visited folder is added to it, so that no folder is visited
     twice. A folder that cannot be read is added to `unusable`, with the reason.
@@ -249,12 +249,12 @@ def _walk(
         if is_clutter(entry.name) or is_set_aside(path):
             continue
         try:
-            descend = entry.is_dir() and not (clips and is_folder_of_frames(path))
+            descend = entry.is_dir() and not (frames_as_clip and is_folder_of_frames(path))
         except OSError as error:
             unusable[path] = f"cannot be read: {error.strerror}"
             continue
         if descend:
-            yield from _walk(path, unusable, clips, seen)
+            yield from _walk(path, unusable, frames_as_clip, seen)
         else:
             yield path
 

@@ -15,7 +15,8 @@ from pdmd.errors import UserError, visible
 from ...results.saved import SavedResult
 from ...samples.frame_format import FormatPairs, Formats, format_of, how_to_match
 from ...samples.manifest import Sample
-from ...samples.matching.pairing import UNCOUNTABLE, JointTable, Unit, without_common_seed
+from ...samples.matching.pairing import UNCOUNTABLE, JointTable, without_common_seed
+from ...samples.matching.units import Unit
 
 #: The share of the files that must have a partner, if two folders could also be compared as sets.
 MIN_PAIRED_FILES = 0.2

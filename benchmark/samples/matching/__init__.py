@@ -3,22 +3,26 @@
 Start with prompts.py, which matches one folder to a list of prompts. Then read pairing.py, which pairs the files of two
 folders with each other.
 
-prompts.py        matches a folder to a suite's prompts, by its manifest or by its file names
-named_prompts.py  looks up file names that contain the id or the text of a known prompt
-name_pattern.py   reads file names by the pattern that the user gives with --names
-pairing.py        builds the table of file, prompt and seed, for one folder or for two together
+prompts.py            matches a folder to a suite's prompts, by its manifest or by its file names
+named_prompts.py      looks up file names that contain the id or the text of a known prompt
+name_pattern.py       reads file names by the pattern that the user gives with --names
+pairing.py            builds the table of file, prompt and seed, for one folder or for two together
+units.py              groups a folder's samples by prompt, for pairing
+unit_pairs.py         finds the partner of each such unit
 
 If no prompt is known, the names themselves have to show which files belong together:
 
-name_rule.py      decides whether a number in a file name identifies the prompt, is a seed, or means nothing
-name_columns.py   finds the positions at which a folder's file names have numbers
-name_sides.py     holds the state of one folder while its names are interpreted
-name_labels.py    turns the outcome into a label for each file, and into the log line "names: ..."
+name_rule.py          decides whether a number in a file name identifies the prompt, is a seed, or means nothing
+name_disagreement.py  its rule on numbers that differ between two folders
+name_groups.py        its rules on numbers that are not needed, or that count a prompt's samples
+name_columns.py       finds the positions at which a folder's file names have numbers
+name_sides.py         holds the state of one folder while its names are interpreted
+name_labels.py        turns the outcome into a label for each file, and into the log line "names: ..."
 
 Both ways use these helpers:
 
-file_names.py     splits a file name into words and numbers
-text_index.py     looks items up by a text, or by the beginning of a text
+file_names.py         splits a file name into words and numbers
+text_index.py         looks items up by a text, or by the beginning of a text
 
 These two names show the terms of this folder:
 

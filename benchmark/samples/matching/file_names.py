@@ -100,16 +100,14 @@ class Word:
 class Name:
     """A file's path, split into words.
 
-    written     the path without its extension. Of a name that Wan wrote, the part before the prompt is dropped
-    words       the words of the folders' names and of the file's own name, from left to right
-    counted     whether the name ends in a running number as ComfyUI writes it, such as cat_00001_
-    has_prompt  whether the tool that wrote the file is known to put the prompt into the name, as Wan does
+    written  the path without its extension. Of a name that Wan wrote, the part before the prompt is dropped
+    words    the words of the folders' names and of the file's own name, from left to right
     """
 
     written: str
     words: tuple[Word, ...]
-    counted: bool = False
-    has_prompt: bool = False
+    ends_in_counter: bool = False  # as ComfyUI writes it: cat_00001_
+    tool_names_by_prompt: bool = False  # as Wan's script does
 
     def marked_seeds(self, apart: bool = True) -> dict[int, int]:
         """Return the seeds that the word "seed" marks, by the index of each word that belongs to such a mark.
@@ -159,11 +157,13 @@ def name_of(file: str, signed: bool = False) -> Name:
         for text, start, end, kind in _split(part, SIGNED if signed else UNSIGNED):
             all_words.append(Word(text, (offset + start, offset + end), depth, kind))
         offset += len(part) + 1
-    is_counted = COUNTED.fullmatch(stem) is not None
-    return Name("/".join(parts), tuple(all_words), counted=is_counted, has_prompt=wan is not None)
+    ends_in_counter = COUNTED.fullmatch(stem) is not None
+    return Name(
+        "/".join(parts), tuple(all_words), ends_in_counter=ends_in_counter, tool_names_by_prompt=wan is not None
+    )
 
 
-def names_of(files: Sequence[str], signed: bool = False, others: Iterable[str] = ()) -> list[Name]:
+def names_of(files: Sequence[str], signed: bool = False, other_files: Iterable[str] = ()) -> list[Name]:
     """Split the names of a folder's files into words, and give Unix times among them the kind "time".
 
     In cat_1718000000.png, the number may be the time of writing, or a seed or an id. One name cannot show which, so the
@@ -171,13 +171,13 @@ def names_of(files: Sequence[str], signed: bool = False, others: Iterable[str] =
 
     - Most names have one.
     - They are spread as the times of one run would be.
-    - They do not recur in `others`, the files of the folder to compare with. Two runs share seeds, but not times.
+    - They do not recur in `other_files`, the files of the folder to compare with. Two runs share seeds, but not times.
     """
     names = [name_of(file, signed) for file in files]
     times = _possible_unix_times(names)
     matches = list(times.values())
     in_most_names = 2 * len(times) > len(names)
-    if in_most_names and _are_of_one_run(matches) and not _are_shared(matches, others):
+    if in_most_names and _are_of_one_run(matches) and not _are_shared(matches, other_files):
         for row, index in times:
             marked = list(names[row].words)
             marked[index] = replace(marked[index], kind="time")
@@ -204,13 +204,13 @@ def _are_of_one_run(times: Sequence[re.Match[str]]) -> bool:
     return MIN_SECONDS_PER_FILE * (len(times) - 1) <= max(seconds) - min(seconds) <= MAX_SECONDS_PER_RUN
 
 
-def _are_shared(times: Sequence[re.Match[str]], others: Iterable[str]) -> bool:
+def _are_shared(times: Sequence[re.Match[str]], other_files: Iterable[str]) -> bool:
     """Return whether the other folder's file names have the same time-like numbers.
 
     A few numbers may agree by chance, so the folder with fewer such numbers has to share more than half of them.
     """
     in_this_folder = {time[0] for time in times}
-    in_other_folder = {time[0] for time in UNIX_TIME.finditer(" ".join(others))}
+    in_other_folder = {time[0] for time in UNIX_TIME.finditer(" ".join(other_files))}
     return 2 * len(in_this_folder & in_other_folder) > min(len(in_this_folder), len(in_other_folder))
 
 
@@ -256,5 +256,5 @@ def in_file_name(text: str) -> str:
 
 def listed(texts: Sequence[str], between: str = ", ") -> str:
     """Join the first few texts for a message, and count the rest, as in "a, b, c and 2 more"."""
-    others = f" and {len(texts) - MAX_LISTED} more" if len(texts) > MAX_LISTED else ""
-    return between.join(texts[:MAX_LISTED]) + others
+    other_files = f" and {len(texts) - MAX_LISTED} more" if len(texts) > MAX_LISTED else ""
+    return between.join(texts[:MAX_LISTED]) + other_files

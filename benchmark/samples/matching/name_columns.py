@@ -104,7 +104,7 @@ class FolderNames:
         prompt_like = 0
         for row, name in enumerate(self.names):
             name_words = self._words(row, self.columns, depth=0) or self._words(row, self.columns, depth=1)
-            if name.has_prompt or len(name_words) >= PROMPT_WORDS:
+            if name.tool_names_by_prompt or len(name_words) >= PROMPT_WORDS:
                 prompt_like += 1
         return 2 * prompt_like > len(self.names)
 
@@ -311,7 +311,7 @@ def _kind_of_word(name: Name, index: int, in_last_column: bool) -> Kind:
     if PROCESS.fullmatch(word.text) or PROCESS.fullmatch(f"{before} {word.text}"):
         return "process"
     if is_number(word.text):
-        is_comfyui_counter = name.counted and index == len(name.words) - 1
+        is_comfyui_counter = name.ends_in_counter and index == len(name.words) - 1
         return "counter" if in_last_column and is_comfyui_counter else "plain"
     return "id" if RANDOM_ID.fullmatch(word.text) and not TAG.fullmatch(word.text) else "tag"
 

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 
 from .file_names import is_number
 from .name_columns import NameColumn
-from .name_sides import DEPTHS, FolderState
+from .name_sides import DEPTHS, Side
 
 TELLS_PROMPT = "tells the prompt"
 
@@ -36,7 +36,7 @@ class Label:
     short_keys: Sequence[str]
 
 
-def labels_of(side: FolderState, has_sample_groups: bool) -> list[Label]:
+def labels_of(side: Side, has_sample_groups: bool) -> list[Label]:
     """Return a label for each file of a folder, in the order of the files.
 
     Files with one key usually get the same `prompt`, spelled as in the first of them: A_Fox-0.png and a_fox-1.png both
@@ -67,7 +67,7 @@ def labels_of(side: FolderState, has_sample_groups: bool) -> list[Label]:
     return labels
 
 
-def _seed_column(side: FolderState, has_sample_groups: bool) -> NameColumn | None:
+def _seed_column(side: Side, has_sample_groups: bool) -> NameColumn | None:
     """Return the column that holds the seeds, or None if no column tells all samples of a prompt apart."""
     if side.folder.seeds:
         candidates = [side.folder.seeds]
@@ -87,7 +87,7 @@ def _seed_column(side: FolderState, has_sample_groups: bool) -> NameColumn | Non
     return None
 
 
-def _possible_seed_columns(side: FolderState) -> list[NameColumn]:
+def _possible_seed_columns(side: Side) -> list[NameColumn]:
     """Return the ignored columns that may be seeds, the most likely first.
 
     Only "plain" numbers may be seeds, unlike a time, or a number with letters such as rank0. The further right a column
@@ -100,12 +100,12 @@ def _possible_seed_columns(side: FolderState) -> list[NameColumn]:
     return likely + counters
 
 
-def _spellings(side: FolderState) -> list[str]:
+def _spellings(side: Side) -> list[str]:
     """Return each name as it is written, without its marked seed and its ignored numbers."""
     return [name.without(side.folder.word_indices(row, side.ignored)) for row, name in enumerate(side.folder.names)]
 
 
-def _keys_of_several_prompts(side: FolderState, seeds: NameColumn | None) -> set[str]:
+def _keys_of_several_prompts(side: Side, seeds: NameColumn | None) -> set[str]:
     """Return the keys under which a seed occurs twice.
 
     Such a key stands for prompts that differ only in case or punctuation, as two of VBench's prompts do.
@@ -119,9 +119,7 @@ def _keys_of_several_prompts(side: FolderState, seeds: NameColumn | None) -> set
 # The line for the log
 
 
-def log_line(
-    sides: Sequence[FolderState], folders: Sequence[Sequence[str]], has_sample_groups: bool, doubt: str
-) -> str:
+def log_line(sides: Sequence[Side], folders: Sequence[Sequence[str]], has_sample_groups: bool, doubt: str) -> str:
     """Return a line that shows, by an example, how the numbers in the names were interpreted. For example:
 
         names: in a_red_fox-0.png, 0 is the seed; if it tells the prompt, add --names "{prompt}"
@@ -148,7 +146,7 @@ def log_line(
     return "names: " + "; ".join(parts)
 
 
-def _roles(side: FolderState, has_sample_groups: bool) -> dict[NameColumn, str]:
+def _roles(side: Side, has_sample_groups: bool) -> dict[NameColumn, str]:
     """Return how each column whose numbers vary was interpreted, as a phrase such as "is the seed"."""
     seeds = _seed_column(side, has_sample_groups)
     roles = {}
@@ -175,7 +173,7 @@ def _fullest_row(roles: Mapping[NameColumn, str], file_count: int) -> int:
     return max(range(file_count), key=numbers_in)
 
 
-def _describe_numbers(side: FolderState, row: int, roles: Mapping[NameColumn, str]) -> str:
+def _describe_numbers(side: Side, row: int, roles: Mapping[NameColumn, str]) -> str:
     """Return the numbers of one file name with their roles, such as "rank0 does not count, 3 is the seed"."""
     name = side.folder.names[row]
     phrases = []
@@ -185,7 +183,7 @@ def _describe_numbers(side: FolderState, row: int, roles: Mapping[NameColumn, st
     return ", ".join(phrases)
 
 
-def _advice(sides: Sequence[FolderState], has_sample_groups: bool) -> str:
+def _advice(sides: Sequence[Side], has_sample_groups: bool) -> str:
     """Return the --names option that would give the other reading of a number; empty if no number is in doubt."""
     all_mark_seeds = all(side.folder.seeds for side in sides if side.folder.names)
     if has_sample_groups and not all_mark_seeds:
@@ -196,7 +194,7 @@ def _advice(sides: Sequence[FolderState], has_sample_groups: bool) -> str:
     return ""
 
 
-def _could_be_seeds(side: FolderState) -> bool:
+def _could_be_seeds(side: Side) -> bool:
     """Return whether a last number that was taken to identify the prompt could be a seed instead.
 
     That is so if some files differ only in that number and have words before it, as clip_1.png and clip_2.png do.
@@ -208,7 +206,7 @@ def _could_be_seeds(side: FolderState) -> bool:
     return side.folder.seeds is None and all_keep_words and some_differ_only_in_it
 
 
-def _pattern_with_seed_last(side: FolderState) -> str:
+def _pattern_with_seed_last(side: Side) -> str:
     """Return the pattern for --names that makes the names' last number the seed, such as "{prompt}_{seed}"."""
     column = [column for column in side.prompt_columns if column.is_last][-1]
     row = next(row for row, indices in enumerate(column.indices) if indices)

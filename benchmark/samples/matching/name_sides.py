@@ -17,7 +17,7 @@ DEPTHS = (None, 1, 0)
 
 
 @dataclass
-class FolderState:
+class Side:
     """A folder's file names, and what has been decided about them so far.
 
     folder       the names, as a table of columns

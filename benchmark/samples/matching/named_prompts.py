@@ -54,12 +54,14 @@ class _PromptAndSeed:
     seed: int | None = None
 
 
-def named_after(files: Sequence[str], prompts: Sequence[Prompt], others: Sequence[str] = ()) -> dict[str, NameMatch]:
+def named_after(
+    files: Sequence[str], prompts: Sequence[Prompt], other_files: Sequence[str] = ()
+) -> dict[str, NameMatch]:
     """Return the prompts and the seed that each file is named after. Files that fit no prompt are left out.
 
-    `others` are the files of the folder to compare with, which help to tell Unix times from seeds.
+    `other_files` are the files of the folder to compare with, which help to tell Unix times from seeds.
     """
-    matches = _by_words(files, prompts, others)
+    matches = _by_words(files, prompts, other_files)
     prompt_by_id = {prompt.id: prompt for prompt in prompts}
     for file, prompt in _by_stated_file(files, prompts).items():
         # The file that a list states for a prompt overrides the match by words, but not a name that is exactly a
@@ -75,9 +77,9 @@ def named_after(files: Sequence[str], prompts: Sequence[Prompt], others: Sequenc
     return matches
 
 
-def _by_words(files: Sequence[str], prompts: Sequence[Prompt], others: Sequence[str]) -> dict[str, NameMatch]:
+def _by_words(files: Sequence[str], prompts: Sequence[Prompt], other_files: Sequence[str]) -> dict[str, NameMatch]:
     """Look up the files by the words of their names. The attempts go from strict to lenient; the first fit counts."""
-    names = dict(zip(files, names_of(files, others=others), strict=True))
+    names = dict(zip(files, names_of(files, other_files=other_files), strict=True))
     name_words = [_split_off_seed(name).words for name in names.values()]
     id_words = {prompt: words(prompt.id) for prompt in prompts}
     text_words = {prompt: words(prompt.text) for prompt in prompts}
@@ -247,8 +249,8 @@ def _split_off_seed(name: Name, added: Set[str] = frozenset()) -> _PromptAndSeed
         return _PromptAndSeed(tuple(name_words or folder_words), ending, seeds[max(seeds)])
     while name_words and name_words[-1] in added and not is_number(name_words[-1]):
         name_words.pop()
-    # A tool such as Wan is known to write the prompt into the name (`has_prompt`). A last number is then the prompt's.
-    if name_words and is_number(name_words[-1]) and not name.has_prompt:
+    # If the tool writes the prompt into the name, as Wan does, a last number belongs to the prompt.
+    if name_words and is_number(name_words[-1]) and not name.tool_names_by_prompt:
         number = name_words.pop()
         return _PromptAndSeed(tuple(name_words or folder_words), (number,), int(number))
     return _PromptAndSeed(tuple(name_words or folder_words))

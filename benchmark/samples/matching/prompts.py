@@ -186,7 +186,7 @@ def _match_folder(
 
     # Way 5: no prompts
     samples = [Sample(str(path), "", 0, str(path), why=NAME) for path in media.files]  # the path is the id for now
-    samples = table_from_names(samples, max_samples=len(suite.seeds) if alone else 1, others=other_files)
+    samples = table_from_names(samples, max_samples=len(suite.seeds) if alone else 1, other_files=other_files)
     return Match(samples, NO_PROMPTS, "no prompts: each file is an item of its own", left_out=media.left_out)
 
 
@@ -386,12 +386,12 @@ def _best_within_limit(matches: Sequence[Match], limit: int | None) -> Match | N
     return max(limited, key=lambda match: len(match.samples), default=None)
 
 
-def match_names(files: Sequence[PurePosixPath], prompts: PromptSet, others: Sequence[str] = ()) -> Match:
+def match_names(files: Sequence[PurePosixPath], prompts: PromptSet, other_files: Sequence[str] = ()) -> Match:
     """Match files to the prompts that they are named after. The match may have no samples.
 
-    `others` are the files of the folder to compare with. A name that states no seed gets the seed 0 for now.
+    `other_files` are those of the folder to compare with. A name that states no seed gets the seed 0 for now.
     """
-    named = named_after([str(file) for file in files], prompts.prompts, others)
+    named = named_after([str(file) for file in files], prompts.prompts, other_files)
     samples = []
     left_out = {}
     all_have_ids = True

@@ -66,7 +66,7 @@ def test_files_that_were_stored_one_by_one_join_their_prompts(monkeypatch) -> No
     write_samples("base", "{}-{}.png")
     write_samples("student", "{}-{}.png")
     with monkeypatch.context() as earlier_rule:
-        earlier_rule.setattr(name_rule, "_find_samples", lambda *_: None)
+        earlier_rule.setattr(name_rule, "ignore_sample_numbers", lambda *_: None)
         base = measured("base", "diversity")
     assert json.loads(base.read_text())["metrics"][0]["n"] == 12
     comparison = pdmd.compare(base, measured("student", "diversity"))
