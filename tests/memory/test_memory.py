@@ -211,7 +211,7 @@ def test_the_command_prints_memory_hours_and_dollars(monkeypatch, capsys):
     assert (large[1], large[-2:]) == ("yes", [f"{hours:.0f}", f"{2 * hours:.0f}"])
     assert not any("add" in line for line in lines)  # it fits, and is cheap
     assert "use --processes 8 in place of --gpus" in lines[-3]
-    assert "--teacher Wan-AI/Wan2.1-T2V-14B-Diffusers --device cuda" in lines[-1]
+    assert "leave out --dry-run and set --device cuda" in lines[-1]
     by_hub_id = printed(
         monkeypatch, capsys, gpus, "generator_steps=3", teacher="Wan-AI/Wan2.1-T2V-14B-Diffusers", count=8
     )
