@@ -93,8 +93,10 @@ def test_an_export_knows_if_two_files_are_a_pair(tmp_path, capfd, name, count) -
 
 
 @pytest.mark.integration
-def test_a_student_of_an_earlier_release_asks_its_teacher_about_pairs(tmp_path, capfd) -> None:
-    base = tiny_pipelines.wan_two(tmp_path / "base")
+@pytest.mark.parametrize("guidance", [3.0, [4.0, 2.0]])
+def test_a_student_of_an_earlier_release_asks_its_teacher_about_pairs(tmp_path, capfd, guidance) -> None:
+    """Once the teacher is gone, only two scales of guidance show that it had two transformers."""
+    base = tiny_pipelines.wan_two(tmp_path / "base", guidance=guidance)
     files = [write_style(base, tmp_path / f"style-{seed}.safetensors", seed) for seed in range(2)]
     student = write_student(base, 2, tmp_path / "student", "full")
     record = json.loads((student / "student.json").read_text())
@@ -102,8 +104,9 @@ def test_a_student_of_an_earlier_release_asks_its_teacher_about_pairs(tmp_path, 
     (student / "student.json").write_text(json.dumps(record))
     assert load_model(student, lora=files).identity["added_lora"]["transformers"] == [0, 1]
     shutil.rmtree(base)
-    load_model(student, lora=files)
-    assert "every expert gets all LoRA files" in capfd.readouterr().err
+    is_pair = "transformers" in load_model(student, lora=files).identity["added_lora"]
+    assert is_pair == isinstance(guidance, list)
+    assert ("every expert gets all LoRA files" in capfd.readouterr().err) != is_pair
 
 
 def test_pairs_must_be_complete(tiny, tmp_path, capfd) -> None:
