@@ -52,7 +52,7 @@ class Network(Estimator):
     """An estimator with weights. `path` is their file or folder, `digest` is their sha256, and `device` is where the
     network runs.
 
-    The networks that pdmd can fetch are listed in SOURCES (weights.py). Each is constructed as Class(path, device), and
+    The networks that pdmd can fetch are listed in weights_sources.py. Each is constructed as Class(path, device), and
     raises UserError if `path` has the weights of another network. A subclass needs `label`, `provenance` and a method
     that its metric calls. Several threads call that method at once, so it must hold NETWORK_LOCK while the network
     runs.

@@ -22,8 +22,8 @@ import numpy as np
 import torch
 
 from .estimators import NETWORK_LOCK, Network, check_images
-from .weights import RELEASED_TRUNKS
 from .weights_file import check, read, weights_errors
+from .weights_sources import RELEASED_TRUNKS
 
 VERSION = "0.1"
 TRUNKS = {"alex": "AlexNet", "vgg": "VGG-16"}

@@ -13,7 +13,8 @@ from contextlib import contextmanager
 from pdmd.errors import UserError, causes, first_line, out_of_memory, warn
 
 from .estimators import LACK_OF_MEMORY, DeviceMemoryError
-from .weights import SOURCES, metrics_of
+from .weights import metrics_of
+from .weights_sources import SOURCES
 
 
 class NetworkError(ValueError):

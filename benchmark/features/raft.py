@@ -38,8 +38,8 @@ from pdmd.errors import UserError
 
 from ..metrics.common.inputs import PairFlow
 from .estimators import NETWORK_LOCK, Network, upscale, upscale_factor, upscale_label
-from .weights import SOURCES
 from .weights_file import WeightsFile, check, read, weights_errors
+from .weights_sources import SOURCES
 
 ITERATIONS = 20
 CONTEXT = 128  # channels of the context; the context encoder's other channels are the first hidden state

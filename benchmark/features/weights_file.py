@@ -18,7 +18,8 @@ from pdmd.io.checksums import digest, hub_sha256
 from pdmd.io.files import refuse_pointers
 from pdmd.libraries.differences import reads_legacy_format
 
-from .weights import HASH_IN_NAME, SOURCES, fetch_advice, file_of
+from .weights import HASH_IN_NAME, fetch_advice, file_of
+from .weights_sources import SOURCES
 
 if TYPE_CHECKING:
     import torch

@@ -8,7 +8,8 @@ from collections.abc import Iterable, Sequence
 from pdmd.errors import UserError, check_known
 
 from ..metrics.table import METRICS, spec
-from .weights import SOURCES, option_without
+from .weights import option_without
+from .weights_sources import SOURCES
 
 
 def networks_left_out(metrics: Iterable[str]) -> set[str]:

@@ -18,7 +18,8 @@ from pdmd.domains import domain_of
 from pdmd.errors import UserError, warn
 from pdmd.io.terminal import log, show
 
-from ..features.weights import SOURCES, alternative_option, fetch_command, find, missing_reason, with_size
+from ..features.weights import alternative_option, fetch_command, find, missing_reason, with_size
+from ..features.weights_sources import SOURCES
 from ..judging.align.estimators import RAFT, alternative_in, flow_of, networks_behind, networks_to_match, weights_of
 from ..judging.gate_files import Gate, Gates
 from ..metrics.table import DIS, spec, title

@@ -31,7 +31,7 @@ from pdmd.io.python_imports import sha256_with_imports, users_imports
 
 from ..artefacts.clip_statistics import ClipStatistics
 from ..artefacts.faults import names_of_counts
-from ..features.weights import SOURCES
+from ..features.weights_sources import SOURCES
 from ..judging.gate_files import check_margin
 from ..metrics.common.spec import DefaultVersion, MetricSpec
 from ..metrics.table import DIS, METRICS

@@ -33,7 +33,8 @@ from ..features.optional import (
     lacks_memory,
     warn_of_failure,
 )
-from ..features.weights import SOURCES, FetchError, fetch_command, fetch_missing, missing_reason
+from ..features.weights import FetchError, fetch_command, fetch_missing, missing_reason
+from ..features.weights_sources import SOURCES
 from ..features.without import networks_left_out
 from ..metrics.common.spec import MetricSpec
 from ..metrics.table import spec

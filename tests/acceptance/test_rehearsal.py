@@ -21,7 +21,7 @@ from typing import Any
 
 import pytest
 
-from pdmd.benchmark.features import weights
+from pdmd.benchmark.features import weights, weights_sources
 from pdmd.benchmark.running import networks as scorers
 from pdmd.benchmark.samples.manifest import read_manifest
 from pdmd.media import read_video
@@ -219,7 +219,7 @@ def test_readmes_commands_with_every_network_in_its_published_layout(cli, model_
     }
     for name, change in changes.items():
         monkeypatch.setitem(weights.SOURCES, name, replace(weights.SOURCES[name], **change))
-    monkeypatch.setattr(weights, "TORCH_HUB_URL", f"{files.as_uri()}/")
+    monkeypatch.setattr(weights_sources, "TORCH_HUB_URL", f"{files.as_uri()}/")
     for variable in "TORCH_HOME", "PDMD_CACHE":
         monkeypatch.setenv(variable, str(tmp_path / variable))
 

@@ -8,7 +8,7 @@ import pytest
 import typer
 from typer.testing import CliRunner
 
-from pdmd.benchmark.features.weights import SOURCES
+from pdmd.benchmark.features.weights_sources import SOURCES
 from pdmd.benchmark.suites import SUITES
 from pdmd.cli import app
 from pdmd.commands.help import LAYOUTS

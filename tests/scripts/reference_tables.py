@@ -17,7 +17,7 @@ from typing import Any
 
 from pdmd import recipes
 from pdmd.benchmark.artefacts.faults import FAULTS, TITLES
-from pdmd.benchmark.features.weights import SOURCES
+from pdmd.benchmark.features.weights_sources import SOURCES
 from pdmd.benchmark.judging.gate_files import SMALL_FRAMES, Gate, default_gates
 from pdmd.benchmark.metrics.table import BUILT_IN, PROMPT_FIDELITY_METRICS, title
 from pdmd.benchmark.scoring.scorer import Scorer

@@ -14,7 +14,8 @@ from pdmd.memory.sizes import Size
 from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.sampling import local_lora_file
 
-from ...features.weights import SOURCES, WeightsSource, local_weights, option_without, source_of
+from ...features.weights import local_weights, option_without, source_of
+from ...features.weights_sources import SOURCES, WeightsSource
 from ...running.networks import has_room, networks_of_metrics
 from ...running.request import Request
 from .planned import PlannedModel

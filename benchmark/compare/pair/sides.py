@@ -19,7 +19,7 @@ from pdmd.errors import UserError
 from pdmd.io.terminal import log
 
 from ...features.dis import dis_version
-from ...features.weights import SOURCES
+from ...features.weights_sources import SOURCES
 from ...judge import NO_GATES
 from ...judging.align.estimators import flow_of, networks_behind, networks_to_match, weights_of
 from ...judging.align.values import first_of

@@ -19,7 +19,7 @@ from pdmd.domains import domain_of
 from pdmd.errors import UserError
 from pdmd.io.files import relative_path
 
-from ...features.weights import SOURCES
+from ...features.weights_sources import SOURCES
 from ...metrics.table import DIS, FLOW, SHARPNESS, spec
 from ...metrics.world.factor_diversity import open_entropies
 from ...results.compat import with_corrected_digests

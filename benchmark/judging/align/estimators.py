@@ -11,7 +11,7 @@ from typing import Any
 
 from ...features.dino import RELEASED
 from ...features.dis import VERSIONS
-from ...features.weights import RELEASED_TRUNKS, SOURCES, VGG, WeightsSource
+from ...features.weights_sources import RELEASED_TRUNKS, SOURCES, VGG, WeightsSource
 from ...metrics.table import FLOW, METRICS, spec
 from ...results.saved import SavedResult
 from ..gate_files import Gates

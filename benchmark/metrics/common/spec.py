@@ -81,8 +81,8 @@ class MetricSpec:
 
     These fields say how and where the metric is measured.
 
-    network         the network that it needs: a name in features/weights.py, or "ocr" or "sprites", which need no
-                    download
+    network         the network that it needs: a name in features/weights_sources.py, or "ocr" or "sprites", which
+                    need no download
     world           True if only the built-in test worlds have the metric, False if only they lack it, and None
                     otherwise
     needs_prompt    whether `of_sample` needs the prompt

@@ -52,7 +52,7 @@ def _with_paired_counts(
             continue
         has_failed = check.status == FAILED
         paired = _model_count(count, has_failed and not count.joint, comparison, base_ids)
-        paired = replace(paired, is_part=count.joint is not None)
+        paired = replace(paired, is_judged_jointly=count.joint is not None)
         column[count.says] = _merged(paired, column.get(count.says))
         if count.joint:  # the joint entry lists no samples, because the entries of its parts do
             joint = _model_count(count.joint, has_failed, comparison, base_ids)

@@ -17,7 +17,7 @@ from ..formats.findings import Findings, markdown_list, markdown_table
 from ..formats.markdown_text import escape
 from ..formats.reporter import Medium, Reporter
 from ..result_report.summary import counted
-from ..verdict import tables, words
+from ..verdict import table_notes, tables, words
 from ..verdict.headline import Headline, failed_gates, headline_of
 from ..verdict.next_step import next_step
 from ..verdict.suite_answer import gained_and_kept
@@ -69,10 +69,10 @@ class ComparisonReporter(Reporter[Comparison]):
         answers = _answers_beside_the_table(comparison, headline, medium, is_brief or medium == Medium.PAGE)
         all_rows = tables.main_rows(comparison)
         rows = [row for row in all_rows if row.is_key or not in_terminal]
-        notes = words.notes(comparison)
+        notes = table_notes.notes(comparison)
         # Markdown has the background notes in a folded section instead, and a terminal only counts them.
         if medium == Medium.PAGE or (medium == Medium.PIPE and not is_brief):
-            notes += words.background(comparison)
+            notes += table_notes.background(comparison)
         full = Findings(
             headline=headline.in_full(comparison),
             answers=list(answers),
@@ -101,7 +101,7 @@ class ComparisonReporter(Reporter[Comparison]):
         other_rows = [row for row in all_rows if not row.is_key]
         if other_rows:
             parts.append(tables.rows_in_words(other_rows))
-        if background := words.background(self.comparison):
+        if background := table_notes.background(self.comparison):
             parts.append(counted(len(background), "notes"))
         if not parts:
             return ""
@@ -209,7 +209,7 @@ def _folded_sections(comparison: Comparison) -> list[tuple[str, str]]:
             heading = f"Prompts that changed most: {words.with_gate(change.metric)}"  # CI jobs search for the gate
             sections.append((heading, markdown_table(["id", "prompt", "base", "student"], rows)))
     origins = [f"{what}: {origin}" for what, origin in tables.origins(comparison)]
-    sections.append(("What was compared, and how", markdown_list([*words.background(comparison), *origins])))
+    sections.append(("What was compared, and how", markdown_list([*table_notes.background(comparison), *origins])))
     return sections
 
 

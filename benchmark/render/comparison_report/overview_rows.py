@@ -49,15 +49,15 @@ def model_rows(results: Mapping[str, SavedResult], verdicts: Mapping[str, Verdic
     columns = share_columns(verdicts[label].comparison for label in students or verdicts)
     rows = [ModelRow(base_label, base, BASE)]
     for label, verdict in verdicts.items():
-        row = _row(label, base, results[label], verdict, has_answer=label in students)
+        row = _row(label, base, results[label], verdict, is_student=label in students)
         rows.append(replace(row, kept=shares_kept(verdict.comparison, columns)))
     return rows
 
 
-def _row(label: str, base: SavedResult, model: SavedResult, verdict: Verdict, has_answer: bool) -> ModelRow:
-    """Return a model's row, still without its shares. `has_answer` says whether its headline is above the table."""
+def _row(label: str, base: SavedResult, model: SavedResult, verdict: Verdict, is_student: bool) -> ModelRow:
+    """Return a model's row, still without its shares."""
     comparison = verdict.comparison
-    details = _details(base, model, verdict, has_answer)
+    details = _details(base, model, verdict, is_student)
     base_ids = ids_in_base(base, comparison)
     return ModelRow(
         label,
@@ -69,7 +69,7 @@ def _row(label: str, base: SavedResult, model: SavedResult, verdict: Verdict, ha
         distance=comparison.distance,
         fails_on_quality=comparison.fails_on_quality,
         status=verdict.status,
-        has_answer=has_answer,
+        is_student=is_student,
         evidence={base_ids.get(key, key): reason for key, reason in opening_evidence(comparison).items()},
         key_metrics=key_metrics(comparison),
         key_topics=_key_topics(comparison),
@@ -87,14 +87,14 @@ def _key_topics(comparison: Comparison) -> list[str]:
     return topics
 
 
-def _details(base: SavedResult, model: SavedResult, verdict: Verdict, has_answer: bool) -> list[str]:
+def _details(base: SavedResult, model: SavedResult, verdict: Verdict, is_student: bool) -> list[str]:
     """Return what a reader has to know about a model that neither its cells nor a headline above the table say."""
     comparison, aligned = verdict.comparison, verdict.aligned
     is_judged = bool(verdict.status)
     details = []
     if not is_judged:
         details += [f"no verdict: {verdict.refusal}", *words.artefacts_in_brief(comparison)]
-    elif not has_answer:
+    elif not is_student:
         headline = headline_of(comparison)
         details += [str(headline), *(remark.text for remark in headline.remarks)]
     details += beside_the_shares(comparison)
@@ -123,7 +123,7 @@ def overview_with_sentences(
     for row in rows:
         side_by_side[row.label] = with_ids_of_base(row.saved, base, comparisons[row.label])
 
-    students = [row for row in rows if row.has_answer]
+    students = [row for row in rows if row.is_student]
     answers = [_answer(row, base_label, comparisons[row.label]) for row in students]
     script_lines = _script_lines(students, base_label, comparisons)
     notes = against_undistilled(rows)

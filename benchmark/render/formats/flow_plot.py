@@ -30,15 +30,14 @@ TICK_SHARES = 0, 0.04, 0.15, 0.35, 0.65  # of the highest flow; about evenly spa
 class FlowCurve:
     """One model's curve.
 
-    number       the model's place among the results, which sets its colour. The base has number 1
-    points       the points of an SVG polyline
-    is_baseline  whether the model is an undistilled teacher, that is, a teacher sampled with few steps
+    number  the model's place among the results, which sets its colour. The base has number 1
+    points  the points of an SVG polyline
     """
 
     number: int
     label: str
     points: str
-    is_baseline: bool
+    is_undistilled: bool
 
 
 @dataclass(frozen=True)

@@ -79,22 +79,22 @@ class Opening:
 
 
 def choose_opening(
-    saved: Mapping[str, SavedResult],
+    results: Mapping[str, SavedResult],
     ordinary: Sequence[str],
     artefacts: ArtefactTable,
     evidence: Mapping[str, str],
     failed: str,
 ) -> Opening:
-    """Choose the models and the prompts of the opening. `saved` has the results by label, with the base first.
+    """Choose the models and the prompts of the opening.
 
     `failed` is the label of a model with faults. `evidence` has the prompts that show these faults, as prompt id -> a
     description of the fault, and the opening begins with them. `ordinary` has the ids of prompts with values near the
     median, which fill it up to MAX_PROMPTS. If there are none, the base's first prompts fill it.
     """
-    labels = _labels_to_show(saved, failed)
+    labels = _labels_to_show(results, failed)
     whose = f", in {failed}" if len(labels) > 2 else ""
     reasons = {prompt_id: reason + whose for prompt_id, reason in evidence.items()}
-    for prompt_id in ordinary or saved[labels[0]].by_prompt:
+    for prompt_id in ordinary or results[labels[0]].by_prompt:
         if len(reasons) == MAX_PROMPTS:
             break
         reasons.setdefault(prompt_id, ORDINARY if ordinary else "Example")
@@ -106,23 +106,23 @@ def choose_opening(
     return Opening(labels, reasons, decaying)
 
 
-def _labels_to_show(saved: Mapping[str, SavedResult], failed: str) -> list[str]:
+def _labels_to_show(results: Mapping[str, SavedResult], failed: str) -> list[str]:
     """Return the labels of up to MAX_MODELS models: the base, the student that `failed`, and then the other students.
 
     Undistilled teachers are only shown if there is no student.
     """
-    base, *others = saved
-    students = [label for label in others if not is_undistilled(saved[label].result)]
+    base, *others = results
+    students = [label for label in others if not is_undistilled(results[label].result)]
     students.sort(key=lambda label: label != failed)
     return [base, *(students or others)][:MAX_MODELS]
 
 
-def opening_scenes(saved: Mapping[str, SavedResult], opening: Opening, media: PageMedia) -> list[Scene]:
+def opening_scenes(results: Mapping[str, SavedResult], opening: Opening, media: PageMedia) -> list[Scene]:
     """Return the scenes of the `opening`, and take their room from `media`.
 
     Frames over time follow the other scenes. They replace scenes of single clips if the decay is the first reason.
     """
-    models = {label: saved[label] for label in opening.labels}
+    models = {label: results[label] for label in opening.labels}
     over_time = []
     for prompt_id, reason in opening.decaying.items():
         scene = _over_time(models, prompt_id, reason)

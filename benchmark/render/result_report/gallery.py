@@ -53,8 +53,8 @@ class Block:
 
 
 def gallery(
-    saved: Mapping[str, SavedResult],
-    by_label: Means,
+    results: Mapping[str, SavedResult],
+    means: Means,
     groups: Sequence[PromptGroup],
     opening: Opening | None = None,
     share: float = 1.0,
@@ -71,12 +71,12 @@ def gallery(
     savings  a sentence on what the page does to stay small, or "" if it shows everything in full
     """
     media = PageMedia(int(share * MEDIA_BYTES))
-    scenes = opening_scenes(saved, opening, media) if opening else []
+    scenes = opening_scenes(results, opening, media) if opening else []
     wanted = _most_important_first(groups, _played_prompts(scenes))
     blocks: dict[str, Block] = {}
     clip_count = 0
     for prompt_id in wanted:
-        block = _block(saved, by_label, prompt_id, media) if clip_count < MAX_CLIPS else None
+        block = _block(results, means, prompt_id, media) if clip_count < MAX_CLIPS else None
         if block is None:
             break
         blocks[prompt_id] = block
@@ -89,7 +89,7 @@ def gallery(
             shown_groups.append((group.title, of_group))
     has_flow = any(sample.flow for sample in chain.from_iterable(map(_all_samples, blocks.values())))
     return {
-        "still": all_are_images(saved),
+        "still": all_are_images(results),
         "wheel": wheel() if has_flow else "",
         "scenes": scenes,
         "groups": shown_groups,
@@ -129,22 +129,22 @@ def _ends_first(ids: Sequence[str]) -> list[str]:
     return list(dict.fromkeys(ordered))
 
 
-def _block(saved: Mapping[str, SavedResult], by_label: Means, prompt_id: str, media: PageMedia) -> Block | None:
+def _block(results: Mapping[str, SavedResult], means: Means, prompt_id: str, media: PageMedia) -> Block | None:
     """Load all models' samples of a prompt. Return None if the page has no room for their pictures."""
     rows = {}  # of items.csv, by label
-    for label, entry in saved.items():
-        rows[label] = [row for row in entry.by_prompt.get(prompt_id, []) if row["file"]]
+    for label, saved in results.items():
+        rows[label] = [row for row in saved.by_prompt.get(prompt_id, []) if row["file"]]
     all_rows = list(chain.from_iterable(rows.values()))
     has_seeds = any(len(of_model) > 1 for of_model in rows.values())
 
     samples, hidden, numbers = {}, {}, {}
-    for label, entry in saved.items():
-        estimator = None if has_seeds else estimator_for_pictures(entry.result)
+    for label, saved in results.items():
+        estimator = None if has_seeds else estimator_for_pictures(saved.result)
         side = _image_side(len(all_rows))
-        loaded = [load_sample(entry.home, row, estimator, side) for row in rows[label][:MAX_SEEDS]]
+        loaded = [load_sample(saved.home, row, estimator, side) for row in rows[label][:MAX_SEEDS]]
         samples[label] = [sample.without_strips() for sample in loaded] if has_seeds else loaded
         hidden[label] = len(rows[label][MAX_SEEDS:])
-        numbers[label] = _values_of_prompt(entry.result, by_label[label], prompt_id)
+        numbers[label] = _values_of_prompt(saved.result, means[label], prompt_id)
     if not media.add_pictures(samples):
         return None
     text = all_rows[0]["prompt"] if all_rows else ""

@@ -210,11 +210,10 @@ def places(points: Sequence[Point]) -> list[float]:
 
 @dataclass(frozen=True)
 class Dot:
-    """One point's value on a curve. `number` is its position on the time axis, as `places` returns it. If it is
-    `joined`, a line connects it to the previous dot."""
+    """One point's value on a curve. If it is `joined`, a line connects it to the previous dot."""
 
     point: Point
-    number: float
+    position: float
     metric: Metric
     joined: bool
 
@@ -248,10 +247,10 @@ def curves(points: Sequence[Point]) -> list[Curve]:
     all_curves = []
     for name in sorted(names, key=lambda name: name != "fidelity"):
         dots: list[Dot] = []
-        for number, point in zip(places(points), points, strict=True):
+        for position, point in zip(places(points), points, strict=True):
             if name in point.metrics:
                 joined = bool(dots) and point.continues(dots[-1].point, name)
-                dots.append(Dot(point, number, point.metrics[name], joined))
+                dots.append(Dot(point, position, point.metrics[name], joined))
         ends = list(chain.from_iterable(dot.ends for dot in dots))
         all_curves.append(Curve(name, axis(min(ends), max(ends)), dots))
     return all_curves
@@ -376,10 +375,10 @@ def _draw_curve(ax: Axes, curve: Curve) -> None:
     before = curve.dots[0]
     for dot in curve.dots:
         if dot.joined:
-            ax.plot([before.number, dot.number], [before.metric.value, dot.metric.value], color=LINE_COLOUR, lw=1.5)
-        ax.plot([dot.number, dot.number], dot.ends, color=LINE_COLOUR, lw=1)
+            ax.plot([before.position, dot.position], [before.metric.value, dot.metric.value], color=LINE_COLOUR, lw=1.5)
+        ax.plot([dot.position, dot.position], dot.ends, color=LINE_COLOUR, lw=1)
         marker, colour = ("D", ACCEPTED_COLOUR) if dot.point.accepted else ("o", LINE_COLOUR)
-        ax.plot(dot.number, dot.metric.value, ls="", ms=5, zorder=3, marker=marker, color=colour)
+        ax.plot(dot.position, dot.metric.value, ls="", ms=5, zorder=3, marker=marker, color=colour)
         before = dot
 
 

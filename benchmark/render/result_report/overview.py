@@ -65,7 +65,7 @@ class ModelRow:
     fails_on_quality  whether it fails on quality, which makes its gains doubtful (see `has_false_gain`)
     status            the verdict as one of STATUS_ORDER; empty for the base, and if the gates do not fit its result
     to_base           with --same-seed, its PSNR, SSIM and LPIPS to the base's samples: (value, interval) by head
-    has_answer        whether an `Answer` above the table gives the reason for its verdict
+    is_student        whether it counts as a student, and so has an `Answer` above the table
     evidence          the prompt whose samples best illustrate that answer, as {the prompt's id: the reason to show it}
     key_metrics       the metrics that decide its verdict, or answer the suite's question
     key_topics        the topics in `kept` that belong to these metrics
@@ -82,7 +82,7 @@ class ModelRow:
     fails_on_quality: bool = False
     status: str = ""
     to_base: Mapping[str, tuple[str, str]] = field(default_factory=dict)
-    has_answer: bool = False
+    is_student: bool = False
     evidence: Mapping[str, str] = field(default_factory=dict)
     key_metrics: Collection[str] = ()
     key_topics: Collection[str] = ()
@@ -295,7 +295,7 @@ class Overview:
 
         Among the students with evidence, it is the one with the worst verdict. The earlier row wins a tie.
         """
-        students = [row for row in self.rows if row.has_answer and row.status and row.evidence]
+        students = [row for row in self.rows if row.is_student and row.status and row.evidence]
         return min(students, key=lambda row: STATUS_ORDER.index(row.status), default=None)
 
     @property
@@ -309,7 +309,7 @@ class Overview:
         """All verdicts in one line, for a page without room for all answers, such as "FAILED: turbo. Passed: a, b." """
         sentences = []
         for status in STATUS_ORDER:
-            labels = [row.label for row in self.rows if row.has_answer and row.status == status]
+            labels = [row.label for row in self.rows if row.is_student and row.status == status]
             if labels:
                 verdict = word(status) or "no verdict"
                 sentences.append(f"{verdict[0].upper()}{verdict[1:]}: {listed(labels)}.")

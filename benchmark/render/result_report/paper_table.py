@@ -19,7 +19,7 @@ from pdmd.errors import visible
 from pdmd.io.markers import marked_csv, marked_latex, ownership_of
 from pdmd.libraries.requirements import unmet
 
-from ...features.weights import SOURCES
+from ...features.weights_sources import SOURCES
 from ...metrics.table import DIS, PICTURES_ALIKE, SHARPNESS, TOPICS, title
 from ...results.saved import SavedResult
 from ...results.schema import Metric, Result, is_undistilled

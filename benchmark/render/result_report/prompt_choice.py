@@ -27,7 +27,7 @@ ORDINARY_IMAGES = 2  # a page that compares the images of several models begins 
 #: this many of these groups.
 SHOWN_GROUPS = 6
 
-#: The mean of each prompt's samples, as means[label][metric][prompt id]. Parameters of this type are called `by_label`.
+#: The mean of each prompt's samples, as means[label][metric][prompt id].
 Means = Mapping[str, Mapping[str, Mapping[str, float]]]
 
 
@@ -41,13 +41,13 @@ class PromptGroup:
 
 
 def groups_to_show(
-    saved: Mapping[str, SavedResult], means: Means, texts: Mapping[str, str], artefacts: ArtefactTable
+    results: Mapping[str, SavedResult], means: Means, texts: Mapping[str, str], artefacts: ArtefactTable
 ) -> list[PromptGroup]:
     """Choose the prompts of the page's gallery, in a way that suits the kind of samples."""
-    first = next(iter(saved.values()))
+    first = next(iter(results.values()))
     if not first.result.has_prompts:
         return first_samples(first)
-    if all_are_images(saved):
+    if all_are_images(results):
         return by_diversity(means, texts, artefacts={})
     if first.result.suite == DIVERSITY.name:
         return by_diversity(means, texts, artefacts.prompts_to_show())
@@ -60,24 +60,24 @@ def first_samples(saved: SavedResult) -> list[PromptGroup]:
     return [PromptGroup("The first images of some groups", ids[:SHOWN_GROUPS])] if ids else []
 
 
-def all_are_images(saved: Mapping[str, SavedResult]) -> bool:
+def all_are_images(results: Mapping[str, SavedResult]) -> bool:
     """Return whether no sample of any result is a clip. An unreadable sample has 0 frames."""
-    rows = chain.from_iterable(entry.items for entry in saved.values())
+    rows = chain.from_iterable(saved.items for saved in results.values())
     return all(row["frames"] in ("0", "1") for row in rows)
 
 
-def ordinary_prompts(saved: Mapping[str, SavedResult], by_label: Means, artefacts: ArtefactTable) -> list[str]:
+def ordinary_prompts(results: Mapping[str, SavedResult], means: Means, artefacts: ArtefactTable) -> list[str]:
     """Return the prompt ids for the top of a page, the most ordinary first, or [] if no metric can rank them.
 
     The order is that of `nearest_to_median` in the suite's main metric, such as the flow. Prompts with a ruined sample
     come last.
     """
-    name = _first_with_values(by_label, chain.from_iterable(TOPICS.values()))
+    name = _first_with_values(means, chain.from_iterable(TOPICS.values()))
     if name is None:
         return []
     of_first_samples = {}
-    for label, entry in saved.items():
-        of_first_samples[label] = {name: _first_sample_values(entry, name, by_label[label][name])}
+    for label, saved in results.items():
+        of_first_samples[label] = {name: _first_sample_values(saved, name, means[label][name])}
     ranked = nearest_to_median(of_first_samples, name)
     ruined = artefacts.ruined_prompts()
     return sorted(ranked, key=lambda prompt_id: prompt_id in ruined)
@@ -97,7 +97,7 @@ def _first_sample_values(saved: SavedResult, name: str, means: Mapping[str, floa
     return by_prompt
 
 
-def nearest_to_median(by_label: Means, name: str) -> list[str]:
+def nearest_to_median(means: Means, name: str) -> list[str]:
     """Return the ids of the prompts that all models have, from the most to the least ordinary in the metric `name`.
 
     A prompt is ordinary if it shows what the students usually do. For example, if a student keeps 70 % of the base's
@@ -107,9 +107,9 @@ def nearest_to_median(by_label: Means, name: str) -> list[str]:
 
     The quarter of the prompts with the base's lowest values comes last. A loss of motion is hard to see in a slow clip.
     """
-    ids = list(mean_over_models(by_label, name))
+    ids = list(mean_over_models(means, name))
     rows = []
-    for by_metric in by_label.values():
+    for by_metric in means.values():
         rows.append([by_metric[name][prompt_id] for prompt_id in ids])
     table = np.array(rows)  # (models, prompts), with the base first
     is_compared_by_ratio = spec(name).scale == Ratio.name
@@ -121,9 +121,7 @@ def nearest_to_median(by_label: Means, name: str) -> list[str]:
     return [ids[i] for i in np.lexsort((distances, is_low))]  # by `is_low`, and then by distance
 
 
-def by_diversity(
-    by_label: Means, texts: Mapping[str, str], artefacts: Mapping[str, Sequence[str]]
-) -> list[PromptGroup]:
+def by_diversity(means: Means, texts: Mapping[str, str], artefacts: Mapping[str, Sequence[str]]) -> list[PromptGroup]:
     """Choose up to MAX_PROMPTS prompts for a page of images or of several seeds, evenly spaced from worst to best.
 
     With several models, a few prompts with a median change come first. Then comes one prompt for each of the
@@ -131,15 +129,15 @@ def by_diversity(
     """
     # A metric can sort the images if it has `ends`: the words for its worst and its best prompt, for the heading.
     sorting_metrics = [name for name, metric_spec in METRICS.items() if metric_spec.ends]
-    sort_metric = _first_with_values(by_label, sorting_metrics)
+    sort_metric = _first_with_values(means, sorting_metrics)
     if sort_metric is None:
         return [PromptGroup("The samples of each prompt", list(texts)[:MAX_PROMPTS])]
-    scores = mean_over_models(by_label, sort_metric)
+    scores = mean_over_models(means, sort_metric)
     sign = 1 if spec(sort_metric).direction == "higher" else -1
     ranked = sorted(scores, key=lambda prompt_id: sign * scores[prompt_id])
     ordinary = []
-    if len(by_label) > 1 and len(ranked) > ORDINARY_IMAGES + 1:
-        ordinary = nearest_to_median(by_label, sort_metric)[:ORDINARY_IMAGES]
+    if len(means) > 1 and len(ranked) > ORDINARY_IMAGES + 1:
+        ordinary = nearest_to_median(means, sort_metric)[:ORDINARY_IMAGES]
     ranked += [prompt_id for prompt_id in texts if prompt_id not in scores]  # prompts without a value come last
     groups = [PromptGroup(ORDINARY, ordinary)] if ordinary else []
     groups += each_once([(f"Clips that {artefact}", ids) for artefact, ids in artefacts.items()], 1, seen=ordinary)
@@ -147,26 +145,26 @@ def by_diversity(
     others = evenly([prompt_id for prompt_id in ranked if prompt_id not in shown], MAX_PROMPTS - len(shown))
 
     worst, best = spec(sort_metric).ends
-    mean_of = "the mean over models of " if len(by_label) > 1 else ""
+    mean_of = "the mean over models of " if len(means) > 1 else ""
     if others:
         groups.append(PromptGroup(f"From {worst} to {best}, by {mean_of}{title(sort_metric)}", others, is_range=True))
     return groups
 
 
-def by_motion(by_label: Means, texts: Mapping[str, str], artefacts: Mapping[str, Sequence[str]]) -> list[PromptGroup]:
+def by_motion(means: Means, texts: Mapping[str, str], artefacts: Mapping[str, Sequence[str]]) -> list[PromptGroup]:
     """Choose the prompts for a page of clips: ordinary clips first, then those with artefacts, and then the extremes.
 
     `texts` has all prompts by id, and `artefacts` has the ids of the affected prompts by the artefact's description.
     """
-    names = list(next(iter(by_label.values())))  # every model has the same metrics here
-    flow_metric = _first_with_values(by_label, [name for name in names if name.startswith("optical_flow")])
+    names = list(next(iter(means.values())))  # every model has the same metrics here
+    flow_metric = _first_with_values(means, [name for name in names if name.startswith("optical_flow")])
     with_artefacts = set(chain.from_iterable(artefacts.values()))
     candidates = [(f"Clips that {artefact}", ids) for artefact, ids in artefacts.items()]
-    candidates += _extreme_clips(by_label, names, flow_metric, with_artefacts)
+    candidates += _extreme_clips(means, names, flow_metric, with_artefacts)
 
     # Find the ordinary clips. Start from the half of the prompts that is nearest to the median. Drop the clips with
     # artefacts (if none is left, fall back to all prompts), and then the clips that another heading shows.
-    nearest = nearest_to_median(by_label, flow_metric) if flow_metric else list(texts)
+    nearest = nearest_to_median(means, flow_metric) if flow_metric else list(texts)
     nearer_half = nearest[: (len(nearest) + 1) // 2]
     near_median = [prompt_id for prompt_id in nearer_half if prompt_id not in with_artefacts] or nearest
     shown_elsewhere = set(chain.from_iterable(group.ids for group in each_once(candidates, CLIPS_PER_HEADING)))
@@ -177,7 +175,7 @@ def by_motion(by_label: Means, texts: Mapping[str, str], artefacts: Mapping[str,
 
 
 def _extreme_clips(
-    by_label: Means, names: Sequence[str], flow_metric: str | None, with_artefacts: Collection[str]
+    means: Means, names: Sequence[str], flow_metric: str | None, with_artefacts: Collection[str]
 ) -> list[tuple[str, Sequence[str]]]:
     """Return a heading for each way in which a clip can be extreme, with the prompt ids from the most extreme down.
 
@@ -187,15 +185,15 @@ def _extreme_clips(
     A heading only gets prompts of which it is true. For example, if all clips are equally accurate, none is the lowest.
     """
     candidates: list[tuple[str, Sequence[str]]] = []
-    flow = mean_over_models(by_label, flow_metric) if flow_metric else {}
-    if flow_metric and len(by_label) > 1:
+    flow = mean_over_models(means, flow_metric) if flow_metric else {}
+    if flow_metric and len(means) > 1:
         spread = {}
         for prompt_id in flow:
-            spread[prompt_id] = np.ptp([by_metric[flow_metric][prompt_id] for by_metric in by_label.values()])
+            spread[prompt_id] = np.ptp([by_metric[flow_metric][prompt_id] for by_metric in means.values()])
         candidates.append(("Where the models differ most", _highest(spread)))
     for name in names:
         meaning = spec(name).when_low  # what a low value says about a sample; only metrics of quality have it
-        scores = mean_over_models(by_label, name) if meaning else {}
+        scores = mean_over_models(means, name) if meaning else {}
         if scores:
             candidates.append((f"Lowest {title(name)} (low if {meaning})", _lowest(scores)))
     sound_flow = {prompt_id: value for prompt_id, value in flow.items() if prompt_id not in with_artefacts}
@@ -231,18 +229,18 @@ def each_once(
     return groups
 
 
-def mean_over_models(by_label: Means, name: str) -> dict[str, float]:
+def mean_over_models(means: Means, name: str) -> dict[str, float]:
     """Return a metric's mean over the models, by prompt id. A prompt is left out unless every model has its value."""
-    models = [by_metric.get(name, {}) for by_metric in by_label.values()]
-    means = {}
+    models = [by_metric.get(name, {}) for by_metric in means.values()]
+    by_prompt = {}
     for prompt_id in models[0]:
         if all(prompt_id in model for model in models):
-            means[prompt_id] = float(np.mean([model[prompt_id] for model in models]))
-    return means
+            by_prompt[prompt_id] = float(np.mean([model[prompt_id] for model in models]))
+    return by_prompt
 
 
-def _first_with_values(by_label: Means, names: Iterable[str]) -> str | None:
+def _first_with_values(means: Means, names: Iterable[str]) -> str | None:
     for name in names:
-        if mean_over_models(by_label, name):
+        if mean_over_models(means, name):
             return name
     return None

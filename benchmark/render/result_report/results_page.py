@@ -90,14 +90,14 @@ def results_page(saved: Mapping[str, SavedResult], folder: Path, overview: Overv
         max_listed=MAX_LISTED_PROMPTS,
         facts=facts,
         verdicts={row.label: row.verdict for row in overview.rows} if overview else {},
-        motion_is_at_fault=bool(overview and any(row.motion_is_at_fault for row in overview.rows if row.has_answer)),
+        motion_is_at_fault=bool(overview and any(row.motion_is_at_fault for row in overview.rows if row.is_student)),
         **gallery(saved, means, groups, opening),
     )
 
 
 def _first_screen(overview: Overview) -> FirstScreen:
     """Choose the sentences above the samples. Of many students, only the one whose samples lead gets its answer."""
-    students = [row for row in overview.rows if row.has_answer]
+    students = [row for row in overview.rows if row.is_student]
     all_passed = bool(students) and all(row.status == PASSED for row in students)
     if len(students) <= MAX_FIRST_ANSWERS:
         return FirstScreen(overview.answers, overview.advice, all_passed=all_passed)

@@ -35,8 +35,9 @@ class ModelCount:
     failed      whether the count has failed the comparison
     in_pairs    the count among only the samples that have a partner. It is set if the comparison has left out blank or
                 noisy samples, which `affected` still counts
-    is_part     whether the artefact is too infrequent to matter alone. The comparison then judges it with others, by
-                the number of samples that have any of them, and that joint count has its own row
+
+    An artefact that is too infrequent to matter alone is judged jointly with others, by the number of samples that have
+    any of them. That joint count has its own row.
     """
 
     name: str
@@ -48,7 +49,7 @@ class ModelCount:
     stands_out: bool = False
     failed: bool = False
     in_pairs: ModelCount | None = None
-    is_part: bool = False
+    is_judged_jointly: bool = False
 
     @property
     def examples(self) -> str:
@@ -189,7 +190,7 @@ class ArtefactTable:
         for label, column in self.columns.items():
             risen = []
             for artefact, count in column.items():
-                is_named_elsewhere = count.failed or count.is_part or self.is_ruin(count)
+                is_named_elsewhere = count.failed or count.is_judged_jointly or self.is_ruin(count)
                 if count.stands_out and not is_named_elsewhere:
                     risen.append(artefact)
             whose = f" of {label}" if len(self.columns) > 2 else ""

@@ -6,7 +6,9 @@ headline.py       the verdict, the suite's answer and the main cause, in at most
 suite_answer.py   says how much motion or diversity the student has kept
 causes.py         ranks the failures and the undecided gates, to choose what the headline is about
 key_numbers.py    words the number that the headline quotes
-words.py          a sentence for each metric, the notes below the table, and the format of numbers
+words.py          a sentence for each metric, and the phrases that the other files share
+table_notes.py    the notes below the table
+number_format.py  formats changes and the ends of their intervals
 sampler_notes.py  says whether the two models were sampled with different settings
 shares_kept.py    what a student keeps of its base, such as 93 % of the motion
 key_rows.py       which rows of the main table decide the verdict, or answer the suite's question

@@ -20,8 +20,9 @@ from ...judging.gates import AT_EQUAL_CONTRAST, TYPICAL, Outcome
 from ...judging.paired_tests import Ratio
 from ...metrics.table import DIS, PICTURES_ALIKE, SHARPNESS, SIMILARITY, TABLE_NOUNS, TOPICS, title
 from . import words
+from .number_format import DIGITS, amount
 from .shares_kept import by_noun, share_kept, share_words
-from .words import DIGITS, LARGE_CHANGE, ROW_WORDS, amount
+from .words import LARGE_CHANGE, ROW_WORDS
 
 
 class Concern(IntEnum):

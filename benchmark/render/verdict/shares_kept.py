@@ -10,6 +10,7 @@ from ...judging.gates import AT_EQUAL_CONTRAST, TYPICAL, exceeds_sound_rises
 from ...judging.paired_tests import Ratio
 from ...metrics.table import TABLE_NOUNS, TOPICS, gate_spec, title
 from . import words
+from .number_format import is_open_ended
 
 #: What precedes a topic's noun in the head of a column, if the column shows a metric's second row.
 ROW_ADJECTIVES = {TYPICAL: "typical ", AT_EQUAL_CONTRAST: "equal-contrast "}
@@ -56,7 +57,7 @@ def share_kept(change: Change) -> ShareOfBase | None:
     # A metric that is not compared by ratio cannot exceed 1. `high * change.base` is the student's value at the upper
     # bound. If that is above 1, the bound is impossible and says nothing.
     exceeds_scale = not is_ratio and high > max(1.0, share) and high * change.base > 1
-    if exceeds_scale or words.is_open_ended(share - 1, low - 1, high - 1):
+    if exceeds_scale or is_open_ended(share - 1, low - 1, high - 1):
         return AtLeast(share, low, high)
     return ShareOfBase(share, low, high)
 

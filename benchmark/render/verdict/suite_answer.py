@@ -21,8 +21,9 @@ from ...suites import DIVERSITY, FIRST_FRAMES, MOTION
 from ..result_report.overview import RAISED_BY_ARTEFACTS
 from . import words
 from .key_numbers import Concern, estimate_of, estimated_share, failure_words, is_similarity, plain_title, topic_noun
+from .number_format import DIGITS, amount
 from .shares_kept import by_noun, in_words, share_kept, share_words
-from .words import ARTEFACT_CAVEAT, DIGITS, LARGE_CHANGE, amount
+from .words import ARTEFACT_CAVEAT, LARGE_CHANGE
 
 #: The topics (metrics/table.py) that can answer each suite's question. The first one that has a gate is used.
 ASKED_TOPICS = {MOTION.name: ("motion",), FIRST_FRAMES: ("motion",), DIVERSITY.name: ("diversity", "factors")}
@@ -41,7 +42,6 @@ class SuiteAnswer:
     is_bad      whether the clause reports a loss beyond the gate's margin, or calls the answer uncertain
     has_passed  whether the gate on this metric has passed
     has_figure  False if the clause says why there is no reliable figure
-    spoilt      "motion" or "diversity", if artefacts keep that from being judged
     """
 
     words: str = ""
@@ -49,7 +49,7 @@ class SuiteAnswer:
     is_bad: bool = False
     has_passed: bool = False
     has_figure: bool = True
-    spoilt: str = ""
+    topic_spoilt_by_artefacts: str = ""
 
     def after(self, cause: str) -> str:
         """Return the `cause` of a verdict, followed by the answer."""
@@ -102,13 +102,13 @@ def gained_and_kept(comparison: Comparison) -> str:
     caveats = words.artefacts_in_brief(comparison)
     answer = suite_answer(comparison)
     shares = []
-    other_changes = [answer.words] if answer.spoilt else []
+    other_changes = [answer.words] if answer.topic_spoilt_by_artefacts else []
     for noun, change in by_noun(comparison, TOPIC_NOUNS).items():
         kept = share_kept(change)
         if kept is None:
             other_changes.append(in_words(change))
             continue
-        if noun != answer.spoilt:
+        if noun != answer.topic_spoilt_by_artefacts:
             shares.append(share_words(noun, change, kept))
         if change.judged.stopped > 0:
             caveats.append(words.stopped_words(change))
@@ -122,7 +122,8 @@ def gained_and_kept(comparison: Comparison) -> str:
     sentence = "; ".join(clauses + other_changes) or "no metric can be compared"
     if not caveats:
         return sentence
-    return f"{sentence}{'; ' if answer.spoilt else ', but '}{' and '.join(caveats)}"
+    separator = "; " if answer.topic_spoilt_by_artefacts else ", but "
+    return sentence + separator + " and ".join(caveats)
 
 
 def _loss(change: Change, comparison: Comparison) -> SuiteAnswer | None:
@@ -142,9 +143,11 @@ def _no_loss(change: Change, comparison: Comparison, noun: str) -> SuiteAnswer:
     share = estimated_share(change) if topic_noun(change) else None
     if _may_be_inflated(change, share, comparison):
         if _blocking_counts(comparison) - {MISSING, INFLATED}:  # artefacts were found, and are not only suspected
-            return SuiteAnswer(f"artefacts make its {noun} impossible to judge", has_figure=False, spoilt=noun)
+            return SuiteAnswer(
+                f"artefacts make its {noun} impossible to judge", has_figure=False, topic_spoilt_by_artefacts=noun
+            )
         text = f"its {noun} cannot be judged, as artefacts may inflate the metric"
-        return SuiteAnswer(text, has_figure=False, spoilt=noun)
+        return SuiteAnswer(text, has_figure=False, topic_spoilt_by_artefacts=noun)
     if share is None:  # the metric is a similarity, or the base has nothing to lose
         return _without_share(change, comparison, noun)
     if exceeds_sound_rises(gate_spec(change.metric), max(share, 1 + change.of_means.judged.change)):

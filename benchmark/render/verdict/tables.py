@@ -26,20 +26,9 @@ from ..result_report.overview import NFE, TYPICAL_LEGEND
 from ..result_report.summary import counted
 from .key_numbers import is_from_contrast
 from .key_rows import decides, key_metrics
-from .words import (
-    DIGITS,
-    amount,
-    check_title,
-    digits_beside,
-    each_count_once,
-    is_open_ended,
-    number,
-    tone_changes,
-    tone_words,
-    unchanged_words,
-    with_gate,
-    with_leading_row,
-)
+from .number_format import DIGITS, amount, digits_beside, is_open_ended, number
+from .table_notes import unchanged_words
+from .words import check_title, each_count_once, tone_changes, tone_words, with_gate, with_leading_row
 
 HEAD = "metric", "base", "student", "change", "allowed", "verdict"
 GATE_HEAD = "gate", "allowed loss", "loss", "catches"
@@ -56,7 +45,6 @@ class TableRow:
     change        from the base to the student; None if the base has no motion
     allowed       the change at the gate's margin, such as -0.2; None without a gate
     status        such as "passed"; empty without a gate
-    counts        whether the status counts for the verdict; False for an undecided gate on a secondary metric
     is_geometric  whether the means are geometric
     is_key        whether it decides the verdict, answers the suite's question, or shows a large change of tone
     """
@@ -68,7 +56,7 @@ class TableRow:
     interval: Interval | None
     allowed: float | None = None
     status: str = ""
-    counts: bool = True
+    affects_verdict: bool = True  # False for an undecided gate on a secondary metric
     is_geometric: bool = False
     is_key: bool = False
 
@@ -92,7 +80,7 @@ class TableRow:
             low, high = (number(end, self.scale, digits_beside(end, self.allowed), sign="+") for end in ends)
             change += f" (at worst {low})" if self.is_open_ended else f" ({low} to {high})"
         allowed = "" if self.allowed is None else amount(self.allowed, self.scale, sign="+")
-        verdict = word(self.status) + ("" if self.counts else NOT_COUNTED)
+        verdict = word(self.status) + ("" if self.affects_verdict else NOT_COUNTED)
         return [self.title, *means, change, allowed, verdict]
 
 
@@ -163,7 +151,7 @@ def _table_row(change: Change, row: ChangeRow, outcome: Outcome | None) -> Table
     # So the table shows the status of the whole gate, and not that of the row.
     if status == UNDECIDED and outcome.require == NON_INFERIOR:
         status = outcome.status
-    return replace(ungated, allowed=allowed, status=status, counts=outcome.counts)
+    return replace(ungated, allowed=allowed, status=status, affects_verdict=outcome.counts)
 
 
 def _ungated_row(change: Change, row: ChangeRow) -> TableRow:
@@ -247,7 +235,7 @@ def rows_in_words(rows: Sequence[CheckRow | TableRow]) -> str:
     """Count the rows that a report leaves out, as in "5 more rows (3 passed, 2 without a verdict)"."""
     kinds = []
     for row in rows:
-        is_secondary = isinstance(row, TableRow) and not row.counts
+        is_secondary = isinstance(row, TableRow) and not row.affects_verdict
         kinds.append("secondary" if is_secondary else row.status or "without a verdict")
     counts = ", ".join(f"{count} {kind}" for kind, count in sorted(Counter(kinds).items()))
     return f"{counted(len(rows), 'more rows')} ({counts})"
@@ -264,7 +252,7 @@ def legend(comparison: Comparison, rows: Sequence[CheckRow | TableRow], has_mean
     ungated = [row.interval for row in metric_rows if row.interval and row.allowed is None]
     if ungated:
         sentences.append(f"Rows without a verdict never fail, and have {100 * ungated[0].level:.3g} % intervals.")
-    if not all(row.counts for row in metric_rows):
+    if not all(row.affects_verdict for row in metric_rows):
         sentences.append(f"{NOT_COUNTED} This secondary metric shows no clear loss, so it does not affect the verdict.")
     shows_speed = any(row in rows for row in speed_rows(comparison))
     if shows_speed and comparison.speedup and comparison.speedup.doubt:
@@ -362,9 +350,9 @@ def origins(comparison: Comparison) -> list[tuple[str, str]]:
     rows = [("base", _origin_text(comparison.base)), ("student", _origin_text(comparison.student))]
     for change in comparison.changes:
         if interval := change.judged.interval:
-            counted = f"{change.judged.n} of {change.n}" if change.judged.n < change.n else str(change.n)
+            used = f"{change.judged.n} of {change.n}" if change.judged.n < change.n else str(change.n)
             method = interval.method.replace("prompts", comparison.units)
-            text = f"{change.unit}; {counted} {comparison.units}; {100 * interval.level:.3g} % interval {method}"
+            text = f"{change.unit}; {used} {comparison.units}; {100 * interval.level:.3g} % interval {method}"
             rows.append((title(change.metric), text))
     return rows
 

@@ -3,33 +3,25 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Iterator, Sequence, Set
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
-from ...features.weights import SOURCES, can_run, fetch_command
 from ...judging.artefact_counts import ArtefactCount
-from ...judging.caveats import why_one_sided
 from ...judging.checks import FAILED, NOT_MEASURED, PASSED, UNDECIDED, Check
 from ...judging.comparison import Change, ChangeRow, Comparison, as_change
 from ...judging.gates import AT_EQUAL_CONTRAST, TYPICAL, Outcome
-from ...judging.paired_tests import Ratio, Share
-from ...metrics.table import DIS, MISSING_REASON_FROM, PROMPT_FIDELITY_METRICS, compares_seeds, spec, title
-from ...results.causes import causes_of
+from ...judging.paired_tests import Ratio
+from ...metrics.table import DIS, title
 from ...samples.speed import SPEED
-from ..result_report.overview import DISTANCE, DISTANCE_LEGEND, distance_text
-from ..result_report.summary import EARLY_STOP, counted
+from ..result_report.summary import counted
+from .number_format import DIGITS, amount, digits_beside, is_open_ended, number
 from .sampler_notes import SAMPLING, other_sampling
 
-#: The note for a comparison in which no metric has judged whether the samples match their prompts.
-UNGUARDED = "nothing here checks that the samples show their prompts: look at them before you trust a gain"
 ARTEFACT_CAVEAT = "artefacts also raise motion and diversity"
 SAME_FILES = "both folders hold the same files: was the student's LoRA applied?"
 UNCHANGED = "it is unchanged, with the same files as its baseline"
 STILL_BASE = "the base has no visible motion to lose"
-DIGITS, MAX_DIGITS = 2, 6  # significant digits of a change
 LARGE_CHANGE = 1.2  # the factor from which the headline names a clear change of tone
-#: An interval is open-ended if it reaches beyond this gain, and this many times as far up as down.
-LARGE_GAIN, LOPSIDED = 0.5, 2
 #: How a sentence says that it is about a metric's second row.
 ROW_WORDS = {TYPICAL: "in the typical prompt ", AT_EQUAL_CONTRAST: "at equal contrast "}
 
@@ -191,93 +183,6 @@ def loss_range(change: Change, margin: float | None = None) -> str:
     return f"{near} to {far}"
 
 
-# The notes below the table.
-
-
-def notes(comparison: Comparison) -> list[str]:
-    """Return the notes that affect the answer, such as gates with too few prompts, and samples that were left out."""
-    lines = []
-    # A strict gate fails unless the loss is proven to be within its margin. Its outcome is `blind` if there are so few
-    # prompts that it would often fail even an unchanged model.
-    blind = [f"{title(outcome.metric)} {unchanged_words(outcome)}" for outcome in comparison.outcomes if outcome.blind]
-    if blind:
-        units = "prompts" if comparison.has_prompts else "samples"
-        lines.append(f"too few {units}: {', '.join(blind)}")
-    if comparison.round and comparison.round.is_early:  # the benchmark stopped before it had used all its prompts
-        lines.append(EARLY_STOP)
-    return lines + [note for note in comparison.notes if note not in comparison.background]
-
-
-def unchanged_words(outcome: Outcome) -> str:
-    """Say how often a strict gate would pass a model that has lost nothing."""
-    return f"passes an unchanged model {100 * (outcome.unchanged or 0):.0f} % of the time"
-
-
-def background(comparison: Comparison) -> list[str]:
-    """Return the notes that do not change the answer: numbers without a gate, and gates without values."""
-    # The metrics whose gates had values to judge. A name ends in DIS if OpenCV's DIS has estimated the optical flow in
-    # place of RAFT, which does not matter here.
-    measured = {outcome.metric.removesuffix(DIS) for outcome in comparison.outcomes if outcome.status != NOT_MEASURED}
-    lines = []
-    if comparison.distance:
-        lines.append(f"{DISTANCE}: {distance_text(comparison.distance)}; {DISTANCE_LEGEND}")
-    if comparison.coverage:
-        lines.append(str(comparison.coverage))
-    lines += comparison.background
-    # The metrics of fidelity compare a sample with its prompt. "content" compares it with the base's samples, to see
-    # whether it is most like those of the same prompt. Either would notice a student that ignores its prompts.
-    checks_prompt_match = not measured.isdisjoint({*PROMPT_FIDELITY_METRICS, "content"})
-    if comparison.has_prompts and not checks_prompt_match:
-        lines.append(UNGUARDED)
-    return [*lines, *_notes_on_absent_metrics(comparison, measured)]
-
-
-def _notes_on_absent_metrics(comparison: Comparison, measured: Set[str]) -> Iterator[str]:
-    """Yield up to two notes on the "absent" metrics, which have a gate, but no values in the base or in the student.
-
-    The metrics that only lack a download get a note on `--fetch`, and the other note lists the rest. `measured` has the
-    metrics whose gates had values. A metric that just one of the two models lacks is reported by caveats.py instead.
-    """
-    skipped = [outcome.metric for outcome in comparison.outcomes if outcome.metric.removesuffix(DIS) not in measured]
-    absent = [metric for metric in skipped if not why_one_sided(comparison.results, metric)]
-    fetchable = _fetchable(absent, measured, comparison)
-    # These are not worth listing. Fidelity is covered by the note UNGUARDED, "factor_diversity" exists only for pdmd's
-    # synthetic domains, and "seeds_alike" needs several seeds for each prompt.
-    often_absent = *PROMPT_FIDELITY_METRICS, "factor_diversity", "seeds_alike"
-    others = [metric for metric in absent if metric not in often_absent and metric not in fetchable]
-    if others:
-        yield f"not in both results, so not judged: {', '.join(map(title, others))}"
-    if fetchable:
-        yield _fetch_note(fetchable)
-
-
-def _fetch_note(fetchable: Sequence[str]) -> str:
-    """Say which metrics `--fetch` would add. If "content" is among them, also name the one download that it needs."""
-    note = f"--fetch would add {', '.join(map(title, fetchable))}"
-    has_torch = can_run()
-    if not has_torch:
-        return f"with torch installed, {note}"
-    if "content" in fetchable:
-        note += f"; without a GPU, this is enough for content (88 MB): {fetch_command('dinov2')}"
-    return note
-
-
-def _fetchable(absent: Sequence[str], measured: Set[str], comparison: Comparison) -> list[str]:
-    """Return the `absent` metrics that could be measured after `--fetch` has downloaded their networks."""
-    # qwen_vl is left out, because by default it runs only on a large GPU, even if it is downloaded.
-    missing_networks = SOURCES.keys() - {"qwen_vl"} - {spec(metric).network for metric in measured}
-    missing_networks -= {spec(metric).network for metric in causes_of(comparison.results.student.result).without}
-    is_test_world = "fidelity" in measured  # only pdmd's small synthetic domains have this metric
-    if is_test_world:  # they do not need these two networks
-        missing_networks -= {"dinov2", "musiq"}
-    fetchable = [metric for metric in absent if spec(metric).network in missing_networks]
-    has_one_seed = all(len(samples) == 1 for samples in comparison.results.student.by_prompt.values())
-    if has_one_seed:  # metrics that compare a prompt's seeds would still have no value
-        # A metric that is computed from another metric's embeddings goes by that metric, named in MISSING_REASON_FROM.
-        fetchable = [metric for metric in fetchable if not compares_seeds(MISSING_REASON_FROM.get(metric, metric))]
-    return fetchable
-
-
 # Counts of artefacts.
 
 
@@ -389,51 +294,3 @@ def number_needed(comparison: Comparison) -> int:
     base = comparison.results.base
     samples_per_prompt = 1 if comparison.has_prompts else len(base.items) / len(base.by_prompt)
     return int(comparison.prompts_needed * samples_per_prompt)
-
-
-# Numbers.
-
-
-def amount(value: float, scale: str, digits: int = 3, sign: str = "") -> str:
-    """Format a change with its unit. For example, -0.0945 is "-9.45 %" as a ratio, and "-9.45 points" as a share."""
-    return number(value, scale, digits, sign) + {Ratio.name: " %", Share.name: " points"}.get(scale, "")
-
-
-def number(value: float, scale: str, digits: int = 3, sign: str = "") -> str:
-    """Format a change without its unit, to `digits` significant digits. Ratios and shares are multiplied by 100.
-
-    With `sign="+"`, a positive number gets a plus sign.
-    """
-    factor = 100 if scale in (Ratio.name, Share.name) else 1
-    rounded = float(f"{factor * value:.{digits}g}") + 0.0  # + 0.0: 0, not -0
-    return f"{rounded:{sign if rounded else ''}.{max(digits, MAX_DIGITS)}g}"
-
-
-def digits_beside(end: float, margin: float | None) -> int:
-    """Return how many significant digits an interval's end needs to show on which side of the margin it lies.
-
-    For example, 0.2004 needs four digits beside a margin of 0.2. The result is between DIGITS and MAX_DIGITS.
-    """
-    if margin is None:
-        return DIGITS
-    for digits in range(DIGITS, MAX_DIGITS):
-        printed = float(f"{end:.{digits}g}")
-        if _side_of_margin(printed, margin) == _side_of_margin(end, margin):
-            return digits
-    return MAX_DIGITS
-
-
-def _side_of_margin(end: float, margin: float) -> int:
-    """Return 1 above the margin, -1 below it, and 0 on it."""
-    if math.isclose(end, margin):
-        return 0
-    return 1 if end > margin else -1
-
-
-def is_open_ended(change: float, low: float, high: float) -> bool:
-    """Return whether the upper bound of a relative change is uninformative, as with a few very uneven prompts.
-
-    That is so if the interval reaches from no gain or a loss up to a large gain, and much further up than down. Reports
-    then print only the lower bound. Nothing is lost by that, since a gain cannot decide a gate.
-    """
-    return low <= 0 and high > LARGE_GAIN and high - change > LOPSIDED * (change - low)

@@ -26,7 +26,7 @@ from pdmd.benchmark.judging.checks import FAILED, NOT_MEASURED
 from pdmd.benchmark.judging.comparison import Comparison
 from pdmd.benchmark.judging.paired_tests import FLOW_FLOOR
 from pdmd.benchmark.render.comparison_report.comparison_reporter import ComparisonReporter
-from pdmd.benchmark.render.verdict import more_seeds, words
+from pdmd.benchmark.render.verdict import more_seeds, table_notes, words
 from pdmd.benchmark.report import overview_of
 from pdmd.benchmark.results import schema
 from pdmd.errors import UserError
@@ -116,7 +116,7 @@ def test_fidelity_is_gated_unless_neither_result_has_it(tmp_path) -> None:
     comparison = compare(old, new)
     assert comparison.passed
     assert status(comparison)["fidelity"] == NOT_MEASURED
-    assert any("look at them" in note for note in words.background(comparison))
+    assert any("look at them" in note for note in table_notes.background(comparison))
     assert status(compare(write(tmp_path / "c", flow(1)), new))["fidelity"] == FAILED  # the old one has it
 
 

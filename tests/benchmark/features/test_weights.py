@@ -16,7 +16,7 @@ import torch
 from safetensors.torch import save_file
 
 from pdmd.benchmark.commands.bench_options import Options
-from pdmd.benchmark.features import weights, weights_file
+from pdmd.benchmark.features import weights, weights_file, weights_sources
 from pdmd.benchmark.features.dino import Dinov3
 from pdmd.benchmark.features.lpips import Lpips
 from pdmd.benchmark.features.musiq import Musiq
@@ -123,7 +123,7 @@ def released(tmp_path, monkeypatch) -> Path:
     (folder / "new").rename(folder / name)
     monkeypatch.setenv("TORCH_HOME", str(tmp_path / "torch"))
     monkeypatch.setattr(huggingface_hub.constants, "HF_HUB_CACHE", str(tmp_path / "hf"))
-    monkeypatch.setattr(weights, "TORCH_HUB_URL", folder.as_uri() + "/")
+    monkeypatch.setattr(weights_sources, "TORCH_HUB_URL", folder.as_uri() + "/")
     trunk = dataclasses.replace(weights.SOURCES["lpips_trunk"], torch_file=name)
     monkeypatch.setattr(weights, "SOURCES", weights.SOURCES | {"lpips_trunk": trunk})
     return folder / name
@@ -243,7 +243,7 @@ def test_fetch_names_the_licence_before_the_download(monkeypatch, capsys) -> Non
 def test_fetch_names_all_sizes_first_and_only_needs_the_papers_networks(released, monkeypatch, capsys) -> None:
     announced, download = [], weights.download
 
-    def noting(name: str, source: weights.WeightsSource) -> Path:
+    def noting(name: str, source: weights_sources.WeightsSource) -> Path:
         announced.append(capsys.readouterr().err)
         return download(name, source)
 
@@ -282,7 +282,7 @@ def test_the_doctor_fetches_the_others_too(released, cli, capfd) -> None:
 def test_the_networks_of_a_later_suite_are_fetched_too(cli, monkeypatch, capfd) -> None:
     asked = []
 
-    def download(name: str, source: weights.WeightsSource) -> Path:
+    def download(name: str, source: weights_sources.WeightsSource) -> Path:
         asked.append(name)
         raise weights.FetchError(f"no {name}", [name])
 
@@ -296,7 +296,7 @@ def test_the_networks_of_a_later_suite_are_fetched_too(cli, monkeypatch, capfd) 
 
 def test_vgg_is_offered_if_alexnet_cannot_be_downloaded_but_never_taken(released, tmp_path) -> None:
     released.unlink()
-    hub_cache(tmp_path / "hf", weights.VGG_REPOSITORY, {"a": torch.zeros(3)})
+    hub_cache(tmp_path / "hf", weights_sources.VGG_REPOSITORY, {"a": torch.zeros(3)})
     assert weights.find("lpips_trunk", {}) is None
     with pytest.raises(UserError, match=r"less sensitive.*: --weights lpips_trunk=timm/vgg16\.tv_in1k --fetch"):
         weights.find("lpips_trunk", {}, fetch=True)
@@ -333,4 +333,4 @@ def test_a_repositorys_name_needs_the_hubs_library(monkeypatch) -> None:
     for module in "pdmd.benchmark.features.weights", "pdmd.libraries.requirements":
         monkeypatch.setattr(f"{module}.version_of", lambda package: None)
     with pytest.raises(UserError, match=r"needs huggingface-hub, which is not installed; run: pip install"):
-        weights.download("lpips_trunk", weights.VGG)
+        weights.download("lpips_trunk", weights_sources.VGG)

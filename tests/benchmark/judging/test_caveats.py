@@ -22,7 +22,7 @@ from pdmd.benchmark.metrics.common.spec import MetricSpec, bounded
 from pdmd.benchmark.metrics.table import METRICS
 from pdmd.benchmark.render.comparison_report.comparison_reporter import ComparisonReporter
 from pdmd.benchmark.render.formats.reporter import Medium
-from pdmd.benchmark.render.verdict import words
+from pdmd.benchmark.render.verdict import table_notes
 from pdmd.benchmark.render.verdict.next_step import advised_seeds, next_step
 from pdmd.benchmark.results import embeddings
 from pdmd.benchmark.results.schema import Result
@@ -135,7 +135,7 @@ def test_embeddings_that_only_the_base_lacks_are_named_and_not_offered_for_downl
     embeddings.save({"cat": {0: np.ones(4)}}, Path("out/student", embeddings.DINOV2))
     comparison = compare(*RESULTS)
     assert "content" in only_caveat(comparison)
-    assert not any("--fetch" in note and "content" in note for note in words.notes(comparison))
+    assert not any("--fetch" in note and "content" in note for note in table_notes.notes(comparison))
 
     file = Path("out/base/result.json")
     content = json.loads(file.read_text())

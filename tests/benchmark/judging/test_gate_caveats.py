@@ -10,7 +10,7 @@ import numpy as np
 import pytest
 
 import pdmd
-from pdmd.benchmark.features.weights import RELEASED_TRUNKS
+from pdmd.benchmark.features.weights_sources import RELEASED_TRUNKS
 from pdmd.benchmark.judging.comparison import Comparison
 from pdmd.benchmark.render.comparison_report.comparison_reporter import ComparisonReporter
 from pdmd.benchmark.render.formats.markdown_text import escape

@@ -49,7 +49,7 @@ def test_the_checkpoints_of_a_run_are_drawn_over_their_updates_after_the_teacher
         dated(tmp_path / "bench" / name, f"2026-11-0{day}")
     (points,) = histories([tmp_path / "bench"]).values()
     assert [point.label for point in points] == ["sprites", "update 50", "update 100", "update 250"]
-    assert [(dot.number, dot.joined) for dot in curves(points)[0].dots] == [
+    assert [(dot.position, dot.joined) for dot in curves(points)[0].dots] == [
         (0, False),
         (1, False),
         (1.5, True),
@@ -87,7 +87,7 @@ def test_checkpoints_stand_between_other_models_and_the_finished_student(lines: 
     assert len({point.label for point in points} - {point.day for point in points}) == len(points)
     dots, starts = curves(points)[0].dots, [line[0] for line in lines]
     assert [dot.point.model for dot in dots if not dot.joined] == starts
-    assert [dot.number for dot in dots] == sorted({dot.number for dot in dots})
+    assert [dot.position for dot in dots] == sorted({dot.position for dot in dots})
 
 
 def test_a_teacher_with_the_name_of_the_run_is_not_its_finished_student(tmp_path) -> None:

@@ -13,7 +13,7 @@ import pytest
 import torch
 
 import pdmd
-from pdmd.benchmark.features import raft, weights
+from pdmd.benchmark.features import raft, weights, weights_sources
 from pdmd.benchmark.judging.align.estimators import weights_of
 from pdmd.benchmark.results.schema import load
 from pdmd.benchmark.run import Request, run_suite
@@ -183,7 +183,7 @@ def test_a_base_that_vgg_has_measured_asks_for_vgg(cached, random_weights, monke
     first, second = random_weights("vgg16"), Path("copy.pth")
     torch.save(torch.load(first) | {"head.fc.bias": torch.zeros(3)}, second)
     for file in first, second:
-        monkeypatch.setitem(weights.RELEASED_TRUNKS, sha256(file)[:8], "vgg")
+        monkeypatch.setitem(weights_sources.RELEASED_TRUNKS, sha256(file)[:8], "vgg")
     base = bench(Renderer("base"), "out", "diversity", seeds=2, weights={"lpips_trunk": first})
     for in_cache in (), ("lpips_trunk",):
         cached(*in_cache)
