@@ -1,10 +1,6 @@
 """Resolves and checks the options --base, --gates and --until-decided of `pdmd bench`.
 
-A run ends with a table that has a row for each model (--model) and for each folder of existing samples (--media).
-`request.names` has the names of these rows. A gate limits how much worse than the base a metric may be. With
---until-decided, a model is sampled only until it has passed or failed its gates.
-
-The base is what the rows are judged against. Once it is resolved, it is one of three things:
+Once the base is resolved, it is one of three things:
 
 a row of this run                       `request.base` is the row's name
 an earlier result in the output folder  `request.base` is the name of its subfolder
@@ -12,7 +8,7 @@ an earlier result, named by its path    `request.stored_base` is its result.json
 
 In all three cases, `request.base_file` is the path of the base's result.json.
 
-bench.py calls `with_base` before the first sample is made, so that no run ends with results that cannot be judged.
+All this is checked before the first sample is made, so that no run ends with results that cannot be judged.
 """
 
 from __future__ import annotations
@@ -110,13 +106,12 @@ def _with_named_base(request: Request, base: str, model_names: Mapping[Path, str
 def _default_base(request: Request) -> str:
     """Return the name of the base if --base is not given, which is usually the table's first row.
 
-    If that row is a student, the base is the first teacher among the models, if there is one. A teacher that is marked
-    "untrained" is skipped: it is the undistilled teacher, which is sampled with only a few steps.
+    If that row is a student, the base is the first teacher among the models that is not undistilled, if there is one.
     """
     begins_with_media = (request.media_first and request.media) or not request.models
     if begins_with_media:
         return request.media_names[0]
-    first = request.models[0]  # a model's `identity` is a dict that says what the model is
+    first = request.models[0]
     if first.identity.get("kind") == "student":
         for model in request.models:
             if model.identity.get("kind") == "teacher" and not model.identity.get("untrained"):

@@ -1,10 +1,5 @@
 """Checks the options of `pdmd bench` before any model is loaded. Nothing here loads torch, so a mistake is reported at
 once. Each check raises UserError.
-
-`options.action` is the command's optional argument. The only action is prepare-i2v, which makes first frames and
-measures nothing. `options.media` are folders of existing samples, to which the options for sampling do not apply. The
-"untrained" options add undistilled teachers: the teacher with fewer steps. Gates are the limits on how much a
-metric may get worse.
 """
 
 from __future__ import annotations
@@ -47,7 +42,6 @@ def _default_suite(options: Options) -> str:
 
 
 def _check_action_and_dry_run(options: Options) -> None:
-    """Refuse an unknown action, and the options that mean nothing for prepare-i2v or for a dry run."""
     if options.action and (options.action != "prepare-i2v" or options.media or len(options.model or []) > 1):
         raise UserError(
             f"pdmd bench {options.action}: the only action is prepare-i2v, with one --model and without --media"
@@ -69,7 +63,6 @@ def _check_action_and_dry_run(options: Options) -> None:
 
 
 def _check_combinations(options: Options) -> None:
-    """Refuse options about what to measure that do not go together, and an unknown --untrained-solver."""
     has_only_media = options.media and not options.model
     if options.until_decided and has_only_media:
         raise UserError("--until-decided saves sampling, but --media is already there; use pdmd compare")
@@ -148,8 +141,6 @@ def _check_inputs(options: Options, suite: Suite) -> None:
 def check_models_exist(options: Options, in_memory: Sequence[str] = ()) -> None:
     """Raise UserError if a model or a folder of samples does not exist. The models named in `in_memory` are Python
     objects, and have no files to check.
-
-    `working_on` notes in the error which model or folder has failed, so that its earlier result can be marked as stale.
     """
     from pdmd.teachers.sources.name_checks import check_sampled
 

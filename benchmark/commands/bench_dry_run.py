@@ -1,5 +1,4 @@
-"""Prints what `pdmd bench --dry-run` estimates. bench.py calls this file in place of running the suites, and dry_run/
-makes the estimate."""
+"""Prints what `pdmd bench --dry-run` estimates. dry_run/ makes the estimate."""
 
 from __future__ import annotations
 

@@ -1,5 +1,4 @@
-"""The options of `pdmd bench`, with their help. bench.py gives typer a parameter for each field of `Options`, and
-`pdmd.bench` fills the same fields from its keyword arguments.
+"""The options of `pdmd bench`, with their help.
 
 A help text may end with its default in brackets, after two spaces. pdmd/commands/help.py prints that as
 "[default: ...]".
@@ -261,7 +260,6 @@ class Options:
 
     @property
     def wants_untrained(self) -> bool:
-        """Return whether any option asks for undistilled teachers, which are the teacher with fewer steps."""
         return bool(self.with_untrained or self.untrained_calls or self.untrained_solver)
 
     @property

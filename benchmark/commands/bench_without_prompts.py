@@ -1,11 +1,8 @@
-"""Runs `pdmd bench` for the two kinds of models that take no prompts, and so have no suite (a set of prompts).
+"""Runs `pdmd bench` for the two kinds of models that take no prompts, and so have no suite.
 
 Unconditional models, such as google/ddpm-cifar10-32, are compared with their teacher as sets of images. `mixture` is a
 toy teacher whose samples are points around a few modes. Its students are measured by how many samples they put into
 each mode.
-
-bench.py picks the function from WITHOUT_PROMPTS. This file checks the options and prints the answer, and ../unpaired/
-does the measuring.
 """
 
 from __future__ import annotations

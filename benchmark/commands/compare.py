@@ -3,14 +3,9 @@
 This file has the options, checks them, and writes the answer. ../compare/pairs_or_sets.py does the comparison, which is
 of one of three kinds:
 
-Comparison          folders or stored results, prompt by prompt; gates limit how much worse each metric may be
+Comparison          folders or stored results, prompt by prompt
 SameSeedComparison  each sample against the base's sample from the same seed
 SetComparison       two sets of images that have no pairs
-
-With --accept, the base is a stored baseline, and the student's result replaces it.
-
-A "result" is the stored measurements of one model, and a "suite" is a set of prompts and metrics, such as `motion`. The
-"answer" is the verdict with its explanation, and a "page" is an HTML report.
 """
 
 from __future__ import annotations
@@ -330,7 +325,6 @@ def compare(
 
 
 def _check_options(as_: str | None, names: Sequence[str] | None, accept: bool, reason: str | None) -> None:
-    """Raises UserError for options that do not go together."""
     check_known(f"--as {as_}", as_, ("pairs", "sets"))
     if accept and as_ == "sets":
         raise UserError("--accept needs the result of pairs; leave out --as sets")

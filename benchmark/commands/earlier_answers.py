@@ -2,10 +2,6 @@
 
 If the comparison ends in an error, CI would otherwise publish the old files as the new answer. These are the only files
 that a refused `pdmd compare` deletes. pdmd marks the files that it writes, so a user's file of the same name is kept.
-
-`sides` are the command's two arguments, the base and the student. Each side is a folder of samples, a single sample, an
-archive or a stored result. An "answer" is any file that a comparison writes, and a "page" is its HTML report. A "suite"
-is one of pdmd's benchmarks, such as "motion".
 """
 
 from __future__ import annotations

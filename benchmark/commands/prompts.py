@@ -1,7 +1,4 @@
-"""The command `pdmd prompts`, which prints or saves a suite's prompts, so that another tool can make samples for them.
-
-A suite is one of the benchmark's sets of prompts and metrics, such as "motion".
-"""
+"""The command `pdmd prompts`, which prints or saves a suite's prompts for another tool to sample."""
 
 from __future__ import annotations
 

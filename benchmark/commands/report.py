@@ -83,7 +83,6 @@ def report_on(paths: Sequence[Path], out: Path, base: str | None = None) -> tupl
 
 
 def check_results_exist(results: Sequence[Path]) -> None:
-    """Raises UserError for the first path that does not exist."""
     for path in results:
         if not path.exists():
             raise UserError(f"there is no result {path}")

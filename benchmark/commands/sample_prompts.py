@@ -1,7 +1,6 @@
 """`pdmd sample --prompts`, which samples a file of prompts into a folder, as the benchmark does, and measures nothing.
 
-pdmd/commands/sample.py loads the model, and calls `check_prompts` before that and `sample_prompts` after it. The
-samples are made one at a time, so each equals what `pdmd sample --prompt` gives for its seed.
+The samples are made one at a time, so each equals what `pdmd sample --prompt` gives for its seed.
 """
 
 from __future__ import annotations

@@ -1,13 +1,6 @@
-"""Makes the undistilled teachers of `pdmd bench --with-untrained`, which are the teacher sampled with fewer steps.
+"""Makes the undistilled teachers of `pdmd bench --with-untrained`. `calls` always means the NFE.
 
-They show what speed is to be had without any training, so a student has gained only what it has beyond them. Each
-of them is a row of the result table, and the code calls these rows "untrained". `calls` always means the NFE, the
-number of network evaluations for one sample. A step with CFG takes two.
-
-The solvers are "euler", "pc" (a predictor-corrector), and "unguided", which is Euler without CFG. A `Guided` is a
-sampler that runs a teacher with CFG, and its attribute `teacher` has the networks.
-
-models.py calls `untrained_rows`. A dry run loads no teacher, and calls only `plan_rows`.
+The solvers are "euler", "pc" (a predictor-corrector), and "unguided", which is Euler without CFG.
 """
 
 from __future__ import annotations
@@ -95,12 +88,10 @@ def plan_rows(
     teacher_nfe = nfe_of_steps(steps)
     has_cfg = teacher_nfe > steps
 
-    # Fill in the defaults.
     if not solvers:
         solvers = UNTRAINED_SOLVERS if has_cfg and not calls else SOLVERS
     calls = sorted(set(calls)) or [default for default in DEFAULT_CALLS if default < teacher_nfe]
 
-    # Refuse rows that the teacher cannot provide.
     if steps == 1 and not calls:
         raise OptionError(f"--with-untrained: {name} takes one step already; leave it out")
     if not calls:
@@ -116,7 +107,6 @@ def plan_rows(
                 "all; choose at least the first and fewer than the second"
             )
 
-    # Make a row for each solver and NFE.
     guided_steps = sorted({_steps_within(nfe_of_steps, wanted) for wanted in calls})
     rows = []
     for solver in dict.fromkeys(solvers):

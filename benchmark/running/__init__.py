@@ -4,6 +4,8 @@ request.py            what a run measures, and how
 settings.py           converts and checks the settings that a Python program passes
 ignored_options.py    names the options that have no effect on a command's input
 session.py            a run that has started: its checks, locks, progress bars, and the order of models and folders
+preparation.py        loads and checks all that could fail before the first sample
+one_model.py          loads one model, and has it make its samples
 until_decided.py      the rounds of --until-decided
 load_user_metrics.py  loads the metrics of --metric
 metric_code.py        the checksums that identify the code of such a metric

@@ -1,9 +1,7 @@
 """Estimates the samples, time, price and disk space of a benchmark. Start with `dry_run`, which returns the lines that
 `pdmd bench --dry-run` prints.
 
-A model's time is the operations (FLOPs) of its missing samples, divided by a GPU's speed. The dry run of training uses
-the same estimate. A request says what to benchmark on one suite, which is a set of prompts with its metrics. In a dry
-run, its models are stand-ins without weights (planned.py). Its media are folders of existing samples, from --media.
+A model's time is the operations (FLOPs) of its missing samples, divided by a GPU's speed.
 
 With --until-decided, a benchmark samples its prompts in rounds, and may stop after the first. So the tables show the
 cost of the first round as well as that of all prompts.
@@ -136,8 +134,7 @@ def dry_run(requests: Sequence[Request], device: str, dtype: str) -> list[str]:
 
 
 def _flops_of_raft(request: Request) -> float:
-    """Return the operations that RAFT, the network for optical flow, needs for all clips whose size is known. Return 0
-    if RAFT would not run."""
+    """Return the operations that RAFT needs for all clips whose size is known, or 0 if RAFT would not run."""
     folders = request.match_media()
     if "raft" not in networks_of_metrics(request, folders):
         return 0.0

@@ -1,15 +1,9 @@
 """Describes models for `pdmd bench --dry-run`, without loading or downloading their weights.
 
-In a dry run, ../models.py calls `plan_model` where it would otherwise load a model. The result is a PlannedModel, a
-stand-in that is read from the model's configuration files. A model is a diffusers pipeline, a "module" (a torch network
-that the user has wrapped in a FlowModel), or a Python function that makes samples by its own code.
+A PlannedModel is read from the model's configuration files, and predicts as much of the model's identity as it can.
 
 A pipeline is sampled in one of two ways. Either pdmd wraps it as a teacher and takes its own Euler steps (the sampler
 EULER), or pdmd calls the pipeline unchanged. In an identity, the kind "teacher" just means any model but a student.
-
-A model's "identity" is the dict of everything that decides its samples, such as its weights, steps and guidance. A
-benchmark reuses samples only if the identity is the same. So this file predicts as much of the identity as it can, and
-existing.py compares that with what a folder of samples has recorded.
 """
 
 from __future__ import annotations
@@ -51,10 +45,7 @@ class PlannedModel:
     """A stand-in for a model that is not loaded. It has the attributes that are needed to plan a benchmark.
 
     identity       the known entries of the loaded model's identity; None marks an entry that it will not have
-    domain         which prompts it takes: "open" for real models, or the name of a built-in test world
-    first_frames   whether each prompt comes with an input image
     frames, size   a sample's length, and its height and width; 0 where only the loaded model knows them
-    one_at_a_time  whether it takes no batches
     network_calls  the NFE of one sample, or None if it is not known
     architecture   its sizes and its counts of operations, or None if they are not known
     unknown        why the architecture is not known, as words for the user

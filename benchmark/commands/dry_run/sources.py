@@ -1,8 +1,7 @@
 """Finds a model by its name for `pdmd bench --dry-run`, without reading any weights.
 
-The result is a `ModelSource`, which says where a model's files are and which settings it has. pdmd knows the
-architectures of some published models, so these need no download at all. Their sources have that architecture in
-`planned`, and no files.
+pdmd knows the architectures of some published models, so these need no download at all. Their sources have that
+architecture in `planned`, and no files.
 """
 
 from __future__ import annotations
