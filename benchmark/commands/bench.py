@@ -1,20 +1,7 @@
 """The command `pdmd bench`, which samples models, measures the samples and prints the results.
 
-This file turns the options into a Request for each suite, and hands the requests to ../run.py. A suite is a set of
-prompts, seeds and metrics, such as `motion`. The Python function `pdmd.bench` (in_memory.py) calls `run_bench` too.
-Read `_bench` for the steps in order.
-
-A model appears in two forms. A ModelSource is what the model's name stands for, and holds no loaded weights. A
-LazyModel is a row of the result table, and loads its weights when its turn comes. A "module" is the user's own network,
-wrapped in a FlowModel. The "base" is the model or result that the others are judged against.
-
-A student is loaded with the help of the teacher that it was trained from. The option --teacher supplies that teacher in
-two cases, so at most one of these two variables is set:
-
-own_teacher    the teacher is the user's own module, which --teacher FILE.py:FUNCTION builds
-moved_teacher  the teacher's files have moved since training, and --teacher names their new place
-
---with-teacher is a different option. It adds a student's teacher to the result table.
+It turns the options into a Request for each suite, and hands the requests to ../run.py. Read `_bench` for the steps in
+order.
 """
 
 from __future__ import annotations
@@ -22,8 +9,8 @@ from __future__ import annotations
 import inspect
 import json
 import sys
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from collections.abc import Sequence
+from dataclasses import replace
 from functools import partial
 from itertools import cycle, islice
 from pathlib import Path
@@ -36,9 +23,7 @@ from pdmd.io.files import as_json, named_files, parse_json, write_text
 from pdmd.io.function_name import FUNCTION_NAME
 from pdmd.io.once import one_command
 from pdmd.io.outputs import json_output
-from pdmd.teachers import Compute, compute_in
-from pdmd.teachers.sources.model_source import FUNCTION, ModelSource, MovedTeacher
-from pdmd.teachers.sources.sampling import spacing_options
+from pdmd.teachers.sources.model_source import ModelSource
 
 from ..suites import (
     ALL,
@@ -56,6 +41,7 @@ from ..suites import (
 from .bench_checks import advise_on_bench_device, check_models_exist, checked_suites
 from .bench_dry_run import lacks_gpu, print_cost
 from .bench_ignored import warn_for_requests
+from .bench_models import Call, chosen_compute, find_models, models_to_measure, newest_model, table_name
 from .bench_options import Options
 from .bench_without_prompts import WITHOUT_PROMPTS, Measured
 from .single_images import warn_of_single_images
@@ -65,30 +51,6 @@ if TYPE_CHECKING:
 
     from ..running.request import Request
     from ..running.unloaded import LazyModel
-
-
-@dataclass(frozen=True)
-class Call:
-    """The arguments of `pdmd.bench` that the command's options cannot express.
-
-    in_memory       the sources of the models that are Python objects, by their placeholder names in `options.model`
-    teacher         the user's own teacher as a Python object; the command line gives it as --teacher FILE.py:FUNCTION
-    prompts         a list of prompts; `options.prompts` is then a temporary file with the same prompts
-    request         fields of the Request, which override the values from the options and the command line
-    shows_results   whether the table is printed
-    """
-
-    in_memory: Mapping[str, ModelSource] = field(default_factory=dict)
-    teacher: FlowModel | None = None
-    prompts: Sequence[str] = ()
-    request: Mapping[str, Any] = field(default_factory=dict)
-    shows_results: bool = True
-
-    @property
-    def modules(self) -> list[FlowModel]:
-        """Return the FlowModels that were passed to `pdmd.bench`, whether as the teacher or among the models."""
-        modules = [self.teacher, *(source.module for source in self.in_memory.values())]
-        return [module for module in modules if module is not None]
 
 
 def bench(**arguments: Any) -> None:
@@ -162,7 +124,7 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Meas
 
     # 1. Refuse the bad input that shows at once.
     check_models_exist(options, list(call.in_memory))
-    _compute(options)  # refuses an unknown device or dtype
+    chosen_compute(options)  # refuses an unknown device or dtype
     # `teacher_function` is the text of --teacher if that has the form FILE.py:FUNCTION. Step 2 runs the function.
     teacher_function = options.teacher if FUNCTION_NAME.fullmatch(options.teacher or "") else None
     if options.dry_run and (teacher_function or call.teacher):
@@ -171,14 +133,14 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Meas
     # 2. Find the models.
     command = provenance.command()
     if not options.model and not options.media:
-        default_model = _newest_model(teacher_function)
+        default_model = newest_model(teacher_function)
         options = replace(options, model=[default_model])
         command = provenance.command("--model", default_model)
     names_to_load = [name for name in options.model or [] if name not in call.in_memory]
     if options.model:  # the name RUN/checkpoints stands for each checkpoint in that folder
         options = replace(options, model=with_each_checkpoint(options.model))
     own_teacher, moved_teacher = read_teacher_option(call.teacher or options.teacher)
-    sources = _find_models(options, call, own_teacher, moved_teacher)
+    sources = find_models(options, call, own_teacher, moved_teacher)
 
     # Unconditional models and the Gaussian mixture take no prompts, so each kind has its own benchmark instead of a
     # suite. Only a Python caller who passes prompts can put such a model through a suite.
@@ -191,10 +153,10 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Meas
     # 3. Make a request for each suite, and load the models.
     requests = _requests(options, suites, command, call)  # refuses bad input before a model is loaded
     if sources and requests[0].shard.rank == 0:
-        advise_on_bench_device(options, sources, _compute(options).dtype, is_from_python)
+        advise_on_bench_device(options, sources, chosen_compute(options).dtype, is_from_python)
     if names_to_load and not (options.quiet or options.dry_run):
         show(f"loading {', '.join(names_to_load)}")  # it can take minutes
-    models = _models_to_measure(options, sources, call, is_from_python) if sources else []
+    models = models_to_measure(options, sources, call, is_from_python) if sources else []
     requests = _with_length_and_batch_size(requests, options, sources, models)
     if options.action:  # the only action is prepare-i2v
         warn_for_requests(options, call.request, requests, sources)
@@ -261,77 +223,6 @@ def _with_models(requests: list[Request], options: Options, models: Sequence[Laz
     return [replace(request, models=models) for request in requests]
 
 
-def _compute(options: Options) -> Compute:
-    """Return the device and the precision in which the models run. Raises UserError for an unknown device or dtype.
-
-    A dry run may name a GPU that this machine lacks, since the estimate may be for another machine.
-    """
-    if lacks_gpu(options):
-        return replace(compute_in("cpu", options.dtype or "bfloat16"), device=options.device)
-    return compute_in(options.device, options.dtype)
-
-
-def _find_models(
-    options: Options, call: Call, own_teacher: ModelSource | None, moved_teacher: MovedTeacher | None
-) -> list[ModelSource]:
-    """Return the source of each model in `options.model`.
-
-    Raises UserError if there is no such model, or if its samples are not pictures. It is also an error if --teacher or
-    --with-teacher is given, but applies to none of the models.
-    """
-    from pdmd.train.teacher_option import check_is_used
-
-    from ..results.stale import working_on
-
-    sources = []
-    for name in options.model or []:
-        # `working_on` records which model an error came from, so that its earlier result can be marked as stale.
-        with working_on(name, has_options=own_teacher is not None or moved_teacher is not None):
-            sources.append(call.in_memory.get(name) or _find_model(name, options, own_teacher, moved_teacher))
-    check_is_used(moved_teacher, sources)
-    if own_teacher and not any(source.module is own_teacher.module for source in sources):
-        raise UserError(f"--teacher {own_teacher.name}: no model is named that is its student; name one with --model")
-    for source in sources:
-        if source.module and not source.module.has_pixels:
-            raise UserError(
-                f"{source.name} makes samples of the shape {source.module.shape}, but every metric needs pictures; "
-                "give its FlowModel a to_pixels"
-            )
-    # --with-teacher adds the model that another is derived from: a student's teacher, or the model to which a LoRA is
-    # applied. An alias, which is a folder with only settings for another model, counts as derived from that model.
-    some_model_is_derived = options.lora or any(source.student or source.alias_of or source.loras for source in sources)
-    if options.with_teacher and not some_model_is_derived:
-        raise UserError(
-            "--with-teacher needs a student, or a model with a LoRA; for any other model, name its teacher first: "
-            "--model TEACHER --model FAST"
-        )
-    return sources
-
-
-def _find_model(
-    name: str, options: Options, own_teacher: ModelSource | None, moved_teacher: MovedTeacher | None
-) -> ModelSource:
-    """Return the source of the model with this name.
-
-    With --teacher FILE.py:FUNCTION, the name may be that of a student of the module, or of an unrelated model. So it is
-    first looked up as an ordinary model. If that fails, it is looked up as a student of the module.
-    """
-    from pdmd.train.trained import find_trained
-
-    if options.dry_run:
-        from .dry_run.sources import find_without_weights  # loads torch
-
-        return find_without_weights(name, moved_teacher)
-    if own_teacher and name == own_teacher.name and FUNCTION_NAME.fullmatch(name):
-        return own_teacher  # the model to measure is the teacher itself
-    try:
-        return find_trained(name, options.device, moved=moved_teacher)
-    except UserError:
-        if own_teacher is None:
-            raise
-    return find_trained(name, options.device, module=own_teacher.module)
-
-
 def _with_module_prompts(module: FlowModel, request: Request) -> Request:
     """Return the request with the module's prompts in place of the suite's, since the module may understand no others.
 
@@ -367,67 +258,7 @@ def _with_base(request: Request, sources: Sequence[ModelSource], is_dry_run: boo
     """Return the request with its base resolved. Raises UserError if there is no such base, or if it does not fit."""
     from .bench_base import with_base  # slow to import
 
-    return with_base(request, {Path(source.name): _table_name(source) for source in sources}, is_dry_run)
-
-
-def _table_name(source: ModelSource) -> str:
-    """Return a model's name in the result table, provided that the model is sampled in only one way."""
-    if source.module and not source.student:
-        return source.module.name
-    # The kind FUNCTION is a function in the user's Python file that makes samples.
-    return f"{source.folder.stem}-{source.spec}" if source.kind == FUNCTION else source.short_name
-
-
-def _models_to_measure(
-    options: Options, sources: Sequence[ModelSource], call: Call, is_from_python: bool
-) -> list[LazyModel]:
-    """Return the models in the order of the result table, with the teacher, sweeps and undistilled teachers that the
-    options ask for. Print how each model is sampled."""
-    from pdmd.io.terminal import show
-
-    from .models import SamplingOptions, UndistilledTeachers, plan_models
-
-    overrides = SamplingOptions(
-        compute=_compute(options),
-        steps=options.steps or (),
-        guidance=options.guidance,
-        negative_prompt=options.negative_prompt,
-        lora=options.lora or (),
-        strengths=options.lora_strength or (),
-        scheduler=options.scheduler,
-        spacing=spacing_options(options.shift, options.timesteps),
-        height=options.height,
-        width=options.width,
-        dtype=options.dtype,
-        in_place=call.modules,
-        is_program=is_from_python,
-        dry_run=options.dry_run,
-    )
-    untrained = UndistilledTeachers(options.untrained_calls or (), options.untrained_solver or ())
-    models = plan_models(sources, overrides, options.with_teacher, untrained if options.wants_untrained else None)
-    for model in models:
-        is_undistilled = model.identity.get("untrained")  # its name already says how it is sampled
-        if not options.quiet and model.sampling and not is_undistilled:
-            show(f"{model.name}: {model.sampling}")
-    return models
-
-
-def _newest_model(teacher_function: str | None) -> str:
-    """Return the model to measure if the user names none, and print its name.
-
-    That is the newest finished run. Without a finished run it is the FILE.py:FUNCTION that --teacher names, or else the
-    built-in teacher `sprites`.
-    """
-    from pdmd.train.run import newest_finished
-
-    from ..generating.shard import own_shard
-
-    newest = newest_finished()
-    fallback = teacher_function or "sprites"
-    if own_shard().rank == 0:
-        origin = "the newest finished run" if newest else "no finished run in runs/"
-        print(f"benchmarking {visible(newest or fallback)} ({origin})")
-    return str(newest or fallback)
+    return with_base(request, {Path(source.name): table_name(source) for source in sources}, is_dry_run)
 
 
 def _requests(options: Options, suites: Sequence[Suite], command: str, call: Call) -> list[Request]:
@@ -439,7 +270,6 @@ def _requests(options: Options, suites: Sequence[Suite], command: str, call: Cal
     from ..running.load_user_metrics import load_metrics
     from ..running.request import Request  # slow to import, and not needed for a mixture
 
-    # A shard is this process's part of a distributed run. ALONE is the shard of a single process.
     shard = ALONE if options.dry_run else call.request.get("shard")
     # Most options have a field of the same name in a Request. The others are converted below.
     settings = {name: value for name, value in vars(options).items() if name in Request.__dataclass_fields__}
@@ -484,7 +314,7 @@ def _run(request: Request, sources: Sequence[ModelSource]) -> list[Path]:
     from ..render.result_report.terminal import show_results
     from ..results.schema import load
     from ..run import run_benchmark
-    from .models import how_to_compare
+    from .teacher_advice import how_to_compare
 
     paths, overview = run_benchmark(request)
     if paths:  # only rank 0 has results

@@ -112,7 +112,7 @@ def _are_loaded(sources: Sequence[ModelSource]) -> bool:
     """Return whether there are models, and all were passed to `pdmd.bench` ready to sample."""
     if not sources:
         return False
-    from .models import LOADED  # imports torch, which folders of media do not need
+    from .rows import LOADED  # imports torch, which folders of media do not need
 
     return all(source.kind == LOADED for source in sources)
 

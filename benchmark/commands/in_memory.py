@@ -23,7 +23,7 @@ from ..running.settings import checked
 if TYPE_CHECKING:  # `import pdmd` needs no torch
     from pdmd.teachers.sources.model_source import ModelSource
 
-#: A Request describes a benchmark to the code that runs it. No option of the command sets these fields of it.
+#: No option of the command sets these fields of a Request.
 REQUEST_SETTINGS = ("codec", "command", "gated", "media_first", "name_patterns", "needed", "reports", "shard")
 
 
@@ -59,7 +59,8 @@ def bench(
     Raises UserError for bad input.
     """
     from ..generating.shard import ALONE
-    from .bench import Call, prompt_file, run_bench
+    from .bench import prompt_file, run_bench
+    from .bench_models import Call
     from .bench_options import Options
 
     # Sort the settings into the command's options, the fields of the Request, and a teacher that is a FlowModel.
@@ -117,7 +118,7 @@ def _source_of(model: Any) -> ModelSource:
     """
     from pdmd.teachers.sources.model_source import FUNCTION, of_module
 
-    from .models import LOADED, InMemory
+    from .rows import LOADED, InMemory
 
     if hasattr(model, "generate") and hasattr(model, "identity"):
         return InMemory.of(model, model.name, LOADED)

@@ -16,7 +16,6 @@ In a distributed run, all ranks make the same calls. They share the generating a
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, nullcontext
 from dataclasses import dataclass, field, replace
@@ -24,14 +23,14 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from pdmd.domains import domain_of
-from pdmd.errors import OutOfMemory, UserError, during, out_of_memory, visible, warn
+from pdmd.errors import UserError, during, warn
 from pdmd.io.files import lock_folder
 from pdmd.io.modes import ordinary_modes
 from pdmd.io.progress import Update, add_bar, add_joint_bar, no_progress, progress_bars
 from pdmd.io.terminal import log
 
 from ..features.optional import failures_in
-from ..generating.earlier import earlier_result, make_room_for_result
+from ..generating.earlier import make_room_for_result
 from ..generating.generation import Generation
 from ..judging.gate_files import Gates
 from ..results.saved import read_saved
@@ -43,26 +42,20 @@ from ..samples.speed import Speed
 from ..scoring.input_images import with_inputs
 from ..scoring.raft_time import flops_of_folder, raft_time
 from ..scoring.scorer import Scorer
-from ..suites import load_prompts
-from .batch_size import with_earlier_batch_size
-from .first_frames import shape_warnings, unused_sources, with_first_frames
-from .like_base import check_weights, with_chosen_flow
+from .like_base import with_chosen_flow
 from .networks import (
-    check_gated_metrics,
-    check_sizes,
     has_free_room,
     lasting_failures,
     load_networks,
-    log_matching,
     make_scorer,
-    networks_for_trial,
     shares_gpu,
-    try_networks,
 )
+from .one_model import generate_model, log_above_bars
+from .preparation import prepare_run
 from .ranks import score_on_all_ranks
 from .request import Request
-from .timed import EarlierRounds, generate_and_time
-from .unloaded import can_unload, give_back_memory, is_in_memory, loaded, takes_no_batches, unload
+from .timed import EarlierRounds
+from .unloaded import can_unload, give_back_memory, is_in_memory, unload
 from .without import check_without
 
 if TYPE_CHECKING:
@@ -99,7 +92,7 @@ def started(request: Request, matched: Sequence[SampleFolder], gates: Gates | No
         folders = [with_inputs(folder, request.first_frames) for folder in folders]
     request = with_chosen_flow(request, folders, gates)  # estimate optical flow as the base or the gates call for
     check_without(request, gates)
-    generations, networks = _prepare(request, folders, gates)
+    generations, networks = prepare_run(request, folders, gates)
 
     # Two commands must not write the same result at once. `pdmd bench` (`request.reports` is true) simply locks all its
     # results for the whole run. A comparison (it is false) may share its base with other comparisons that run at the
@@ -184,7 +177,7 @@ class Session:
             # `working_on` marks any error as a failure of this model. `has_options` exempts the model's refusal of a
             # command-line option, such as --steps, since that is a mistake in the command.
             with working_on(name, has_options=True):
-                self.speeds[name] = _generate_model(generation, request, bar, self.warned, earlier_timing)
+                self.speeds[name] = generate_model(generation, request, bar, self.warned, earlier_timing)
             self.generated[name] = round
 
     def _unload_networks(self) -> None:
@@ -246,7 +239,7 @@ class Session:
         if self.request.shard.rank == 0 and "raft" in self.networks:
             flops = sum(map(flops_of_folder, folders))
         if sentence := raft_time(flops, self.request.device):
-            _log_above_bars(f"{sentence} Clips that it has measured before take no time.")
+            log_above_bars(f"{sentence} Clips that it has measured before take no time.")
 
     @contextmanager
     def scoring(self, folder: SampleFolder, bar: Update) -> Iterator[tuple[Scorer, Update]]:
@@ -308,7 +301,7 @@ class Session:
         if self.has_networks:
             return
         failures = shard.gather(failures_in(self.networks))[0]  # no rank retries what has failed on rank 0
-        # Rank 0 has loaded the networks in `_prepare`, and has kept them unless the models needed the GPU.
+        # Rank 0 has loaded the networks in `prepare_run`, and has kept them unless the models needed the GPU.
         is_still_loaded = shard.rank == 0 and not shares_gpu(request)
         if not is_still_loaded:
             self.networks = load_networks(request, self.folders, earlier=failures)
@@ -327,104 +320,11 @@ def _models_stay_on_gpu(request: Request, may_continue: bool) -> bool:
     return may_continue and (has_free_room(request.device) or not all(map(can_unload, request.models)))
 
 
-def _prepare(
-    request: Request, folders: Sequence[SampleFolder], gates: Gates | None
-) -> tuple[list[Generation], dict[str, Any]]:
-    """Load and check everything that could fail before the first sample. Raises UserError for bad input.
-
-    Returns what each model has to generate, and the first value of `Session.networks`. Only rank 0 loads the networks
-    here, to try them out. If the models need the same GPU, the networks are then unloaded as in `_unload_networks`.
-    """
-    suite, shard = request.suite, request.shard
-    networks = networks_for_trial(request, folders) if shard.rank == 0 else {}
-    generations = []
-    for model in request.models:
-        prompts = load_prompts(suite, model.domain, request.prompts, request.limit)
-        generations.append(Generation(suite, prompts, model, request.batch_size, request.codec))
-    if shard.rank == 0:
-        check_sizes(request, networks)
-        check_weights(request, folders, networks, gates)
-        if request.models:
-            networks |= try_networks(request, networks)
-        check_gated_metrics(request, networks, folders)
-        log_matching(request, folders)
-    if shares_gpu(request):
-        networks = lasting_failures(networks)
-        give_back_memory()
-    if suite.first_frames:
-        generations = _with_input_images(generations, request)
-    return [with_earlier_batch_size(generation, request) for generation in generations], networks
-
-
-def _with_input_images(generations: Sequence[Generation], request: Request) -> list[Generation]:
-    """Return the generations with an image for each prompt: the first frame of its clip, or the image to edit."""
-    has_editing_model = any(model.frames == 1 for model in request.models)
-    if has_editing_model and request.prompts and request.shard.rank == 0:
-        warning = unused_sources(request.prompts)
-        if warning:
-            warn(warning)
-    return [
-        with_first_frames(generation, request.first_frames, request.prompts, request.limit, request.out, request.shard)
-        for generation in generations
-    ]
-
-
-def _generate_model(
-    generation: Generation, request: Request, progress: Update, warned: set[str], rounds: EarlierRounds
-) -> Speed | None:
-    """Load a model, generate its missing samples, and return its speed.
-
-    Warnings about the prompts are added to `warned`, and printed only once. Running out of memory while sampling or
-    decoding raises UserError, with advice.
-    """
-    from pdmd.sample import unread_text  # imports torch
-
-    model = loaded(generation.model)
-    folder = request.out / generation.model.name
-    prompts = [(f"prompt {prompt.id}", prompt.text) for prompt in generation.prompts.prompts]
-    for warning in [*unread_text(model, prompts), *shape_warnings(model, generation.prompts)]:
-        if request.shard.rank == 0 and warning not in warned:
-            warn(warning)
-        warned.add(warning)
-
-    generation = replace(generation, model=model, batch_size=1 if takes_no_batches(model) else generation.batch_size)
-    earlier = earlier_result(folder)
-    earlier_speed = earlier.speed if earlier else None
-    log_line = (lambda text: None) if request.quiet else _log_above_bars
-    try:
-        return generate_and_time(generation, folder, progress, request.shard, earlier_speed, log_line, rounds)
-    except Exception as error:
-        activity = _out_of_memory_activity(error)
-        if activity not in ("sampling", "decoding"):
-            raise
-        raise UserError(f"out of memory during: {activity}; {_memory_advice(generation)}") from error
-
-
-def _out_of_memory_activity(error: Exception) -> str | None:
-    """Return what a model was doing when it ran out of memory, or None if the error is of another kind."""
-    if isinstance(error, OutOfMemory):
-        return error.activity
-    return "sampling" if out_of_memory(error) else None
-
-
-def _log_above_bars(line: str) -> None:
-    """Print a line while progress bars are shown. `log` has a console of its own, which would write into the line of a
-    bar."""
-    print(visible(line), file=sys.stderr)
-
-
 def _samples_of(generation: Generation, request: Request, speeds: Mapping[str, Speed | None]) -> SampleFolder:
     """Return the folder of samples that a model has generated, with the model's speed and its input images."""
     name = generation.model.name
     inputs = {prompt.id: prompt.first_frame.path for prompt in generation.prompts.prompts if prompt.first_frame}
     return replace(read_media(request.out / name, request.suite.name), speed=speeds[name], inputs=inputs)
-
-
-def _memory_advice(generation: Generation) -> str:
-    """Return advice on how a model's samples could take less memory: a smaller batch, or else a smaller size."""
-    if generation.batch_size > 1:
-        return f"repeat the command with --batch-size {generation.batch_size // 2}"
-    return f"{generation.model.name} makes one sample at a time; free some memory, or lower --height and --width"
 
 
 def _teacher_of_a_world(request: Request) -> str | None:

@@ -1,0 +1,177 @@
+"""Finds the models that the options of `pdmd bench` name, and has them loaded with the options for sampling."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from typing import TYPE_CHECKING, Any
+
+from pdmd.errors import UserError, visible
+from pdmd.flow_model import FlowModel
+from pdmd.io.function_name import FUNCTION_NAME
+from pdmd.teachers import Compute, compute_in
+from pdmd.teachers.sources.model_source import FUNCTION, ModelSource, MovedTeacher
+from pdmd.teachers.sources.sampling import spacing_options
+
+from .bench_dry_run import lacks_gpu
+from .bench_options import Options
+
+if TYPE_CHECKING:
+    from ..running.unloaded import LazyModel
+
+
+@dataclass(frozen=True)
+class Call:
+    """The arguments of `pdmd.bench` that the command's options cannot express.
+
+    in_memory       the sources of the models that are Python objects, by their placeholder names in `options.model`
+    teacher         the user's own teacher as a Python object; the command line gives it as --teacher FILE.py:FUNCTION
+    prompts         a list of prompts; `options.prompts` is then a temporary file with the same prompts
+    request         fields of the Request, which override the values from the options and the command line
+    shows_results   whether the table is printed
+    """
+
+    in_memory: Mapping[str, ModelSource] = field(default_factory=dict)
+    teacher: FlowModel | None = None
+    prompts: Sequence[str] = ()
+    request: Mapping[str, Any] = field(default_factory=dict)
+    shows_results: bool = True
+
+    @property
+    def modules(self) -> list[FlowModel]:
+        """Return the FlowModels that were passed to `pdmd.bench`, whether as the teacher or among the models."""
+        modules = [self.teacher, *(source.module for source in self.in_memory.values())]
+        return [module for module in modules if module is not None]
+
+
+def chosen_compute(options: Options) -> Compute:
+    """Return the device and the precision in which the models run. Raises UserError for an unknown device or dtype.
+
+    A dry run may name a GPU that this machine lacks, since the estimate may be for another machine.
+    """
+    if lacks_gpu(options):
+        return replace(compute_in("cpu", options.dtype or "bfloat16"), device=options.device)
+    return compute_in(options.device, options.dtype)
+
+
+def find_models(
+    options: Options, call: Call, own_teacher: ModelSource | None, moved_teacher: MovedTeacher | None
+) -> list[ModelSource]:
+    """Return the source of each model in `options.model`.
+
+    --teacher gives at most one of two things: `own_teacher` is the user's module that FILE.py:FUNCTION builds, and
+    `moved_teacher` is the new place of a teacher whose files have moved since training.
+
+    Raises UserError if there is no such model, or if its samples are not pictures. It is also an error if --teacher or
+    --with-teacher is given, but applies to none of the models.
+    """
+    from pdmd.train.teacher_option import check_is_used
+
+    from ..results.stale import working_on
+
+    sources = []
+    for name in options.model or []:
+        with working_on(name, has_options=own_teacher is not None or moved_teacher is not None):
+            sources.append(call.in_memory.get(name) or _find_model(name, options, own_teacher, moved_teacher))
+    check_is_used(moved_teacher, sources)
+    if own_teacher and not any(source.module is own_teacher.module for source in sources):
+        raise UserError(f"--teacher {own_teacher.name}: no model is named that is its student; name one with --model")
+    for source in sources:
+        if source.module and not source.module.has_pixels:
+            raise UserError(
+                f"{source.name} makes samples of the shape {source.module.shape}, but every metric needs pictures; "
+                "give its FlowModel a to_pixels"
+            )
+    # --with-teacher adds the model that another is derived from: a student's teacher, or the model to which a LoRA is
+    # applied. An alias, which is a folder with only settings for another model, counts as derived from that model.
+    some_model_is_derived = options.lora or any(source.student or source.alias_of or source.loras for source in sources)
+    if options.with_teacher and not some_model_is_derived:
+        raise UserError(
+            "--with-teacher needs a student, or a model with a LoRA; for any other model, name its teacher first: "
+            "--model TEACHER --model FAST"
+        )
+    return sources
+
+
+def _find_model(
+    name: str, options: Options, own_teacher: ModelSource | None, moved_teacher: MovedTeacher | None
+) -> ModelSource:
+    """Return the source of the model with this name.
+
+    With --teacher FILE.py:FUNCTION, the name may be that of a student of the module, or of an unrelated model. So it is
+    first looked up as an ordinary model. If that fails, it is looked up as a student of the module.
+    """
+    from pdmd.train.trained import find_trained
+
+    if options.dry_run:
+        from .dry_run.sources import find_without_weights  # loads torch
+
+        return find_without_weights(name, moved_teacher)
+    if own_teacher and name == own_teacher.name and FUNCTION_NAME.fullmatch(name):
+        return own_teacher  # the model to measure is the teacher itself
+    try:
+        return find_trained(name, options.device, moved=moved_teacher)
+    except UserError:
+        if own_teacher is None:
+            raise
+    return find_trained(name, options.device, module=own_teacher.module)
+
+
+def table_name(source: ModelSource) -> str:
+    """Return a model's name in the result table, provided that the model is sampled in only one way."""
+    if source.module and not source.student:
+        return source.module.name
+    return f"{source.folder.stem}-{source.spec}" if source.kind == FUNCTION else source.short_name
+
+
+def models_to_measure(
+    options: Options, sources: Sequence[ModelSource], call: Call, is_from_python: bool
+) -> list[LazyModel]:
+    """Return the models in the order of the result table, with the teacher, sweeps and undistilled teachers that the
+    options ask for. Print how each model is sampled."""
+    from pdmd.io.terminal import show
+
+    from .models import plan_models
+    from .rows import SamplingOptions, UndistilledTeachers
+
+    overrides = SamplingOptions(
+        compute=chosen_compute(options),
+        steps=options.steps or (),
+        guidance=options.guidance,
+        negative_prompt=options.negative_prompt,
+        lora=options.lora or (),
+        strengths=options.lora_strength or (),
+        scheduler=options.scheduler,
+        spacing=spacing_options(options.shift, options.timesteps),
+        height=options.height,
+        width=options.width,
+        dtype=options.dtype,
+        in_place=call.modules,
+        is_from_python=is_from_python,
+        dry_run=options.dry_run,
+    )
+    untrained = UndistilledTeachers(options.untrained_calls or (), options.untrained_solver or ())
+    models = plan_models(sources, overrides, options.with_teacher, untrained if options.wants_untrained else None)
+    for model in models:
+        is_undistilled = model.identity.get("untrained")  # its name already says how it is sampled
+        if not options.quiet and model.sampling and not is_undistilled:
+            show(f"{model.name}: {model.sampling}")
+    return models
+
+
+def newest_model(teacher_function: str | None) -> str:
+    """Return the model to measure if the user names none, and print its name.
+
+    That is the newest finished run. Without a finished run it is the FILE.py:FUNCTION that --teacher names, or else the
+    built-in teacher `sprites`.
+    """
+    from pdmd.train.run import newest_finished
+
+    from ..generating.shard import own_shard
+
+    newest = newest_finished()
+    fallback = teacher_function or "sprites"
+    if own_shard().rank == 0:
+        origin = "the newest finished run" if newest else "no finished run in runs/"
+        print(f"benchmarking {visible(newest or fallback)} ({origin})")
+    return str(newest or fallback)

@@ -1,0 +1,69 @@
+"""Loads and checks everything that could fail before the first sample of a run."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+from pdmd.errors import warn
+
+from ..generating.generation import Generation
+from ..judging.gate_files import Gates
+from ..samples.sample_folder import SampleFolder
+from ..suites import load_prompts
+from .batch_size import with_earlier_batch_size
+from .first_frames import unused_sources, with_first_frames
+from .like_base import check_weights
+from .networks import (
+    check_gated_metrics,
+    check_sizes,
+    lasting_failures,
+    log_matching,
+    networks_for_trial,
+    shares_gpu,
+    try_networks,
+)
+from .request import Request
+from .unloaded import give_back_memory
+
+
+def prepare_run(
+    request: Request, folders: Sequence[SampleFolder], gates: Gates | None
+) -> tuple[list[Generation], dict[str, Any]]:
+    """Load and check everything that could fail before the first sample. Raises UserError for bad input.
+
+    Returns what each model has to generate, and the first value of `Session.networks`. Only rank 0 loads the networks
+    here, to try them out. If the models need the same GPU, the networks are then unloaded.
+    """
+    suite, shard = request.suite, request.shard
+    networks = networks_for_trial(request, folders) if shard.rank == 0 else {}
+    generations = []
+    for model in request.models:
+        prompts = load_prompts(suite, model.domain, request.prompts, request.limit)
+        generations.append(Generation(suite, prompts, model, request.batch_size, request.codec))
+    if shard.rank == 0:
+        check_sizes(request, networks)
+        check_weights(request, folders, networks, gates)
+        if request.models:
+            networks |= try_networks(request, networks)
+        check_gated_metrics(request, networks, folders)
+        log_matching(request, folders)
+    if shares_gpu(request):
+        networks = lasting_failures(networks)
+        give_back_memory()
+    if suite.first_frames:
+        generations = _with_input_images(generations, request)
+    return [with_earlier_batch_size(generation, request) for generation in generations], networks
+
+
+def _with_input_images(generations: Sequence[Generation], request: Request) -> list[Generation]:
+    """Return the generations with an image for each prompt: the first frame of its clip, or the image to edit."""
+    has_editing_model = any(model.frames == 1 for model in request.models)
+    if has_editing_model and request.prompts and request.shard.rank == 0:
+        warning = unused_sources(request.prompts)
+        if warning:
+            warn(warning)
+    return [
+        with_first_frames(generation, request.first_frames, request.prompts, request.limit, request.out, request.shard)
+        for generation in generations
+    ]
