@@ -69,8 +69,8 @@ class Sample:
     why: str = MANIFEST
 
     @property
-    def only_named(self) -> bool:
-        """Return whether no prompt is known, so that only the file's name says what the sample shows."""
+    def is_guessed(self) -> bool:
+        """Return whether no prompt is known, so that the id and the seed are guessed from the file's name."""
         return self.why.removesuffix(NO_SEED) in (NAME, PAIRED)
 
     @property

@@ -6,6 +6,7 @@ passes.py             puts the cache and the threads around the function that sc
 cache.py              the cache of scores
 workers.py            the threads that measure several samples at once
 call_user_metrics.py  calls the formulas of --metric, and reports their errors
+watched_prompt.py     notices if such a formula reads a prompt that is not known
 images.py             reads images, and says which of them count for a metric
 prompts.py            decides which prompts go into the means
 details.py            what a result records beside a metric's mean

@@ -13,7 +13,6 @@ from __future__ import annotations
 import json
 import math
 import os
-import sys
 import traceback
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
@@ -33,10 +32,9 @@ from pdmd.media import Frames
 from ..metrics.common.inputs import ClipsByPrompt, ClipView, PairFlow, SampleView, SeedsView
 from ..metrics.common.spec import MetricSpec
 from ..results.stored_user_metrics import LACKED_PROMPT, NAME_THE_PROMPTS, MetricCode
-from ..samples.matching.file_names import prompt_in
 from .items import Item, PromptScore
+from .watched_prompt import watching_prompt
 
-View = TypeVar("View", SampleView, SeedsView, ClipView)
 Answer = TypeVar("Answer")
 #: One call at a time, so that a function can load its network in its first call.
 _LOCK = Lock()
@@ -127,60 +125,20 @@ class UserMetric:
         assert self.spec.of_sample
         with _LOCK:
             sample = replace(sample, frames=_as_array(sample.frames), path=self.path_for_formula(sample.path))
-            sample = self.watching_prompt(sample, [sample.facts])
+            sample = watching_prompt(sample, [sample.facts], self.name, self.source)
             return self.value(partial(self.spec.of_sample, sample), str(sample.path), sample.facts)
 
     def _of_seeds(self, seeds: SeedsView) -> float:
         assert self.spec.of_seeds
-        watched = self.watching_prompt(seeds, seeds.readings)  # `readings` has the facts of each sample
+        watched = watching_prompt(
+            seeds, seeds.readings, self.name, self.source
+        )  # `readings` has the facts of each sample
         with _LOCK:
             return self.value(partial(self.spec.of_seeds, watched), f"the images of {seeds.prompt!r}", {})
 
     def path_for_formula(self, path: Path | None) -> Path | None:
         """Return a sample's path in a form that is valid where the formula is called."""
         return path.absolute() if path and self._uses_own_directory else path
-
-    def watching_prompt(self, view: View, facts_of_samples: Sequence[Any]) -> View:
-        """Return the view to pass to the formula. If the sample's prompt is known, that is `view` itself.
-
-        A folder of media may come without prompts. That deserves a warning only if the formula reads `view.prompt`. To
-        find out, the formula gets a "watched" view, of a subclass in which `prompt` is a property.
-
-        Reading the property gives the prompt in the file's name, or "" if the name has none. It also leaves a note in
-        each sample's facts, for `warn_of_inputs`: 0 if the prompt came from the name, and 1 if it was empty.
-        """
-        if view.prompt:
-            return view
-        prompt_in_name = ""
-        if not isinstance(view, SeedsView) and view.path is not None:
-            prompt_in_name = prompt_in(view.path.stem)
-
-        def read_prompt(watched_view: View) -> str:
-            prompt = vars(watched_view)["prompt"]
-            if prompt:  # the formula has put its own prompt into the view
-                return prompt
-            caller = sys._getframe(1)
-            if caller.f_globals.get("__name__") == "dataclasses" or caller.f_code.co_name == "__repr__":
-                return prompt  # the formula only copies or prints the view
-            for facts in facts_of_samples:
-                facts[self.name + LACKED_PROMPT] = 0 if prompt_in_name else 1
-            return prompt_in_name
-
-        def store_prompt(watched_view: View, prompt: str) -> None:
-            vars(watched_view)["prompt"] = prompt
-
-        def reduce(watched_view: View, protocol: int) -> object:
-            """Say how to copy or pickle the view. A copy stays watched. Pickle cannot find the watched class, so
-            another process gets a plain view."""
-            if sys._getframe(1).f_globals["__name__"] == "copy":
-                return object.__reduce_ex__(watched_view, protocol)
-            warn_once(f"{self.source} pickles a sample with an empty prompt; if it needs that, {NAME_THE_PROMPTS}")
-            return partial(type(view), **vars(watched_view)), ()
-
-        members = {"prompt": property(read_prompt, store_prompt), "__reduce_ex__": reduce}
-        view_class = type(view)
-        watched_class = type(view_class.__name__, (view_class,), members)
-        return watched_class(**vars(view))
 
     def warn_of_inputs(self, items: Sequence[Item]) -> None:
         """Warn if the formula has read a prompt that was not known, or has got only the middle frames of clips."""
@@ -319,7 +277,7 @@ class _GuardedMeter:
         self.facts = clip.facts
         clip = replace(clip, path=metric.path_for_formula(clip.path))
         with _LOCK, metric.running_on(self.sample):
-            self.meter = metric.spec.of_flow(metric.watching_prompt(clip, [clip.facts]))
+            self.meter = metric.spec.of_flow(watching_prompt(clip, [clip.facts], metric.name, metric.source))
 
     def add(self, pair: PairFlow) -> None:
         with _LOCK, self.metric.running_on(self.sample):

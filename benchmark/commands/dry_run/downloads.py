@@ -1,5 +1,4 @@
-"""Lists what a benchmark would download: models, LoRAs, and the networks of its metrics. cost.py prints the list for
-`pdmd bench --dry-run`."""
+"""Lists what a benchmark would download: models, LoRAs, and the networks of its metrics."""
 
 from __future__ import annotations
 

@@ -196,7 +196,7 @@ class AlignedResults:
     def pairing_advice(self) -> str:
         """Advice on which options to type if the files were paired by their names alone and most pairs look unrelated.
         It is empty otherwise."""
-        if not (all(sample.only_named for sample in self.student.samples) and self.show_other_scenes):
+        if not (all(sample.is_guessed for sample in self.student.samples) and self.show_other_scenes):
             return ""
         or_sets = ", or compare the images with --as sets" if self.what == "images" else ""
         return f"most pairs show different scenes; if they are of different prompts, pair them with --names{or_sets}"

@@ -90,7 +90,7 @@ def table_from_names(samples: Sequence[Sample], max_samples: int = 1, other_file
     table = {}
     for unit in units_of(samples, reading.labels[0], reading, keep_ids=False):
         for position, (sample, seed) in enumerate(zip(unit.samples, unit.seeds, strict=True)):
-            if not sample.only_named:
+            if not sample.is_guessed:
                 table[sample] = sample
             elif seed is None:
                 table[sample] = replace(sample, id=unit.id, seed=position, why=NAME + NO_SEED)
@@ -128,7 +128,7 @@ def joint_table(base: Sequence[Sample], student: Sequence[Sample]) -> JointTable
     only_base = [unit for unit in base_units if unit not in paired]
     only_student = [unit for unit in student_units if unit not in paired]
 
-    was_guessed = not reading.by_order and any(sample.only_named for sample in (*base, *student))
+    was_guessed = not reading.by_order and any(sample.is_guessed for sample in (*base, *student))
     lines = [*example_lines(pairs), reading.line if was_guessed else "", why_no_partner(only_base, only_student)]
     table = _joined((base, student), in_base_order, (only_base, only_student), [line for line in lines if line])
     return replace(table, doubts=[reading.line] if was_guessed and reading.is_unclear else [])
@@ -145,7 +145,7 @@ def paired_before(base: Sequence[Sample], student: Sequence[Sample]) -> JointTab
     - If only one result was, all must.
     """
     was_paired = [_was_paired(base), _was_paired(student)]
-    if not any(was_paired) or not all(sample.only_named for sample in (*base, *student)):
+    if not any(was_paired) or not all(sample.is_guessed for sample in (*base, *student)):
         return None
     base_units, student_units = units_by_id(base), units_by_id(student)
     pairs = [(unit, student_units[key]) for key, unit in base_units.items() if key in student_units]
@@ -176,7 +176,7 @@ def without_common_seed(base: Sequence[Sample], student: Sequence[Sample]) -> li
 
 def _has_several_files_per_prompt(samples: Sequence[Sample]) -> bool:
     """Return whether a folder has several files for a prompt that is known only from the file names."""
-    files = {(sample.id, sample.file) for sample in samples if sample.only_named}
+    files = {(sample.id, sample.file) for sample in samples if sample.is_guessed}
     return len({id for id, _ in files}) < len(files)
 
 
@@ -211,7 +211,7 @@ def _relabelled(unit: Unit, id: str, partner_seeds: Sequence[int | None] = ()) -
     table = {}
     for sample, seed, stated_seed in zip(unit.samples, seeds, unit.seeds, strict=False):  # spare seeds are dropped
         why = sample.why
-        if sample.only_named:
+        if sample.is_guessed:
             why = PAIRED + NO_SEED if stated_seed is None else PAIRED
         table[sample] = replace(sample, id=id, seed=seed or 0, why=why)  # `or 0` is only for the type checker
     return table

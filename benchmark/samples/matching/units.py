@@ -52,7 +52,7 @@ def known_texts_of(samples: Sequence[Sample]) -> set[str]:
 
 def _stated_texts(id: str, sample: Sample) -> list[str]:
     """Return the id and the sample's prompt, where they are not empty. A sample known only by its name has neither."""
-    if sample.only_named:
+    if sample.is_guessed:
         return []
     return [text for text in (id, sample.prompt) if text]
 
@@ -70,18 +70,18 @@ def units_of(
 
     def prompt_of(sample: Sample) -> tuple[bool, str]:
         """Return whether the prompt is only guessed from the name, and the text by which the sample is grouped."""
-        if sample.only_named:
+        if sample.is_guessed:
             return True, label_of[sample].prompt or sample.file
         return False, sample.id
 
     files_with_id = Counter(sample.id for sample in samples)
     units = []
-    for (only_named, prompt), group in grouped(samples, prompt_of).items():
+    for (is_guessed, prompt), group in grouped(samples, prompt_of).items():
         share_one_id = len({sample.id for sample in group}) == 1
         no_other_has_id = files_with_id[group[0].id] == len(group)
         keeps_id = share_one_id and no_other_has_id and (keep_ids or len(group) == 1)
         id = group[0].id if keeps_id else prompt
-        seeds = [label_of[sample].seed for sample in group] if only_named else _stated_seeds(group)
+        seeds = [label_of[sample].seed for sample in group] if is_guessed else _stated_seeds(group)
         units.append(Unit(id, group, seeds, _keys(id, group[0], label_of[group[0]], reading)))
     return units
 
@@ -115,7 +115,7 @@ def _keys(id: str, sample: Sample, label: Label, reading: NameLabels) -> dict[st
     """
     prompt = compact(words(sample.prompt))
     keys = {"id and prompt": {f"{id}\n{prompt}" if prompt else ""}, "prompt": {prompt}}
-    if sample.only_named:
+    if sample.is_guessed:
         # `pair_by_keys` also pairs a key with a longer key that begins with it, in case a tool has cut the name. A
         # final newline, or the file's extension, keeps this key from being the beginning of another.
         spelling = f"{label.prompt}\n" if label.prompt else sample.file
