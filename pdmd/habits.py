@@ -129,8 +129,13 @@ FIXED_SETTINGS = {
         "pdmd chooses the samples of the previews itself; to see another sample, run pdmd sample RUN --prompt TEXT",
     ),
     **dict.fromkeys(
-        ["blocks_to_swap", "fp8_base", "fp8_scaled", "quantize", "low_vram"],
+        ["blocks_to_swap", "fp8_base", "fp8_scaled", "fp8_t5", "quantize", "low_vram", "offload_inactive_dit"],
         "pdmd neither quantises nor swaps blocks in training; --dry-run shows which settings save memory",
+    ),
+    # These boundaries are noise levels, whereas the setting `boundary` counts steps.
+    **dict.fromkeys(
+        ["timestep_boundary", "boundary_ratio", "dit_high_noise"],
+        "pdmd takes both of Wan2.2's transformers and their boundary from --teacher; leave it out",
     ),
     **dict.fromkeys(["report_to", "log_with"], "give --report-to wandb or --report-to mlflow"),
     "logging_dir": "a run writes its logs into its own folder; leave it out",

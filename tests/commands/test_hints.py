@@ -42,6 +42,7 @@ def test_another_name_is_no_slip(typed: str) -> None:
         ("critic_lr", "set fake_lr$"),
         ("critc_lr", "set fake_lr$"),
         ("network_dim", "set student_rank"),
+        ("timestep_boundary", "from --teacher; leave it out"),
         ("save_every", "set checkpoint_every"),
         ("warmup_steps", "set lr_decay"),
         ("positive_prompt", "docs/settings.md"),
