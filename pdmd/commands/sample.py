@@ -98,8 +98,8 @@ def sample(
         int | None,
         typer.Option(
             metavar="N",
-            help="The number of sampling steps of a pipeline. A student of pdmd always takes the steps that it was "
-            "trained for.  [the model's steps]",
+            help="The number of sampling steps of a teacher or a pipeline. A student of pdmd always takes the steps "
+            "that it was trained for.  [the model's steps]",
         ),
     ] = None,
     guidance: shared.Guidance = None,
@@ -147,6 +147,7 @@ def sample(
         if not file.exists():
             raise UserError(f"--image {file} does not exist")
 
+    # 2. Find the model, and check the other options against it.
     module_source, moved_teacher = read_teacher_option(teacher)
     module = module_source.module if module_source else None
     source = find_trained(model, device, module=module, moved=moved_teacher).with_options(**spacing)

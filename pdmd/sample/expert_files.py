@@ -6,7 +6,7 @@ Each file's header records how the student was trained.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Any
 
 from pdmd.errors import warn
@@ -28,7 +28,7 @@ class ExpertFiles:
     """
 
     options: dict[str, Any]
-    layers: list[Layer] = field(default_factory=list)
+    layers: list[Layer]
     boundaries: Sequence[float] = ()
     copies_denoiser: bool = False
     further_loras: Sequence[str] = ()

@@ -30,7 +30,7 @@ Several settings determine the noise levels, so one can displace another:
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from pdmd.errors import OptionError, UserError, warn
@@ -57,7 +57,7 @@ from pdmd.teachers.sources.sampling_settings import RequestedSettings, effective
 Values = dict[str, Any]
 #: A LoRA that is sampled without guidance in at most this many steps is taken for a few-step LoRA.
 FEW_STEPS = 8
-LORA_KEYS = frozenset({"lora", "lora_strength"})
+OPTIONS_OF_STUDENT = (*SIZE_KEYS, "lora", "lora_strength")
 
 
 def resolve(source: ModelSource, downloads: bool = True) -> RequestedSettings:
@@ -74,7 +74,7 @@ def resolve(source: ModelSource, downloads: bool = True) -> RequestedSettings:
     if source.kind == PIPELINE:
         return _resolve_pipeline(source, downloads)
     # Any other teacher, such as a user's module, is sampled with pdmd's Euler steps.
-    values = _cleaned(source.options | {"scheduler": EULER})
+    values = _with_sampler(source.options | {"scheduler": EULER})
     return RequestedSettings(values, source.option_layers, source.teacher_settings, set(source.options))
 
 
@@ -90,40 +90,52 @@ def _resolve_student(source: ModelSource) -> RequestedSettings:
     assert source.student
     size = Layer(Origin.OWN_FILE, source.settings).only(*SIZE_KEYS)
     layers = [size, as_trained(source.student.grid, Origin.TRAINING), *source.option_layers]
-    values, loras = _cleaned(merge_layers(layers)), _loras_in(source.options)
+    values, loras = _with_sampler(merge_layers(layers)), _loras_in(source.options)
     added = added_loras(source, loras)
     return RequestedSettings(values, layers, source.teacher_settings, set(source.options), added_loras=added)
+
+
+@dataclass(frozen=True)
+class _Filled:
+    """The user's settings for a pipeline, after its LoRAs have filled the gaps."""
+
+    teacher_settings: Values
+    options: Values
+    lora_layers: list[Layer] = field(default_factory=list)  # what the LoRAs state, also where the user's value wins
+    experts: ExpertFiles | None = None
+    public: PublicStudent | None = None
+
+
+def _fill_from_loras(source: ModelSource, downloads: bool) -> _Filled:
+    """Fill the gaps from the headers of a pdmd student's LoRA files, and then from a public student's official
+    settings. Training ignores both, so a student's teacher does too."""
+    filled = _Filled(source.teacher_settings, source.options)
+    if source.teacher_of:
+        return filled
+    if headers := read_headers(source.loras, downloads):
+        experts = expert_files(source, headers)
+        filled = replace(filled, options=experts.options, lora_layers=experts.layers, experts=experts)
+    has_fixed_levels = "grid" in filled.options
+    public = None if has_fixed_levels else _public_student(source, filled.options)
+    if public is None:
+        return filled
+    teacher_settings, options = _with_official_defaults(source, filled.options, merge_layers(public.layers))
+    return _Filled(teacher_settings, options, [*public.layers, *filled.lora_layers], filled.experts, public)
 
 
 def _resolve_pipeline(source: ModelSource, downloads: bool) -> RequestedSettings:
     """Return the settings of a diffusers pipeline, with or without LoRAs."""
     from pdmd.sample.foreign import choice  # loads diffusers
 
-    # Begin with what the user has stated.
-    teacher_settings, options = source.teacher_settings, source.options
-    lora_layers: list[Layer] = []
+    filled = _fill_from_loras(source, downloads)
+    options, public, experts = filled.options, filled.public, filled.experts
 
-    # The headers of a pdmd student's LoRA files fill the gaps. Training ignores them, so a student's teacher does too.
-    headers = [] if source.teacher_of else read_headers(source.loras, downloads)
-    experts = ExpertFiles(options)
-    if headers:
-        experts = expert_files(source, headers)
-        options, lora_layers = experts.options, experts.layers
-
-    # So do a public student's official settings, unless a header has fixed the noise levels.
-    public = None
-    if not source.teacher_of and "grid" not in options:
-        public = _public_student(source, options)
-    if public:
-        teacher_settings, options = _with_official_defaults(source, options, merge_layers(public.layers))
-        lora_layers = [*public.layers, *lora_layers]
-
-    # The model's own pdmd.json is the weakest origin.
+    # `values` decide how the model is sampled. `layers` only tell the user where each value comes from.
     model_layer = _model_layer(source.without_alias)
-    in_files = _with_model_settings(source, model_layer, teacher_settings)
-    users_file = Layer(Origin.TRAINING if source.teacher_of else Origin.YOUR_FILE, source.teacher_settings)
-    layers = [model_layer, *lora_layers, users_file, *source.option_layers]
+    in_files = _with_model_settings(source, model_layer, filled.teacher_settings)
     values = in_files | options
+    users_file = Layer(Origin.TRAINING if source.teacher_of else Origin.YOUR_FILE, source.teacher_settings)
+    layers = [model_layer, *filled.lora_layers, users_file, *source.option_layers]
 
     # Choose between pdmd's Euler steps and the pipeline's own loop.
     pipeline_class = choice.class_of(source, public)
@@ -143,31 +155,31 @@ def _resolve_pipeline(source: ModelSource, downloads: bool) -> RequestedSettings
         layers = [*map(_without_strength, layers), Layer(Origin.OPTIONS, values).only("lora_strength")]
 
     requested = RequestedSettings(
-        values=_cleaned({**values, **sampler.values}),
+        values=_with_sampler({**values, **sampler.values}),
         layers=[sampler, *layers],
-        teacher_settings=teacher_settings,
+        teacher_settings=filled.teacher_settings,
         sampling_only=set(options),
         pipeline_class=pipeline_class,
-        boundaries=experts.boundaries,
-        copies_denoiser=experts.copies_denoiser,
+        boundaries=experts.boundaries if experts else (),
+        copies_denoiser=bool(experts and experts.copies_denoiser),
         own_loras=own,
         added_loras=added_loras(source, added),
     )
     if "shift" in options:
         _check_shift(source, requested, public)
     # pdmd knows nothing about these LoRAs, so they get the base's timesteps, which may not suit them.
-    if source.loras and not (public or headers or source.teacher_of or source.is_distilled):
+    if source.loras and not (public or experts or source.teacher_of or source.is_distilled):
         _warn_of_base_schedule(source, requested)
     return requested
 
 
-def _split_loras(source: ModelSource, values: Values, experts: ExpertFiles) -> tuple[Loras, Loras]:
+def _split_loras(source: ModelSource, values: Values, experts: ExpertFiles | None) -> tuple[Loras, Loras]:
     """Return a pipeline's own LoRAs, and those that go on top of all its experts. Usually all are its own."""
     loras = _loras_in(values)
     if source.teacher_of:
         later_layers = [layer for layer in source.option_layers if layer.origin != Origin.TRAINING]
         return _loras_in(_options_from(source, Origin.TRAINING)), _loras_in(merge_layers(later_layers))
-    if experts.further_loras:
+    if experts and experts.further_loras:
         return loras.only(set(loras.files) - set(experts.further_loras)), loras.only(experts.further_loras)
     student = source.without_alias.student  # the base of a pdmd.json, whose experts take several files in turn
     if student and student.expert_count > 1 and len(loras.files) == 1:
@@ -205,11 +217,11 @@ def _model_layer(model: ModelSource) -> Layer:
     return Layer(Origin.TRAINING, {**model.pipeline.settings, **trained.values})
 
 
-def _cleaned(stated: Values) -> Values:
-    """Return the settings without those that stand for a default, and with the scheduler as a configuration.
+def _with_sampler(stated: Values) -> Values:
+    """Return the settings with a `sampler`, if their `scheduler` is a name such as "LCMScheduler" or EULER.
 
-    The setting `scheduler` may be only a name, such as "LCMScheduler". That name is then also the default of the
-    setting `sampler`. pdmd's own Euler steps need no configuration.
+    The scheduler becomes a configuration, which pdmd's own Euler steps do not need. Values that stand for a default are
+    left out.
     """
     values = dict(stated)
     scheduler = values.get("scheduler")
@@ -243,20 +255,24 @@ def _check_options(source: ModelSource) -> None:
     """Raise UserError if an option is malformed, or does not apply to this kind of model."""
     name, options = source.name, source.options
     pipeline_options = " or ".join(key for key in ("shift", *SAMPLING_KEYS) if key in options)
-    is_student = source.is_sampled_as_student
     if options.get("steps", 1) < 1:
         raise OptionError(f"{options['steps']} steps: sampling takes at least one")
-    fixed_in_student = " or ".join(key for key in ("shift", *SAMPLING_KEYS) if key in options.keys() - LORA_KEYS)
-    if is_student and fixed_in_student:
-        raise OptionError(f"{name} is a student, which takes no {fixed_in_student}")
-    if is_student and options.keys() - SIZE_KEYS - LORA_KEYS:
-        raise OptionError(f"{name} is a student: its steps are fixed, and it takes no guidance or negative prompt")
+    if source.is_sampled_as_student:
+        _check_options_of_student(name, options)
     if source.kind != PIPELINE and pipeline_options:
         raise OptionError(f"{name} is not a pipeline, and takes no {pipeline_options}")
     if "lora_strength" in options and not source.loras:
         raise OptionError(f"{name} has a LoRA strength, but no LoRA; name one, or leave out the strength")
     if isinstance(options.get("scheduler"), dict) and not isinstance(options["scheduler"].get("_class_name"), str):
         raise UserError('the scheduler lacks its name; write {"_class_name": "LCMScheduler"} with its options')
+
+
+def _check_options_of_student(name: str, options: Values) -> None:
+    refused = options.keys() - OPTIONS_OF_STUDENT
+    if pipeline_options := " or ".join(key for key in ("shift", *SAMPLING_KEYS) if key in refused):
+        raise OptionError(f"{name} is a student, which takes no {pipeline_options}")
+    if refused:
+        raise OptionError(f"{name} is a student: its steps are fixed, and it takes no guidance or negative prompt")
 
 
 def _check_shift(source: ModelSource, requested: RequestedSettings, public: PublicStudent | None) -> None:

@@ -2,8 +2,6 @@
 
 They have their own module because they need diffusers, which is slow to import.
 
-They have their own module because they need diffusers, which is slow to import.
-
 1. Whose loop samples the pipeline: pdmd's Euler steps (EULER), as in training, or the pipeline's own.
 2. What the arguments in `call` mean. A model's settings file, pdmd.json, may have the key `call` with further arguments
    for the pipeline. Some of these stand for one of pdmd's settings: `num_inference_steps` is `steps`, for example.
@@ -50,27 +48,27 @@ def sampler_of(source: ModelSource, values: Mapping[str, Any], public: PublicStu
     scheduler = values.get("scheduler")
     has_levels = values.get("timesteps") or (values.get("call") or {}).keys() & LEVELS
     euler = Layer(Origin.DEFAULT, {"sampler": EULER})
-    as_stated = Layer(Origin.DEFAULT, {})
+    left_to_scheduler = Layer(Origin.DEFAULT, {})
 
     # Some models leave no choice.
-    is_student = source.without_alias.student
-    if is_student and (scheduler not in (None, EULER) or has_levels):
+    is_based_on_student = source.without_alias.student
+    if is_based_on_student and (scheduler not in (None, EULER) or has_levels):
         raise OptionError(f"{source.name} is based on a student of pdmd, which takes no other scheduler or timesteps")
     if public is FASTWAN:
-        return as_stated if scheduler else Layer(Origin.OFFICIAL, {"sampler": FastWanScheduler.__name__})
-    if is_student:
+        return left_to_scheduler if scheduler else Layer(Origin.OFFICIAL, {"sampler": FastWanScheduler.__name__})
+    if is_based_on_student:
         return euler
     if files.is_modular:
-        return as_stated
+        return left_to_scheduler
     if not pipeline_class(files.class_name):
         return euler  # the class is unknown; with EULER the model is loaded as a teacher, and that loader reports it
 
     # For all others, the settings decide.
     if scheduler is not None or has_levels:
-        return as_stated
+        return left_to_scheduler
     if values.get("shift"):
         return Layer("for the stated shift", euler.values)
-    return euler if _defaults_to_euler(source, values) else as_stated
+    return euler if _defaults_to_euler(source, values) else left_to_scheduler
 
 
 def _defaults_to_euler(source: ModelSource, values: Mapping[str, Any]) -> bool:
