@@ -8,6 +8,7 @@ video's preview.
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
@@ -32,6 +33,8 @@ from .frame_format import FrameFormat, frame_format
 
 WITH_SOUND = "-audio"  # ComfyUI's VideoHelperSuite adds it to a clip's name for a second copy that has sound
 MIN_FRAMES_BESIDE_VIDEO = 5  # fewer images beside a video are rather its inputs, or its first and last frame
+COMFYUI_ANIMATION = re.compile(r".*_\d{5}_\.webp")  # as the node SaveAnimatedWEBP names a clip, even a frozen one
+MIN_COMFYUI_FRAMES = 14  # other nodes give frames such names, but a clip has more frames than a prompt has seeds
 MODEL_FILES = ("model_index.json", "student.json", "metrics.jsonl")  # files that show a pipeline, a student or a run
 
 
@@ -105,17 +108,30 @@ def _images_or_videos(kinds: dict[Path, Kind], images: bool) -> list[Path]:
 
     An encoder may save a clip that does not move as a single image. So if a.webp is an animation and b.webp is a still
     image, b.webp is probably a clip too, and is returned with the videos. A still c.png beside them is not returned.
+    If every clip is frozen, only ComfyUI's names show that they are clips.
     """
     stills = [path for path, kind in kinds.items() if kind == "image"]
     if images:
         return stills
     videos = [path for path, kind in kinds.items() if kind == "video"]
+    if not videos:
+        return [path for path in stills if _is_named_as_animation(path)]
     # VIDEOS has the extensions of video files, so this leaves extensions such as .webp and .png.
     animated_formats = {path.suffix.lower() for path in videos} - VIDEOS
     previews = previews_among(stills, videos)
     return sorted(
         videos + [path for path in stills if path.suffix.lower() in animated_formats and path not in previews]
     )
+
+
+def _is_named_as_animation(image: Path) -> bool:
+    return bool(COMFYUI_ANIMATION.fullmatch(image.name)) and not is_named_as_frame(image)
+
+
+def _holds_frozen_clips(folder: Path) -> bool:
+    """Return whether a folder of numbered images holds ComfyUI's clips, each saved as a single image."""
+    images = frame_files(folder)
+    return len(images) < MIN_COMFYUI_FRAMES and all(map(_is_named_as_animation, images))
 
 
 def previews_among(images: Iterable[Path], videos: Iterable[Path]) -> dict[Path, Path]:
@@ -249,7 +265,9 @@ def _walk(
         if is_clutter(entry.name) or is_set_aside(path):
             continue
         try:
-            descend = entry.is_dir() and not (frames_as_clip and is_folder_of_frames(path))
+            descend = entry.is_dir()
+            if descend and frames_as_clip and is_folder_of_frames(path):
+                descend = _holds_frozen_clips(path)
         except OSError as error:
             unusable[path] = f"cannot be read: {error.strerror}"
             continue

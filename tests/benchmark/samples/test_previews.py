@@ -53,6 +53,27 @@ def test_numbered_images_hide_no_clips(tmp_path, clips, others) -> None:
     assert has_videos(tmp_path)
 
 
+@pytest.mark.parametrize("moving", [[], ["boat/ComfyUI_00001_.webp"]])
+@pytest.mark.parametrize("subfolder", [".", "fox"])
+def test_frozen_animations_are_not_the_frames_of_one_clip(tmp_path, subfolder, moving) -> None:
+    """The encoder saves identical frames as a single image."""
+    save(tmp_path, *moving)
+    (tmp_path / subfolder).mkdir(exist_ok=True)
+    frozen = [Path(subfolder, f"ComfyUI_{seed:05}_.webp").as_posix() for seed in (1, 2)]
+    for name, frame in zip(frozen, PIXELS, strict=False):
+        image = Image.fromarray(frame)
+        image.save(tmp_path / name, save_all=True, append_images=[image] * 3, duration=100)
+    assert {str(file) for file in media_files(tmp_path, images=False).files} == {*frozen, *moving}
+
+
+@pytest.mark.parametrize(("name", "frames"), [("ComfyUI_{:05}_.webp", 16), ("frame_{:05}_.webp", 3), ("{}.webp", 3)])
+def test_frames_may_be_webp_files(tmp_path, name, frames) -> None:
+    (tmp_path / "fox").mkdir()
+    for number in range(frames):
+        Image.fromarray(PIXELS[0]).save(tmp_path / "fox" / name.format(number))
+    assert [str(file) for file in media_files(tmp_path, images=False).files] == ["fox"]
+
+
 def test_previews_are_no_samples(tmp_path) -> None:
     save(tmp_path, "a.png", "a-audio.mp4", "b.mp4.png", "b.mp4", "c.png", "d.png")
     listing = sample_files(tmp_path, images=True)
