@@ -26,7 +26,7 @@ from .detectors import Detector, Samples, above, below
 #: Faults that other code refers to by name, because a rule in judging/ takes part in counting them.
 MISSING, DAMAGED, WRONG_START, DRIFTING, INFLATED = "missing", "damaged", "wrong_start", "drifting", "inflated"
 #: Artefacts that other code refers to by name. STATIC is pure noise, like the static of a television.
-BLANK, STATIC, SOFT, NOISY, BRIGHT = "blank", "static", "soft", "noisy", "bright"
+BLANK, STATIC, SOFT, NOISY, BRIGHT, STILL_START = "blank", "static", "soft", "noisy", "bright", "still_start"
 #: A sample with one of these artefacts is ruined. A blank picture or pure noise hides all other artefacts, and a
 #: clip that stands still hides the artefacts of motion.
 TOTAL_FAILURES = BLANK, STATIC, "still"
@@ -34,7 +34,7 @@ TOTAL_FAILURES = BLANK, STATIC, "still"
 SIZE, LENGTH, SCENE, MIRRORED, SHIFTED, UNREADABLE = "size", "length", "scene", "mirrored", "shifted", "unreadable"
 REDRAWN = "redrawn"  # replaces a pair's other faults if they only come from objects that were drawn differently
 #: Nobody can see these artefacts in a clip that only drifts slowly.
-MOTION_ARTEFACTS = "still", "halted", "still_start", "dead", "again", "jerky"
+MOTION_ARTEFACTS = "still", "halted", STILL_START, "dead", "again", "jerky"
 
 ENGINE_ADVICE = "look at the decoder, the cache and the precision"
 SAME_SCENES = "it has the same scenes as the base, like a cached or quantised model"
@@ -115,7 +115,7 @@ _ROWS = (
     Fault("still", "stand still", STILL, Detector(find.still, rare=True), cause="freeze"),
     Fault("halted", "stop before the end", STILL, Detector(find.halted), cause="freeze"),
     Fault(
-        "still_start",
+        STILL_START,
         "stand still at the start",
         STILL,
         Detector(find.still_start, compares_partners=True, needs="still_lead"),
@@ -285,7 +285,7 @@ TITLES = {
     "repeat": "duplicates across seeds",
     "still": "frozen clips",
     "halted": "early freezes",
-    "still_start": "late starts",
+    STILL_START: "late starts",
     "dead": "sliding stills",
     "again": "reversals or loops",
     "jerky": "repeated frames",

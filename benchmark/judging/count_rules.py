@@ -29,7 +29,7 @@ from collections.abc import Mapping, Sequence
 import numpy as np
 
 from ..artefacts.detectors import MIN_SAMPLES, of_nearly_all
-from ..artefacts.faults import BRIGHT, TOTAL_FAILURES, detectors
+from ..artefacts.faults import BRIGHT, STILL_START, TOTAL_FAILURES, detectors
 from ..stats import ROUNDING, at_most, sign_test
 from .checks import FAILED, PASSED, UNDECIDED, WORST_FIRST, worst
 from .gate_files import Gates
@@ -176,6 +176,7 @@ def _false_alarm_rate(
     - Within its kind, the count shares equally with the artefacts that come and go by chance (Bonferroni). For example,
       of a rate of 0.05, an unpaired count gets 0.04 if there is no such artefact, and 0.02 if there is one.
     - Artefacts that only the student has take no share. So more damage never makes another rise harder to prove.
+    - Late starts take a share only where they can fail, so that gates from before that count keep their verdicts.
 
     A rise above OBVIOUS_RISE gets the whole rate.
     """
@@ -186,7 +187,9 @@ def _false_alarm_rate(
     is_paired = any(detector_of[name].compares_partners for name in names)
     share_of_kind = PAIRED_ALPHA_SHARE if is_paired else 1 - PAIRED_ALPHA_SHARE
     same_kind = [other for other in counts if other not in names and detector_of[other].compares_partners == is_paired]
-    by_chance = [other for other in same_kind if counts[other].better_prompts >= CHANCE_PROMPTS]
+    by_chance = {other for other in same_kind if counts[other].better_prompts >= CHANCE_PROMPTS}
+    if gates.allows(STILL_START):
+        by_chance.discard(STILL_START)
     return alpha * (share_of_kind / (1 + len(by_chance)))
 
 

@@ -23,7 +23,7 @@ from pdmd.benchmark.judging.align.paired_values import pair_all
 from pdmd.benchmark.judging.checks import FAILED, PASSED, UNDECIDED, WORST_FIRST, worst
 from pdmd.benchmark.judging.count_rules import decide_artefacts
 from pdmd.benchmark.judging.distance import distance_over_prompts
-from pdmd.benchmark.judging.gate_files import NON_INFERIOR, default_gates
+from pdmd.benchmark.judging.gate_files import NON_INFERIOR, Gates, default_gates, parse_gates
 from pdmd.benchmark.judging.paired_tests import PairedCounts, PairedValues
 from pdmd.benchmark.judging.thumbnails import NEEDS_NETWORK
 from pdmd.benchmark.metrics.table import title
@@ -143,13 +143,13 @@ def test_more_contrast_never_improves_a_verdict() -> None:
         assert verdict(base, with_contrast, contrast_gain=gain) == before
 
 
-def failed_artefacts(**worse_and_better: tuple[int, int]) -> set[str]:
+def failed_artefacts(gates: Gates = MOTION, **worse_and_better: tuple[int, int]) -> set[str]:
     """The artefacts that fail in a comparison of 20 prompts. Each argument gives two counts for an artefact: the
     prompts in which only the student has it, and the prompts in which only the base has it."""
     prompts, counts = np.arange(20), {}
     for name, (worse, better) in worse_and_better.items():
         counts[name] = PairedCounts(prompts >= 20 - better, prompts < worse, prompts, prompts)
-    return {name for name, status in decide_artefacts(MOTION, counts).items() if status == FAILED}
+    return {name for name, status in decide_artefacts(gates, counts).items() if status == FAILED}
 
 
 def test_a_further_artefact_never_excuses_another() -> None:
@@ -162,6 +162,11 @@ def test_a_further_artefact_never_excuses_another() -> None:
 
 def test_an_artefact_that_is_detected_against_a_partner_needs_more_prompts() -> None:
     assert (failed_artefacts(soft=(6, 0)), failed_artefacts(soft=(7, 0))) == (set(), {"soft"})
+
+
+def test_late_starts_of_the_base_excuse_no_blur_under_gates_that_do_not_know_them() -> None:
+    gates = parse_gates(f"allow = []\n[gate.{FLOW}]\nmargin = 0.2", "gates.toml")
+    assert failed_artefacts(gates, soft=(7, 0), still_start=(0, 3)) == {"soft"}
 
 
 def verdict_of_counts(kinds: np.ndarray, in_base: np.ndarray, in_student: np.ndarray) -> str:
