@@ -148,7 +148,7 @@ def _load(
 
     `resumed` is the existing run, or None for a new run. `checkpointed` says whether that run has a checkpoint.
     """
-    from pdmd.commands.training.resume_notes import change_notes
+    from pdmd.commands.training.resume_notes import announce_changes
     from pdmd.train.preparation import prepare
 
     is_new = resumed is None
@@ -156,8 +156,7 @@ def _load(
     has_begun = bool(prompts_sha256)  # a run records its prompts' checksum when it begins to train
     checked = preflight.before_loading(job, config, source, is_new, has_begun=has_begun)
     if resumed:
-        for note in change_notes(resumed.folder, resumed.config, config, checked.size):
-            job.log(note)
+        announce_changes(resumed.folder, resumed.config, config, checked.size, job.log, warn_on_rank_0)
     tuning_log = job.log if checked.should_tune else None  # with a log, `prepare` also tunes the settings for speed
     task = prepare(checked.config, warn_on_rank_0, prompts_sha256, checkpointed, tuning_log, source)
     preflight.after_loading(job, task, source, checked, is_new)

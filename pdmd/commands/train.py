@@ -241,6 +241,7 @@ def _train(job: Job, gpus: int) -> None:
     if task is None:  # the run was finished already
         print(f"to train it further, add --set generator_steps=N with N above {run.config.generator_steps}")
     elif processes.rank() == 0:
+        _print_kept_checkpoints(run)
         _print_next_steps(run, task, job.recipe)
 
 
@@ -314,7 +315,7 @@ DRY_RUNS = {UNCONDITIONAL: _timed_dry_run, PIPELINE: _computed_dry_run}
 def _dry_run_of_a_resumed_run(folder: Path, changes: Mapping[str, Any], gpus: int, json: Path | None) -> None:
     """Print what the run in `folder` would need with these `changes` to its settings, and how much of it is done. The
     folder is only read."""
-    from pdmd.commands.training.resume_notes import change_notes, warn_of_single_process
+    from pdmd.commands.training.resume_notes import announce_changes, warn_of_single_process
     from pdmd.memory.sizes import size_of_run
     from pdmd.train.checkpoints import last_step
     from pdmd.train.resume import with_changes
@@ -333,8 +334,7 @@ def _dry_run_of_a_resumed_run(folder: Path, changes: Mapping[str, Any], gpus: in
         write(as_json(_dry_run(source, config, gpus, resumed=True) | {"steps_done": done}))
         print(f"{visible(folder)} has made {done} of these {total} updates, so {1 - done / total:.0%} of it is left")
         size = size_of_run(source, config) if changes and source.kind == PIPELINE else None
-        for note in change_notes(folder, stored_config, config, size):
-            print(visible(note))
+        announce_changes(folder, stored_config, config, size, lambda note: print(visible(note)), warn_on_rank_0)
 
 
 def _check_not_under_srun() -> None:
@@ -364,6 +364,14 @@ def _process_group(out: Path | None, dry_run: bool) -> Iterator[None]:
         if processes.world_size() > 1 and not dry_run:
             processes.check_shared_disk(out or RUNS)
         yield
+
+
+def _print_kept_checkpoints(run: Run) -> None:
+    from pdmd.train.checkpoints import list_checkpoints, step_of
+    from pdmd.train.retention import kept_in_words
+
+    if steps := [step_of(checkpoint) for checkpoint in list_checkpoints(run.checkpoints)]:
+        print(kept_in_words(run.config, steps), file=sys.stderr)
 
 
 def _print_next_steps(run: Run, task: Task, recipe: Path | None) -> None:

@@ -7,6 +7,7 @@ number of sampling steps that the student's first network takes.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -72,9 +73,12 @@ def _advice(config: Config, bounds: Sequence[float]) -> str:
     ]
     for changes in candidates:
         with suppress(UserError):  # the method refuses these settings, or still cannot follow the teacher
-            on_teachers_experts(replace(config, student_experts=True, **changes), bounds)
+            advised = on_teachers_experts(replace(config, student_experts=True, **changes), bounds)
+            step_counts = Counter(_teacher_expert_of_each_step(advised.plan(), bounds)).values()
+            split = " + ".join(str(count) for count in step_counts)
+            purpose = f"to split the steps {split} as the teacher does, " if len(step_counts) > 1 else ""
             options = "".join(f" --set {name}={value:g}" for name, value in changes.items())
-            return f"start a run with --set student_experts=true{options}"
+            return f"{purpose}start a run with --set student_experts=true{options}"
     return "start a run with other values for steps, shift, phases or boundary"
 
 

@@ -9,10 +9,13 @@ A checkpoint records whether it is regular, because a resumed run may have anoth
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 from pdmd.config import Config
-from pdmd.train.schedule import stage_steps
+from pdmd.train.schedule import stage_name, stage_steps
+
+#: Of more checkpoints than this, the screen names only the first and the last few.
+MAX_NAMED = 10
 
 
 def is_regular(config: Config, step: int) -> bool:
@@ -38,3 +41,15 @@ def steps_to_keep(regular: Mapping[int, bool | None], keep: int, config: Config 
     others = sorted(regular.keys() - counted)
     by_priority = [*others, *counted]
     return {*by_priority[-keep:], max(regular)}
+
+
+def kept_in_words(config: Config, steps: Sequence[int]) -> str:
+    """Return a line such as "kept checkpoints: 3 (end of phase 1), 4, 6 (keep=3)". `steps` are in ascending order."""
+    stage_ends = {span.stop: stage for stage, span in stage_steps(config).items() if span}
+    names = []
+    for step in steps:
+        ends_early_stage = step in stage_ends and step < config.generator_steps
+        names.append(f"{step} (end of {stage_name(stage_ends[step])})" if ends_early_stage else str(step))
+    if len(names) > MAX_NAMED:
+        names = [names[0], "...", *names[-3:]]
+    return f"kept checkpoints: {', '.join(names)} (keep={config.keep})"

@@ -8,12 +8,14 @@ import pytest
 
 from pdmd.commands.training.dropped_settings import warn_of_dropped_settings
 from pdmd.commands.training.request import Job
-from pdmd.commands.training.resume_notes import change_notes, warn_of_single_process
+from pdmd.commands.training.resume_notes import announce_changes, warn_of_single_process
 from pdmd.config import make_config
 from pdmd.io.checksums import SUMS
 from pdmd.io.records import differences
 from pdmd.memory.sizes import Size
 from pdmd.teachers.sources.model_source import find_planned
+from pdmd.train.advice import LR_INCREASE
+from pdmd.train.retention import kept_in_words
 from pdmd.train.run import Run
 
 WAN = "wan2.1-1.3b"
@@ -69,6 +71,37 @@ def test_start_from_is_silent_on_defaults_new_choices_and_what_the_method_lacks(
     assert started_from(replace(old, attention="cudnn"), ["method=trajectory", "batch=16"]) == ("", [])
 
 
+def change_notes(folder, old, new, size):
+    lines = []
+    announce_changes(folder, old, new, size, lines.append, lambda text: lines.append(f"warning: {text}"))
+    return lines
+
+
+@pytest.mark.parametrize(("width", "given", "pasted"), [(24, 5e-4, 3.42e-5), (20480, 4e-5, 8e-5)])
+def test_a_rate_near_the_screens_is_a_warning_whose_advice_draws_no_other(width, given, pasted):
+    old, size = make_config(None, WAN), Size(1, 1, 1, {}, adapter_width=width)
+    mistaken = replace(old, lr=given)
+    (warning,) = change_notes(Path("run"), old, mistaken, size)
+    assert warning.startswith("warning: ")
+    assert warning.endswith(f"--set lr={pasted}")
+    for stored in old, mistaken:
+        (note,) = change_notes(Path("run"), stored, replace(old, lr=pasted), size)
+        assert "warning" not in note
+        assert "--set" not in note
+
+
+def test_the_rate_that_a_stuck_run_advises_draws_no_warning():
+    old, size = make_config(None, WAN), Size(1, 1, 1, {}, adapter_width=1536)
+    (note,) = change_notes(Path("run"), old, replace(old, lr=LR_INCREASE * old.lr), size)
+    assert "warning" not in note
+
+
+def test_the_kept_checkpoints_are_named_with_the_end_of_a_phase():
+    config = make_config(None, WAN, None, ["generator_steps=6", "keep=3"])
+    assert kept_in_words(config, [3, 4, 6]).endswith(": 3 (end of phase 1), 4, 6 (keep=3)")
+    assert ": 1, ..., 97, 98, 99 " in kept_in_words(config, range(1, 100))
+
+
 def test_a_new_rate_is_shown_with_its_factor():
     old, size = make_config(None, WAN), Size(1, 1, 1, {}, adapter_width=1280)
     (note,) = change_notes(Path("run"), old, replace(old, fake_lr=4e-4), size)
@@ -88,7 +121,9 @@ def test_the_factor_on_the_screen_is_the_optimisers(cli, wan_folder, capfd):
     for dry_run in ["--dry-run"], []:
         assert cli("train", "--resume", "--out=run", "--set=generator_steps=2", "--set=lr=3e-4", *dry_run) == 0
         printed = "".join(capfd.readouterr())
+        assert "kept as run/student-000001" in printed
         rates.append(printed.partition("rate goes from ")[2].split()[2].rstrip(";"))
+    assert "kept checkpoints: 1, 2 " in printed
     assert rates[0] == rates[1] != "0.0003"
     assert f"learning rates: student {rates[0]}\n" in printed
 
@@ -97,6 +132,7 @@ def test_added_updates_are_said_to_reach_only_the_last_phase():
     old = replace(make_config(None, WAN), early_steps=180)
     (note,) = change_notes(Path("run"), old, replace(old, generator_steps=400), None)
     assert all(words in note for words in ("40 added updates", "last phase", "220"))
+    assert "the added update goes" in change_notes(Path("run"), old, replace(old, generator_steps=361), None)[0]
     old = make_config("trajectory", WAN)
     assert change_notes(Path("run"), old, replace(old, generator_steps=400), None) == []
 
@@ -127,3 +163,18 @@ def test_samples_keep_their_batch_size_unless_the_user_gives_another(cli, capfd)
     printed = capfd.readouterr().err
     assert all(words in printed for words in ("batch_size was 2 and is now 1;", "give --batch-size 2"))
     assert files_after("--batch-size=2") == files
+
+
+@pytest.mark.integration
+def test_a_report_that_loses_rows_names_a_command_that_shows_them(cli, capfd):
+    def advice_after(*steps, limit=2):
+        options = [f"--steps={count}" for count in steps]
+        assert cli("bench", "--suite=diversity", "--model=pans", f"--limit={limit}", "--seeds=2", *options) == 0
+        notes = [line for line in capfd.readouterr().err.splitlines() if "leaves out" in line]
+        return shlex.split(notes[0].partition("run: pdmd")[2]) if notes else []
+
+    assert advice_after(1, 2) == advice_after(1, 2, 3) == []
+    for steps, limit, rows in ((1, 2), 2, 3), ((1, 3), 1, 1):  # results on other prompts get their own report
+        command = advice_after(*steps, limit=limit)
+        assert len(command[1:]) == rows
+        assert cli(*command) == 0

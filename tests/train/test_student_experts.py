@@ -120,6 +120,10 @@ def test_a_step_on_the_wrong_transformer_is_named_with_options_that_work(method,
         assert not experts_warning(on_teachers_experts(followed, [bound]), [bound])
 
 
+def test_the_advice_says_how_the_steps_are_split():
+    assert "steps 3 + 1" in experts_warning(make_config("phased", "wan2.2-t2v-a14b", None, ["shift=12"]), [0.875])
+
+
 def test_student_experts_is_not_dropped_in_silence():
     config = make_config("sgts", "wan2.2-t2v-a14b", None, ["student_experts=true", "boundary=1"])
     with pytest.raises(UserError, match=r"\[0, 0, 1, 1\].*leave out boundary"):

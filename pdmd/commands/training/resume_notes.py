@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from dataclasses import asdict
 from pathlib import Path
 from shlex import quote
@@ -10,8 +11,11 @@ from pdmd.config import Config
 from pdmd.errors import warn
 from pdmd.io.records import Difference, differences
 from pdmd.memory.sizes import Size
-from pdmd.teachers.sources.run_layout import CHECKPOINTS
+from pdmd.prompt_files.prompt_file import Log
+from pdmd.teachers.sources.model_files import has_student
+from pdmd.teachers.sources.run_layout import CHECKPOINTS, STUDENT
 from pdmd.train import checkpoints
+from pdmd.train.advice import LR_INCREASE
 from pdmd.train.networks import reference_width, width_factor
 
 #: The settings that are learning rates, with the network that each is for.
@@ -28,34 +32,53 @@ def warn_of_single_process(folder: Path, processes: int) -> None:
         )
 
 
-def change_notes(folder: Path, old: Config, new: Config, size: Size | None) -> list[str]:
-    """Return a line for each new learning rate, and for a new length."""
+def announce_changes(folder: Path, old: Config, new: Config, size: Size | None, log: Log, warn: Log) -> None:
+    """Give a line for each new learning rate, and say what a new length does to the phases and to the student."""
     adapter_width = size.adapter_width if size else 0
-    notes = [_rate_note(change, new, adapter_width) for change in differences(asdict(old), asdict(new), LEARNING_RATES)]
+    for change in differences(asdict(old), asdict(new), LEARNING_RATES):
+        note, advice = _describe_rate(change, old, adapter_width)
+        if advice:
+            warn(f"{note}; {advice}")
+        else:
+            log(note)
+
+    added = new.generator_steps - old.generator_steps
+    if added <= 0:
+        return
     *early_lengths, last_length = new.stage_lengths
-    if early_lengths and new.generator_steps > old.generator_steps:
-        notes.append(
-            f"all {new.generator_steps - old.generator_steps} added updates go to the last phase, which had "
-            f"{old.stage_lengths[-1]} and now has {last_length}; to train an earlier phase for longer, start a new run "
-            f"with --set {quote(f'start_from={folder}')}"
+    if early_lengths:
+        updates_go = "the added update goes" if added == 1 else f"all {added} added updates go"
+        log(
+            f"{updates_go} to the last phase, which had {old.stage_lengths[-1]} and now has {last_length}; to train an "
+            f"earlier phase for longer, start a new run with --set {quote(f'start_from={folder}')}"
         )
-    return notes
+    if has_student(folder / STUDENT):
+        log(f"the earlier student will be kept as {folder / f'{STUDENT}-{old.generator_steps:06d}'}")
 
 
-def _rate_note(change: Difference, config: Config, adapter_width: int) -> str:
-    """Describe a new learning rate. A new run uses a given rate as it is, but a resumed run keeps its scaling."""
+def _describe_rate(change: Difference, old: Config, adapter_width: int) -> tuple[str, str]:
+    """Describe a new learning rate. A new run uses a given rate as it is, but a resumed run keeps its scaling.
+
+    Also returns advice if the user seems to mean the scaled rate, which is the one on the screen; otherwise "".
+    """
     role = LEARNING_RATES[change.name]
-    training = config.student if role == "student" else config.fake
-    width = reference_width(config, role)
+    training = old.student if role == "student" else old.fake
+    width = reference_width(old, role)
     is_scaled = training == "lora" and width not in (0, adapter_width)
-    if not is_scaled or change.new is None:
-        return str(change)
+    if not is_scaled or not change.new:
+        return str(change), ""
     if not adapter_width:
-        return f"{change}; this run multiplies both by sqrt({width} / the model's width)"
+        return f"{change}; this run multiplies both by sqrt({width} / the model's width)", ""
     factor = width_factor(width, adapter_width)
-    old_rate = factor * (change.old or config.lr)  # an unset `warm_start_lr` is `lr`
-    return (
+    old_setting = change.old or old.lr  # an unset `warm_start_lr` is `lr`
+    old_rate = factor * old_setting
+    note = (
         f"{change}; this run multiplies it by a factor of {factor:.3g} for the model's width, so the {role}'s learning "
-        f"rate goes from {old_rate:.3g} to {factor * change.new:.3g}; to train at {change.new:.3g}, use "
-        f"--set {change.name}={change.new / factor:.3g}"
+        f"rate goes from {old_rate:.3g} to {factor * change.new:.3g}"
     )
+    is_nearer_to_screen = abs(math.log(change.new / old_rate)) < abs(math.log(change.new / old_setting))
+    # A run that hardly learns advises this value itself, with three digits.
+    is_advised = change.name == "lr" and f"{change.new:.3g}" == f"{LR_INCREASE * old_setting:.3g}"
+    if is_nearer_to_screen and not is_advised:
+        return note, f"to train at {change.new:.3g}, use --set {change.name}={change.new / factor:.3g}"
+    return note, ""
