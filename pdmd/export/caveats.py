@@ -68,8 +68,8 @@ def _announce_comfyui(teacher: PipelineTeacher, base_name: str) -> None:
     files = " and ".join(base_files(teacher, base_name))
     if not published_files(base_name):
         warn(
-            f"ComfyUI needs {base_name} in its original format, as {files}, which the export does not write; the model "
-            "card says how to get it"
+            f"only for ComfyUI: it needs the base in its original format, as {files}, and pdmd knows no published copy "
+            f"of {base_name}; the model card says how to get one"
         )
     elif "fp8" in files:
         _note('comfyui.json loads the base in FP8; for the precision of training, choose a 16-bit file in "Base model"')

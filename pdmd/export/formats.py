@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from importlib.util import find_spec
 from pathlib import Path
@@ -20,6 +21,8 @@ from pdmd.teachers import PIPELINE, UNCONDITIONAL, Compute
 from pdmd.teachers.sources.model_files import CARD
 from pdmd.teachers.sources.model_source import ModelSource, find_model
 from pdmd.teachers.sources.name_checks import check_name
+from pdmd.teachers.sources.pipeline_folder import PipelineFolder
+from pdmd.teachers.sources.run_layout import STUDENT
 from pdmd.teachers.sources.sampling import EULER
 from pdmd.train.trained import find_trained
 
@@ -54,9 +57,26 @@ def find_measured(source: ModelSource, path: Path, measured: Sequence[Mapping[st
         sha256 = identity.get("sha256")
         if not sha256 or files.has_sha256(sha256):
             return index
+    if earlier := _measured_earlier_student(files.path, measured):
+        advice = f"the run has been trained further since, so benchmark it again, or export {earlier}"
+    else:
+        advice = "their weights differ, so run pdmd bench on this student, or leave out --result"
     raise UserError(
-        f"--result {path}: it measured another model, {measured[0].get('name')}, not the student in {source.name}"
+        f"--result {path}: it measured another model, {measured[0].get('name')}, not the student in {source.name}; "
+        f"{advice}"
     )
+
+
+def _measured_earlier_student(student: Path, measured: Sequence[Mapping[str, Any]]) -> Path | None:
+    """Return the folder student-STEP beside a run's `student` that is one of the `measured` models, or None."""
+    if student.name != STUDENT:
+        return None
+    for folder in sorted(student.parent.glob(f"{STUDENT}-[0-9]*")):
+        with suppress(UserError, OSError):  # a damaged folder is no use as advice
+            files = PipelineFolder.read(folder)
+            if any(files.has_sha256(identity["sha256"]) for identity in measured):
+                return folder
+    return None
 
 
 def export(

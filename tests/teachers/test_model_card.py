@@ -102,3 +102,7 @@ def test_metrics_of_another_model_are_refused(private, tmp_path, refused, cli) -
     assert "it measured another model, other" in refused("export", folder, "out", "--result", tmp_path / "other.json")
     assert cli("export", folder, tmp_path / "out", "--result", tmp_path / "mine.json") == 0
     assert "| mine | 3 of 3 |" in (tmp_path / "out" / "README.md").read_text()
+
+    earlier = folder.rename(tmp_path / "student-000006")  # as when a run is extended
+    student(private, HUB_ID, folder, "lora")
+    assert f"or export {earlier}" in refused("export", folder, "later", "--result", tmp_path / "mine.json")

@@ -356,7 +356,8 @@ def _fine_tune_row(teacher: PipelineTeacher) -> str:
     strength = teacher.fine_tune["strength"]
     strengths = strength if isinstance(strength, Sequence) else [strength]
     strengths_in_words = ", ".join(f"{x:g}" for x in strengths)
-    return f"| the teacher's own LoRA, included: do not apply it again | {files}, strength {strengths_in_words} |\n"
+    merged = f"{files}, strength {strengths_in_words}, on top of a file's own scale (alpha / rank)"
+    return f"| the teacher's own LoRA, included: do not apply it again | {merged} |\n"
 
 
 def unconditional_card(student: StudentFile, shape: Sequence[int], folders: Sequence[str], licence: Licence) -> str:
