@@ -18,6 +18,7 @@ from pathlib import Path
 from pdmd._compat.earlier_names import also_accepts
 from pdmd.errors import UserError
 from pdmd.io.modes import ordinary_modes, restoring_bars
+from pdmd.io.once import log_once_per_command
 from pdmd.io.terminal import log
 
 from .judge import judge_all
@@ -26,6 +27,7 @@ from .judging.gate_files import Gates, read_gates
 from .render.result_report.overview import Overview
 from .report import overview_of, write_joint_report, write_report
 from .result import make_result, write_result
+from .results.dropped_rows import dropped_rows_note
 from .results.recorded_gates import with_recorded_gates
 from .results.stale import delete_reports
 from .running.networks import same_seed_rule
@@ -47,6 +49,8 @@ def run_benchmark(request: Request) -> tuple[list[Path], Overview | None]:
     if len(files_to_compare) < 2:
         return files, None
 
+    if note := dropped_rows_note(request.out, files_to_compare):
+        log_once_per_command(note)
     delete_reports(request.out)  # they may describe other results
     try:
         with ordinary_modes():  # suspends the modes that a caller in Python may have set, such as autocast

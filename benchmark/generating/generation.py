@@ -121,16 +121,17 @@ def write_record(out: Path, record: Mapping[str, Any]) -> None:
     write_text(out / RECORD, json.dumps(record, indent=2) + "\n")
 
 
-def record_schedule(generation: Generation, out: Path, log: Callable[[str], object]) -> None:
+def record_schedule(generation: Generation, out: Path, log: Callable[[str], object], reused: bool = False) -> None:
     """Add the model's Schedule to generation.json: the timesteps and the guidance of its last batch.
 
     For a model that is not from pdmd, the schedule is logged too. Does nothing if the model has no Schedule, as with a
-    user's function.
+    user's function. `reused` says that the batch was made only to time it, and that no sample is new.
     """
     from pdmd.sample.schedule import Schedule  # imports torch
 
     schedule = getattr(generation.model, "schedule", None)
     if isinstance(schedule, Schedule):
         if not getattr(generation.model, "is_from_pdmd", False):
-            log(f"sampled {generation.model.name} at {schedule}")
+            name = generation.model.name
+            log(f"reused the samples of {name}, made at {schedule}" if reused else f"sampled {name} at {schedule}")
         write_record(out, generation.record() | {SCHEDULE: asdict(schedule)})

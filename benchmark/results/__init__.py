@@ -15,6 +15,7 @@ judging.py              the scale, version and largest margin of each metric
 stored_user_metrics.py  what a result records about the user's metrics (--metric)
 recorded_gates.py       what a result records about the gates of its benchmark (--gates)
 stale.py                marks an old result that a failed benchmark should have replaced
+dropped_rows.py         names the results that a new joint report no longer shows
 table_files.py          the files of the main table, which never replace a table of the user's
 compat.py               brings the results of earlier versions into today's form
 """

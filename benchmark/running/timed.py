@@ -133,7 +133,7 @@ def _time_first_round(
             if earlier and still_holds and earlier.seconds * earlier.batch_size > LONGEST_RETIMING_SECONDS:
                 return earlier
             next(generate_batches(generation, [first_batch]))  # the stopwatch times it, and the pixels are dropped
-            record_schedule(generation, out, log)  # saves the timesteps and the guidance that this batch has used
+            record_schedule(generation, out, log, reused=True)  # saves this batch's timesteps and guidance
     rounds.is_warm = True
     speed = speed_of(model, stopwatch, generation.batch_size, first_sample)
     return speed if generation.batch_size == 1 else _with_unbatched(speed, generation, model)

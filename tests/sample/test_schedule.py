@@ -248,6 +248,15 @@ def test_each_row_of_a_sweep_is_the_option_alone(sweep, in_models, bench, route_
 
 
 @pytest.mark.integration
+def test_reused_samples_are_not_said_to_be_sampled(in_models, bench, capfd) -> None:
+    for is_repeated in False, True:
+        bench("motion", "--model=wan", "--steps=1")
+        printed = capfd.readouterr().err
+        assert ("reused the samples of wan" in printed) == is_repeated
+        assert ("sampled wan" in printed) != is_repeated
+
+
+@pytest.mark.integration
 def test_the_recorded_schedule_stays_while_its_samples_are_reused(route_models, tmp_path) -> None:
     def schedule_after(steps: int) -> Any:
         model = load_model(route_models / "wan", steps)
