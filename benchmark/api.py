@@ -88,7 +88,7 @@ def compare(
     Raises UserError if the two sides cannot be compared.
     """
     from .compare.ignored import NO_FILES, warn_of_settings
-    from .compare.pairs_or_sets import as_pairs_or_sets
+    from .compare.pairs_or_sets import choose_kind_and_compare
     from .judging.comparison import Comparison
     from .render.comparison_report.comparison_page import with_notebook_view
 
@@ -97,7 +97,7 @@ def compare(
     same_noise = as_flag("same_noise", same_noise)
     settings = _settings("pdmd.compare", settings, COMPARISON_SETTINGS)
     with restoring_bars():
-        comparison = as_pairs_or_sets(*sides, gates_file if gates else None, same_noise, **settings)
+        comparison = choose_kind_and_compare(*sides, gates_file if gates else None, same_noise=same_noise, **settings)
         if isinstance(comparison, Comparison):
             return with_notebook_view(comparison)
     warn_of_settings(settings, NO_FILES)

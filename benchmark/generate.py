@@ -68,17 +68,16 @@ def generate(
         call_model(model.warm_up, generation, generation.samples()[:1])
         check_length(generation, getattr(model, "first_length", 0))
 
-    # Find what is missing. Each key is a sample's identity. `planned` has the samples of the whole benchmark, and
-    # `wanted` has those that are due by this round.
+    # Find what is missing. Each key is a sample's identity.
     planned = {generation.identity(prompt, seed): (prompt, seed) for prompt, seed in generation.samples()}
-    wanted = {key: (prompt, seed) for key, (prompt, seed) in planned.items() if generation.is_in_round(prompt)}
+    due_this_round = {key: (prompt, seed) for key, (prompt, seed) in planned.items() if generation.is_in_round(prompt)}
     check_old = partial(check_old_samples, generation, out, planned, log) if is_function and not continues else None
     existing = resume_on_all_ranks(generation, out, planned, shard, check_old)
-    missing = wanted.keys() - existing.keys()
+    missing = due_this_round.keys() - existing.keys()
     batches = shard.own_batches(list(planned), missing, generation.batch_size)
 
     # Make it, and save it.
-    done = len(wanted.keys() & existing.keys())
+    done = len(due_this_round.keys() & existing.keys())
     total = done + sum(len(missing.intersection(batch)) for batch in batches)
     progress(done, total)
     if shard.rank == 0 and batches:
@@ -98,8 +97,8 @@ def generate(
             writer.save(new_samples)
             done += len(missing.intersection(batch))
             progress(done, total)
-    samples = finish_on_all_ranks(out, wanted, shard, existing | writer.saved)
-    return [samples[key] for key in wanted if key in samples]
+    samples = finish_on_all_ranks(out, due_this_round, shard, existing | writer.saved)
+    return [samples[key] for key in due_this_round if key in samples]
 
 
 def generate_batches(
@@ -135,7 +134,7 @@ def generate_batches(
 def check_old_samples(
     generation: Generation,
     out: Path,
-    wanted: Mapping[str, tuple[Prompt, int]],
+    planned: Mapping[str, tuple[Prompt, int]],
     log: Callable[[str], object],
     old: Mapping[str, Sample],
 ) -> None:
@@ -149,8 +148,8 @@ def check_old_samples(
     """
     name = generation.model.name
     keys = list(old)[:REDRAWN_SAMPLES]
-    batches = generate_batches(replace(generation, batch_size=1), [[wanted[key]] for key in keys])
-    redrawn = [NewSample(key, *wanted[key], batch[0]) for key, batch in zip(keys, batches, strict=True)]
+    batches = generate_batches(replace(generation, batch_size=1), [[planned[key]] for key in keys])
+    redrawn = [NewSample(key, *planned[key], batch[0]) for key, batch in zip(keys, batches, strict=True)]
     with TemporaryDirectory() as folder:  # so that old and new have the same loss from compression
         new_files = {new.identity: Path(folder, save_sample(generation, Path(folder), new).file) for new in redrawn}
         is_unchanged = all(look_alike(new_files[key], out / old[key].file) for key in keys)
@@ -163,4 +162,4 @@ def check_old_samples(
     set_aside(out, FILES, "samples", f"samples that {name} no longer makes, although its file is the same")
     for new in redrawn:
         save_sample(generation, out, new)
-    merge_manifests(out, wanted)
+    merge_manifests(out, planned)

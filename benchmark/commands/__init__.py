@@ -26,6 +26,7 @@ teacher_advice.py         how to compare a student that was measured without its
 undistilled.py            the undistilled teachers, which are the teacher with fewer steps
 bench_without_prompts.py  `pdmd bench` for unconditional models and for the toy teacher `mixture`
 bench_dry_run.py          prints what a run would cost; dry_run/ makes the estimate
+compare_pages.py          where pdmd compare writes its page
 earlier_answers.py        removes the files of an earlier `pdmd compare`, so that CI cannot publish them
 
 A model appears in two forms. A ModelSource is what the model's name stands for, and holds no loaded weights. A

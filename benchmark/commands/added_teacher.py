@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
+from typing import Any
 
 from pdmd.errors import UserError
 from pdmd.io.terminal import log
@@ -15,18 +16,6 @@ from pdmd.train.origin import origin_of, run_of
 from ..running.unloaded import LazyModel
 from .named_rows import is_pipeline, name_with_loras
 from .rows import Row, SamplingOptions
-
-
-def sized_like_first_student(teacher: Row, rows: Sequence[Row], models_by_row: Sequence[Sequence[LazyModel]]) -> Row:
-    """Return the teacher's row with the size, length and frame rate of the first student, if there is a student."""
-    if teacher.source.kind == MODULE:  # a module has only one size
-        return teacher
-    for row, models in zip(rows, models_by_row, strict=True):
-        if row.source.student:
-            student = models[0]
-            height, width = student.size
-            return teacher.matching(height=height, width=width, frames=student.frames, fps=student.fps)
-    return teacher
 
 
 def teacher_row(rows: Sequence[Row], overrides: SamplingOptions) -> Row:
@@ -47,45 +36,82 @@ def teacher_row(rows: Sequence[Row], overrides: SamplingOptions) -> Row:
 
 
 def _teacher_of_students(students: Sequence[ModelSource], overrides: SamplingOptions) -> Row:
-    """Return the row of the students' common teacher, with the fine-tune and the CFG of their training.
+    """Return the row of the students' common teacher. A LoRA that is added to the students is added to it too."""
+    added_loras = _common_added_loras(students)
+    teacher = _common_teacher(students, _overrides_for_teacher(overrides, added_loras))
+    # A student that has been moved out of its training run's folder may have no record of the guidance.
+    if "guidance" not in teacher.source.options and not run_of(students[0]):
+        log(f"{students[0].name} does not record its teacher's guidance: using the default, or add --guidance W")
+    if not added_loras.files:
+        return teacher
+    name = name_with_loras(teacher.source, added_loras.files)
+    source = teacher.source.with_options(lora=added_loras.files, lora_strength=added_loras.strength)
+    return replace(teacher, source=source, name=name)
 
-    A fine-tune is a LoRA that was merged into the teacher before the students were trained. A LoRA that is added to
-    the students is added to the teacher too.
 
-    Raises UserError if the students differ in their teacher's weights, fine-tune, settings or guidance.
-    """
-    added = students[0].options.get("lora"), students[0].options.get("lora_strength")
-    if any((source.options.get("lora"), source.options.get("lora_strength")) != added for source in students):
+@dataclass(frozen=True)
+class _AddedLoras:
+    files: list[str] | None
+    strength: Any
+
+
+def _common_added_loras(students: Sequence[ModelSource]) -> _AddedLoras:
+    """Raises UserError if the students differ in their LoRAs or in the strength."""
+    first, *others = [
+        _AddedLoras(source.options.get("lora"), source.options.get("lora_strength")) for source in students
+    ]
+    if any(other != first for other in others):
         raise UserError(
             "--with-teacher gives the teacher the students' LoRA, but they differ in it or in its strength; measure "
             "one at a time, or leave out --with-teacher"
         )
-    # If --lora has gone to a pipeline, the overrides are meant for that pipeline, and not for the teacher.
-    teacher_overrides = SamplingOptions(overrides.compute) if overrides.lora and not students[0].loras else overrides
-    teachers, all_traits = [], []
-    for source in students:
-        assert source.student
-        teacher = teacher_overrides.applied_to(origin_of(source))  # a student's origin is its teacher
-        # What the students' teachers must have in common. `student.teacher` is the record made in training.
-        traits = {key: source.student.teacher.get(key) for key in ("sha256", "fine_tune", "settings")}
-        if teacher_overrides.negative_prompt is None:
-            traits["negative_prompt"] = source.student.teacher.get("negative_prompt")
-        traits["guidance"] = teacher.source.options.get("guidance")
-        teachers.append(teacher)
-        all_traits.append(traits)
-        if traits != all_traits[0]:
+    return first
+
+
+def _overrides_for_teacher(command_line: SamplingOptions, students_loras: _AddedLoras) -> SamplingOptions:
+    """If --lora has gone to a pipeline, the overrides are meant for that pipeline, and not for the teacher."""
+    lora_went_to_a_pipeline = bool(command_line.lora) and not students_loras.files
+    return SamplingOptions(command_line.compute) if lora_went_to_a_pipeline else command_line
+
+
+def _common_teacher(students: Sequence[ModelSource], overrides: SamplingOptions) -> Row:
+    """Return the teacher's row, with the fine-tune and the CFG of the students' training.
+
+    Raises UserError if the students differ in their teacher's weights, fine-tune, settings or guidance.
+    """
+    first, *others = students
+    teacher = overrides.applied_to(origin_of(first))  # a student's origin is its teacher
+    traits = _teacher_traits(first, teacher, overrides)
+    for other in others:
+        other_teacher = overrides.applied_to(origin_of(other))
+        if _teacher_traits(other, other_teacher, overrides) != traits:
             raise UserError(
-                f"{students[0].name} and {source.name} differ in their teacher, its fine-tune or its guidance; "
+                f"{first.name} and {other.name} differ in their teacher, its fine-tune or its guidance; "
                 "measure one at a time, or name a teacher with --model in place of --with-teacher"
             )
-    # A student that has been moved out of its training run's folder may have no record of the guidance.
-    if "guidance" not in teachers[0].source.options and not run_of(students[0]):
-        log(f"{students[0].name} does not record its teacher's guidance: using the default, or add --guidance W")
-    teacher, (loras, strength) = teachers[0], added
-    if not loras:
+    return teacher
+
+
+def _teacher_traits(source: ModelSource, teacher: Row, overrides: SamplingOptions) -> dict[str, Any]:
+    assert source.student
+    recorded_in_training = source.student.teacher
+    traits = {key: recorded_in_training.get(key) for key in ("sha256", "fine_tune", "settings")}
+    if overrides.negative_prompt is None:
+        traits["negative_prompt"] = recorded_in_training.get("negative_prompt")
+    traits["guidance"] = teacher.source.options.get("guidance")
+    return traits
+
+
+def sized_like_first_student(teacher: Row, rows: Sequence[Row], models_by_row: Sequence[Sequence[LazyModel]]) -> Row:
+    """Return the teacher's row with the size, length and frame rate of the first student, if there is a student."""
+    if teacher.source.kind == MODULE:  # a module has only one size
         return teacher
-    name = name_with_loras(teacher.source, loras)
-    return replace(teacher, source=teacher.source.with_options(lora=loras, lora_strength=strength), name=name)
+    for row, models in zip(rows, models_by_row, strict=True):
+        if row.source.student:
+            student = models[0]
+            height, width = student.size
+            return teacher.matching(height=height, width=width, frames=student.frames, fps=student.fps)
+    return teacher
 
 
 def with_euler_steps_if_teacher(teacher: ModelSource, row: Row) -> Row:

@@ -25,7 +25,8 @@ from pdmd.io.files import is_device, named_files
 from pdmd.io.outputs import check_output, json_output
 
 from ..suites import SUITES
-from .earlier_answers import SETS_PAGE, remove_answers, removing_pages_on_error, same_seed_page
+from .compare_pages import Pages
+from .earlier_answers import remove_answers
 
 if TYPE_CHECKING:
     from ..judging.comparison import Comparison
@@ -36,12 +37,11 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class Outputs:
-    """Where the answer goes, besides the terminal. A path is None if the user has not asked for that file. `blind` is
-    the page for a blind vote, and `write_json` writes what --json asks for."""
+    """Where the answer goes, besides the terminal. A path is None if the user has not asked for that file."""
 
     markdown: Path | None
-    html: Path | None
-    blind: Path | None
+    pages: Pages
+    vote_page: Path | None
     junit: Path | None
     write_json: Callable[[str], None]
     fail_if_undecided: bool
@@ -240,7 +240,7 @@ def compare(
     for damaged files, or for an artefact in nearly all of the student's images.
     """
     from ..compare import ignored
-    from ..compare.pairs_or_sets import as_pairs_or_sets
+    from ..compare.pairs_or_sets import choose_kind_and_compare
     from ..compare.same_seed import is_sample
     from ..judging.comparison import Comparison
     from ..judging.gate_files import UNNEEDED
@@ -248,21 +248,18 @@ def compare(
     from ..same_seed.result import SameSeedComparison
 
     sides = baseline, new
-    by_sample = same_seed or any(map(is_sample, sides))  # whether this will be a SameSeedComparison
+    is_same_seed_check = same_seed or any(map(is_sample, sides))
+    pages = Pages(sides, html, out, suite, is_same_seed_check=is_same_seed_check, accept=accept)
 
     # Remove an earlier comparison's files, so that CI cannot publish them after an error.
-    default_same_seed_page = same_seed_page(sides, out) if by_sample and not html else None
-    remove_answers([markdown, html, junit, json, default_same_seed_page])
-    # Without --html, a comparison of folders chooses where its page goes. Old pages there are removed after an error.
-    uses_default_pages = not (html or accept or by_sample)
-    with removing_pages_on_error(sides if uses_default_pages else (), out, suite), json_output(json) as write_json:
+    remove_answers([markdown, html, junit, json, pages.default_of_same_seed])
+    with pages.removing_defaults_on_error(), json_output(json) as write_json:
         # Check the options.
-        asks_for_same_seed = by_sample or tolerance is not None or allow
-        if asks_for_same_seed and (accept or blind):
+        if (accept or blind) and (is_same_seed_check or tolerance is not None or allow):
             raise UserError(
                 "--accept and --blind need an ordinary comparison; to replace a reference, copy the new file"
             )
-        if flow and (accept or by_sample or as_ == "sets"):
+        if flow and (accept or is_same_seed_check or as_ == "sets"):
             raise UserError("--accept, --as sets and samples from the same seed measure no flow; leave out --flow")
         if without_fidelity:  # an obsolete option, which is still accepted
             print(f"--without-fidelity {UNNEEDED}", file=sys.stderr)
@@ -270,7 +267,7 @@ def compare(
         _check_paths({"--markdown": markdown, "--html": html, "--blind": blind, "--junit": junit}, accept)
         _warn_of_shared_files({"--markdown": markdown, "--junit": junit, "--json": json, "--html": html})
         ballots = read_ballots(votes) if votes else None
-        outputs = Outputs(markdown, html, blind, junit, write_json, fail_if_undecided and not accept)
+        outputs = Outputs(markdown, pages, blind, junit, write_json, fail_if_undecided and not accept)
 
         settings: dict[str, Any] = {
             "suite": suite,
@@ -296,16 +293,24 @@ def compare(
 
         if reason is not None:  # this means --accept, as `_check_options` has made sure
             ignored.warn_for_accept(new, settings | {"ballots": ballots, "fail_if_undecided": fail_if_undecided})
-            old = _accept(baseline, new, reason, outputs, gates=gates, same_noise=not other_noise, metrics=metric or ())
-            if old is None:
+            against_old_baseline = _accept(
+                baseline, new, reason, outputs, gates=gates, same_noise=not other_noise, metrics=metric or ()
+            )
+            if against_old_baseline is None:
                 files = {"gates": gates, "markdown": markdown, "junit": junit, "json": json}
                 ignored.warn_of_settings(files | {"other_noise": other_noise}, ignored.NO_OLD_BASELINE)
             return
 
         # Compare the two sides.
-        needs_pairs = bool(blind) or as_ == "pairs"
-        as_sets = as_ == "sets"
-        comparison = as_pairs_or_sets(*sides, gates, not other_noise, ballots, needs_pairs, as_sets, **settings)
+        comparison = choose_kind_and_compare(
+            *sides,
+            gates,
+            same_noise=not other_noise,
+            ballots=ballots,
+            needs_pairs=bool(blind) or as_ == "pairs",
+            as_sets=as_ == "sets",
+            **settings,
+        )
 
         if isinstance(comparison, SameSeedComparison):
             ignored.warn_of_settings({"fail_if_undecided": fail_if_undecided}, ignored.NEVER_UNDECIDED)
@@ -314,12 +319,11 @@ def compare(
 
         # Print and write the answer.
         if isinstance(comparison, Comparison):
-            _report_by_prompt(comparison, outputs, sides, question)
+            _report_by_prompt(comparison, outputs, question)
         elif isinstance(comparison, SameSeedComparison):
-            needs_page = out or same_seed or not comparison.passed
-            _report_same_seed(comparison, outputs, default_same_seed_page if needs_page else None)
+            _report_same_seed(comparison, outputs, pages.of_same_seed(comparison, even_if_passed=same_seed))
         else:
-            _report_sets(comparison, outputs, out)
+            _report_sets(comparison, outputs)
     if code := comparison.exit_code(fail_if_undecided):
         raise typer.Exit(code)
 
@@ -375,66 +379,45 @@ def _accept(baseline: Path, new: Path, reason: str, outputs: Outputs, **options:
     return accepted.comparison
 
 
-def _report_by_prompt(comparison: Comparison, outputs: Outputs, sides: Sequence[Path], question: str | None) -> None:
-    """Report a comparison by prompts, and write the page for a blind vote if --blind asks for it.
-
-    If this command has measured a side, a page goes beside the new result even without --html.
-    """
+def _report_by_prompt(comparison: Comparison, outputs: Outputs, question: str | None) -> None:
+    """Report a comparison by prompts, and write the page for a blind vote if --blind asks for it."""
     from ..judging.blind_pairs import QUESTION, blind_pairs
     from ..render.comparison_report.blind_page import write_blind_page
-    from ..render.comparison_report.comparison_page import paths_in
     from ..render.comparison_report.comparison_reporter import ComparisonReporter
     from ..report import write_page
 
-    if outputs.blind:
+    if outputs.vote_page:
         blind_pairs(comparison.results)  # only to raise, before any answer is written, if there is nothing to vote on
-    folder = None if outputs.html else _folder_of_new_results(comparison, sides)
-    has_page = bool(outputs.html or folder)
-    reporter = ComparisonReporter(comparison, outputs.fail_if_undecided, has_page)
+    page_paths = outputs.pages.by_prompt(comparison)
+    reporter = ComparisonReporter(comparison, outputs.fail_if_undecided, bool(page_paths))
     outputs.write(reporter)
-    if outputs.html:
-        write_page(reporter, outputs.html)
-    elif folder:
-        write_page(reporter, *paths_in(folder, comparison))
-    if outputs.blind:
-        about = write_blind_page(comparison.results, outputs.blind, question or QUESTION)
-        print(f"page to vote on: {visible(outputs.blind)} ({visible(about)})")
+    if page_paths:
+        write_page(reporter, *page_paths)
+    if outputs.vote_page:
+        about = write_blind_page(comparison.results, outputs.vote_page, question or QUESTION)
+        print(f"page to vote on: {visible(outputs.vote_page)} ({visible(about)})")
 
 
-def _folder_of_new_results(comparison: Comparison, sides: Sequence[Path]) -> Path | None:
-    """Return the folder in which this command has saved the results that it measured. Return None if both sides were
-    stored results already."""
-    from ..results.saved import locate
-
-    for result in comparison.results.base.path, comparison.results.student.path:
-        is_newly_measured = result not in map(locate, sides)
-        if is_newly_measured:
-            return result.parents[1]  # the result is FOLDER/NAME/result.json
-    return None
-
-
-def _report_same_seed(pairs: SameSeedComparison, outputs: Outputs, default_page: Path | None) -> None:
-    """Report a check of samples from the same seed. Without --html, the page goes to `default_page`, and None means
-    that there is no page."""
+def _report_same_seed(pairs: SameSeedComparison, outputs: Outputs, page: Path | None) -> None:
     from ..report import write_page
     from ..same_seed.formats import SameSeedReporter
 
     reporter = SameSeedReporter(pairs)
     outputs.write(reporter)
-    if outputs.html:
-        write_page(reporter, outputs.html)
-    elif default_page:
-        try:
-            write_page(reporter, default_page)
-        except UserError as error:
-            warn(f"there is no page: {error}")  # a read-only checkout must not change the verdict
+    if page is None:
+        return
+    try:
+        write_page(reporter, page)
+    except UserError as error:
+        if outputs.pages.html:
+            raise
+        warn(f"there is no page: {error}")  # a read-only checkout must not change the verdict
 
 
-def _report_sets(sets: SetComparison, outputs: Outputs, out: Path | None) -> None:
-    """Report a comparison of two sets of images. It always gets a page."""
+def _report_sets(sets: SetComparison, outputs: Outputs) -> None:
     from ..report import write_page
     from ..unpaired.report import SetsReporter
 
     reporter = SetsReporter(sets, outputs.fail_if_undecided)
     outputs.write(reporter)
-    write_page(reporter, outputs.html or (out or Path("bench/diversity")) / SETS_PAGE)
+    write_page(reporter, outputs.pages.of_sets())

@@ -48,10 +48,11 @@ OTHER_SIZES = (
 )
 
 
-def as_pairs_or_sets(
+def choose_kind_and_compare(
     base: Path,
     student: Path,
     gates_file: Path | None = None,
+    *,
     same_noise: bool = True,
     ballots: Ballots | None = None,
     needs_pairs: bool = False,

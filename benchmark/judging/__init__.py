@@ -32,7 +32,9 @@ These files count faulty samples:
 count_rules.py      holds the rules by which a count becomes a status
 missing_samples.py  counts the samples that the student lacks
 artefact_counts.py  counts the samples with each visible artefact
-damaged_pairs.py    counts the samples that are damaged versions of the base's sample or of their input image
+damaged_pairs.py    counts the samples that are damaged versions of the base's sample
+wrong_starts.py     counts the clips that do not start from their input image
+stored_pairs.py     reads the signatures and grades the damage for those two
 sound_changes.py    undoes harmless changes for damaged_pairs.py
 framing.py          undoes another framing of the same scene for damaged_pairs.py
 decaying_clips.py   counts the clips that lose colour or detail as they go on

@@ -303,7 +303,7 @@ def _different_definition(
     if is_user_metric and why_other_code(results, metric):
         if not is_judged:  # a judged gate needs no caveat, because the other code has already failed it
             yield Caveat(f"the base has other code for {name}", "measure both with the same --metric")
-    elif is_user_metric and why_other_code(results, metric, unreached=True):
+    elif is_user_metric and why_other_code(results, metric, include_unreached=True):
         yield Caveat(f"the base may have other code for {name}", STATE_A_VERSION)
     elif not is_user_metric and in_base.version != in_student.version:
         yield Caveat(f"{name} has changed from version {in_base.version} to {in_student.version}", "measure both again")

@@ -1,10 +1,7 @@
-"""Counts the student's samples that are damaged versions of a reference that they should resemble.
+"""Counts the student's samples that are damaged versions of their partners.
 
-There are two kinds of reference:
-
-- The sample's partner. This only works if both models draw the same scenes, as a quantised model does, or a "cache": a
-  model that reuses activations to save time.
-- In image-to-video, the input image, which a clip's first frame should show.
+This only works if both models draw the same scenes, as a quantised model does, or a "cache": a model that reuses
+activations to save time.
 
 No sample is opened. The comparison uses the signatures (artefacts/signature.py) that both results have stored.
 """
@@ -12,20 +9,17 @@ No sample is opened. The comparison uses the signatures (artefacts/signature.py)
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 
 import numpy as np
 
-from pdmd.io.files import is_pointer
-
 from ..artefacts.alignment import align, similarity
 from ..artefacts.cells import LUMA
 from ..artefacts.detectors import ItemRow
-from ..artefacts.differences import differences_of_signatures
-from ..artefacts.faults import DAMAGED, FAULTS, MIRRORED, SCENE, SHIFTED, WRONG_START
-from ..artefacts.same_sample import MAX_REDRAWN, Damage, damage_of, redrawn
+from ..artefacts.faults import DAMAGED, FAULTS, MIRRORED, SCENE
+from ..artefacts.same_sample import MAX_REDRAWN, Damage, redrawn
 from ..artefacts.signature import Signature
 from ..results import signatures
 from ..samples.black import is_black
@@ -33,52 +27,29 @@ from ..samples.matching.file_names import listed
 from ..samples.preview import evenly
 from ..suites import FIRST_FRAMES
 from .align.aligned_results import AlignedResults
-from .artefact_counts import ArtefactCount, count_of
-from .caveats import Caveat
-from .checks import FAILED, PASSED, UNDECIDED, Check, worst
-from .count_rules import decide_majority
+from .artefact_counts import ArtefactCount
+from .checks import Check, worst
 from .framing import shared_parts
 from .gate_files import Gates
 from .sound_changes import changed_cells, stuck_cells, with_things_in_place, with_tone_of
+from .stored_pairs import (
+    GROSS_TOLERANCE,
+    PairEvidence,
+    StoredPairs,
+    damage_above_tolerance,
+    have_same_grid,
+    severity_of,
+)
+from .wrong_starts import judge_starts
 
-#: The limits in same_sample.py only allow for another GPU kernel. A good cache changes more: its median pair reaches
-#: 1.2 times these limits, whereas swapped colours or a flash reach 4 times. So larger multiples are used here:
-#: - Damage above TOLERANCE is "mild". If most pairs have it, the verdict is undecided.
-#: - Damage above GROSS_TOLERANCE is "gross". If most pairs have it, the verdict is failed.
-TOLERANCE, GROSS_TOLERANCE = 1.7, 3.0
 #: The causes of damage that are ignored here, because the gates on motion judge them.
 JUDGED_ELSEWHERE = ("speed",)
-#: Resizing and an autoencoder change the detail of a first frame.
-HARMLESS_AT_THE_START = "blur", "noise"
 #: Samples with a shorter side, in pixels, are not compared with their partners. The limits were made for real samples,
 #: and in a toy model's sample a redrawn object looks like a damaged region.
 MIN_SIDE = 96
 #: A few pairs are surveyed first. All pairs are only read if this share of the surveyed pairs shows the same scene.
 SURVEYED_PAIRS, MIN_SURVEYED_SHARE = 9, 2 / 9
 CLOSE = 0.75  # the median similarity of caches and quantised models exceeds this, and that of trained students does not
-
-#: Reads a signature by its key, which is the sample's sha256. It returns None if the signature is not stored.
-Read = Callable[[str], Signature | None]
-
-
-@dataclass(frozen=True)
-class PairEvidence:
-    """What the comparison of samples with their references found.
-
-    checks               the counts of damaged pairs and of wrong first frames
-    main_cause           the cause that most damaged pairs share, such as "blur"; empty if there is none
-    caveats              what could not be checked
-    notes                lines on the pairs that show different scenes, and on those that are only framed differently
-    follows_its_base     whether the student draws nearly the same frames as the base
-    shares_first_frames  whether its clips begin like the base's, but then go their own way
-    """
-
-    checks: tuple[Check, ...] = ()
-    main_cause: str = ""
-    caveats: tuple[Caveat, ...] = ()
-    notes: tuple[str, ...] = ()
-    follows_its_base: bool = False
-    shares_first_frames: bool = False
 
 
 def judge_pairs(results: AlignedResults, gates: Gates) -> PairEvidence:
@@ -94,49 +65,49 @@ def judge_pairs(results: AlignedResults, gates: Gates) -> PairEvidence:
         signatures.reader(results.base.path.with_name(signatures.FILE), Signature.from_bytes) as read_base,
         signatures.reader(results.student.path.with_name(signatures.FILE), Signature.from_bytes) as read_student,
     ):
-        pairs = _Pairs(results, gates, read_base, read_student)
-        evidence = pairs.against_partners() if is_large else PairEvidence()
+        pairs = StoredPairs(results, gates, read_base, read_student)
+        evidence = _PartnerComparison(pairs).evidence() if is_large else PairEvidence()
         if results.base.result.suite != FIRST_FRAMES:
             return evidence
-        starts = pairs.against_inputs()
+        starts = judge_starts(pairs)
     return replace(evidence, checks=starts.checks + evidence.checks, caveats=starts.caveats or evidence.caveats)
 
 
 @dataclass(frozen=True)
-class _Pairs:
-    """The pairs of samples of two results, with a reader for each result's signatures."""
-
-    results: AlignedResults
-    gates: Gates
-    read_base: Read
-    read_student: Read
+class _PairOutcome:
+    student_row: ItemRow
+    damages: list[Damage]  # the most telling comes first
+    is_only_reframed: bool = False
 
     @property
-    def rows(self) -> list[tuple[ItemRow, ItemRow]]:
-        """The base's row and the student's, for each of the student's samples."""
-        student = self.results.student_samples
-        return list(zip(student.partners, student.rows, strict=True))
+    def shows_other_scene(self) -> bool:
+        return bool(self.damages) and self.damages[0].fault.name == SCENE
 
-    def against_partners(self) -> PairEvidence:
+
+@dataclass(frozen=True)
+class _PartnerComparison:
+    pairs: StoredPairs
+
+    def evidence(self) -> PairEvidence:
         """Compare the student's samples with their partners.
 
         Reading all pairs is pointless if the models draw different scenes, so a few pairs are surveyed first. The
         survey also shows how closely the student follows the base.
         """
-        surveyed = list(self._usable_signatures(evenly(self.rows, SURVEYED_PAIRS)))
+        surveyed = list(self._usable_signatures(evenly(self.pairs.rows, SURVEYED_PAIRS)))
         if not surveyed:
             # Missing signatures are only worth a caveat if both models draw the same scenes. The samples' thumbnails,
             # which are stored in the column `look`, still show whether they do.
-            if self.results.student_samples.has("look") and not self.results.show_other_scenes:
-                return self._caveat_on_missing_signatures(DAMAGED, "the check for damaged samples did not run")
+            if self.pairs.results.student_samples.has("look") and not self.pairs.results.show_other_scenes:
+                return self.pairs.caveat_on_missing_signatures(DAMAGED, "the check for damaged samples did not run")
             return PairEvidence()
 
         resemblances = [_resemblance(base, student) for base, student in surveyed]
-        same_scenes = []
+        is_same_scene_by_pair = []
         for pair, resemblance in zip(surveyed, resemblances, strict=True):
-            same_scenes.append(resemblance.is_same_scene or self._shared_parts(*pair) is not None)
+            is_same_scene_by_pair.append(resemblance.is_same_scene or self._shared_parts(*pair) is not None)
         evidence = PairEvidence()
-        if np.mean(same_scenes) >= MIN_SURVEYED_SHARE:
+        if np.mean(is_same_scene_by_pair) >= MIN_SURVEYED_SHARE:
             evidence = self._damaged_pairs()
         most_lengths_differ = np.mean([len(base) != len(student) for base, student in surveyed]) > 1 / 2
         if most_lengths_differ:
@@ -156,46 +127,36 @@ class _Pairs:
         look like other scenes: 4 of 10 is no majority. So if most pairs of the same scene are damaged, the pairs with
         different scenes count as damaged too.
         """
-        all_damage = []  # a list of Damages for each pair, with the most telling Damage first
-        same_scene_damage: list[list[Damage]] = []  # likewise, but empty for a pair that shows different scenes
-        other_scene_files, reframed_files = [], []
-        for base_row, student_row in self.rows:
-            pair = self._signatures(base_row, student_row)
-            damage = self._damage_of_pair(*pair) if pair else []
-            parts = self._shared_parts(*pair) if pair and damage else None
-            if parts:
-                damage = self._damage_of_pair(*parts)
-                if not damage:
-                    reframed_files.append(student_row["file"])
-            all_damage.append(damage)
-            shows_other_scene = bool(damage) and damage[0].fault.name == SCENE
-            if shows_other_scene:
-                same_scene_damage.append([])
-                other_scene_files.append(student_row["file"])
-            else:
-                same_scene_damage.append(damage)
-        same_scenes = len(all_damage) - len(other_scene_files)
-        if same_scenes < len(other_scene_files):
+        outcomes = [self._outcome_of(base_row, student_row) for base_row, student_row in self.pairs.rows]
+        same_scene_damages = [outcome.damages for outcome in outcomes if not outcome.shows_other_scene]
+        most_show_other_scenes = 2 * len(same_scene_damages) < len(outcomes)
+        if most_show_other_scenes:
             return PairEvidence()
 
-        damaged_same_scenes = [damage for damage in same_scene_damage if damage]
-        most_are_damaged = 2 * len(damaged_same_scenes) > same_scenes
-        counted = all_damage if most_are_damaged else same_scene_damage
-        checks = self._count(DAMAGED, counted, name_cause_from=same_scene_damage)
-        what, notes = self.results.what, []
-        if other_scene_files:
-            notes.append(f"unlike the other {what}, these do not show the base's scene: {listed(other_scene_files)}")
-        if reframed_files:
-            count = f"{len(reframed_files)} of {len(all_damage)} {what}"
-            notes.append(
-                f"{count} show the base's scene in another framing (shifted or zoomed): {listed(reframed_files)}"
-            )
-        return PairEvidence(checks, _main_cause(same_scene_damage), notes=tuple(notes))
+        damaged_count = sum(1 for damages in same_scene_damages if damages)
+        most_are_damaged = 2 * damaged_count > len(same_scene_damages)
+        damage_by_pair = []
+        for outcome in outcomes:
+            is_excused = outcome.shows_other_scene and not most_are_damaged
+            damage_by_pair.append([] if is_excused else outcome.damages)
+        checks = self.pairs.count_faulty(DAMAGED, damage_by_pair, name_cause_from=same_scene_damages)
+        return PairEvidence(checks, _main_cause(same_scene_damages), notes=_notes(outcomes, self.pairs.results.what))
+
+    def _outcome_of(self, base_row: ItemRow, student_row: ItemRow) -> _PairOutcome:
+        pair = self._signatures(base_row, student_row)
+        if not pair:
+            return _PairOutcome(student_row, [])
+        damages = self._damage_of_pair(*pair)
+        parts = self._shared_parts(*pair) if damages else None
+        if not parts:
+            return _PairOutcome(student_row, damages)
+        damages_of_parts = self._damage_of_pair(*parts)
+        return _PairOutcome(student_row, damages_of_parts, is_only_reframed=not damages_of_parts)
 
     def _shared_parts(self, base: Signature, student: Signature) -> tuple[Signature, Signature] | None:
         """Return the parts that both samples show, if the student frames the scene differently (framing.py). That is
         no excuse in image-to-video, where the input image fixes the framing."""
-        return None if self.results.base.result.suite == FIRST_FRAMES else shared_parts(base, student)
+        return None if self.pairs.results.base.result.suite == FIRST_FRAMES else shared_parts(base, student)
 
     def _damage_of_pair(self, base: Signature, student: Signature) -> list[Damage]:
         """Return a pair's damage, or an empty list if harmless changes explain all of it.
@@ -208,17 +169,17 @@ class _Pairs:
 
         If any damage remains, the result is the original damage, from before anything was undone.
         """
-        allowed = *JUDGED_ELSEWHERE, *self.gates.allowed_causes
-        original = _failing_damage(base, student, allowed)
+        allowed = *JUDGED_ELSEWHERE, *self.pairs.gates.allowed_causes
+        original = damage_above_tolerance(base, student, allowed)
         causes = {damage.cause for damage in original}
         remaining = original
         things_may_have_moved = "region" in causes and SCENE not in causes
         if things_may_have_moved and base.cells.shape == student.cells.shape:
             grid = base.cells.shape[1:]  # the shared part of a reframed pair has a grid of its own
             student = with_things_in_place(base, student, self._stuck_cells.get(grid, np.zeros(grid[:2], bool)))
-            remaining = _failing_damage(base, student, allowed)
-        if remaining and _largest_excess(remaining) <= GROSS_TOLERANCE and len(base) == len(student):
-            remaining = _failing_damage(base, with_tone_of(base, student), allowed)
+            remaining = damage_above_tolerance(base, student, allowed)
+        if remaining and severity_of(remaining) <= GROSS_TOLERANCE and len(base) == len(student):
+            remaining = damage_above_tolerance(base, with_tone_of(base, student), allowed)
         return _mild_if_mirrored(original) if remaining else []
 
     @cached_property
@@ -228,43 +189,21 @@ class _Pairs:
         Such a place is a defect, such as a decoder's broken tile, and must not be excused as a thing that has moved.
         """
         changed: dict[tuple[int, ...], list[np.ndarray]] = {}
-        for base, student in self._usable_signatures(self.rows):
+        for base, student in self._usable_signatures(self.pairs.rows):
             if base.cells.shape == student.cells.shape:
                 changed.setdefault(base.cells.shape[1:], []).append(changed_cells(base, student))
         return {shape: stuck_cells(of_pairs) for shape, of_pairs in changed.items()}
-
-    def against_inputs(self) -> PairEvidence:
-        """Count the student's clips that do not start from their input image.
-
-        If the student's result has not stored the image, the first frame of the base's clip stands in for it. A clip is
-        excused if the base's clip is black, or does not start from the image either.
-        """
-        damage_by_clip: list[list[Damage]] = []
-        has_reference = False
-        for base_row, student_row in self.rows:
-            base_key, student_key = base_row.get("sha256", ""), student_row.get("sha256", "")
-            base_clip, student_clip = self.read_base(base_key), self.read_student(student_key)
-            base_input = self.read_base(signatures.INPUT + base_key)
-            student_input = self.read_student(signatures.INPUT + student_key)
-            if student_clip and (student_input or base_clip):
-                has_reference = True
-            if is_black(base_row) or _wrong_start(base_input or student_input, base_clip):
-                damage_by_clip.append([])
-            elif student_input:
-                damage_by_clip.append(_wrong_start(student_input, student_clip))
-            else:
-                damage_by_clip.append(_wrong_start(base_clip, student_clip, is_input=False))
-        if not has_reference:
-            return self._caveat_on_missing_signatures(WRONG_START, "the first frames were not checked")
-        return PairEvidence(self._count(WRONG_START, damage_by_clip, name_cause_from=damage_by_clip))
 
     def _signatures(self, base_row: ItemRow, student_row: ItemRow) -> tuple[Signature, Signature] | None:
         """Return the base's and the student's signature of a pair.
 
         Returns None if either is missing, if their grids differ, or if the base's sample is black.
         """
-        base, student = self.read_base(base_row.get("sha256", "")), self.read_student(student_row.get("sha256", ""))
-        if not (base and student and _have_same_grid(base, student)) or is_black(base_row):
+        base, student = (
+            self.pairs.read_base(base_row.get("sha256", "")),
+            self.pairs.read_student(student_row.get("sha256", "")),
+        )
+        if not (base and student and have_same_grid(base, student)) or is_black(base_row):
             return None
         return _without_extra_frame(base, student), _without_extra_frame(student, base)
 
@@ -273,51 +212,6 @@ class _Pairs:
             pair = self._signatures(base_row, student_row)
             if pair:
                 yield pair
-
-    def _count(
-        self, name: str, damage_by_sample: Sequence[Sequence[Damage]], name_cause_from: Sequence[Sequence[Damage]]
-    ) -> tuple[Check, ...]:
-        """Return one check that counts the samples with any damage as the fault `name`, or no check if there are none.
-
-        The check's text names the most frequent cause in `name_cause_from`. That is a separate argument so that pairs
-        with different scenes can be counted without naming the cause. Any heavy damage makes a sample look like another
-        scene, so such pairs say nothing about what went wrong.
-        """
-        if not any(damage_by_sample):
-            return ()
-        excess = np.array([_largest_excess(damage) for damage in damage_by_sample])
-        causes = Counter(damage[0].words for damage in name_cause_from if damage)
-        [(cause, times)] = causes.most_common(1)
-        explains_most = 2 * times > np.count_nonzero(excess)
-        if not explains_most:
-            cause = f"{cause}, among other faults"
-
-        is_gross = excess > GROSS_TOLERANCE
-        status = decide_majority(is_gross, self.gates)
-        if status != FAILED and decide_majority(excess > 0, self.gates) != PASSED:
-            status = UNDECIDED  # mild damage cannot fail a model, but it keeps the model from passing
-        notable = status != PASSED or is_gross.mean() >= 1 / 4  # the verdict's headline mentions a notable count
-        count = count_of(name, f"{FAULTS[name].description} ({cause})", excess, self.results, status, notable)
-        return (count.as_check(),)
-
-    def _caveat_on_missing_signatures(self, name: str, consequence: str) -> PairEvidence:
-        """Return evidence with only a caveat that says which side lacks its signatures, and with what `consequence`.
-
-        There is no caveat if the gates allow the fault `name` anyway, or if the first pair has both signatures.
-        """
-        if self.gates.allows(name):
-            return PairEvidence()
-        base_row, student_row = self.rows[0]
-        for side, saved, read, row in (
-            ("base", self.results.base, self.read_base, base_row),
-            ("student", self.results.student, self.read_student, student_row),
-        ):
-            if read(row.get("sha256", "")) is None:
-                cause = f"the {side} lacks {signatures.FILE}; measure it again"
-                if is_pointer(saved.path.with_name(signatures.FILE)):
-                    cause = f"the {side}'s {signatures.FILE} is only a Git LFS pointer; run git lfs pull"
-                return PairEvidence(caveats=(Caveat(consequence, cause),))
-        return PairEvidence()
 
 
 @dataclass(frozen=True)
@@ -340,11 +234,26 @@ def _resemblance(base: Signature, student: Signature) -> _Resemblance:
     return _Resemblance(at_the_start, in_the_middle, is_same_scene)
 
 
+def _notes(outcomes: Sequence[_PairOutcome], samples_noun: str) -> tuple[str, ...]:
+    other_scene_files = [outcome.student_row["file"] for outcome in outcomes if outcome.shows_other_scene]
+    reframed_files = [outcome.student_row["file"] for outcome in outcomes if outcome.is_only_reframed]
+    notes = []
+    if other_scene_files:
+        files = listed(other_scene_files)
+        notes.append(f"unlike the other {samples_noun}, these do not show the base's scene: {files}")
+    if reframed_files:
+        how_many = f"{len(reframed_files)} of {len(outcomes)} {samples_noun}"
+        notes.append(
+            f"{how_many} show the base's scene in another framing (shifted or zoomed): {listed(reframed_files)}"
+        )
+    return tuple(notes)
+
+
 def _main_cause(damage_by_sample: Sequence[Sequence[Damage]]) -> str:
     """Return the most telling cause that more than half of the damaged samples share, or else an empty string."""
-    causes = Counter(damage[0].cause for damage in damage_by_sample if damage)
-    for cause, times in causes.items():
-        if 2 * times > causes.total():
+    cause_counts = Counter(damage[0].cause for damage in damage_by_sample if damage)
+    for cause, count in cause_counts.items():
+        if 2 * count > cause_counts.total():
             return cause
     return ""
 
@@ -378,10 +287,6 @@ def _says_the_same(other: Check, damaged: Check, main_cause: str) -> bool:
     return artefact.notable and has_most_prompts and worst([other.status, damaged.status]) == other.status
 
 
-def _have_same_grid(reference: Signature, new: Signature) -> bool:
-    return reference.cells.shape[1:] == new.cells.shape[1:]
-
-
 def _without_extra_frame(clip: Signature, other: Signature) -> Signature:
     """Return a clip's signature at the length of the `other`, if the clip is exactly one frame longer.
 
@@ -394,51 +299,14 @@ def _without_extra_frame(clip: Signature, other: Signature) -> Signature:
     return Signature(clip.cells, min(timelines, key=lambda timeline: abs(timeline - other.timeline).sum()))
 
 
-def _failing_damage(reference: Signature, new: Signature, allow: Collection[str]) -> list[Damage]:
-    """Return the differences between two samples that exceed TOLERANCE times their limits, the most telling first.
-
-    Causes in `allow` are left out. Good caches jerk a little between their chunks, so a jump only counts if it is
-    gross.
-    """
-    failed = []
-    for damage in damage_of(differences_of_signatures(reference, new), TOLERANCE):
-        is_mild_jump = damage.cause == "jump" and _largest_excess([damage]) <= GROSS_TOLERANCE
-        if damage.fails and damage.cause not in allow and not is_mild_jump:
-            failed.append(damage)
-    return failed
-
-
-def _mild_if_mirrored(failed: list[Damage]) -> list[Damage]:
+def _mild_if_mirrored(damages: list[Damage]) -> list[Damage]:
     """Return a pair's damage, reduced to mild damage if the sample is mirrored.
 
     A mirrored sample differs from its partner nearly everywhere, yet it is still a good picture. It should keep the
     model from passing, but not fail it. So its other damage is dropped, except for wrong colours, which mirroring does
     not explain.
     """
-    if not (failed and failed[0].fault.name == MIRRORED):
-        return failed
+    if not (damages and damages[0].fault.name == MIRRORED):
+        return damages
     # An excess of 1 lies just at TOLERANCE, and so counts as mild.
-    return [replace(failed[0], excess=1.0), *(damage for damage in failed if damage.cause == "colour")]
-
-
-def _wrong_start(reference: Signature | None, clip: Signature | None, is_input: bool = True) -> list[Damage]:
-    """Return how a clip's first frame is damaged against the `reference`; an empty list if they cannot be compared.
-
-    The reference is the input image if `is_input`, and otherwise the base's clip. Against the base's clip, a shifted
-    frame only counts if its colours are wrong, because one pipeline may crop the image that another stretches.
-    """
-    if not (reference and clip and _have_same_grid(reference, clip)):
-        return []
-    failed = _failing_damage(reference.first_frame, clip.first_frame, HARMLESS_AT_THE_START)
-    is_resized = not is_input and any(damage.fault.name == SHIFTED for damage in failed)
-    if is_resized:
-        return [damage for damage in failed if damage.cause == "colour"]
-    return failed
-
-
-def _largest_excess(failed: Sequence[Damage]) -> float:
-    """Return the largest damage as a multiple of the limits in same_sample.py; 0 if there is no damage.
-
-    `_failing_damage` has multiplied these limits by TOLERANCE, so each `excess` is scaled back here.
-    """
-    return TOLERANCE * max((damage.excess for damage in failed), default=0.0)
+    return [replace(damages[0], excess=1.0), *(damage for damage in damages if damage.cause == "colour")]

@@ -142,16 +142,16 @@ def with_sensitivity(outcome: Outcome, paired: PairedValues, tails: tuple[float,
     row = outcome.rows[0]
     if row.interval is None:
         return outcome
-    sensitivity = Sensitivity(row.loss, row.interval, tails, outcome.margin, paired.scale.name, paired.direction)
+    sensitivity = Sensitivity(row.loss, row.interval, *tails, outcome.margin, paired.scale.name, paired.direction)
     if outcome.require == NON_INFERIOR:
-        p, unchanged = sensitivity.p_of_exceeding, sensitivity.unchanged
+        p, unchanged = sensitivity.p_against_beyond_margin, sensitivity.chance_that_unchanged_passes
         return replace(outcome, bound=row.interval.high, level=1 - tails[1], adjusted=p, unchanged=unchanged)
     return replace(
         outcome,
         bound=row.interval.low,
         level=1 - tails[0],
-        adjusted=sensitivity.p_of_staying_within,
-        detectable=sensitivity.detectable,
+        adjusted=sensitivity.p_against_within_margin,
+        detectable=sensitivity.detectable_loss,
         power=sensitivity.power,
         needed=sensitivity.prompts_needed(len(paired.base)) if outcome.status == UNDECIDED else None,
     )

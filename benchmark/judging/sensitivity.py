@@ -8,7 +8,8 @@ from __future__ import annotations
 import math
 from dataclasses import dataclass
 
-from scipy.special import ndtr, ndtri
+from scipy.special import ndtr as normal_cdf
+from scipy.special import ndtri as normal_quantile
 
 from ..stats import ROUNDING, Interval
 from .paired_tests import MAX_GAIN, Ratio, RisingRatio
@@ -22,39 +23,38 @@ ADVISED_POWER = 0.95
 class Sensitivity:
     """The normal approximation to the confidence interval of one loss. Ratios are approximated as logarithms.
 
-    tails      the chances that the true loss lies below and above the interval
-    scale      the name of the metric's scale (paired_tests.py); on the scale "ratio", a loss is a share of the base
-    direction  which values of the metric are better
-
-    Below, `ndtr` is the standard normal distribution function, and `ndtri` is its inverse.
+    `lower_tail` and `upper_tail` are the chances that the true loss lies below and above the interval. On the scale
+    "ratio", a loss is a share of the base.
     """
 
     loss: float
     interval: Interval
-    tails: tuple[float, float]
+    lower_tail: float
+    upper_tail: float
     margin: float
     scale: str
     direction: str = "higher"
 
     @property
-    def p_of_staying_within(self) -> float:
+    def p_against_within_margin(self) -> float:
         """The p-value of "the loss is within the margin", adjusted for multiple tests.
 
         The upper tail is the whole error rate. For the lower tail, that rate has been split among all losses that can
         fail the comparison. So the ratio of the tails is Bonferroni's factor.
         """
-        p = ndtr(-self._excess / self._error_below)
-        return min(1.0, float(p) * self.tails[1] / self.tails[0])
+        p = normal_cdf(-self._loss_minus_margin / self._lower_standard_error)
+        return min(1.0, float(p) * self.upper_tail / self.lower_tail)
 
     @property
-    def p_of_exceeding(self) -> float:
+    def p_against_beyond_margin(self) -> float:
         """The p-value of "the loss exceeds the margin"."""
-        return float(ndtr(self._excess / self._error_above))
+        return float(normal_cdf(self._loss_minus_margin / self._upper_standard_error))
 
     @property
-    def detectable(self) -> float:
+    def detectable_loss(self) -> float:
         """The smallest true loss that fails a not-worse gate with the probability POWER."""
-        drop = self._on_normal_scale(self.margin) + self._error_below * float(ndtri(POWER) - ndtri(self.tails[0]))
+        standard_errors_beyond = float(normal_quantile(POWER)) + _critical_z(self.lower_tail)
+        drop = self._on_normal_scale(self.margin) + self._lower_standard_error * standard_errors_beyond
         if self.scale != Ratio.name:
             return drop
         return Ratio.as_loss(drop) if self.direction == "higher" else RisingRatio.as_loss(drop)
@@ -62,45 +62,46 @@ class Sensitivity:
     @property
     def power(self) -> float:
         """The probability that a loss of twice the margin fails a not-worse gate."""
-        return float(ndtr(self._on_normal_scale(self.margin) / self._error_below + ndtri(self.tails[0])))
+        z_of_margin = self._on_normal_scale(self.margin) / self._lower_standard_error
+        return float(normal_cdf(z_of_margin - _critical_z(self.lower_tail)))
 
     @property
-    def unchanged(self) -> float:
+    def chance_that_unchanged_passes(self) -> float:
         """The probability that an unchanged model, whose true loss is 0, passes the gate."""
-        return float(ndtr(self._on_normal_scale(self.margin) / self._error_above + ndtri(self.tails[1])))
+        z_of_margin = self._on_normal_scale(self.margin) / self._upper_standard_error
+        return float(normal_cdf(z_of_margin - _critical_z(self.upper_tail)))
 
-    def prompts_needed(self, prompts: int) -> int:
+    def prompts_needed(self, prompt_count: int) -> int:
         """Return about how many prompts would decide the gate with the probability ADVISED_POWER.
 
-        The answer is at least twice the present number of `prompts`. A loss that is very close to the margin would need
+        The answer is at least twice the present `prompt_count`. A loss that is very close to the margin would need
         endless prompts, so it counts as half a margin away.
         """
-        if self._excess > 0:  # the gate is heading for a failure, which the lower end decides
-            error, tail = self._error_below, self.tails[0]
+        if self._loss_minus_margin > 0:  # the gate is heading for a failure, which the lower end decides
+            standard_error, tail = self._lower_standard_error, self.lower_tail
         else:
-            error, tail = self._error_above, self.tails[1]
-        distance = max(abs(self._excess), self._on_normal_scale(self.margin) / 2)
-        growth = (error * (ndtri(ADVISED_POWER) - ndtri(tail)) / distance) ** 2
-        return math.ceil(prompts * max(2.0, growth))
+            standard_error, tail = self._upper_standard_error, self.upper_tail
+        distance = max(abs(self._loss_minus_margin), self._on_normal_scale(self.margin) / 2)
+        growth = (standard_error * (normal_quantile(ADVISED_POWER) + _critical_z(tail)) / distance) ** 2
+        return math.ceil(prompt_count * max(2.0, growth))
 
     @property
-    def _excess(self) -> float:
-        """How far the loss lies beyond the margin; negative if it lies within."""
+    def _loss_minus_margin(self) -> float:
         return self._on_normal_scale(self.loss) - self._on_normal_scale(self.margin)
 
     @property
-    def _error_below(self) -> float:
-        return self._standard_error(self.interval.low, self.tails[0])
+    def _lower_standard_error(self) -> float:
+        return self._standard_error(self.interval.low, self.lower_tail)
 
     @property
-    def _error_above(self) -> float:
-        return self._standard_error(self.interval.high, self.tails[1])
+    def _upper_standard_error(self) -> float:
+        return self._standard_error(self.interval.high, self.upper_tail)
 
     def _standard_error(self, end: float, tail: float) -> float:
         """Return the standard error that would put an end of the interval at `end`. The interval may be asymmetric, so
         each end has its own."""
         distance = abs(self._on_normal_scale(end) - self._on_normal_scale(self.loss))
-        return max(ROUNDING, distance / -float(ndtri(tail)))
+        return max(ROUNDING, distance / _critical_z(tail))
 
     def _on_normal_scale(self, loss: float) -> float:
         """Return a loss on the scale on which it is taken to be normal.
@@ -112,3 +113,7 @@ class Sensitivity:
             return loss
         sign = -1 if self.direction == "higher" else 1
         return sign * math.log(max(1 + sign * loss, 1 / MAX_GAIN))
+
+
+def _critical_z(tail: float) -> float:
+    return -float(normal_quantile(tail))

@@ -34,8 +34,8 @@ USER_METRICS = "user_metrics"
 #: The key of each such metric's MetricCode. Results of version 0.11.0 lack it.
 USER_CODE = "user_metric_code"
 #: If a metric asks for a prompt that nobody has stated, items.csv gets a column with the metric's name and this suffix.
-#: A cell is 1 if the metric got an empty prompt, and 0 if it got a prompt that was taken from the file's name.
 LACKED_PROMPT = "_lacked_prompt"
+GOT_EMPTY_PROMPT, GOT_PROMPT_FROM_FILE_NAME = "1", "0"  # the cells of that column
 NAME_THE_PROMPTS = "name the prompts with --prompts FILE"
 STATE_A_VERSION = "with version=1 in the MetricSpec of both sides, only a new version counts as other code"
 
@@ -78,12 +78,12 @@ class MetricCode:
     reached: str = ""
     unreached_weights: Sequence[str] = field(default_factory=list)
 
-    def difference(self, other: MetricCode, unreached: bool = False) -> str:
+    def difference(self, other: MetricCode, include_unreached: bool = False) -> str:
         """Return why the values of the two codes cannot be compared, or "" if they can.
 
         The words follow "measured with", such as "other code" or "other weights in model.pt". If both sides state a
         version, only the versions count. Otherwise the code and the weights that the metric uses are compared. With
-        `unreached`, the comparison is stricter: it goes by `checksum` and by all weights, whether used or not.
+        `include_unreached`, the code and the weights that it does not use count too.
         """
         if self.stated_version and other.stated_version:
             return "" if self.stated_version == other.stated_version else f"other code (version {self.stated_version})"
@@ -92,34 +92,43 @@ class MetricCode:
         stated_version = self.stated_version or other.stated_version
         may_have_raised_version = stated_version not in ("", "1")
         if may_have_raised_version:
-            unreached = True
+            include_unreached = True
 
-        if difference := self._code_difference(other, unreached):
+        if difference := self._code_difference(other, include_unreached):
             return difference
         if self.had_middle_frames != other.had_middle_frames:
             return "other frames (pdmd 0.11.0 passed only the middle frame of a clip)"
         changed = self._changed_weights(other)
-        if not unreached:
+        if not include_unreached:
             changed -= {*self.unreached_weights, *other.unreached_weights}
         return f"other weights in {min(changed)}" if changed else ""
 
-    def _code_difference(self, other: MetricCode, unreached: bool) -> str:
-        """Return the part of `difference` that concerns the code itself, or "" if the code is the same."""
-        both_have_checksums = self.checksum and other.checksum
-        if both_have_checksums:
-            if self.checksum == other.checksum:
-                return ""
-            reaches_same_code = (self.reached or self.checksum) == (other.reached or other.checksum)
-            return "" if reaches_same_code and not unreached else "other code"
-        # A result of 0.11.0 has only the checksum of the bytes. That cannot tell a new comment from a new scale, which
-        # may hide a loss.
-        return "" if self.version == other.version else "other code (pdmd 0.11.0 counts any edit)"
+    def _code_difference(self, other: MetricCode, include_unreached: bool) -> str:
+        if not self._both_have_syntax_checksums(other):
+            # A result of 0.11.0 has only the checksum of the bytes. That cannot tell a new comment from a new scale,
+            # which may hide a loss.
+            return "" if self._has_same_bytes(other) else "other code (pdmd 0.11.0 counts any edit)"
+        if self._has_same_syntax(other):
+            return ""
+        return "" if self._reaches_same_statements(other) and not include_unreached else "other code"
+
+    def _both_have_syntax_checksums(self, other: MetricCode) -> bool:
+        return bool(self.checksum and other.checksum)
+
+    def _has_same_bytes(self, other: MetricCode) -> bool:
+        return self.version == other.version
+
+    def _has_same_syntax(self, other: MetricCode) -> bool:
+        return self.checksum == other.checksum
+
+    def _reaches_same_statements(self, other: MetricCode) -> bool:
+        return (self.reached or self.checksum) == (other.reached or other.checksum)
 
     def is_edit_of(self, other: MetricCode) -> bool:
         """Return whether the two state the same version, although the checksums of their code or weights differ."""
         if not (self.stated_version and self.stated_version == other.stated_version):
             return False
-        has_other_code = bool(self.checksum and other.checksum) and self.checksum != other.checksum
+        has_other_code = self._both_have_syntax_checksums(other) and not self._has_same_syntax(other)
         return has_other_code or bool(self._changed_weights(other))
 
     def _changed_weights(self, other: MetricCode) -> set[str]:
@@ -151,11 +160,11 @@ def code_in(saved: SavedResult, metric: str) -> MetricCode | None:
     return MetricCode(judging.version, had_middle_frames=scored_as_images and has_value_per_sample and has_clips)
 
 
-def code_difference(saved: SavedResult, metric: str, code: MetricCode | None, unreached: bool = False) -> str:
+def code_difference(saved: SavedResult, metric: str, code: MetricCode | None, include_unreached: bool = False) -> str:
     """Return how the code behind a result's metric differs from `code`, in the words of `MetricCode.difference`. Return
     "" if there is no difference, or if either code is unknown."""
     recorded = code_in(saved, metric)
-    return recorded.difference(code, unreached) if recorded and code else ""
+    return recorded.difference(code, include_unreached) if recorded and code else ""
 
 
 def is_edited(base: SavedResult, student: SavedResult, metric: str) -> bool:
@@ -178,29 +187,27 @@ def advice_to_measure_again(base: SavedResult, code: MetricCode | None = None) -
 def lacked_prompts(sides: Sequence[SavedResult], metric: str) -> bool:
     """Return whether a metric needed prompts, but did not get usable ones in all of these results.
 
-    If nobody has stated a sample's prompt, the metric gets a prompt from the file's name, or else an empty prompt. The
-    metric's column LACKED_PROMPT has "0" for a name, and "1" for an empty prompt. The answer is True in three cases:
-
-    - The metric has read an empty prompt.
-    - The names are no real prompts, because they all give the same text, as "Wan output_1" and "Wan output_2" do.
-    - One result has prompts from the names, but the other was measured without prompts, as release 0.11.0 did.
+    If nobody has stated a sample's prompt, the metric gets a prompt from the file's name, or else an empty prompt.
     """
     column = metric.removesuffix(DIS) + LACKED_PROMPT
-    some_side_used_names = False
-    some_side_lacks_distinct_prompts = False
-    for saved in sides:
-        without_stated_prompt = [row for row in saved.items if not row.get("prompt") or row.get(column)]
-        if any(row.get(column) == "1" for row in without_stated_prompt):
-            return True
-        prompted_by_name = [row for row in without_stated_prompt if row.get(column) == "0"]
-        if prompted_by_name:
-            some_side_used_names = True
-        prompt_ids = {row["id"] for row in without_stated_prompt}
-        if saved.result.metric(metric) and len(prompt_ids) > 1:
-            prompts_from_names = {prompt_in(PurePath(row["file"]).stem) for row in prompted_by_name}
-            if len(prompts_from_names) < 2:  # the names all gave the same text, or this side took nothing from them
-                some_side_lacks_distinct_prompts = True
-    return some_side_used_names and some_side_lacks_distinct_prompts
+    cells = {row.get(column) for saved in sides for row in saved.items}
+    if GOT_EMPTY_PROMPT in cells:
+        return True
+    if GOT_PROMPT_FROM_FILE_NAME in cells:
+        return any(_lacks_distinct_prompts(saved, metric, column) for saved in sides)
+    return False
+
+
+def _lacks_distinct_prompts(saved: SavedResult, metric: str, column: str) -> bool:
+    """Return whether the files' names all gave the same text, as "Wan output_1" and "Wan output_2" do, or the result
+    was measured without prompts, as release 0.11.0 did."""
+    without_stated_prompt = [row for row in saved.items if not row.get("prompt") or row.get(column) not in (None, "")]
+    prompt_ids = {row["id"] for row in without_stated_prompt}
+    if not saved.result.metric(metric) or len(prompt_ids) < 2:
+        return False
+    prompted_by_name = [row for row in saved.items if row.get(column) == GOT_PROMPT_FROM_FILE_NAME]
+    prompts_from_names = {prompt_in(PurePath(row["file"]).stem) for row in prompted_by_name}
+    return len(prompts_from_names) < 2
 
 
 def record_of(row: MetricSpec) -> dict[str, Any]:

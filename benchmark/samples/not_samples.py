@@ -103,9 +103,9 @@ class _Pictures:
     def area(self, file: File) -> int:
         return math.prod(self.sizes[file])
 
-    def is_copy(self, file: File, original: File, named: bool = False) -> bool:
-        """Return whether an image shows the whole `original`. `named` says that its name suggests such a copy."""
-        return self._shows(file, self.sizes[original], original, named)
+    def is_copy(self, file: File, original: File, is_named_like_copy: bool = False) -> bool:
+        """Return whether an image shows the whole `original`."""
+        return self._shows(file, self.sizes[original], original, is_named_like_copy)
 
     def is_grid(self, file: File, samples: Sequence[File]) -> bool:
         """Return whether an image shows at least two of the `samples`, without having resized them."""
@@ -138,14 +138,16 @@ class _Pictures:
                 return True
         return False
 
-    def _shows(self, file: File, size: Size, sample: File, named: bool = False) -> bool:
-        return len(self._places(file, size, sample, named)) > 0
+    def _shows(self, file: File, size: Size, sample: File, is_named_like_copy: bool = False) -> bool:
+        return len(self._places(file, size, sample, is_named_like_copy)) > 0
 
-    def _places(self, file: File, size: Size, sample: File, named: bool = False, side: int = TILE_SIDE) -> np.ndarray:
+    def _places(
+        self, file: File, size: Size, sample: File, is_named_like_copy: bool = False, side: int = TILE_SIDE
+    ) -> np.ndarray:
         """Return where an image, if resized to `size`, shows a sample: (n, 2) rows and columns, in units of a tile.
 
-        The sample is shrunk to about `side` pixels a side. `named` is true if the image is named like a copy of the
-        sample. It may then differ more from the sample, and even a blank sample can be found in it.
+        The sample is shrunk to about `side` pixels a side. An image that is named like a copy may differ more from
+        the sample, and even a blank sample can be found in it.
         """
         scale = min(1, side / math.sqrt(self.area(sample)))
         image = self._cached_shrunk(file, size, scale)
@@ -154,9 +156,12 @@ class _Pictures:
         if not tile.size or image.shape[0] < tile.shape[0] or image.shape[1] < tile.shape[1]:
             return np.empty((0, 2))
         contrast = math.sqrt(tile.var(axis=(0, 1)).mean())
-        if not named and contrast <= MIN_CONTRAST:
+        if not is_named_like_copy and contrast <= MIN_CONTRAST:
             return np.empty((0, 2))
-        limit = max(MAX_NAMED_DIFFERENCE * contrast, MIN_CONTRAST) if named else MAX_DIFFERENCE * contrast
+        if is_named_like_copy:
+            limit = max(MAX_NAMED_DIFFERENCE * contrast, MIN_CONTRAST)
+        else:
+            limit = MAX_DIFFERENCE * contrast
         squared_errors = cv2.matchTemplate(image, tile, cv2.TM_SQDIFF) / tile.size
         return np.argwhere(squared_errors < limit**2) / tile.shape[:2]
 
@@ -198,7 +203,7 @@ def _named_copies(pictures: _Pictures) -> dict[File, str]:
                 if name in by_words and sizes[by_words[name]] != sizes[file]:
                     originals.append(by_words[name])
         for original in originals:
-            if original != file and pictures.is_copy(file, original, named=True):
+            if original != file and pictures.is_copy(file, original, is_named_like_copy=True):
                 copies[file] = f"a copy of {original.name}"
                 break
     return copies
@@ -245,69 +250,89 @@ def _with_words_cut_out(words: list[str]) -> list[str]:
 
 
 def _grids_and_unnamed_copies(pictures: _Pictures, files: Sequence[File]) -> dict[File, str]:
-    """Return the grids, and the copies whose names give no hint, each with a phrase that says what it is.
-
-    An image is a suspect if it has a word such as "grid" in its path, or if its size differs from the usual size. If no
-    size is usual, only the word makes a suspect.
-
-    A name can hint at a grid in two strengths. "a grid of streets.png" merely `has_grid_word`, and may be a sample.
-    grid-0001.png `_is_called_grid`, since its name says nothing else.
-    """
-    sizes = pictures.sizes
-    # The usual size is the most common one. If two sizes are equally common, the size that is counted first wins. The
-    # shortest name comes first, since it is more likely a sample's than a copy's.
+    """Return the grids, and the copies whose names give no hint, each with a phrase that says what it is."""
+    # If two sizes are equally common, the size that is counted first wins. The shortest name comes first, since it is
+    # more likely a sample's than a copy's.
     by_name_length = sorted(files, key=lambda file: len(file.stem))
-    size_counts = Counter(sizes[file] for file in by_name_length if not _is_called_grid(file))
+    size_counts = Counter(pictures.sizes[file] for file in by_name_length if not _is_called_grid(file))
     if not size_counts:
         return {}
-    usual_size, usual_count = size_counts.most_common(1)[0]
-    has_usual_size = usual_count >= MIN_USUAL_SHARE * size_counts.total()
-    largest_area = max(map(math.prod, size_counts))
-    all_files = sorted(files)
-    of_usual_size = [file for file in all_files if sizes[file] == usual_size]
-    likely_samples = [file for file in all_files if sizes[file] == usual_size or not GRID_WORD.search(str(file))]
-
+    search = _SuspectSearch(pictures, sorted(files), size_counts)
     extras = {}
-    fruitless_searches = 0
-    for file in all_files:
-        is_unusual = has_usual_size and sizes[file] != usual_size
-        has_grid_word = bool(GRID_WORD.search(str(file)))
-        if not (is_unusual or has_grid_word):
-            continue
-        nearby = _nearby(file, all_files if has_grid_word else of_usual_size)
-
-        # Is it a copy? Suppose that a folder has a thumbnail of each sample. The thumbnails' size may then be the usual
-        # one, and the real samples would pass for copies. So a copy's size must be under half as common as the usual.
-        has_rare_size = is_unusual and 2 * size_counts[sizes[file]] < usual_count
-        if has_rare_size:
-            original = _original_of(pictures, file, [sample for sample in nearby if sizes[sample] == usual_size])
-            if original:
-                extras[file] = f"a copy of {original}"
-                continue
-
-        # Is it a grid? For a file such as grid-0001.png, an odd size is proof enough. Any other file has to show
-        # several samples: first at their own size, and then resized, which is a slow search.
-        is_obvious_grid = _is_called_grid(file) and (is_unusual or pictures.area(file) >= 2 * largest_area)
-        if is_obvious_grid or pictures.is_grid(file, nearby):
-            extras[file] = "a grid"
-        elif has_grid_word:  # the name justifies the slow search, however often that has failed
-            has_other_size = sizes[file] != usual_size
-            if has_other_size and pictures.is_resized_grid(file, _nearby(file, likely_samples), has_grid_word=True):
-                extras[file] = "a grid"
-        elif pictures.area(file) >= 2 * math.prod(usual_size) and fruitless_searches < MAX_FRUITLESS_SEARCHES:
-            # Only its size is suspicious, and it has room for two samples.
-            if pictures.is_resized_grid(file, nearby, has_grid_word=False):
-                extras[file] = "a grid"
-            else:
-                fruitless_searches += 1
+    for suspect in search.suspects():
+        if original := search.original_of(suspect):
+            extras[suspect] = f"a copy of {original}"
+        elif search.is_grid(suspect):
+            extras[suspect] = "a grid"
     return extras
 
 
-def _original_of(pictures: _Pictures, file: File, samples: Sequence[File]) -> File | None:
-    for sample in samples:
-        if pictures.is_copy(file, sample):
-            return sample
-    return None
+class _SuspectSearch:
+    """Chooses the suspects among the sorted `files`, and the samples with which each is compared."""
+
+    def __init__(self, pictures: _Pictures, files: Sequence[File], size_counts: Counter[Size]) -> None:
+        self.pictures = pictures
+        self.sizes = pictures.sizes
+        self.files = files
+        self.size_counts = size_counts
+        self.commonest_size, self.commonest_count = size_counts.most_common(1)[0]
+        self.some_size_is_usual = self.commonest_count >= MIN_USUAL_SHARE * size_counts.total()
+        self.largest_area = max(map(math.prod, size_counts))
+        self.of_commonest_size = [file for file in files if self._has_commonest_size(file)]
+        self.likely_samples = [file for file in files if self._has_commonest_size(file) or not _has_grid_word(file)]
+        self.fruitless_search_count = 0
+
+    def suspects(self) -> list[File]:
+        return [file for file in self.files if self._has_unusual_size(file) or _has_grid_word(file)]
+
+    def original_of(self, suspect: File) -> File | None:
+        # Suppose that a folder has a thumbnail of each sample. The thumbnails' size may then be the usual one, and the
+        # real samples would pass for copies. So a copy's size must be under half as common as the usual.
+        has_rare_size = 2 * self.size_counts[self.sizes[suspect]] < self.commonest_count
+        if not (self._has_unusual_size(suspect) and has_rare_size):
+            return None
+        for sample in self._neighbours(suspect):
+            if self._has_commonest_size(sample) and self.pictures.is_copy(suspect, sample):
+                return sample
+        return None
+
+    def is_grid(self, suspect: File) -> bool:
+        return (
+            self._is_obvious_grid(suspect)
+            or self.pictures.is_grid(suspect, self._neighbours(suspect))
+            or self._search_for_resized_samples(suspect)
+        )
+
+    def _is_obvious_grid(self, suspect: File) -> bool:
+        has_odd_size = self._has_unusual_size(suspect) or self.pictures.area(suspect) >= 2 * self.largest_area
+        return _is_called_grid(suspect) and has_odd_size
+
+    def _search_for_resized_samples(self, suspect: File) -> bool:
+        if _has_grid_word(suspect):  # the name justifies the slow search, however often that has failed
+            if self._has_commonest_size(suspect):
+                return False
+            return self.pictures.is_resized_grid(suspect, _nearby(suspect, self.likely_samples), has_grid_word=True)
+        has_room_for_two_samples = self.pictures.area(suspect) >= 2 * math.prod(self.commonest_size)
+        if not has_room_for_two_samples or self.fruitless_search_count >= MAX_FRUITLESS_SEARCHES:
+            return False
+        is_found = self.pictures.is_resized_grid(suspect, self._neighbours(suspect), has_grid_word=False)
+        if not is_found:
+            self.fruitless_search_count += 1
+        return is_found
+
+    def _neighbours(self, suspect: File) -> list[File]:
+        return _nearby(suspect, self.files if _has_grid_word(suspect) else self.of_commonest_size)
+
+    def _has_commonest_size(self, file: File) -> bool:
+        return self.sizes[file] == self.commonest_size
+
+    def _has_unusual_size(self, file: File) -> bool:
+        return self.some_size_is_usual and not self._has_commonest_size(file)
+
+
+def _has_grid_word(file: File) -> bool:
+    """Return whether the path has a word such as "grid", which even a sample may have: "a grid of streets.png"."""
+    return bool(GRID_WORD.search(str(file)))
 
 
 def _is_called_grid(file: File) -> bool:

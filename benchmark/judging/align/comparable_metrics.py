@@ -53,14 +53,10 @@ def why_incomparable(results: AlignedResults, metric: str) -> str:
     return why_other_code(results, metric)
 
 
-def why_other_code(results: AlignedResults, metric: str, unreached: bool = False) -> str:
-    """Return how the code of a user's metric differs between the results, with the remedy, or an empty string.
-
-    Usually only the code and the weights that the metric uses are compared. With `unreached`, changes to code and
-    weights that the metric never reaches count too.
-    """
+def why_other_code(results: AlignedResults, metric: str, include_unreached: bool = False) -> str:
+    """Return how the code of a user's metric differs between the results, with the remedy, or an empty string."""
     code = code_in(results.student, metric)
-    difference = code_difference(results.base, metric, code, unreached)
+    difference = code_difference(results.base, metric, code, include_unreached)
     if not difference:
         return ""
     return f"the base was measured with {difference}; {advice_to_measure_again(results.base, code)}"

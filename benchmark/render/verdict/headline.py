@@ -5,18 +5,6 @@ with its cause, and the other verdicts begin with the answer.
 
 A headline has at most MAX_WORDS words. Each verdict therefore has a few wordings, and the fullest wording that fits is
 used. Advice such as "try 4 seeds" is dropped first, and the answer never. What does not fit follows as remarks.
-
-    gate            a limit, called the margin, on the loss in one metric
-    count           how many samples have an artefact. Its `brief` is a phrase such as "5 of 10 clips flicker", and
-                    `student` is the 5. A notable count is worth a remark even if it does not affect the verdict
-    check           the finding of a gate or a count. Its `evidence` is an Outcome or an ArtefactCount, respectively
-    answer          how much motion or diversity the student has kept; suite_answer.py words it
-    cause           the check that the headline is about; causes.py chooses it
-    estimate        the measured loss in a metric whose gate is undecided
-    caveat          something that the verdict does not cover, such as missing prompts
-    tone            contrast, colour and brightness, which no gate judges
-    first baseline  the oldest result that the user accepted as a reference. A check `since_first` compares the student
-                    with that result, and not with the base
 """
 
 from __future__ import annotations
@@ -45,7 +33,7 @@ from .causes import (
 )
 from .key_numbers import Concern, Estimate, estimate_of, failure_words, kept_words, plain_title
 from .next_step import advised_seeds
-from .suite_answer import suite_answer
+from .suite_answer import SuiteAnswer, suite_answer
 from .words import with_and
 
 MAX_WORDS = 35
@@ -119,21 +107,21 @@ def with_summary(comparison: Comparison) -> Comparison:
     first = None if comparison.first is None else with_summary(comparison.first)
     headline = headline_of(comparison)
     caveats = [remark.text for remark in headline.remarks if remark.is_tone or not remark.is_shown_below]
-    answers = []
-    for answer in words.answers(comparison):
-        count = answer.evidence
-        is_minor_count = isinstance(count, ArtefactCount) and not (answer.blocks_pass or count.stands_out)
-        if not (answer.is_repeat or is_minor_count):
-            answers.append(words.line_of(answer))
+    lines_of_checks = []
+    for check in words.answers(comparison):
+        count = check.evidence
+        is_minor_count = isinstance(count, ArtefactCount) and not (check.blocks_pass or count.stands_out)
+        if not (check.is_repeat or is_minor_count):
+            lines_of_checks.append(words.line_of(check))
     first_line = headline.in_full(comparison)
     if gates := failed_gates(comparison):  # scripts look for these names in this line
         noun = "gates" if len(gates) > 1 else "gate"
         first_line += f"; failed {noun} {', '.join(gates)}"
-    return replace(comparison, first=first, summary=(first_line, *caveats, *answers))
+    return replace(comparison, first=first, summary=(first_line, *caveats, *lines_of_checks))
 
 
 def failed_gates(comparison: Comparison) -> list[str]:
-    """Return the names of the gates that failed, each once. Failed artefact counts are not included."""
+    """Return the names of the gates that failed, each once. Failed artefact counts are not included_count."""
     return list(dict.fromkeys(check.name for check in comparison.failed_checks if isinstance(check.evidence, Outcome)))
 
 
@@ -230,14 +218,14 @@ def _short_caveats(opening: str, remarks: Sequence[Remark]) -> tuple[str, Sequen
     The reason begins with `opening`. A caveat that appears in its short form is repeated in full among the remarks.
     """
     caveats = [remark for remark in remarks if not remark.is_tone]  # they precede the remark on tone
-    for included in range(len(caveats), 0, -1):
-        short_forms = dict.fromkeys(caveat.short or caveat.text for caveat in caveats[:included])
+    for included_count in range(len(caveats), 0, -1):
+        short_forms = dict.fromkeys(caveat.short or caveat.text for caveat in caveats[:included_count])
         reason = f"{opening}, but {with_and(list(short_forms))}"
-        if included < len(caveats):
+        if included_count < len(caveats):
             reason += ", among other caveats"
         if _fits(reason):
-            shortened = [caveat for caveat in caveats[:included] if caveat.short]
-            return reason, [*shortened, *remarks[included:]]
+            shortened = [caveat for caveat in caveats[:included_count] if caveat.short]
+            return reason, [*shortened, *remarks[included_count:]]
     return f"{opening}, but with caveats", remarks
 
 
@@ -267,18 +255,22 @@ def _undecided_with_estimate(estimates: Sequence[Estimate], comparison: Comparis
     worst = estimates[0]
     answer = suite_answer(comparison, worst.change.metric)
     other_estimates = _also_undecided(estimates[1:], in_headline=[worst])
-    ending_with_but, *short_endings = _too_few_endings(worst.n, comparison)
+    too_few = _too_few(worst.n, comparison)
     missing = _missing_clause(comparison, "and" if answer.words else "but")
+
     # An estimate that `is_from_contrast` mentions the change of tone already.
-    tone = [] if worst.is_from_contrast else words.tone_changes(comparison)
-    if tone:
-        seen = answer.before(f"{worst.neutral_words}, with {tone[0]}")
-        reason = _fullest(*(f": {seen}{missing}{ending}" for ending in short_endings[:-1]))
+    tone_changes = [] if worst.is_from_contrast else words.tone_changes(comparison)
+    if tone_changes:
+        first_tone, *other_tones = tone_changes
+        seen = answer.before(f"{worst.neutral_words}, with {first_tone}")
+        reason = _with_fullest_ending(seen + missing, too_few.endings)
         if _fits(reason):
-            return Headline(UNDECIDED, reason, [*_remarks(comparison, tone[1:]), *other_estimates])
+            return Headline(UNDECIDED, reason, [*_remarks(comparison, other_tones), *other_estimates])
+
     seen = answer.before(worst.neutral_words if answer.words else worst.words)
-    endings = short_endings if missing or answer.words else [ending_with_but, *short_endings]  # one "but" is enough
-    reason = _fullest(*(f": {seen}{missing}{ending}" for ending in endings), f": {seen}")
+    has_a_but_already = bool(missing or answer.words)
+    endings = too_few.endings if has_a_but_already else [too_few.ending_with_but, *too_few.endings]
+    reason = _fullest(_with_fullest_ending(seen + missing, [*endings, ""]), f": {seen}")
     return Headline(UNDECIDED, reason, [*_remarks(comparison), *other_estimates])
 
 
@@ -294,26 +286,33 @@ def _undecided_with_count(
     """
     counted_artefact = count.brief + since_words(check) + _missing_clause(comparison, "and")
     remarks = [remark for remark in _remarks(comparison) if remark.text != count.brief]
-    if not check.blocks_pass and estimates and estimates[0].concern >= Concern.POSSIBLE:
-        worst = estimates[0]
+
+    has_worrying_loss = bool(estimates) and estimates[0].concern >= Concern.POSSIBLE
+    if has_worrying_loss and not check.blocks_pass:
+        worst, *less_worrying = estimates
         seen = suite_answer(comparison, worst.change.metric).before(f"{counted_artefact}, and {worst.words}")
-        reason = _fullest(*(f": {seen}{ending}" for ending in _too_few_endings(worst.n, comparison)[1:]))
+        reason = _with_fullest_ending(seen, [*_too_few(worst.n, comparison).endings, ""])
         if _fits(reason):
-            return Headline(UNDECIDED, reason, [*remarks, *_also_undecided(estimates[1:], in_headline=[worst])])
+            return Headline(UNDECIDED, reason, [*remarks, *_also_undecided(less_worrying, in_headline=[worst])])
+
     answer = suite_answer(comparison, check.name)
-    # A fault has its own `advice` if more prompts would not help. `what` is the word for the samples, such as "clips".
-    more_prompts_cannot_decide = check.blocks_pass and check.fault and check.fault.advice
-    if more_prompts_cannot_decide:
-        endings = [f"; look at the {comparison.results.what}", ""]
-    else:
-        prompt_count = max((change.n for change in comparison.changes), default=0)
-        _, *endings = _too_few_endings(prompt_count, comparison)
-        if answer.has_figure:  # the count comes last, so "them" refers to its samples
-            endings.insert(0, f", so look at them{endings[0]}")
-    reason = _fullest(*(f": {answer.before(counted_artefact)}{ending}" for ending in endings))
+    endings = _endings_after_count(check, answer, comparison)
+    reason = _with_fullest_ending(answer.before(counted_artefact), [*endings, ""])
     in_answer = [estimate for estimate in estimates if estimate.words in answer.words]
     others = [estimate for estimate in estimates if estimate.words not in answer.words]
     return Headline(UNDECIDED, reason, [*remarks, *_also_undecided(others, in_headline=in_answer)])
+
+
+def _endings_after_count(check: Check, answer: SuiteAnswer, comparison: Comparison) -> list[str]:
+    # A fault has its own `advice` if more prompts would not help.
+    more_prompts_cannot_decide = check.blocks_pass and check.fault and check.fault.advice
+    if more_prompts_cannot_decide:
+        return [f"; look at the {comparison.results.what}"]
+    prompt_count = max((change.n for change in comparison.changes), default=0)
+    endings = _too_few(prompt_count, comparison).endings
+    if answer.has_figure:  # the count comes last, so "them" refers to its samples
+        return [f", so look at them{endings[0]}", *endings]
+    return endings
 
 
 def _without_estimate(checks: Sequence[Check], comparison: Comparison) -> str:
@@ -351,21 +350,22 @@ def _also_undecided(estimates: Sequence[Estimate], in_headline: Sequence[Estimat
     return remarks
 
 
-def _too_few_endings(prompt_count: int, comparison: Comparison) -> list[str]:
-    """Return endings that say that `prompt_count` prompts are too few, from the fullest down to an empty ending.
+@dataclass(frozen=True)
+class _TooFew:
+    """Ways to end a reason by saying that the prompts are too few. The fullest of the `endings` comes first."""
 
-    Only the first ending begins with "but". The first two also say how many seeds to try, if more seeds are advised.
-    """
+    ending_with_but: str
+    endings: list[str]
+
+
+def _too_few(prompt_count: int, comparison: Comparison) -> _TooFew:
     too_few = f"{counted(prompt_count, comparison.units)} {'is not enough' if prompt_count == 1 else 'are too few'}"
     seeds = advised_seeds(comparison)
     try_seeds = f" (try {seeds} seeds)" if seeds else ""
-    return [
-        f", but {too_few} to be sure{try_seeds}",
-        f"; {too_few}{try_seeds}",
-        f"; {too_few}",
-        f"; too few {comparison.units}",
-        "",
-    ]
+    return _TooFew(
+        ending_with_but=f", but {too_few} to be sure{try_seeds}",
+        endings=[f"; {too_few}{try_seeds}", f"; {too_few}", f"; too few {comparison.units}"],
+    )
 
 
 # What the headlines of all verdicts share.
@@ -382,6 +382,10 @@ def _fullest(*reasons: str) -> str:
         if _fits(reason):
             return reason
     return reasons[-1]
+
+
+def _with_fullest_ending(seen: str, endings: Sequence[str]) -> str:
+    return _fullest(*(f": {seen}{ending}" for ending in endings))
 
 
 def _after_round(comparison: Comparison) -> str:

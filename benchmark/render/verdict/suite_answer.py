@@ -49,46 +49,47 @@ class SuiteAnswer:
     is_bad: bool = False
     has_passed: bool = False
     has_figure: bool = True
-    topic_spoilt_by_artefacts: str = ""
+    noun_spoilt_by_artefacts: str = ""
 
-    def after(self, cause: str) -> str:
-        """Return the `cause` of a verdict, followed by the answer."""
+    def after(self, cause_words: str) -> str:
+        """Return the cause of a verdict, followed by the answer."""
         if not self.words:
-            return cause
+            return cause_words
         if self.is_bad:
-            return f"{cause}, and {self.words}"
-        return f"{cause}, although {self.words}" if self.has_passed else f"{cause}; {self.words}"
+            return f"{cause_words}, and {self.words}"
+        return f"{cause_words}, although {self.words}" if self.has_passed else f"{cause_words}; {self.words}"
 
-    def before(self, cause: str) -> str:
-        """Return the answer, followed by the `cause` of a verdict. An answer without a figure still comes last."""
+    def before(self, cause_words: str) -> str:
+        """Return the answer, followed by the cause of a verdict. An answer without a figure still comes last."""
         if not self.words or not self.has_figure:
-            return self.after(cause)
-        return f"{self.words}, {'and' if self.is_bad else 'but'} {cause}"
+            return self.after(cause_words)
+        return f"{self.words}, {'and' if self.is_bad else 'but'} {cause_words}"
 
 
-def suite_answer(comparison: Comparison, cause: str = "") -> SuiteAnswer:
-    """Return the answer to the suite's question. `cause` is the name of the gate or count that the headline is about.
+def suite_answer(comparison: Comparison, check_name: str = "") -> SuiteAnswer:
+    """Return the answer to the suite's question, for a headline about the gate or count `check_name`.
 
-    The answer is empty if the cause already gives it, if it was not measured, if both models have the same files, and
+    The answer is empty if that check already gives it, if it was not measured, if both models have the same files, and
     in suites that ask another question.
     """
     topics = ASKED_TOPICS.get(comparison.suite, ())
     changes = list(by_noun(comparison, {topic: TABLE_NOUNS[topic] for topic in topics}).values())
-    if not changes or comparison.same_files or cause in [change.metric for change in changes]:
+    if not changes or comparison.same_files or check_name in [change.metric for change in changes]:
         return SuiteAnswer()
     change = next((change for change in changes if change.judged.status), changes[0])
-    if is_similarity(change.metric) and not _compares_seeds(comparison):
+    if is_similarity(change.metric) and not _has_several_seeds(comparison):
         return SuiteAnswer()  # a caveat says that the diversity between seeds was not judged
-    if is_similarity(change.metric) and is_similarity(cause):
+    if is_similarity(change.metric) and is_similarity(check_name):
         return SuiteAnswer()
-    if cause == BLANK:
+    if check_name == BLANK:
         return SuiteAnswer()  # samples that show nothing have neither motion nor diversity to speak of
     if change.has_still_base:
         return SuiteAnswer(words.STILL_BASE, has_figure=False)
 
-    answer = _loss(change, comparison) or _no_loss(change, comparison, TABLE_NOUNS[topics[0]])
+    suite_noun = TABLE_NOUNS[topics[0]]
+    answer = _loss(change, comparison) or _no_loss(change, comparison, suite_noun)
     # Two metrics of diversity may disagree, so the headline then names both.
-    if answer.has_figure and topic_noun(change) == "diversity" and (is_similarity(cause) or compares_seeds(cause)):
+    if answer.has_figure and topic_noun(change) == "diversity" and _measures_diversity(check_name):
         return replace(answer, words=f"by {plain_title(change.metric)} {answer.words}")
     return answer
 
@@ -102,13 +103,13 @@ def gained_and_kept(comparison: Comparison) -> str:
     caveats = words.artefacts_in_brief(comparison)
     answer = suite_answer(comparison)
     shares = []
-    other_changes = [answer.words] if answer.topic_spoilt_by_artefacts else []
+    other_changes = [answer.words] if answer.noun_spoilt_by_artefacts else []
     for noun, change in by_noun(comparison, TOPIC_NOUNS).items():
         kept = share_kept(change)
         if kept is None:
             other_changes.append(in_words(change))
             continue
-        if noun != answer.topic_spoilt_by_artefacts:
+        if noun != answer.noun_spoilt_by_artefacts:
             shares.append(share_words(noun, change, kept))
         if change.judged.stopped > 0:
             caveats.append(words.stopped_words(change))
@@ -122,7 +123,7 @@ def gained_and_kept(comparison: Comparison) -> str:
     sentence = "; ".join(clauses + other_changes) or "no metric can be compared"
     if not caveats:
         return sentence
-    separator = "; " if answer.topic_spoilt_by_artefacts else ", but "
+    separator = "; " if answer.noun_spoilt_by_artefacts else ", but "
     return sentence + separator + " and ".join(caveats)
 
 
@@ -137,55 +138,77 @@ def _loss(change: Change, comparison: Comparison) -> SuiteAnswer | None:
     return SuiteAnswer(estimate.words, is_bad=True) if estimate.concern >= Concern.POSSIBLE else None
 
 
-def _no_loss(change: Change, comparison: Comparison, noun: str) -> SuiteAnswer:
+def _no_loss(change: Change, comparison: Comparison, suite_noun: str) -> SuiteAnswer:
     """Return the answer for a metric that has no gate, or whose estimated loss is within the margin."""
     status = change.judged.status
-    share = estimated_share(change) if topic_noun(change) else None
+    metric_noun = topic_noun(change)
+    share = estimated_share(change) if metric_noun else None
     if _may_be_inflated(change, share, comparison):
-        if _blocking_counts(comparison) - {MISSING, INFLATED}:  # artefacts were found, and are not only suspected
-            return SuiteAnswer(
-                f"artefacts make its {noun} impossible to judge", has_figure=False, topic_spoilt_by_artefacts=noun
-            )
-        text = f"its {noun} cannot be judged, as artefacts may inflate the metric"
-        return SuiteAnswer(text, has_figure=False, topic_spoilt_by_artefacts=noun)
+        return _spoilt_by_artefacts(comparison, suite_noun)
     if share is None:  # the metric is a similarity, or the base has nothing to lose
-        return _without_share(change, comparison, noun)
-    if exceeds_sound_rises(gate_spec(change.metric), max(share, 1 + change.of_means.judged.change)):
-        return SuiteAnswer(f"it has far more {noun} than the base", has_passed=status == PASSED)
+        return _without_share(change, comparison, suite_noun)
+    if _is_implausible_gain(change, share):
+        return SuiteAnswer(f"it has far more {suite_noun} than the base", has_passed=status == PASSED)
 
     about = "about " if status == UNDECIDED else ""
-    topic = f"typical {topic_noun(change)}" if change.judged.name == TYPICAL else topic_noun(change)
+    typical = "typical " if change.judged.name == TYPICAL else ""
     verb, whose = ("has", "the base's") if share > LARGE_CHANGE else ("keeps", "the")
-    text = f"it {verb} {about}{100 * share:.0f} % of {whose} {topic}"
+    text = f"it {verb} {about}{100 * share:.0f} % of {whose} {typical}{metric_noun}"
     kept = share_kept(change)
     interval = f" ({kept.interval()})" if kept else ""
     return SuiteAnswer(text, interval if status else " (no gate judges this)", has_passed=status == PASSED)
 
 
-def _without_share(change: Change, comparison: Comparison, noun: str) -> SuiteAnswer:
+def _spoilt_by_artefacts(comparison: Comparison, suite_noun: str) -> SuiteAnswer:
+    found_artefacts = _blocking_counts(comparison) - {MISSING, INFLATED}  # INFLATED is only a suspicion
+    if found_artefacts:
+        text = f"artefacts make its {suite_noun} impossible to judge"
+    else:
+        text = f"its {suite_noun} cannot be judged, as artefacts may inflate the metric"
+    return SuiteAnswer(text, has_figure=False, noun_spoilt_by_artefacts=suite_noun)
+
+
+def _without_share(change: Change, comparison: Comparison, suite_noun: str) -> SuiteAnswer:
     """Return the answer as a difference, such as "its diversity is uncertain (DINOv3 similarity +0.02)"."""
     status = change.judged.status
     size = amount(change.judged.change, change.scale, DIGITS, sign="+")
     # Thumbnails miss many a collapse, so their gate must not reassure. A pass has a caveat that says so.
     if change.metric == PICTURES_ALIKE and status != UNDECIDED and not comparison.passed:
-        return SuiteAnswer(f"only thumbnails judged its {noun} (similarity {size})", has_figure=False)
+        return SuiteAnswer(f"only thumbnails judged its {suite_noun} (similarity {size})", has_figure=False)
     finding = {PASSED: "shows no large loss", UNDECIDED: "is uncertain"}.get(status, "has no gate")
-    text = f"its {noun} {finding} ({plain_title(change.metric)} {size})"
+    text = f"its {suite_noun} {finding} ({plain_title(change.metric)} {size})"
     return SuiteAnswer(text, is_bad=status == UNDECIDED, has_passed=status == PASSED)
 
 
 def _may_be_inflated(change: Change, share: float | None, comparison: Comparison) -> bool:
     """Return whether artefacts may have raised this metric. `share` is the student's value as a share of the base's."""
-    counts = _blocking_counts(comparison)
-    if not counts.isdisjoint(MIMICKING_ARTEFACTS):
+    count_names = _blocking_counts(comparison)
+    has_mimicking_artefact = not count_names.isdisjoint(MIMICKING_ARTEFACTS)
+    if has_mimicking_artefact:
         return True
+    gains_despite_bad_quality = comparison.fails_on_quality and share is not None and _gains_in_any_row(change)
+    has_suspicious_rise = _has_risen(change, share) and (comparison.fails_on_quality or INFLATED in count_names)
+    return gains_despite_bad_quality or has_suspicious_rise
+
+
+def _gains_in_any_row(change: Change) -> bool:
     # The flow has two rows. If artefacts have raised either, the other cannot be trusted.
     shares = [estimated_share(change.by_row(row.name)) or 0.0 for row in change.rows]
-    if comparison.fails_on_quality and share is not None and max(shares, default=0.0) > GAIN:
-        return True
+    return max(shares, default=0.0) > GAIN
+
+
+def _has_risen(change: Change, share: float | None) -> bool:
     _, most_loss = change.losses
-    has_risen = most_loss < 0 if share is None else share > GAIN
-    return has_risen and (comparison.fails_on_quality or INFLATED in counts)
+    return most_loss < 0 if share is None else share > GAIN
+
+
+def _is_implausible_gain(change: Change, share: float) -> bool:
+    share_of_means = 1 + change.of_means.judged.change
+    return exceeds_sound_rises(gate_spec(change.metric), max(share, share_of_means))
+
+
+def _measures_diversity(metric: str) -> bool:
+    return is_similarity(metric) or compares_seeds(metric)
 
 
 def _blocking_counts(comparison: Comparison) -> set[str]:
@@ -193,6 +216,6 @@ def _blocking_counts(comparison: Comparison) -> set[str]:
     return {check.name for check, _ in comparison.with_evidence(ArtefactCount) if check.blocks_pass}
 
 
-def _compares_seeds(comparison: Comparison) -> bool:
+def _has_several_seeds(comparison: Comparison) -> bool:
     """Return whether any prompt has several samples. Otherwise a similarity compares different prompts."""
     return any(len(samples) > 1 for samples in comparison.results.student.by_prompt.values())

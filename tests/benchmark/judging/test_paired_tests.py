@@ -67,7 +67,7 @@ def test_a_detectable_loss_fails_about_four_times_in_five() -> None:
         return Difference(rng.normal(loss, 0.1, 30), np.zeros(30))
 
     seen = [drawn(0) for _ in range(30)]
-    detectable = np.mean([Sensitivity(x.loss, x.interval(tails), tails, margin, x.name).detectable for x in seen])
+    detectable = np.mean([Sensitivity(x.loss, x.interval(tails), *tails, margin, x.name).detectable_loss for x in seen])
     assert np.mean([drawn(detectable).interval(tails).low > margin for _ in range(300)]) == pytest.approx(0.8, abs=0.08)
 
 

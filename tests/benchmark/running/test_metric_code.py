@@ -143,7 +143,7 @@ def test_of_a_shared_module_only_what_the_metric_reaches_is_known_to_count(use: 
     assert before.difference(code(white=1)) == "other code"
     for after in code(steps=2), code(checkpoint="22"):
         assert not before.difference(after)
-        assert before.difference(after, unreached=True)
+        assert before.difference(after, include_unreached=True)
 
 
 def test_the_checksum_is_the_one_that_0_12_stored(difference, tmp_path: Path) -> None:
