@@ -28,7 +28,7 @@ from .verdict import Ordering, ordering_of, paired_values, with_verdicts
 #: The labels of the two students' rows.
 SHORT, LONG = "1 x", "4 x"
 #: The names of the three measures on the page.
-SAME, APART, DETAIL = "factors the same, share", "apart, pixels", "from a clean render, levels"
+SAME, APART, RENDER_ERROR = "factors the same, share", "apart, pixels", "from a clean render, levels"
 
 
 def same_factors(a: ClipReading, b: ClipReading) -> float:
@@ -55,14 +55,14 @@ def section(results: Sequence[PartResult], options: ReproduceOptions) -> list[Se
     for label, partner in partners.items():
         same[label] = _pairwise(same_factors, short, partner)
         apart[label] = _pairwise(_track_distance, short, partner)
-    detail = {label: _details(by_seed) for label, by_seed in clips.items()}
+    render_error = {label: _render_errors(by_seed) for label, by_seed in clips.items()}
 
     # Judge whether the short student is nearer to the long student than to the base model, and whether the long student
     # is cleaner. Each claim is an `Ordering`. There is one per metric, so no correction for multiple tests is needed.
     judged = [
         *_judge(SAME, (to_long, to_base), larger=same[to_long], smaller=same[to_base]),
         *_judge(APART, (to_long, to_base), larger=apart[to_base], smaller=apart[to_long]),
-        *_judge(DETAIL, (LONG, SHORT), larger=detail[SHORT], smaller=detail[LONG]),
+        *_judge(RENDER_ERROR, (LONG, SHORT), larger=render_error[SHORT], smaller=render_error[LONG]),
     ]
 
     # Write the text.
@@ -72,8 +72,8 @@ def section(results: Sequence[PartResult], options: ReproduceOptions) -> list[Se
         [(label, _mean(same[label]), _mean(apart[label])) for label in partners],
     )
     detail_table = grid(
-        ("", DETAIL, "clips, by training seed"),
-        [(label, _mean(values), ", ".join(map(str, values.count(axis=1)))) for label, values in detail.items()],
+        ("", RENDER_ERROR, "clips, by training seed"),
+        [(label, _mean(values), ", ".join(map(str, values.count(axis=1)))) for label, values in render_error.items()],
     )
     text = f"""Are the first experts of both students the same, bit for bit? {"Yes." if same_expert else "**No.**"}
 
@@ -114,7 +114,7 @@ def _track_distance(a: ClipReading, b: ClipReading) -> float | None:
     return reader.track_distance(a.track, b.track)
 
 
-def _details(by_seed: Sequence[Clips]) -> pd.DataFrame:
+def _render_errors(by_seed: Sequence[Clips]) -> pd.DataFrame:
     """Return each clip's distance from its clean render, (training seeds, prompts)."""
     rows = []
     for clips in by_seed:

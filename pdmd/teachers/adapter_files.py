@@ -76,15 +76,15 @@ LayerKeys = dict[str, str]
 class Reading:
     """What is ignored when a file is read.
 
-    unscaled  ignore the alpha in its header and the adapter_config.json beside it, as an earlier training did
-    skipped   the layers to leave out, with underscores for dots
+    only_alpha_tensors  ignore the alpha in its header and the adapter_config.json beside it, as an earlier training did
+    skipped_layers      the layers to leave out, with underscores for dots
     """
 
-    unscaled: bool = False
-    skipped: frozenset[str] = frozenset()
+    only_alpha_tensors: bool = False
+    skipped_layers: frozenset[str] = frozenset()
 
     def skips(self, layer: str) -> bool:
-        return layer.replace(".", "_") in self.skipped
+        return layer.replace(".", "_") in self.skipped_layers
 
 
 WHOLE_FILE = Reading()
@@ -129,8 +129,8 @@ def read_changes(
     file's names, without the prefix of the tool that wrote it. Raises ValueError if the file contains anything
     unsupported, and warns of tensors that have no effect.
     """
-    config = {} if reading.unscaled else read_config(file)
-    alpha = None if reading.unscaled else header_alpha(file)
+    config = {} if reading.only_alpha_tensors else read_config(file)
+    alpha = None if reading.only_alpha_tensors else header_alpha(file)
     with safe_open(file, "pt") as opened:
         if not opened.keys():
             raise ValueError("it has no tensors")

@@ -49,7 +49,7 @@ def report(file: Path, strength: float, reading: Reading) -> None:
         )
     if not strength:
         warn_once_per_command(f"LoRA {file} changes nothing at a strength of 0")
-    elif merged and all(_is_zero(file, keys) for keys in merged.values()):
+    elif merged and all(_changes_nothing(file, keys) for keys in merged.values()):
         is_dora = any("dora_scale" in keys for keys in merged.values())
         warn_once_per_command(
             f"LoRA {file} changes nothing{' but the magnitudes of DoRA' if is_dora else ''}: its update is zero in "
@@ -90,36 +90,42 @@ def _report_scale(file: Path, layers: dict[str, LayerKeys], reading: Reading) ->
     if not ranks:
         log_once_per_command(f"LoRA {file}: no low-rank factors, so it has no rank and needs no alpha")
         return
-    config = {} if reading.unscaled else read_config(file)
-    alpha = None if reading.unscaled else header_alpha(file)
-    scales = []
-    with safe_open(file, "pt") as opened:
-        for layer, rank in ranks.items():
-            if "alpha" in layers[layer]:
-                scales.append(float(opened.get_tensor(layers[layer]["alpha"])) / rank)
-            else:
-                scales.append(alpha / rank if alpha else configured_scale(config, layer))
-
-    line = f"LoRA {file}: rank {_range(ranks.values())}, scale {_range(scales)}"
-    if any("alpha" in layers[layer] for layer in ranks):
-        log_once_per_command(f"{line}, from its alpha tensors")
+    config = {} if reading.only_alpha_tensors else read_config(file)
+    doubt = ""
+    if alphas := _alpha_tensors(file, {layer: layers[layer] for layer in ranks}):
+        scales = [alphas[layer] / ranks[layer] for layer in ranks if layer in alphas]
+        scales += [configured_scale(config, layer) for layer in ranks if layer not in alphas]
+        explanation = "from its alpha tensors"
     elif config:
-        log_once_per_command(f"{line}, from {peft_config_of(file) or 'the configuration in its header'}")
-    elif doubt := _doubt_about_scale(file, reading):
-        warn_once_per_command(f"{line}, {doubt}")
-    elif stated := _as_text(alphas_in_header(file)):
-        log_once_per_command(f"{line}, from {stated} in its header")
-    elif has_folded_alpha(file):
-        log_once_per_command(f"{line}, since it was converted from kohya's format, which puts alpha into the factors")
+        scales = [configured_scale(config, layer) for layer in ranks]
+        explanation = f"from {peft_config_of(file) or 'the configuration in its header'}"
     else:
-        log_once_per_command(f"{line}, since it states no alpha")
+        alpha = None if reading.only_alpha_tensors else header_alpha(file)
+        scales = [alpha / rank if alpha else 1.0 for rank in ranks.values()]
+        doubt = _doubt_about_scale(file, reading)
+        explanation = doubt or _explain_header(file)
+    print_once = warn_once_per_command if doubt else log_once_per_command
+    print_once(f"LoRA {file}: rank {_range(ranks.values())}, scale {_range(scales)}, {explanation}")
+
+
+def _alpha_tensors(file: Path, layers: dict[str, LayerKeys]) -> dict[str, float]:
+    with safe_open(file, "pt") as opened:
+        return {layer: float(opened.get_tensor(keys["alpha"])) for layer, keys in layers.items() if "alpha" in keys}
+
+
+def _explain_header(file: Path) -> str:
+    if stated := _as_text(alphas_in_header(file)):
+        return f"from {stated} in its header"
+    if has_folded_alpha(file):
+        return "since it was converted from kohya's format, which puts alpha into the factors"
+    return "since it states no alpha"
 
 
 def _doubt_about_scale(file: Path, reading: Reading) -> str:
     """Return why the scale of a file without alpha tensors and configuration may be wrong, and what to do; or ""."""
     stated = alphas_in_header(file)
     alphas = {as_alpha(text) for text in stated.values()}
-    if reading.unscaled:
+    if reading.only_alpha_tensors:
         ignored = peft_config_of(file) or f"{_as_text(stated)} in its header"
         return f"as in the earlier training, which did not use {ignored}; only a new run, without start_from, uses it"
     if None in alphas or len(alphas) > 1:
@@ -132,14 +138,17 @@ def _doubt_about_scale(file: Path, reading: Reading) -> str:
     return ""
 
 
-def _is_zero(file: Path, keys: LayerKeys) -> bool:
+def _changes_nothing(file: Path, keys: LayerKeys) -> bool:
     """Return whether a layer's change is zero, apart from DoRA's magnitudes. One zero factor makes the product zero."""
+    replaces_parameter = "weight" in keys or "bias" in keys
+    if replaces_parameter:
+        return False
     with safe_open(file, "pt") as opened:
-        is_zero = {role: not opened.get_tensor(key).float().any() for role, key in keys.items()}
-    factors = [role for role in keys if role.startswith(FACTORS) and not role.endswith(".bias")]
-    dense_roles = keys.keys() - {*factors, "alpha", "dora_scale"}
-    has_no_product = not factors or any(is_zero.get(role) for role in (*factors, "alpha"))
-    return has_no_product and all(is_zero[role] and role not in ("weight", "bias") for role in dense_roles)
+        zero_roles = {role for role, key in keys.items() if not opened.get_tensor(key).float().any()}
+    factor_roles = {role for role in keys if role.startswith(FACTORS) and not role.endswith(".bias")}
+    product_is_zero = not factor_roles or not zero_roles.isdisjoint({*factor_roles, "alpha"})
+    added_roles = keys.keys() - {*factor_roles, "alpha", "dora_scale"}  # such as "diff" and "lora_B.bias"
+    return product_is_zero and added_roles <= zero_roles
 
 
 def _range(values: Collection[float]) -> str:

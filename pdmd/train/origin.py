@@ -103,13 +103,13 @@ def _recorded_loras(source: ModelSource) -> RecordedLoras | None:
     """Return how the LoRAs of a student's teacher were merged; None if it had none, or if the model is no student."""
     recorded = RecordedLoras.of(source.student.teacher) if source.student else None
     run = run_of(source) if recorded else None
-    in_run = _recorded_in_run(run) if run else None
-    return replace(recorded, is_complete=in_run.is_complete) if recorded and in_run else recorded
+    begun_with = _begun_with(run) if run else {}
+    return recorded.completed_by_run(begun_with) if recorded and RecordedLoras.of_run(begun_with) else recorded
 
 
-def _recorded_in_run(run: Path) -> RecordedLoras | None:
+def _begun_with(run: Path) -> Any:
     _, content = read_config(run, check_plan=False)
-    return RecordedLoras.of_run(content.get("made_of"))
+    return content.get("made_of")
 
 
 def with_loras_of_start(teacher: ModelSource, config: Config) -> ModelSource:
@@ -123,11 +123,11 @@ def with_loras_of_start(teacher: ModelSource, config: Config) -> ModelSource:
     if names_checkpoint(name):
         path = Path(name).absolute()
         run = next((folder for folder in (path, *path.parents[:2]) if (folder / "config.json").is_file()), None)
-        recorded = _recorded_in_run(run) if run else None
+        recorded = RecordedLoras.of_run(_begun_with(run)) if run else None
     else:
         start = find_planned(name)
         recorded = _recorded_loras(start.without_alias)
-    return replace(teacher, recorded_loras=replace(recorded, is_only_start=True)) if recorded else teacher
+    return replace(teacher, recorded_loras=replace(recorded, allows_other_files=True)) if recorded else teacher
 
 
 def _setup_from_run(run: Path, student: StudentFile) -> _TrainingSetup:

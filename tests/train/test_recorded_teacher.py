@@ -64,7 +64,7 @@ def test_loras_in_another_order_are_the_same_teacher(wan_folder, loras, capsys):
 
 def test_an_order_that_chooses_other_transformers_is_named_and_not_followed(loras, capsys):
     recorded = RecordedLoras([sha256(Path(file)) for file in loras])
-    assert recorded.in_order(loras[::-1], [0.5, 1.0], denoisers=2) == (loras, [1.0, 0.5])
+    assert recorded.in_order(loras[::-1], [0.5, 1.0], denoiser_count=2) == (loras, [1.0, 0.5])
     assert ",".join(loras) in capsys.readouterr().err
 
 
@@ -101,12 +101,12 @@ def test_an_earlier_student_keeps_its_teacher_and_a_new_run_gets_the_alpha(wan_f
     ((layer, (a, b)),) = trained.items()
     torch.testing.assert_close(new.merged[0].factors, {layer: (a, b / 2)})
     assert all("fine_tune" not in earlier for earlier in new.earlier_identities())  # so no old sample is adopted
-    assert not RecordedLoras.of(new.identity()).was_unscaled(Path(file), None)
+    assert not RecordedLoras.of(new.identity()).ignored_header_alpha(Path(file))
 
 
 def test_a_run_that_began_without_pefts_configuration_continues_without_it(loras):
     file = Path(loras[0])
     begun_with = {"teacher": {"fine_tune": {"strength": 1.0, "files": {file.name: sha256(file)}}}}
-    assert RecordedLoras.of_run(begun_with | {"rules": 2}).was_unscaled(file, Path("adapter_config.json"))
+    assert RecordedLoras.of_run(begun_with | {"rules": 2}).ignored_peft_config(file)
     # The first releases read the configuration without recording it.
-    assert not RecordedLoras.of_run(begun_with).was_unscaled(file, Path("adapter_config.json"))
+    assert not RecordedLoras.of_run(begun_with).ignored_peft_config(file)

@@ -14,7 +14,7 @@ name_checks.py          refuses a name that cannot be a model, and suggests othe
 built_in.py             the names of the built-in teachers
 run_layout.py           where a training run keeps its student and its checkpoints
 moved_files.py          finds the files that a run or a student has recorded, after they have moved
-recorded_loras.py       merges a teacher's LoRA files as a run or a student has recorded it
+recorded_loras.py       reads how a run or a student has merged its teacher's LoRA files
 download.py             downloads the small files of a model on the hub, such as its configurations
 
 A model's folder:

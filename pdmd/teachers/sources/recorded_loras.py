@@ -1,9 +1,10 @@
-"""Merges a teacher's LoRA files as they were merged in a training, from the record that the run or its student has."""
+"""Reads from a run's or a student's record in what order, and at what scale, its teacher's LoRA files were merged."""
 
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
+from enum import Enum, auto
 from pathlib import Path
 from typing import Any
 
@@ -15,22 +16,22 @@ from pdmd.teachers.sources.sampling import Strength
 HEADER_ALPHAS = "header_alphas"
 
 
+class PeftConfigs(Enum):
+    """Whether a training scaled its LoRA files by an adapter_config.json."""
+
+    USED = auto()
+    UNUSED = auto()
+    UNKNOWN = auto()  # the first releases did not record it
+
+
 @dataclass(frozen=True)
 class RecordedLoras:
-    """How a training merged its teacher's LoRA files.
-
-    checksums         those of the files, in the order in which they were merged
-    header_alphas     the checksums of the files that were scaled by the alpha in their header
-    has_peft_configs  whether an adapter_config.json was recorded
-    is_complete       whether any adapter_config.json would have been recorded, which the first releases did not do
-    is_only_start     whether the training is only the `start_from` of a new run, whose teacher may have other files
-    """
+    """How a training merged its teacher's LoRA files. `checksums` is in the order in which they were merged."""
 
     checksums: Sequence[str]
-    header_alphas: Collection[str] = ()
-    has_peft_configs: bool = False
-    is_complete: bool = False
-    is_only_start: bool = False
+    checksums_with_header_alpha: Collection[str] = ()
+    peft_configs: PeftConfigs = PeftConfigs.UNKNOWN
+    allows_other_files: bool = False
 
     @classmethod
     def of(cls, teacher: Any) -> RecordedLoras | None:
@@ -40,43 +41,52 @@ class RecordedLoras:
             return None
         checksums = [str(checksum) for checksum in fine_tune["files"].values()]
         alphas = fine_tune.get(HEADER_ALPHAS)
-        return cls(checksums, list(alphas) if isinstance(alphas, Mapping) else (), "peft_configs" in fine_tune)
+        peft_configs = PeftConfigs.USED if "peft_configs" in fine_tune else PeftConfigs.UNKNOWN
+        return cls(checksums, list(alphas) if isinstance(alphas, Mapping) else (), peft_configs)
 
     @classmethod
     def of_run(cls, begun_with: Any) -> RecordedLoras | None:
         """Return the LoRAs in the record of what a run began with, which is "made_of" in its config.json."""
         recorded = cls.of(begun_with.get("teacher")) if isinstance(begun_with, Mapping) else None
-        # Runs have recorded "rules" only since they have recorded PEFT's configurations.
-        return replace(recorded, is_complete="rules" in begun_with) if recorded else None
+        return recorded.completed_by_run(begun_with) if recorded else None
 
-    def was_unscaled(self, file: Path, peft_config: Path | None) -> bool:
-        """Return whether the training did without the `peft_config` of a file, or else the alpha in its header."""
-        checksum = cached_sha256(file)
-        if self.is_only_start and checksum not in self.checksums:
-            return False
-        if peft_config is None:
-            return checksum not in self.header_alphas
-        if not self.has_peft_configs and not self.is_complete:
+    def completed_by_run(self, begun_with: Mapping[str, Any]) -> RecordedLoras:
+        would_have_recorded_configs = "rules" in begun_with  # runs have recorded both since the same release
+        if self.peft_configs is PeftConfigs.UNKNOWN and would_have_recorded_configs:
+            return replace(self, peft_configs=PeftConfigs.UNUSED)
+        return self
+
+    def applies_to(self, file: Path) -> bool:
+        return not self.allows_other_files or cached_sha256(file) in self.checksums
+
+    def ignored_header_alpha(self, file: Path) -> bool:
+        return self.applies_to(file) and cached_sha256(file) not in self.checksums_with_header_alpha
+
+    def ignored_peft_config(self, file: Path) -> bool:
+        return self.applies_to(file) and self.peft_configs is PeftConfigs.UNUSED
+
+    def warn_if_unrecorded(self, file: Path, peft_config: Path) -> None:
+        if self.applies_to(file) and self.peft_configs is PeftConfigs.UNKNOWN:
             warn_once_per_command(
                 f"{file} is scaled by {peft_config}, which the earlier training has not recorded; if that training "
                 "lacked it, move it away to get the same teacher"
             )
-        return not self.has_peft_configs and self.is_complete
 
-    def in_order(self, files: Sequence[str], strength: Strength, denoisers: int) -> tuple[Sequence[str], Strength]:
+    def in_order(self, files: Sequence[str], strength: Strength, denoiser_count: int) -> tuple[Sequence[str], Strength]:
         """Return the files and their strengths in the recorded order, or unchanged if they are not the recorded files.
 
-        Several `denoisers` take the files in turn. Warns if the given order would put a file into another denoiser.
+        Several denoisers take the files in turn. Warns if the given order would put a file into another denoiser.
         """
         checksums = [cached_sha256(Path(file)) for file in files]
         has_all_strengths = not isinstance(strength, Sequence) or len(strength) == len(files)
-        if sorted(checksums) != sorted(self.checksums) or not has_all_strengths or self.is_only_start:
+        if sorted(checksums) != sorted(self.checksums) or not has_all_strengths or self.allows_other_files:
             return files, strength
         order: list[int] = []
         for checksum in self.checksums:
             order.append(next(i for i, other in enumerate(checksums) if other == checksum and i not in order))
         files = [files[index] for index in order]
-        if any(sorted(checksums[k::denoisers]) != sorted(self.checksums[k::denoisers]) for k in range(denoisers)):
+        turns = [slice(first, None, denoiser_count) for first in range(denoiser_count)]
+        if any(sorted(checksums[turn]) != sorted(self.checksums[turn]) for turn in turns):
             warn_once_per_command(
                 f"teacher_lora keeps the order that the training began with, {','.join(files)}; to give its files to "
                 "other transformers, start a new run"
