@@ -40,6 +40,7 @@ Prompts and batches:
     trigger_words.py        says if the prompts lack the trigger word of a teacher's LoRA
     sizes.py                reads the sizes of the samples, and picks the size that a step trains on
     batches.py              makes the samples that a training step starts from
+    step_expert.py          chooses the one expert of the teacher that a step uses
     pool.py                 caches the samples of earlier phases, from which a later phase starts
 
 Validation:

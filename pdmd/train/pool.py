@@ -41,11 +41,17 @@ class Pool:
         index = torch.randint(len(self.x), (count,), generator=rng)
         return self.x[index], self.rows[index]
 
-    def replace(self, blocks: Sequence[int], x: Tensor, rows: Tensor, size: int) -> None:
-        """Overwrite the blocks with these indices, of `size` samples each, with the new samples x and their rows."""
-        for i, block, block_rows in zip(blocks, x.split(size), rows.split(size), strict=True):
-            span = slice(i * size, i * size + len(block))
-            self.x[span], self.rows[span] = block, block_rows
+    def outdated_blocks(self, keys: Sequence[tuple[int, ...]]) -> Sequence[int]:
+        return [i for i, key in enumerate(keys) if self.streams[i] != key]
+
+    def replace(
+        self, blocks: Sequence[int], x: Tensor, prompt_indices: Tensor, block_size: int, keys: list[tuple[int, ...]]
+    ) -> None:
+        """Overwrite the blocks with these indices with the new samples x. `keys` are those of all blocks afterwards."""
+        for i, block, indices in zip(blocks, x.split(block_size), prompt_indices.split(block_size), strict=True):
+            span = slice(i * block_size, i * block_size + len(block))
+            self.x[span], self.rows[span] = block, indices
+        self.streams = keys
 
 
 def has_pool(config: Config, phase: Phase) -> bool:
@@ -66,7 +72,7 @@ def block_sizes(config: Config) -> list[int]:
     return [min(BLOCK, config.pool - start) for start in range(0, config.pool, BLOCK)]
 
 
-def streams(config: Config, step: int, earlier_draws: int) -> list[tuple[int, ...]]:
+def block_keys(config: Config, step: int, earlier_draws: int) -> list[tuple[int, ...]]:
     """Return the key of each block's random stream at a step. A block is sampled again whenever its key changes.
 
     By default a key is a serial number. `earlier_draws` counts the earlier steps that took samples from the pool, and

@@ -24,10 +24,10 @@ GOLDEN_RATIO = (1 + math.sqrt(5)) / 2
 
 
 class Bucket(NamedTuple):
-    """The shape of all samples of an update: their number of `frames`, and their `size` as an index into `sizes`."""
+    """The shape of all samples of an update: their number of frames, and which of the run's `sizes` they have."""
 
     frames: int
-    size: int = 0
+    size_index: int = 0
 
 
 def parse_sizes(config: Config) -> list[tuple[int, int]]:
@@ -54,7 +54,7 @@ def size_shares(config: Config) -> list[float]:
     return [weight / sum(weights) for weight in weights]
 
 
-def size_of_step(config: Config, step: int) -> int:
+def size_index_of_step(config: Config, step: int) -> int:
     """Return the index of the size that a step trains on.
 
     The interval from 0 to 1 is divided among the sizes by their shares, and each step gets a position in it. That

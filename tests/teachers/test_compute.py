@@ -15,11 +15,11 @@ from pdmd.sample import noise
 from pdmd.teachers import Compute, Lora
 from pdmd.teachers.load import load_teacher
 from pdmd.teachers.runtime import runner
-from pdmd.train.batches import expert_range
 from pdmd.train.loop import train
 from pdmd.train.preparation import prepare
 from pdmd.train.reporter import Reporter
 from pdmd.train.run import Run
+from pdmd.train.step_expert import expert_range
 from tests.support import tiny_pipelines
 from tests.support.moves import recorded_moves
 from tests.support.simulation.card import card

@@ -15,7 +15,7 @@ from pdmd.sample import load_model
 from pdmd.teachers.sources.model_source import find_planned
 from pdmd.train.preparation import prepare
 from pdmd.train.prompt_images import Cropped
-from pdmd.train.sizes import Bucket, size_of_step
+from pdmd.train.sizes import Bucket, size_index_of_step
 from tests.support import stock_pipelines, tiny_pipelines
 from tests.support.folder_contents import weights
 from tests.support.random_tensors import rng
@@ -27,7 +27,7 @@ SIZES = "sizes=[32x64,64x32]"
 
 def test_even_a_short_run_has_the_stated_shares():
     config = make_config(overrides=["sizes=[16x16,16x32,32x16,32x32]", "size_shares=[1,1,4,4]"])
-    counts = Counter(size_of_step(config, step) for step in range(100))
+    counts = Counter(size_index_of_step(config, step) for step in range(100))
     assert [counts[size] for size in range(4)] == pytest.approx([10, 10, 40, 40], abs=2)
 
 

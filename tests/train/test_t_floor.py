@@ -7,8 +7,8 @@ from pdmd.config import make_config
 from pdmd.draw import draw_t
 from pdmd.errors import UserError
 from pdmd.plan import phased, with_floor
-from pdmd.teachers import expert_at, load_teacher
-from pdmd.train.batches import Batches, expert_range
+from pdmd.teachers import expert_at
+from pdmd.train.step_expert import draw_expert_level, expert_range
 from tests.support.random_tensors import rng
 
 
@@ -16,13 +16,11 @@ from tests.support.random_tensors import rng
 def test_t_is_clamped_and_all_of_it_goes_to_the_high_noise_expert(floor):
     """In float32, 0.9 is a little less than the boundary."""
     config = make_config("phased", "sprites", None, ["prompt_count=1", "shift=5", "t_shift=5", f"t_floor={floor}"])
-    plan, teacher, like = config.plan(), load_teacher("sprites"), torch.empty(1000)
+    plan, like = config.plan(), torch.empty(1000)
     unclamped = draw_t(plan, phased().phases[0], like, rng())
     assert unclamped.min() < floor
-    teacher.bounds = [floor]
-    batches = Batches(teacher, config)
     for step in range(20):
-        between = expert_range([floor], batches.draw_expert_level(plan.phases[0], 0, step))
+        between = expert_range([floor], draw_expert_level(config, [floor], plan.phases[0], 0, step))
         t = draw_t(plan, plan.phases[0], like, rng(), between)
         assert torch.equal(t, unclamped.clamp(min=floor))
         assert not expert_at(t, [floor]).any()

@@ -93,7 +93,13 @@ class _Batches(Batches):
         return _FirstMicroBatch(batch.start, batch.cond, self.plan.phases[-1].steps, batch.t, batch.eps)
 
     def _simulate(
-        self, experts: object, before: tuple[Phase, ...], z: Tensor, rows: Tensor, bucket: Bucket, block_size: int
+        self,
+        experts: object,
+        earlier_phases: tuple[Phase, ...],
+        z: Tensor,
+        prompt_indices: Tensor,
+        bucket: Bucket,
+        block_size: int,
     ) -> Tensor:
         return z
 
