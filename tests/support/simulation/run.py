@@ -85,9 +85,6 @@ class _FirstMicroBatch(Batch):
 class _Batches(Batches):
     """Batches whose rollouts take all steps of the last phase. What they start from is not sampled."""
 
-    def level(self, phase: Phase, *step: int) -> float | None:
-        return (phase.low + phase.high) / 2 if self.config.fake_experts and self.teacher.bounds else None
-
     def own_rows(self, batch: Batch) -> Batch:
         batch = super().own_rows(batch)
         return _FirstMicroBatch(batch.start, batch.cond, self.plan.phases[-1].steps, batch.t, batch.eps)
@@ -122,6 +119,8 @@ def measure(spec: str, blueprint: Blueprint, config: Config) -> tuple[Piece, Pie
         for net in teacher.experts:
             sharding.shard(net, teacher.device, config.context)
         trainer = trainer_at(teacher, config, stage, batches)
+        if trainer.critic and config.fake_experts and teacher.bounds:
+            trainer._level = lambda phase: (phase.low + phase.high) / 2
         trainees = {STUDENT: trainer.student, CRITIC: trainer.critic}
 
         def next_piece() -> None:
