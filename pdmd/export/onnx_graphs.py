@@ -82,7 +82,7 @@ def write_experts(model: Sampler, folder: Path) -> None:
         # A teacher, which is sampled with CFG. model.json has room for only one guidance weight, so the teacher must
         # have a single denoiser, or experts that are all copies of one denoiser.
         nets = teacher.experts
-        guidance = teacher.weights[0]
+        guidance = teacher.guidance_by_expert[0]
         grid = [*model.noise_levels, 0.0]
         expert_of_step = [expert_at(t, teacher.bounds) for t in model.noise_levels]
     else:

@@ -175,7 +175,7 @@ def test_a_student_comes_back_with_its_weights_for_sampling_and_as_a_teacher(tun
     for expert, weights in enumerate(tuned.weights):
         assert_velocity(student.teacher, student.experts[expert], weights)
         assert_weights(as_teacher.experts[expert].state_dict(), weights)
-    assert (as_teacher.size, as_teacher.weights) == ((32, 48), [1.0] * 3)
+    assert (as_teacher.size, as_teacher.guidance_by_expert) == ((32, 48), [1.0] * 3)
     assert as_teacher.grid(as_teacher.steps) == pytest.approx(GRID)
     assert "load_lora_weights" not in (tmp_path / "lora" / "README.md").read_text(encoding="utf-8")
     assert not list((tmp_path / "lora").glob("*_peft")), "PEFT would leave out the change of a bias"

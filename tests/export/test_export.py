@@ -388,7 +388,7 @@ def test_four_phases_come_back_and_teach(student, tmp_path, name, kind, form):
     teacher, model = load_teacher(str(tmp_path / "out")), load_model(str(tmp_path / "out"))
     latents = model.latents(PROMPTS, [3, 4], None)
     torch.testing.assert_close(stock_latents(teacher, latents), expected, rtol=0, atol=1e-5)
-    assert (len(teacher.experts), teacher.weights, teacher.steps) == (4, [1.0] * 4, 4)
+    assert (len(teacher.experts), teacher.guidance_by_expert, teacher.steps) == (4, [1.0] * 4, 4)
     x, cond = noise(teacher, [3, 4], teacher.frames), teacher.encode(PROMPTS)
     for t, s in zip(teacher.grid(4), teacher.grid(4)[1:], strict=False):
         x = x + (s - t) * teacher.guided(x, torch.full((2,), t), cond)

@@ -225,9 +225,12 @@ def test_the_adapters_of_narrow_networks_learn_faster_in_one_critic_or_two(tiny)
 
 def test_the_weights_of_guidance_can_be_set_for_each_expert(tiny):
     two = str(tiny("wan2.2"))
-    assert load_teacher(two, make_config(None, two, None, ("guidance=6.0",)).guidance_weights).weights == [6.0, 6.0]
+    assert load_teacher(two, make_config(None, two, None, ("guidance=6.0",)).guidance_weights).guidance_by_expert == [
+        6.0,
+        6.0,
+    ]
     config = make_config(None, two, None, ("guidance=6.0", "guidance_2=5.0"))
-    assert load_teacher(two, config.guidance_weights).weights == [6.0, 5.0]
+    assert load_teacher(two, config.guidance_weights).guidance_by_expert == [6.0, 5.0]
     with pytest.raises(UserError, match="takes 1 guidance weight, got 2"):
         load_teacher(str(tiny("wan2.1")), config.guidance_weights)
     with pytest.raises(UserError, match="set guidance as well"):

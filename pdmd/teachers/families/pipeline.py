@@ -328,13 +328,13 @@ class PipelineTeacher(Runner):
         return guide(v_cond, v_uncond, w)
 
     def turn_guidance_off(self) -> None:
-        self.guidance, self.weights = 1.0, [1.0] * len(self.weights)
+        self.guidance, self.guidance_by_expert = 1.0, [1.0] * len(self.guidance_by_expert)
 
     def differences(self) -> list[str]:
         """Return a warning for each setting that differs from its default, but has no effect."""
         defaults = self.defaults(self.pipeline)
         sentences = []
-        is_guided = any(weight != 1 for weight in self.weights)
+        is_guided = any(scale != 1 for scale in self.guidance_by_expert)
         negative_prompt = self.negative_prompt_text
         if not is_guided and negative_prompt.strip() and negative_prompt != defaults.negative_prompt:
             sentences.append("negative_prompt has no effect without guidance; set guidance above 1")

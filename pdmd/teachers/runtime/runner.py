@@ -132,8 +132,7 @@ class Runner(Teacher):
 
     experts: list[nn.Module]
     bounds: list[float]
-    #: The guidance weight w of each expert, also called its guidance scale. These are not the networks' parameters.
-    weights: list[float]
+    guidance_by_expert: list[float]
     #: A regular expression for the full names of the layers that get LoRA adapters.
     adapted_layers: ClassVar[str]
     compute = Compute()
@@ -155,7 +154,7 @@ class Runner(Teacher):
             plural = "s" if count > 1 else ""
             raise OptionError(f"teacher {self.name} takes {count} guidance weight{plural}, got {len(scales)}")
         # Model cards write 0 for no guidance, but a scale of 0 would drop the prompt.
-        self.weights = [scale or 1.0 for scale in scales]
+        self.guidance_by_expert = [scale or 1.0 for scale in scales]
 
     def owner(self, t: float) -> nn.Module:
         """Return the expert that covers the noise level t."""
@@ -163,7 +162,7 @@ class Runner(Teacher):
 
     def calls_at(self, t: float) -> int:
         """Return how many network calls one sample takes at noise level t: two with guidance, otherwise one."""
-        return 1 if self.weights[expert_at(t, self.bounds)] == 1 else 2
+        return 1 if self.guidance_by_expert[expert_at(t, self.bounds)] == 1 else 2
 
     def is_offloaded(self, t: float) -> bool:
         return place(self.owner(t)) != self.device
@@ -292,10 +291,10 @@ class Runner(Teacher):
         """Return the teacher's guided velocity. Each sample runs through the expert for its noise level t."""
         cond = cond.to(self.device)
         if len(self.experts) == 1:
-            return self.guided_by(self.experts[0], self.weights[0], x, t, cond)
+            return self.guided_by(self.experts[0], self.guidance_by_expert[0], x, t, cond)
         v = torch.empty_like(x, dtype=torch.float32)
         expert_of_sample = expert_at(t, self.bounds)
-        for k, (net, w) in enumerate(zip(self.experts, self.weights, strict=True)):
+        for k, (net, w) in enumerate(zip(self.experts, self.guidance_by_expert, strict=True)):
             rows = (expert_of_sample == k).nonzero().flatten()
             is_needed = len(rows) > 0
             if sharding.is_sharded(net):  # if any rank needs a sharded expert, all ranks must call it

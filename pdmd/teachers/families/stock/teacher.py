@@ -184,7 +184,7 @@ class StockTeacher(PipelineTeacher):
             problem = arguments.lora_scale_problem(self.settings)
             if problem:
                 raise UserError(f"teacher {self.name}: {problem}")
-        settings = replace(self.settings, guidance=float(self.weights[0]))
+        settings = replace(self.settings, guidance=float(self.guidance_by_expert[0]))
         with refusing(self.name, self.pipeline):
             # The teacher's networks (`movable`) wait on the CPU, to make room for the text encoders.
             with offloaded(self.movable, self.device), self.encoders_on_device():
@@ -212,7 +212,7 @@ class StockTeacher(PipelineTeacher):
         cond = Conditions([condition])
 
         def guided(net: nn.Module, x: Tensor, t: Tensor) -> Tensor:
-            return self.guided_by(net, self.weights[0], x, t, cond)
+            return self.guided_by(net, self.guidance_by_expert[0], x, t, cond)
 
         check_steps(self.survey.guided, guided, prompt, image, self.steps)
         check_steps(self.survey.unguided, partial(self.velocity, cond=cond), prompt, image, self.steps)
@@ -315,7 +315,10 @@ class StockTeacher(PipelineTeacher):
         """Turn classifier-free guidance off. The survey has found the scale that does so in this pipeline."""
         uses_guidance = self.survey.guided.passes > 1  # more than one pass through the network in each step
         if uses_guidance:
-            self.guidance, self.weights = self.guidance_off, [self.guidance_off] * len(self.weights)
+            self.guidance, self.guidance_by_expert = (
+                self.guidance_off,
+                [self.guidance_off] * len(self.guidance_by_expert),
+            )
             self.check_parity()
 
     def set_negative_prompt(self, prompt: str) -> None:
@@ -475,9 +478,9 @@ class StockTeacher(PipelineTeacher):
         off at 0 and not at 1. Each identity of the base class is then yielded a second time, with the older guidance.
         """
         variants: list[dict[str, Any]] = [{}]
-        is_off = self.weights[0] in GUIDANCE_OFF
+        is_off = self.guidance_by_expert[0] in GUIDANCE_OFF
         if is_off or arguments.OFF_AT_ZERO.match(self.pipeline_class.__name__):
-            scale = 0.0 if is_off else self.weights[0] - arguments.guidance_offset(self.pipeline_class)
+            scale = 0.0 if is_off else self.guidance_by_expert[0] - arguments.guidance_offset(self.pipeline_class)
             settings = self.settings.stated | {"guidance": max(0.0, scale)}
             variants.append({"settings": settings, "guidance_off": 0.0})
         for keys in super().earlier_identities():
