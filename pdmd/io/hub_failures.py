@@ -41,19 +41,19 @@ def _client() -> Client:
     return REQUESTS if hub_uses_requests() else HTTPX
 
 
-def _reason_in_answer(repository: str, answer: Any) -> tuple[str, int | None]:
+def _reason_in_answer(repository: str, error: Any) -> tuple[str, int | None]:
     """Return the reason and the status for an HTTP error that holds the hub's response."""
     from huggingface_hub import constants, errors
 
-    if isinstance(answer, errors.GatedRepoError):
+    if isinstance(error, errors.GatedRepoError):
         return f"it is gated; accept its terms at {constants.ENDPOINT}/{repository}, then log in: hf auth login", None
-    if isinstance(answer, errors.RepositoryNotFoundError):
+    if isinstance(error, errors.RepositoryNotFoundError):
         return "there is no such folder, and no public model on the hub; for a private one, log in: hf auth login", None
-    if isinstance(answer, errors.RevisionNotFoundError):
+    if isinstance(error, errors.RevisionNotFoundError):
         return "the hub has no such branch, tag or commit", NOT_FOUND
-    status = answer.response.status_code
-    fault = proxy_fault(answer, constants.ENDPOINT, _client())
-    return fault or f"the hub answered {status} ({server_message(answer)[:200]})", status
+    status = error.response.status_code
+    fault = proxy_fault(error, constants.ENDPOINT, _client())
+    return fault or f"the hub answered {status} ({server_message(error)[:200]})", status
 
 
 def _reason_without_answer(error: Exception, cache_variable: str) -> str:

@@ -24,11 +24,10 @@ HTTP_SCHEMES = ("http", "https")
 class Client:
     """What differs between the HTTP clients.
 
-    certificates   the environment variable that names its file of certificates
     socks_package  the package that it needs for a SOCKS proxy; empty if it cannot use one, and ignores ALL_PROXY
     """
 
-    certificates: str = "SSL_CERT_FILE"
+    certificate_variable: str = "SSL_CERT_FILE"
     socks_package: str = ""
 
 
@@ -82,24 +81,24 @@ def proxy_fault(error: BaseException, url: str, client: Client) -> str:
     if status == NEEDS_LOGIN or (status is None and re.search(rf"(^|: ){NEEDS_LOGIN}\b", _text_of(error), re.M)):
         with_login = f"{proxy.scheme}://USER:PASSWORD@{proxy.host}"
         return f"{proxy} wants a valid login ({NEEDS_LOGIN}); set {proxy.variable}={with_login}"
-    address = urlsplit(url)
-    if status is not None and not (address.scheme == "http" and status in PROXY_STATUSES):
+    server = urlsplit(url)
+    if status is not None and not (server.scheme == "http" and status in PROXY_STATUSES):
         return ""
     reason = f"status {status}" if status else first_line(list(causes(error))[-1])
-    advice = f"check that it runs and allows {address.hostname}, or add that host to NO_PROXY"
+    advice = f"check that it runs and allows {server.hostname}, or add that host to NO_PROXY"
     return f"the request through {proxy} failed ({reason}); {advice}"
 
 
 def _certificate_fault(error: BaseException, client: Client) -> str:
     import ssl  # slow to import
 
-    variable, text = client.certificates, _text_of(error)
+    variable, text = client.certificate_variable, _text_of(error)
     file = os.environ.get(variable)
     is_untrusted = "CERTIFICATE_VERIFY_FAILED" in text or _has_cause(error, ssl.SSLCertVerificationError)
-    unreadable = ssl.SSLError, FileNotFoundError, IsADirectoryError, PermissionError
-    may_be_the_file = is_untrusted or _has_cause(error, *unreadable) or "CA certificate bundle" in text
+    read_errors = ssl.SSLError, FileNotFoundError, IsADirectoryError, PermissionError
+    file_may_be_at_fault = is_untrusted or _has_cause(error, *read_errors) or "CA certificate bundle" in text
     remedy = f"set {variable} to a PEM file that includes your organisation's certificate"
-    if file and may_be_the_file:
+    if file and file_may_be_at_fault:
         try:
             ssl.create_default_context(cafile=file)
         except OSError as problem:
@@ -126,7 +125,7 @@ def _address_fault(error: BaseException, url: str, client: Client) -> str:
         suspects += _proxies().values()  # httpx sets up every proxy, even those that this request does not need
     for proxy in suspects:
         if proxy.is_malformed:
-            _blank(error)
+            _erase_messages(error)
             form = "http://USER:PASSWORD@HOST:PORT, with %-codes for special characters in the password"
             return f"{proxy} is not a valid address; write it as {form}"
         if proxy.scheme in HTTP_SCHEMES:
@@ -135,13 +134,13 @@ def _address_fault(error: BaseException, url: str, client: Client) -> str:
             package = client.socks_package
             return f"{proxy} needs the package {package}; run pip install {package}, or unset {proxy.variable}"
         if rejects_scheme or not client.socks_package:
-            _blank(error)
+            _erase_messages(error)
             schemes = "http:// or socks5://" if client.socks_package else "http://"
             return f"this download cannot use {proxy}; set that variable to a proxy that begins with {schemes}"
     return ""
 
 
-def _blank(error: BaseException) -> None:
+def _erase_messages(error: BaseException) -> None:
     """Remove the messages of an error and its causes. They may quote a proxy's password, as a traceback would show."""
     for cause in causes(error):
         cause.args = ()
@@ -163,10 +162,10 @@ def _proxy_for(url: str, client: Client) -> Proxy | None:
     """Return the proxy through which the client asks for a URL, or None if it asks directly."""
     from urllib.request import proxy_bypass  # slow to import
 
-    address, proxies = urlsplit(url), _proxies()
-    if not proxies or proxy_bypass(address.netloc):
+    server, proxies = urlsplit(url), _proxies()
+    if not proxies or proxy_bypass(server.netloc):
         return None
-    return proxies.get(address.scheme) or (proxies.get("all") if client.socks_package else None)
+    return proxies.get(server.scheme) or (proxies.get("all") if client.socks_package else None)
 
 
 def _text_of(error: BaseException) -> str:

@@ -181,15 +181,16 @@ def processes_advice(processes: int) -> str:
     return f"To train on {processes} GPUs, use --processes {processes} in place of --gpus"
 
 
-def _largest_first(sizes: dict[str, float]) -> list[tuple[str, float]]:
+def _largest_first(bytes_by_name: dict[str, float]) -> list[tuple[str, float]]:
     """Return the (name, bytes) pairs that are not zero, from the largest to the smallest."""
-    return sorted(((name, size) for name, size in sizes.items() if size), key=lambda item: -item[1])
+    pairs = [(name, bytes_) for name, bytes_ in bytes_by_name.items() if bytes_]
+    return sorted(pairs, key=lambda pair: -pair[1])
 
 
-def _section(title: str, options: dict[str, str]) -> list[str]:
-    """Return a blank line, the title, and a line for each option. `options` maps each option to its effect."""
-    width = max(map(len, options), default=0)
-    return ["", title, *(f"  {option:{width}}  {effect}" for option, effect in options.items())]
+def _section(title: str, effect_by_option: dict[str, str]) -> list[str]:
+    """Return a blank line, the title, and a line for each option."""
+    width = max(map(len, effect_by_option), default=0)
+    return ["", title, *(f"  {option:{width}}  {effect}" for option, effect in effect_by_option.items())]
 
 
 def _options_that_fit(size: Size, config: Config, processes: int, gpu: GPU, resumed: bool) -> dict[str, str]:

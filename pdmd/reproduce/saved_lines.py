@@ -30,22 +30,22 @@ def lines_file(options: ReproduceOptions, file_stem: str) -> Path:
     return options.out / "results" / f"{file_stem}.jsonl"
 
 
-def write_line(options: ReproduceOptions, file_stem: str, name: str, content: Mapping[str, Any]) -> None:
-    """Write `content` as the line with this name, replacing an earlier line. The file stays sorted by name."""
-    row = {"model": name, **content}
+def write_line(options: ReproduceOptions, file_stem: str, model_name: str, content: Mapping[str, Any]) -> None:
+    """Write `content` as the model's line, replacing an earlier line. The file stays sorted by name."""
+    row = {"model": model_name, **content}
     line = json.dumps(row | {"sha256": json_sha256(row)}) + "\n"
     options.runs.mkdir(parents=True, exist_ok=True)
     with (options.runs / "results.lock").open("ab") as lock:
         wait_for_lock(lock)  # another process may be saving a result
         file = lines_file(options, file_stem)
-        others = [text for text in _lines(file_to_read(file)) if _model_name(text) != name]
-        write_text(file, "".join(sorted([*others, line], key=_model_name)))
+        others = [text for text in _lines(file_to_read(file)) if _model_in(text) != model_name]
+        write_text(file, "".join(sorted([*others, line], key=_model_in)))
 
 
-def read_line(options: ReproduceOptions, file_stem: str, name: str) -> dict[str, Any] | None:
-    """Return the parsed line with this name, or None if there is none. Raises UserError if the line was edited."""
+def read_line(options: ReproduceOptions, file_stem: str, model_name: str) -> dict[str, Any] | None:
+    """Return the model's parsed line, or None if there is none. Raises UserError if the line was edited."""
     file = file_to_read(lines_file(options, file_stem))
-    text = next((line for line in _lines(file) if _model_name(line) == name), None)
+    text = next((line for line in _lines(file) if _model_in(line) == model_name), None)
     if text is None:
         return None
     try:
@@ -55,7 +55,7 @@ def read_line(options: ReproduceOptions, file_stem: str, name: str) -> dict[str,
     except (ValueError, KeyError, AttributeError):
         intact = False
     if not intact:
-        raise UserError(f"{file}: the line of {name} was changed; restore it, or delete it to measure again")
+        raise UserError(f"{file}: the line of {model_name} was changed; restore it, or delete it to measure again")
     return row
 
 
@@ -95,6 +95,6 @@ def _decompress(content: bytes) -> str:
     return gzip.decompress(content).decode("utf-8")
 
 
-def _model_name(line: str) -> str:
+def _model_in(line: str) -> str:
     """Return the model's name in a line, without parsing the whole line."""
     return line.partition('"model": "')[2].partition('"')[0]

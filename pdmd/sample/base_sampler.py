@@ -45,8 +45,8 @@ def speed_up_decoder(teacher: Teacher) -> None:
 def format_settings(teacher: Teacher) -> dict[str, Any]:
     """Return the settings that describe a teacher's prompts, samples and noise."""
     height, width = teacher.size
-    noise = teacher.noise_order if teacher.kind == PIPELINE else None
-    return dict(domain=teacher.domain, frames=teacher.frames, fps=teacher.fps, height=height, width=width, noise=noise)
+    order = teacher.noise_order if teacher.kind == PIPELINE else None
+    return dict(domain=teacher.domain, frames=teacher.frames, fps=teacher.fps, height=height, width=width, noise=order)
 
 
 class Sampler(ABC):
@@ -154,8 +154,8 @@ class Sampler(ABC):
         finally:
             self.stopwatch = stopwatch
 
-    def _timing(self, part: str, samples: int) -> AbstractContextManager[None]:
-        return self.stopwatch.timing(part, samples) if self.stopwatch else nullcontext()
+    def _timing(self, part: str, sample_count: int) -> AbstractContextManager[None]:
+        return self.stopwatch.timing(part, sample_count) if self.stopwatch else nullcontext()
 
     def _checked_arguments(
         self, prompts: object, seeds: object, frames: object, images: Images

@@ -88,8 +88,8 @@ def expert_files(source: ModelSource, headers: Sequence[Header]) -> ExpertFiles:
     keeps_boundaries = copies_denoiser or (keeps_grid and experts_take_turns)
     boundaries = headers[0].boundaries if keeps_boundaries else ()
     strengths = Layer("in the order of the LoRAs' headers", options).only("lora_strength")
-    further = [name for name in source.loras if not read_header(lora_file(name))] if copies_denoiser else []
-    return ExpertFiles(options, [trained, strengths], boundaries, copies_denoiser, further)
+    further_loras = [name for name in source.loras if not read_header(lora_file(name))] if copies_denoiser else []
+    return ExpertFiles(options, [trained, strengths], boundaries, copies_denoiser, further_loras)
 
 
 def _trained_options(source: ModelSource, trained: Layer) -> dict[str, Any]:
@@ -122,5 +122,5 @@ def _can_copy_denoiser(source: ModelSource, headers: Sequence[Header]) -> bool:
 
     has_one_denoiser = not source.without_alias.student and "transformer_2" not in source.pipeline.files.parts
     are_one_student = len(headers) == len(headers[0].boundaries) + 1
-    experts = [file for file in map(lora_file, source.loras) if read_header(file)]
-    return has_one_denoiser and are_one_student and not any(map(changes_encoders, experts))
+    files_of_experts = [file for file in map(lora_file, source.loras) if read_header(file)]
+    return has_one_denoiser and are_one_student and not any(map(changes_encoders, files_of_experts))

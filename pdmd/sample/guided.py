@@ -78,12 +78,12 @@ class Guided(Sampler):
         The shift and the guidance are read from the teacher, which a caller may have changed in memory. If the user's
         code makes the samples, `first_sample` is the checksum of one sample, which reveals a change in that code.
         """
-        weights = self.teacher.identity()
+        teacher_identity = self.teacher.identity()
         sampler = self.settings.pick("sampler", "steps") | {"shift": self.teacher.shift, "guidance": self.guidance}
         optional = {"untrained": self.untrained, "first_sample": self.teacher.first_sample}
         optional |= self.settings.pick("prompt_suffix", "grid")
         optional = {key: value for key, value in optional.items() if value}
-        return weights | sampler | self.compute.stated_with(weights) | optional
+        return teacher_identity | sampler | self.compute.stated_with(teacher_identity) | optional
 
     @property
     def sampling(self) -> str:

@@ -25,16 +25,17 @@ def add_loras(teacher: PipelineTeacher, loras: Loras) -> None:
     files, strength = [str(lora_file(name)) for name in loras.files], loras.strength
     if loras.transformer_of_network:
         files, strength = by_transformer(teacher.source, files, strength)
-    transformers = loras.transformer_of_network or [0] * len(teacher.experts)
-    count = 2 if loras.transformer_of_network else 1
-    groups = []
-    for transformer in range(count):
-        groups.append([net for net, its in zip(teacher.experts, transformers, strict=True) if its == transformer])
-    changes = merge(teacher.pipeline, groups, files, strength, teacher.name, teacher.settings, teacher)
+    transformer_of_network = loras.transformer_of_network or [0] * len(teacher.experts)
+    transformer_count = 2 if loras.transformer_of_network else 1
+    nets_by_transformer = []
+    for transformer in range(transformer_count):
+        pairs = zip(teacher.experts, transformer_of_network, strict=True)
+        nets_by_transformer.append([net for net, ancestor in pairs if ancestor == transformer])
+    changes = merge(teacher.pipeline, nets_by_transformer, files, strength, teacher.name, teacher.settings, teacher)
     teacher.added_lora = added_identity(loras)
     if teacher.compute.dtype == "float32":
-        for group, change in zip(groups, changes, strict=True):
-            teacher.warns_of_autocast |= bool(group) and is_merge_rounded_away(group[0], change.factors)
+        for nets, change in zip(nets_by_transformer, changes, strict=True):
+            teacher.warns_of_autocast |= bool(nets) and is_merge_rounded_away(nets[0], change.factors)
 
 
 def added_identity(loras: Loras) -> dict[str, Any] | None:

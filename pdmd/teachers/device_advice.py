@@ -39,14 +39,14 @@ def emulates_bfloat16(device: str) -> bool:
 
     The answer is False for a GPU that this machine lacks, since a dry run may be meant for another machine.
     """
-    kind, _, number = device.partition(":")
+    kind, _, index_text = device.partition(":")
     if kind != "cuda" or not has_gpu():
         return False
     import torch
 
-    if number in ("", str(torch.cuda.current_device())):
+    if index_text in ("", str(torch.cuda.current_device())):
         return not torch.cuda.is_bf16_supported(including_emulation=False)
     # That function knows only the current GPU, and making another GPU current would take memory on it.
-    if torch.version.hip or number not in map(str, range(torch.cuda.device_count())):
+    if torch.version.hip or index_text not in map(str, range(torch.cuda.device_count())):
         return False
-    return torch.cuda.get_device_capability(int(number))[0] < BFLOAT16_CAPABILITY
+    return torch.cuda.get_device_capability(int(index_text))[0] < BFLOAT16_CAPABILITY

@@ -103,11 +103,11 @@ def find_checkpoint(path: Path, warn: Log) -> Path:
     and `warn` says so. Raises UserError if there is no complete checkpoint, or if its version cannot be read.
     """
     if not CHECKPOINT_NAME.fullmatch(path.name):
-        saved = list_checkpoints(path) or list_checkpoints(path / CHECKPOINTS)
-        if not saved:
+        complete = list_checkpoints(path) or list_checkpoints(path / CHECKPOINTS)
+        if not complete:
             raise UserError(f"{path} has no complete checkpoint; wait for one, or continue the run with --resume")
-        warn(f"{path} is not a finished student; using its newest checkpoint, {saved[-1].name}")
-        path = saved[-1]
+        warn(f"{path} is not a finished student; using its newest checkpoint, {complete[-1].name}")
+        path = complete[-1]
     elif not _is_complete(path):
         raise UserError(f"checkpoint {path} is incomplete: it has no checksums; take another checkpoint")
     _check_version(path)
@@ -121,14 +121,14 @@ def step_of(checkpoint: Path) -> int:
 
 def last_step(folder: Path) -> int:
     """Return the step of the newest complete checkpoint, which may be the spare one; 0 if there is none."""
-    saved = list_checkpoints(folder) + list_checkpoints(folder / SPARE)
-    return max(map(step_of, saved), default=0)
+    complete = list_checkpoints(folder) + list_checkpoints(folder / SPARE)
+    return max(map(step_of, complete), default=0)
 
 
 def last_process_count(folder: Path) -> int:
     """Return how many processes have written the newest complete checkpoint; 1 if there is none."""
-    saved = list_checkpoints(folder) + list_checkpoints(folder / SPARE)
-    files = max(saved, key=step_of).glob("shard-*") if saved else []
+    complete = list_checkpoints(folder) + list_checkpoints(folder / SPARE)
+    files = max(complete, key=step_of).glob("shard-*") if complete else []
     matches = [RANK_IN_NAME.match(file.name) for file in files]
     return max((int(match[1]) for match in matches if match), default=1)
 
@@ -138,13 +138,13 @@ def newest(folder: Path) -> Path:
 
     Raises UserError if there is no checkpoint, if the newest is damaged, or if its version cannot be read.
     """
-    saved = list_checkpoints(folder)
-    if not saved:
+    complete = list_checkpoints(folder)
+    if not complete:
         raise UserError(f"nothing to resume: {folder} has no checkpoint")
-    path = saved[-1]
+    path = complete[-1]
     damaged_file = damaged_file_by_rank_0(path)
     if damaged_file:
-        advice = _advice_after_damage(saved[:-1])
+        advice = _advice_after_damage(complete[:-1])
         raise UserError(f"checkpoint {damaged_file} is damaged: its checksum does not match; {advice}")
     _check_version(path)
     return path
@@ -162,10 +162,10 @@ def _check_version(path: Path) -> None:
     """Raise UserError if a checkpoint has a version that this pdmd cannot read."""
     compat.check_not_pickled(path)
     try:
-        newer = json.loads((path / NOTE).read_bytes())["version"] > VERSION
+        is_newer = json.loads((path / NOTE).read_bytes())["version"] > VERSION
     except (OSError, ValueError, KeyError, TypeError):
-        newer = False  # the note is damaged, or of an earlier version, which wrote none
-    if newer:
+        is_newer = False  # the note is damaged, or of an earlier version, which wrote none
+    if is_newer:
         raise UserError(f"checkpoint {path} was made by a newer pdmd; upgrade pdmd")
 
 
@@ -192,10 +192,10 @@ def prune(folder: Path, keep: int, config: Config | None = None) -> None:
     """Remove the checkpoints that retention.py does not keep, and what a killed process left half-written."""
     if processes.rank() > 0:
         return
-    saved = list_checkpoints(folder)
-    steps = retention.steps_to_keep({step_of(path): recorded_as_regular(path) for path in saved}, keep, config)
+    complete = list_checkpoints(folder)
+    kept_steps = retention.steps_to_keep({step_of(path): recorded_as_regular(path) for path in complete}, keep, config)
     for path in list(folder.glob("step-*")):
-        if CHECKPOINT_NAME.fullmatch(path.name) and not (path in saved and step_of(path) in steps):
+        if CHECKPOINT_NAME.fullmatch(path.name) and not (path in complete and step_of(path) in kept_steps):
             remove(path)
 
 
@@ -243,7 +243,7 @@ def save(trainer: RunTrainer, folder: Path, keep: int, critic_steps: int = 0, su
     temporary = folder / f".{path.name}.part0"
     subclass_bytes = subclass_bytes or subclass_state.packed(trainer)
     has_moments = any(trainee.optimizer.state for trainee in trainer.trainees.values())
-    tensors = _savable(_tensors(trainer, optimizers=has_moments))
+    tensors = _savable(_tensors(trainer, with_moments=has_moments))
     try:
         folder.mkdir(parents=True, exist_ok=True)
         if processes.rank() == 0:
@@ -350,12 +350,11 @@ def _load_pools(trainer: RunTrainer, stored: Mapping[Any, Any]) -> None:
         trainer.pools[bucket] = Pool(**fields | {"x": fields["x"].to(device, copy=True)})
 
 
-def _tensors(trainer: RunTrainer, optimizers: bool) -> dict[str, Tensor]:
+def _tensors(trainer: RunTrainer, with_moments: bool) -> dict[str, Tensor]:
     """Return a trainer's tensors by their names in a checkpoint. Loading into them changes the trainer itself.
 
-    With `optimizers`, they include the optimisers' moments. If an optimiser has none yet, torch creates them by taking
-    a step. That suits loading, which overwrites them. When saving, the optimiser would count that step, so `optimizers`
-    must be False until the first real step.
+    If an optimiser has no moments yet, torch creates them by taking a step. That suits loading, which overwrites them.
+    When saving, the optimiser would count that step, so `with_moments` must be False until the first real step.
     """
     from torch.distributed.checkpoint.state_dict import get_model_state_dict, get_optimizer_state_dict
 
@@ -363,14 +362,14 @@ def _tensors(trainer: RunTrainer, optimizers: bool) -> dict[str, Tensor]:
     if trainer.critic:
         groups["fake"] = get_model_state_dict(trainer.critic.net)
     groups["average"] = trainer.ema
-    if optimizers:
+    if with_moments:
         for role, trainee in trainer.trainees.items():
             moments: Any = get_optimizer_state_dict(trainee.net, trainee.optimizer)["state"]
             groups |= {f"optimizers.{role}.{name}": tensors for name, tensors in moments.items()}
     return compat.flat_tensors(groups)
 
 
-def _load_targets(trainer: RunTrainer, saved_names: Collection[str]) -> dict[str, Tensor]:
+def _tensors_to_load_into(trainer: RunTrainer, saved_names: Collection[str]) -> dict[str, Tensor]:
     """Return the trainer's tensors that a checkpoint with these tensor names is loaded into.
 
     A parameter that no loss depends on never gets optimiser moments, so a checkpoint has none for it. But asking torch
@@ -378,7 +377,7 @@ def _load_targets(trainer: RunTrainer, saved_names: Collection[str]) -> dict[str
     removed from the optimiser again, and left out of the result.
     """
     has_moments = any(name.startswith("optimizers.") for name in saved_names)
-    tensors = _tensors(trainer, optimizers=has_moments)
+    tensors = _tensors(trainer, with_moments=has_moments)
     for role, trainee in trainer.trainees.items():
         for name, parameter in trainee.net.named_parameters():
             moments = trainee.optimizer.state.get(parameter, ())
@@ -393,7 +392,7 @@ def _load_file(trainer: RunTrainer, path: Path) -> None:
     content = compat.read(path)
     try:
         saved = compat.tensors_in(content, trainer.trainees)
-        targets = _load_targets(trainer, saved)
+        targets = _tensors_to_load_into(trainer, saved)
         if targets.keys() != saved.keys() or any(x.shape != saved[name].shape for name, x in targets.items()):
             raise ValueError("its weights have other names or shapes")
         for name, x in targets.items():
@@ -411,8 +410,10 @@ def _load_folder(trainer: RunTrainer, folder: Path) -> None:
     try:
         if (folder / POOLS).exists():
             _load_pools(trainer, torch.load(folder / POOLS, map_location="cpu", weights_only=True))
-        saved = reader.read_metadata().state_dict_metadata
-        dcp.load(_load_targets(trainer, saved), storage_reader=reader, no_dist=processes.world_size() == 1)
+        saved_names = reader.read_metadata().state_dict_metadata
+        dcp.load(
+            _tensors_to_load_into(trainer, saved_names), storage_reader=reader, no_dist=processes.world_size() == 1
+        )
     except (Exception, dcp.CheckpointException) as error:  # a damaged file may raise anything
         if processes.lost_peer(error):  # the connection to another rank broke, which is not the checkpoint's fault
             raise

@@ -40,28 +40,28 @@ def _absolute(name: str) -> str:
     return os.path.abspath(name) if name not in EMBEDDED and os.path.exists(name) else name
 
 
-def place_of_teacher(places: Sequence[str], recorded: Mapping[str, Any]) -> str:
-    """Return the first of the `places` that has the `recorded` teacher. If none has it, return the first place."""
+def place_of_teacher(places: Sequence[str], recorded_teacher: Mapping[str, Any]) -> str:
+    """Return the first of the `places` that has the recorded teacher. If none has it, return the first place."""
     if len(places) == 1:
         return places[0]
-    return next((place for place in places if _has_teacher(place, recorded)), places[0])
+    return next((place for place in places if _has_teacher(place, recorded_teacher)), places[0])
 
 
-def _has_teacher(place: str, recorded: Mapping[str, Any]) -> bool:
+def _has_teacher(place: str, recorded_teacher: Mapping[str, Any]) -> bool:
     """Return whether a place has the teacher, without asking the hub. Only a pipeline's checksum is compared here."""
     if place in EMBEDDED:
         return True
     if not os.path.exists(place):
-        return hub.split(place)[0] == hub.split(str(recorded.get(PIN, "")))[0]
+        return hub.split(place)[0] == hub.split(str(recorded_teacher.get(PIN, "")))[0]
     with suppress(UserError):  # for example, a scratch disk was cleared of its files but not of its folders
         model = find_model(place)
-        return model.kind != PIPELINE or model.may_have_weights(recorded.get("sha256"))
+        return model.kind != PIPELINE or model.may_have_weights(recorded_teacher.get("sha256"))
     return False
 
 
-def place_of_loras(places: Sequence[Sequence[str]], recorded: Mapping[str, Any]) -> Sequence[str]:
-    """Return the first list of files in `places` that has the LoRAs of the `recorded` teacher, or else the first."""
-    loras = RecordedLoras.of(recorded)
+def place_of_loras(places: Sequence[Sequence[str]], recorded_teacher: Mapping[str, Any]) -> Sequence[str]:
+    """Return the first list of files in `places` that has the LoRAs of the recorded teacher, or else the first."""
+    loras = RecordedLoras.of(recorded_teacher)
     if len(places) == 1 or loras is None:
         return places[0]
     for files in places:

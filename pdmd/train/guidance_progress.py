@@ -27,24 +27,24 @@ class GuidanceProgress:
     progress is how far its velocity has moved, divided by how far guidance moves the teacher's velocity. Both are
     measured at the stage's first noise level. A progress of 0.1 means a tenth of that distance.
 
-    In bfloat16, rounding errors can be larger than a slow student's change, and would pass for progress. `rounded` says
-    that the run has this problem. The student's change is then measured twice, at the samples and at slightly scaled
-    samples. Both measurements have nearly the same true change, but independent errors. So their inner product
-    estimates the square of the true change, and the errors average out.
+    In bfloat16, rounding errors can be larger than a slow student's change, and would pass for progress. The student's
+    change is then measured twice, at the samples and at slightly scaled samples. Both measurements have nearly the same
+    true change, but independent errors. So their inner product estimates the square of the true change, and the errors
+    average out.
     """
 
     @torch.no_grad()
-    def __init__(self, validation_set: ValidationSet, trainer: Trainer, rounded: bool = False) -> None:
+    def __init__(self, validation_set: ValidationSet, trainer: Trainer, has_rounding_errors: bool = False) -> None:
         self.teacher, self.split, self.cond = validation_set.teacher, validation_set.split, validation_set.cond
         plan = trainer.plan
         phase = plan.stages[trainer.stage][0]
         self.net, self.t = trainer.experts[phase.expert], phase.start
         x = validation_set.run(plan.before(phase), trainer)
-        self.samples = [x, NUDGE * x] if rounded else [x]
+        self.sample_sets = [x, NUDGE * x] if has_rounding_errors else [x]
         # The teacher's network from which this expert of the student was initialised.
         initial_net = self.teacher.experts[expert_at(plan.level(phase.expert), self.teacher.bounds)]
-        self.unguided = self._velocities(initial_net)
-        guidance = self._velocity(self.teacher.guided, x) - self.unguided[0]
+        self.initial_velocities = self._velocities(initial_net)
+        guidance = self._velocity(self.teacher.guided, x) - self.initial_velocities[0]
         self.guidance_norm = processes.broadcast(float(guidance.norm()))
 
     @property
@@ -53,8 +53,8 @@ class GuidanceProgress:
         return self.guidance_norm >= MIN_GUIDANCE_NORM
 
     def _velocities(self, net: nn.Module) -> list[Tensor]:
-        """Return a network's velocities (n, ...) at each of the one or two sets of `samples`."""
-        return [self._velocity(partial(self.teacher.velocity, net), x) for x in self.samples]
+        """Return a network's velocities (n, ...) at each of the one or two `sample_sets`."""
+        return [self._velocity(partial(self.teacher.velocity, net), x) for x in self.sample_sets]
 
     def _velocity(self, velocity: Callable[[Tensor, Tensor, Cond], Tensor], samples: Tensor) -> Tensor:
         """Evaluate a function velocity(x, t, cond) at the samples (n, ...), at the stage's first noise level."""
@@ -67,19 +67,21 @@ class GuidanceProgress:
     @torch.no_grad()
     def measure(self) -> float:
         """Return how far the student's velocity has moved, as a fraction of the change that guidance makes."""
-        changes = [now - initial for now, initial in zip(self._velocities(self.net), self.unguided, strict=True)]
+        changes = [
+            now - initial for now, initial in zip(self._velocities(self.net), self.initial_velocities, strict=True)
+        ]
         if len(changes) == 1:
             distance = changes[0].norm()
         else:  # measured twice, so that the rounding errors cancel
             distance = (changes[0] * changes[1]).sum().clamp(min=0).sqrt()
         return processes.broadcast(float(distance) / self.guidance_norm)
 
-    def warning(self, moved: float, remaining: int) -> str:
-        """Return a warning if the student is too slow for the stage's `remaining` updates; otherwise an empty string.
+    def warning(self, moved: float, remaining_updates: int) -> str:
+        """Return a warning if the student is too slow for the stage's remaining updates; otherwise an empty string.
 
         `moved` is the result of `measure` after FIRST_CHECK updates.
         """
-        at_end = moved * (FIRST_CHECK + remaining) / FIRST_CHECK
+        at_end = moved * (FIRST_CHECK + remaining_updates) / FIRST_CHECK
         if at_end >= MIN_PROGRESS:
             return ""
         return (

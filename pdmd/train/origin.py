@@ -103,7 +103,7 @@ def _recorded_loras(source: ModelSource) -> RecordedLoras | None:
     """Return how the LoRAs of a student's teacher were merged; None if it had none, or if the model is no student."""
     recorded = RecordedLoras.of(source.student.teacher) if source.student else None
     run = run_of(source) if recorded else None
-    begun_with = _begun_with(run) if run else {}
+    begun_with: Any = _begun_with(run) if run else {}
     return recorded.completed_by_run(begun_with) if recorded and RecordedLoras.of_run(begun_with) else recorded
 
 

@@ -1,7 +1,7 @@
 """Compares a teacher's identity with the identity that a run has recorded.
 
-Earlier versions of pdmd computed other checksums from the same files, and their runs must still resume. So `earlier`
-lists what these versions would have recorded differently, with one dict for each version, such as
+Earlier versions of pdmd computed other checksums from the same files, and their runs must still resume. So
+`earlier_identities` lists what these versions would have recorded differently, with one dict for each version, such as
 {"sha256": OLD_CHECKSUM}.
 """
 
@@ -32,15 +32,15 @@ def _as_recorded(identity: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def is_same_teacher(
-    begun_with: Mapping[str, Any], teacher: Mapping[str, Any], earlier: Iterable[dict[str, Any]]
+    begun_with: Mapping[str, Any], identity: Mapping[str, Any], earlier_identities: Iterable[dict[str, Any]]
 ) -> bool:
     """Return whether a run began with the teacher of this identity. `begun_with` is as in `Run.begun_with`."""
-    current = _as_recorded(teacher)
-    for earlier_keys in chain([{}], earlier):  # today's identity first, then that of each earlier version
-        identity = current | earlier_keys
+    current = _as_recorded(identity)
+    for earlier_keys in chain([{}], earlier_identities):  # today's identity first, then that of each earlier version
+        candidate = current | earlier_keys
         if not begun_with.get("with_configuration"):  # an older run, which has no checksum of the configuration
-            identity.pop(CONFIGURATION, None)
-        if _without_lora_names(identity) == _without_lora_names(begun_with.get("teacher")):
+            candidate.pop(CONFIGURATION, None)
+        if _without_lora_names(candidate) == _without_lora_names(begun_with.get("teacher")):
             return True
     return False
 

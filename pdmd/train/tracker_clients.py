@@ -31,7 +31,7 @@ Outcome = Literal["finished", "interrupted", "failed"]
 class Client(Protocol):
     """What trackers.py needs of a tracker. Any method may raise any error."""
 
-    def open(self, name: str, settings: Mapping[str, Any], record: dict[str, Any]) -> int:
+    def open(self, run_name: str, settings: Mapping[str, Any], record: dict[str, Any]) -> int:
         """Start a run, or continue the run of `record`. Returns the last step that the tracker has."""
 
     def log(self, step: int, metrics: Mapping[str, float], preview: Path | None) -> None: ...
@@ -46,18 +46,18 @@ class WandbClient:
         import wandb
 
         self.wandb = wandb
-        self.users_settings = wandb.setup().settings  # from the variables WANDB_*, and W&B's own files
-        if self.users_settings.mode == "online":
+        self.wandb_settings = wandb.setup().settings  # from the variables WANDB_*, and W&B's own files
+        if self.wandb_settings.mode == "online":
             wandb.login(verify=False)
 
-    def open(self, name: str, settings: Mapping[str, Any], record: dict[str, Any]) -> int:
+    def open(self, run_name: str, settings: Mapping[str, Any], record: dict[str, Any]) -> int:
         # W&B would store every redraw of the progress bar as the console's output.
-        options = {"console": "off"} | wandb_upload_limit(self.users_settings, UPLOAD_SECONDS)
+        options = {"console": "off"} | wandb_upload_limit(self.wandb_settings, UPLOAD_SECONDS)
         self.run = self.wandb.init(
             id=record.get("id"),
             entity=record.get("entity"),
-            project=record.get("project") or self.users_settings.project or PROJECT,
-            name=None if record else self.users_settings.run_name or name,
+            project=record.get("project") or self.wandb_settings.project or PROJECT,
+            name=None if record else self.wandb_settings.run_name or run_name,
             config=dict(settings),
             resume="allow",
             allow_val_change=True,
@@ -86,13 +86,13 @@ class MlflowClient:
 
         self.mlflow = mlflow
         self.client = mlflow.MlflowClient()
-        self.names: dict[str, str] = {}  # MLflow's name for each metric
+        self.mlflow_name_by_metric: dict[str, str] = {}
 
-    def open(self, name: str, settings: Mapping[str, Any], record: dict[str, Any]) -> int:
+    def open(self, run_name: str, settings: Mapping[str, Any], record: dict[str, Any]) -> int:
         run_id = record.get("id") or os.environ.get("MLFLOW_RUN_ID")
         run = self._existing_run(run_id) if run_id else None
         if run is None:
-            run = self.client.create_run(self._experiment_id(), run_name=name)
+            run = self.client.create_run(self._experiment_id(), run_name=run_name)
         self.run_id = record["id"] = run.info.run_id
         self.client.update_run(self.run_id, status="RUNNING")
         self._log_settings(run, settings)
@@ -146,20 +146,20 @@ class MlflowClient:
         points = []
         # Names that need no translation come first, so that they keep their spelling.
         for name in sorted(metrics, key=lambda name: mlflow_name(name) != name):
-            points.append(self.mlflow.entities.Metric(self._free_name(name), metrics[name], milliseconds, step))
+            points.append(self.mlflow.entities.Metric(self._unique_name(name), metrics[name], milliseconds, step))
         self.client.log_batch(self.run_id, metrics=points, synchronous=True)
 
-    def _free_name(self, name: str) -> str:
+    def _unique_name(self, name: str) -> str:
         """Return MLflow's name for a metric, which no other metric has."""
-        if name not in self.names:
+        if name not in self.mlflow_name_by_metric:
             translated = mlflow_name(name)
             # In MLflow's file store, `lr` is a file, so it cannot also be the folder of `lr/1`.
-            if any(translated.startswith(f"{other}/") for other in self.names.values()):
+            if any(translated.startswith(f"{other}/") for other in self.mlflow_name_by_metric.values()):
                 translated = translated.replace("/", "_")
-            while any(f"{other}/".startswith(f"{translated}/") for other in self.names.values()):
+            while any(f"{other}/".startswith(f"{translated}/") for other in self.mlflow_name_by_metric.values()):
                 translated += "_"
-            self.names[name] = translated
-        return self.names[name]
+            self.mlflow_name_by_metric[name] = translated
+        return self.mlflow_name_by_metric[name]
 
     def close(self, outcome: Outcome) -> None:
         statuses = {"finished": "FINISHED", "failed": "FAILED", "interrupted": "KILLED"}

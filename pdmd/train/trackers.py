@@ -76,7 +76,7 @@ class Tracker:
         self.name, self.client, self.run = name, client, run
         self.settings = dataclasses.asdict(config)
         self.record: dict[str, Any] = {}
-        self.last_step = NO_STEP
+        self.last_sent_step = NO_STEP
         self.bytes_read: dict[Path, int] = {}
         self.teacher_metrics: dict[str, float] = {}
         self.outcome: Outcome | None = None  # None while the run trains
@@ -129,21 +129,21 @@ class Tracker:
                 self.record = dict(parse_json(path.read_bytes()))
             except (ValueError, TypeError) as error:
                 raise ValueError(f"{path} is damaged, so delete it to start a new run in the tracker") from error
-        self.last_step = self.client.open(self.run.folder.resolve().name, self.settings, self.record)
+        self.last_sent_step = self.client.open(self.run.folder.resolve().name, self.settings, self.record)
         self._write_record()
 
     def _write_record(self) -> None:
-        write_text(record_path(self.run.folder, self.name), as_json(self.record | {"step": self.last_step}))
+        write_text(record_path(self.run.folder, self.name), as_json(self.record | {"step": self.last_sent_step}))
 
     def _send_new_rows(self) -> None:
         for row in self._new_rows():
             step = row.pop("step")
             metrics = self._metrics_of(row)
-            if step <= self.last_step:
+            if step <= self.last_sent_step:
                 continue
             preview = self.run.folder / "previews" / f"step-{step:06d}.png"
             self.client.log(step, metrics, preview if preview.is_file() else None)
-            self.last_step, self.active_at = step, time.monotonic()
+            self.last_sent_step, self.active_at = step, time.monotonic()
             self._write_record()
 
     def _new_rows(self) -> list[dict[str, Any]]:

@@ -17,13 +17,13 @@ from pdmd.teachers.sources.sampling import local_lora_file
 
 def stated_triggers(config: Config) -> dict[str, str]:
     """Return the trigger phrases that the headers of a run's LoRAs state, each with the name of a file that has it."""
-    triggers: dict[str, str] = {}
+    lora_by_phrase: dict[str, str] = {}
     for name in config.lora_files:
         with suppress(OSError, SafetensorError, UserError):  # an unreadable file is reported where it is merged
             file = local_lora_file(name)
             if file and trigger_phrase(file):
-                triggers.setdefault(" ".join(trigger_phrase(file).split()), name)
-    return triggers
+                lora_by_phrase.setdefault(" ".join(trigger_phrase(file).split()), name)
+    return lora_by_phrase
 
 
 def has_trigger(text: str, phrase: str) -> bool:

@@ -149,7 +149,7 @@ def checkpoint(tmp_path_factory) -> Path:
     """A checkpoint as many processes write it, but written by one. All its numbers are 0.25."""
     folder = tmp_path_factory.mktemp("checkpoint") / "step-000001"
     tensors = {
-        name: torch.full_like(x, 0.25) for name, x in checkpoints._tensors(new_trainer(), optimizers=True).items()
+        name: torch.full_like(x, 0.25) for name, x in checkpoints._tensors(new_trainer(), with_moments=True).items()
     }
     dcp.save(tensors, storage_writer=dcp.HuggingFaceStorageWriter(str(folder), save_distributed=True), no_dist=True)
     return folder

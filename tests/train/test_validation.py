@@ -289,6 +289,6 @@ def test_progress_is_measured_as_a_fraction_of_what_guidance_changes(monkeypatch
     began = RunTrainer(task)
     headway = GuidanceProgress(probe, began)
     assert headway.measure() == pytest.approx(0, abs=1e-5)
-    guided = task.teacher.guided(headway.samples[0], torch.ones(len(headway.samples[0])), headway.cond)
+    guided = task.teacher.guided(headway.sample_sets[0], torch.ones(len(headway.sample_sets[0])), headway.cond)
     monkeypatch.setattr(task.teacher, "velocity", lambda *_: guided)
     assert headway.measure() == pytest.approx(1, abs=1e-5)

@@ -29,9 +29,9 @@ NOT_COMPARED = (
     *("generator_steps", "early_steps", "phase_steps", "warm_start", "warm_start_method", "warm_start_lr"),
 )
 #: No recipe has these paths, and the files may be gone by now.
-PATHS = ("teacher_lora", "prompts", "embeddings")
+PATH_SETTINGS = ("teacher_lora", "prompts", "embeddings")
 #: In a new run, a learning rate that the user sets turns these off, unless they are set too.
-WIDTHS = ("lr_width", "fake_lr_width")
+WIDTH_SETTINGS = ("lr_width", "fake_lr_width")
 #: A setting that means nothing without the value that another setting had.
 DEPENDS_ON = {"size_shares": "sizes", "lr_width": "lr", "fake_lr_width": "fake_lr"}
 #: Text that `--set` takes without quotes, because it cannot be read as a number or as another value.
@@ -53,14 +53,14 @@ def warn_of_dropped_settings(job: Job, choice: Choice) -> None:
     chosen = _chosen_settings(old, new.teacher, choice.recipe.teacher)
     options_now = stated_settings(job.method, None, None, job.overrides).options
     stated_now = for_method(choice.recipe.stated, new.method, str(job.recipe)) | options_now
-    left_out = [key for key in chosen if not {key, DEPENDS_ON.get(key)} & stated_now.keys()]
-    dropped = _usable_in(new, differences(asdict(old), asdict(new), left_out))
+    left_out_keys = [key for key in chosen if not {key, DEPENDS_ON.get(key)} & stated_now.keys()]
+    dropped = _usable_in(new, differences(asdict(old), asdict(new), left_out_keys))
     if not dropped:
         return
-    settings = {difference.name: difference.old for difference in dropped}
-    if settings.keys() & {"lr", "fake_lr"}:
-        settings |= {key: chosen[key] for key in WIDTHS if key in left_out}
-    options = " ".join(_option(key, value) for key, value in settings.items())
+    to_restore = {difference.name: difference.old for difference in dropped}
+    if to_restore.keys() & {"lr", "fake_lr"}:
+        to_restore |= {key: chosen[key] for key in WIDTH_SETTINGS if key in left_out_keys}
+    options = " ".join(_set_option(key, value) for key, value in to_restore.items())
     warn_on_rank_0(
         f"start_from takes the weights of {folder}, but not its settings: {', '.join(map(str, dropped))}; to keep "
         f"them, add {options}"
@@ -81,7 +81,7 @@ def _run_of(start_from: str) -> Path | None:
 
 def _chosen_settings(config: Config, teacher: str, source: ModelSource) -> dict[str, Any]:
     """Return the settings of a run that neither the teacher's recipe nor pdmd has chosen."""
-    ignored = {*NOT_COMPARED, *PATHS, *_filled_in(config, source)}
+    ignored = {*NOT_COMPARED, *PATH_SETTINGS, *_keys_filled_in(config, source)}
     settings = json.loads(json.dumps(asdict(config)))  # with lists, as a user gives them
     target = {key: value for key, value in settings.items() if key not in ignored}
 
@@ -94,17 +94,17 @@ def _chosen_settings(config: Config, teacher: str, source: ModelSource) -> dict[
 
     # One setting may decide another's default, as `student` does for `lr`. So repeat until no more can be left out.
     chosen = dict(target)
-    count = None
-    while count != len(chosen):
-        count = len(chosen)
+    previous_count = None
+    while previous_count != len(chosen):
+        previous_count = len(chosen)
         for key in list(chosen):
             others = {name: value for name, value in chosen.items() if name != key}
             if gives_target(others):
                 chosen = others
-    return {key: settings[key] for key in PATHS if settings[key]} | chosen
+    return {key: settings[key] for key in PATH_SETTINGS if settings[key]} | chosen
 
 
-def _filled_in(config: Config, source: ModelSource) -> list[str]:
+def _keys_filled_in(config: Config, source: ModelSource) -> list[str]:
     """Return the settings that pdmd may have changed when this run began."""
     keys = []
     if config.tune:
@@ -132,7 +132,7 @@ def _usable_in(config: Config, dropped: Collection[Difference]) -> list[Differen
     return usable
 
 
-def _option(key: str, value: Any) -> str:
+def _set_option(key: str, value: Any) -> str:
     """Return the option that gives a setting this value, quoted for a shell."""
     is_bare = value is None or (isinstance(value, str) and BARE_TEXT.fullmatch(value))
     text = str(value) if is_bare else json.dumps(value, ensure_ascii=False)

@@ -43,12 +43,12 @@ def clients_on_rank_0(job: Job) -> dict[str, Client]:
     return load_clients(job.report_to) if processes.rank() == 0 else {}
 
 
-def warn_of_resumed_trackers(job: Job, stored: Config, config: Config, checkpoint_step: int) -> None:
-    """Warn of each tracker of the run whose curves will not match its log, if the run resumes with `config`."""
+def warn_of_resumed_trackers(job: Job, old: Config, new: Config, checkpoint_step: int) -> None:
+    """Warn of each tracker of the run whose curves will not match its log, if the run resumes with `new`."""
     from pdmd.config import RECORDED_CHANGES
 
     assert job.out
-    changed = [key for key in RECORDED_CHANGES if getattr(config, key) != getattr(stored, key)]
+    changed = [key for key in RECORDED_CHANGES if getattr(new, key) != getattr(old, key)]
     for name in CLIENTS:
         path = record_path(job.out, name)
         if not path.exists():
@@ -64,8 +64,8 @@ def warn_of_resumed_trackers(job: Job, stored: Config, config: Config, checkpoin
             )
 
 
-def _sent_step(record: Path) -> int:
+def _sent_step(record_file: Path) -> int:
     try:
-        return int(parse_json(record.read_bytes())["step"])
+        return int(parse_json(record_file.read_bytes())["step"])
     except (OSError, ValueError, KeyError, TypeError):  # the tracker itself reports a damaged record
         return NO_STEP

@@ -27,11 +27,11 @@ def read_alias(name: str) -> tuple[str, dict[str, Any]] | None:
     Raises UserError if the base is missing.
     """
     folder = Path(name)
-    public = None if folder.exists() else lora_by_hub_id(name)
-    if public:
-        return public.base, {"lora": public.loras}
-    is_model = any((folder / file).exists() for file in (INDEX, MODULAR_INDEX, STUDENT_FILE))
-    if name in EMBEDDED or is_model or not (folder / SETTINGS_FILE).is_file():
+    public_lora = None if folder.exists() else lora_by_hub_id(name)
+    if public_lora:
+        return public_lora.base, {"lora": public_lora.loras}
+    holds_model = any((folder / file).exists() for file in (INDEX, MODULAR_INDEX, STUDENT_FILE))
+    if name in EMBEDDED or holds_model or not (folder / SETTINGS_FILE).is_file():
         return None
     overrides = read_overrides(folder)
     base = overrides.pop("base", None)
@@ -46,6 +46,6 @@ def read_alias(name: str) -> tuple[str, dict[str, Any]] | None:
     base = HUB_IDS.get(base, base)
     if base not in SHIPPED and not HUB_ID.fullmatch(base):
         raise UserError(f"{folder / SETTINGS_FILE}: its base {base} is neither a hub id nor a path from {folder}")
-    if public := lora_by_hub_id(base):  # the base is a public LoRA, so take that LoRA's base, and apply the LoRA first
-        return public.base, overrides | {"lora": [*public.loras, *overrides.get("lora", ())]}
+    if public_lora := lora_by_hub_id(base):  # take that LoRA's base, and apply the LoRA first
+        return public_lora.base, overrides | {"lora": [*public_lora.loras, *overrides.get("lora", ())]}
     return base, overrides
