@@ -9,9 +9,11 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
+
+import numpy as np
 
 from pdmd.errors import UserError
 from pdmd.io.files import LFS_PROBLEM, is_clutter, is_pointer, readable_name
@@ -27,6 +29,7 @@ from pdmd.media import (
     path_inside,
     read_through,
 )
+from pdmd.media.image_file import image_frames
 from pdmd.teachers.sources.run_layout import names_checkpoint
 
 from .frame_format import FrameFormat, frame_format
@@ -35,6 +38,7 @@ WITH_SOUND = "-audio"  # ComfyUI's VideoHelperSuite adds it to a clip's name for
 MIN_FRAMES_BESIDE_VIDEO = 5  # fewer images beside a video are rather its inputs, or its first and last frame
 COMFYUI_ANIMATION = re.compile(r".*_\d{5}_\.webp")  # as the node SaveAnimatedWEBP names a clip, even a frozen one
 MIN_COMFYUI_FRAMES = 14  # other nodes give frames such names, but a clip has more frames than a prompt has seeds
+MIN_CHANGE_IN_STEPS = 1.5  # over a whole clip, the picture changes this many times as much as in one frame
 MODEL_FILES = ("model_index.json", "student.json", "metrics.jsonl")  # files that show a pipeline, a student or a run
 
 
@@ -131,7 +135,23 @@ def _is_named_as_animation(image: Path) -> bool:
 def _holds_frozen_clips(folder: Path) -> bool:
     """Return whether a folder of numbered images holds ComfyUI's clips, each saved as a single image."""
     images = frame_files(folder)
-    return len(images) < MIN_COMFYUI_FRAMES and all(map(_is_named_as_animation, images))
+    may_be_clips = len(images) < MIN_COMFYUI_FRAMES and all(map(_is_named_as_animation, images))
+    return may_be_clips and not _change_gradually(images)
+
+
+def _change_gradually(images: Sequence[Path]) -> bool:
+    """Return whether the first and the last image differ clearly more from each other than from their neighbours. The
+    frames of a moving clip do, whereas the samples of a prompt have no order."""
+    if len(images) < 4:
+        return False
+    try:
+        first, second, before_last, last = (next(image_frames(images[i])).astype(np.int16) for i in (0, 1, -2, -1))
+    except UserError:
+        return False
+    if not first.shape == second.shape == before_last.shape == last.shape:
+        return False
+    one_step = max(abs(second - first).mean(), abs(last - before_last).mean())
+    return bool(abs(last - first).mean() > MIN_CHANGE_IN_STEPS * one_step)
 
 
 def previews_among(images: Iterable[Path], videos: Iterable[Path]) -> dict[Path, Path]:

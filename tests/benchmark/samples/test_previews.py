@@ -74,6 +74,16 @@ def test_frames_may_be_webp_files(tmp_path, name, frames) -> None:
     assert [str(file) for file in media_files(tmp_path, images=False).files] == ["fox"]
 
 
+@pytest.mark.parametrize("are_frames", [True, False])
+def test_a_few_webp_files_are_one_clip_if_they_change_gradually(tmp_path, are_frames) -> None:
+    (tmp_path / "fox").mkdir()
+    scenes = np.random.default_rng(0).integers(0, 256, (9, 4, 6, 3), np.uint8)
+    for number in range(9):
+        scene = Image.fromarray(scenes[0 if are_frames else number]).resize((96, 64))
+        scene.crop((number, 0, number + 64, 64)).save(tmp_path / "fox" / f"ComfyUI_{number:05}_.webp")
+    assert len(media_files(tmp_path, images=False).files) == (1 if are_frames else 9)
+
+
 def test_previews_are_no_samples(tmp_path) -> None:
     save(tmp_path, "a.png", "a-audio.mp4", "b.mp4.png", "b.mp4", "c.png", "d.png")
     listing = sample_files(tmp_path, images=True)
