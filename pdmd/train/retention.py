@@ -24,23 +24,24 @@ def is_regular(config: Config, step: int) -> bool:
     return step % config.checkpoint_every == 0 or ends_stage
 
 
-def steps_to_keep(regular: Mapping[int, bool | None], keep: int, config: Config | None) -> set[int]:
-    """Return the steps whose checkpoints stay. `regular` has what each step's checkpoint records.
+def steps_to_keep(recorded_as_regular: Mapping[int, bool | None], keep: int, config: Config | None) -> set[int]:
+    """Return the steps whose checkpoints stay.
 
     Up to version 0.14.0, a checkpoint recorded nothing (None), and always counted towards `keep`. It still counts, but
     it is the first to go unless today's `config` asks for it.
     """
 
     def priority(step: int) -> tuple[bool, int]:
-        is_asked_for = regular[step] or config is None or is_regular(config, step)
+        is_asked_for = recorded_as_regular[step] or config is None or is_regular(config, step)
         return is_asked_for, step
 
-    if not regular:
+    steps = recorded_as_regular.keys()
+    if not steps:
         return set()
-    counted = sorted((step for step in regular if regular[step] is not False), key=priority)
-    others = sorted(regular.keys() - counted)
-    by_priority = [*others, *counted]
-    return {*by_priority[-keep:], max(regular)}
+    irregular_steps = sorted(step for step in steps if recorded_as_regular[step] is False)
+    counted_steps = sorted(steps - irregular_steps, key=priority)
+    by_priority = [*irregular_steps, *counted_steps]
+    return {*by_priority[-keep:], max(steps)}
 
 
 def kept_in_words(config: Config, steps: Sequence[int]) -> str:

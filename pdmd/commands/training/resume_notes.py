@@ -18,8 +18,7 @@ from pdmd.train import checkpoints
 from pdmd.train.advice import LR_INCREASE
 from pdmd.train.networks import reference_width, width_factor
 
-#: The settings that are learning rates, with the network that each is for.
-LEARNING_RATES = {"lr": "student", "warm_start_lr": "student", "fake_lr": "critic"}
+ROLE_OF_RATE = {"lr": "student", "warm_start_lr": "student", "fake_lr": "critic"}
 
 
 def warn_of_single_process(folder: Path, processes: int) -> None:
@@ -35,7 +34,7 @@ def warn_of_single_process(folder: Path, processes: int) -> None:
 def announce_changes(folder: Path, old: Config, new: Config, size: Size | None, log: Log, warn: Log) -> None:
     """Give a line for each new learning rate, and say what a new length does to the phases and to the student."""
     adapter_width = size.adapter_width if size else 0
-    for change in differences(asdict(old), asdict(new), LEARNING_RATES):
+    for change in differences(asdict(old), asdict(new), ROLE_OF_RATE):
         note, advice = _describe_rate(change, old, adapter_width)
         if advice:
             warn(f"{note}; {advice}")
@@ -61,7 +60,7 @@ def _describe_rate(change: Difference, old: Config, adapter_width: int) -> tuple
 
     Also returns advice if the user seems to mean the scaled rate, which is the one on the screen; otherwise "".
     """
-    role = LEARNING_RATES[change.name]
+    role = ROLE_OF_RATE[change.name]
     training = old.student if role == "student" else old.fake
     width = reference_width(old, role)
     is_scaled = training == "lora" and width not in (0, adapter_width)
