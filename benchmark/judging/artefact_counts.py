@@ -160,7 +160,7 @@ def _detect(results: AlignedResults, decays: np.ndarray | None) -> dict[str, Pai
         detected.pop(name, None)
     # The student is only too bright if it is the brighter side in more prompts than the base is. The opposite case is
     # counted by the artefact `dim`.
-    if BRIGHT in detected and detected[BRIGHT].worse_prompts <= detected[BRIGHT].better_prompts:
+    if BRIGHT in detected and detected[BRIGHT].worse_prompt_count <= detected[BRIGHT].better_prompt_count:
         del detected[BRIGHT]
     return detected
 
@@ -211,7 +211,7 @@ def _deserves_headline(occurrences: PairedCounts, detector: Detector) -> bool:
         min_prompts, min_rise = HEADLINE_PROMPTS_IF_RARE, HEADLINE_RISE_IF_RARE
     else:
         min_prompts, min_rise = HEADLINE_PROMPTS, HEADLINE_RISE
-    return occurrences.worse_prompts >= min_prompts and occurrences.rise > min_rise - ROUNDING
+    return occurrences.worse_prompt_count >= min_prompts and occurrences.rise > min_rise - ROUNDING
 
 
 def _may_be_chance(occurrences: PairedCounts, detector: Detector) -> bool:

@@ -93,7 +93,7 @@ def _discount_hidden_artefacts(
     for failure in TOTAL_FAILURES:  # in this order, since a blank clip hides that it stands still
         if failure not in names:
             continue
-        has_fallen_in_a_prompt = counts[failure].better_prompts > 0
+        has_fallen_in_a_prompt = counts[failure].better_prompt_count > 0
         if not has_fallen_in_a_prompt:
             total_failures.append(failure)
             counts = {name: count.without_falls_in(counts[failure]) for name, count in counts.items()}
@@ -187,7 +187,7 @@ def _false_alarm_rate(
     is_paired = any(detector_of[name].compares_partners for name in names)
     share_of_kind = PAIRED_ALPHA_SHARE if is_paired else 1 - PAIRED_ALPHA_SHARE
     same_kind = [other for other in counts if other not in names and detector_of[other].compares_partners == is_paired]
-    by_chance = {other for other in same_kind if counts[other].better_prompts >= CHANCE_PROMPTS}
+    by_chance = {other for other in same_kind if counts[other].better_prompt_count >= CHANCE_PROMPTS}
     if gates.allows(STILL_START):
         by_chance.discard(STILL_START)
     return alpha * (share_of_kind / (1 + len(by_chance)))
@@ -209,7 +209,7 @@ def _p_of_allowed_rise(tested: PairedCounts) -> float:
 
 def _may_rise_too_far(names: Sequence[str], tested: PairedCounts, allowance: float, alpha: float) -> bool:
     """Return whether a count that would pass an early round has a real chance to fail with more prompts (rule 3)."""
-    has_new_total_failure = tested.worse_prompts > 0 and set(names) <= set(TOTAL_FAILURES)
+    has_new_total_failure = tested.worse_prompt_count > 0 and set(names) <= set(TOTAL_FAILURES)
     if has_new_total_failure:
         return True
     # A binomial test: if the true share were `too_frequent`, could so few of the student's samples have the artefact?

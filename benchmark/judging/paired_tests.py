@@ -191,13 +191,13 @@ class Share(MeanShare):
 SCALES = {"difference": Difference, "ratio": Ratio, "share": Share}
 
 
-def scale_of(metric: str, first: np.ndarray, second: np.ndarray, name: str = "") -> type[Difference]:
+def scale_of(metric: str, first: np.ndarray, second: np.ndarray, scale_name: str = "") -> type[Difference]:
     """Return the class of the scale on which these values of a metric are compared.
 
-    `name` is a key of SCALES, and by default the scale that the metric declares. `Share` needs a yes or no for each
-    prompt, so means over several seeds get `MeanShare`. Ratios of very small values get `SmallRatio`.
+    `scale_name` is a key of SCALES, and by default the scale that the metric declares. `Share` needs a yes or no for
+    each prompt, so means over several seeds get `MeanShare`. Ratios of very small values get `SmallRatio`.
     """
-    scale = SCALES[name or spec(metric).scale]
+    scale = SCALES[scale_name or spec(metric).scale]
     values = np.concatenate([first, second])
     if scale is Share and not np.isin(values, (0.0, 1.0)).all():
         return MeanShare
@@ -314,16 +314,15 @@ class PairedValues:
 class PairedCounts:
     """Which samples of the two results have an artefact.
 
-    base, student                  whether each sample has the artefact, bool (n,)
-    base_prompts, student_prompts  the number of each sample's prompt (n,), counted from 0
-    in_twos                        whether one accident marks two prompts. If prompt A's sample duplicates prompt B's,
-                                   both have the artefact, but the test must count them as one piece of evidence
+    base, student  whether each sample has the artefact, bool (n,)
+    in_twos        whether one accident marks two prompts. If prompt A's sample duplicates prompt B's, both have the
+                   artefact, but the test must count them as one piece of evidence
     """
 
     base: np.ndarray
     student: np.ndarray
-    base_prompts: np.ndarray
-    student_prompts: np.ndarray
+    base_prompt_indices: np.ndarray  # (n,)
+    student_prompt_indices: np.ndarray
     in_twos: bool = False
 
     @staticmethod
@@ -334,14 +333,16 @@ class PairedCounts:
         all samples of both models flicker. These samples would all count already, so a further artefact in the
         student's samples would not raise the count.
         """
-        base_prompts, student_prompts = counts[0].base_prompts, counts[0].student_prompts
+        base_prompt_indices, student_prompt_indices = counts[0].base_prompt_indices, counts[0].student_prompt_indices
         in_base, in_student = [], []
         for paired in counts:
             prompt_differs = paired._rise_by_prompt != 0
-            in_base.append(paired.base & prompt_differs[base_prompts])
-            in_student.append(paired.student & prompt_differs[student_prompts])
+            in_base.append(paired.base & prompt_differs[base_prompt_indices])
+            in_student.append(paired.student & prompt_differs[student_prompt_indices])
         in_twos = any(paired.in_twos for paired in counts)
-        return PairedCounts(np.any(in_base, axis=0), np.any(in_student, axis=0), base_prompts, student_prompts, in_twos)
+        return PairedCounts(
+            np.any(in_base, axis=0), np.any(in_student, axis=0), base_prompt_indices, student_prompt_indices, in_twos
+        )
 
     def without_falls_in(self, ruined: PairedCounts) -> PairedCounts:
         """Return these counts without the improvements that only come from ruined samples.
@@ -351,7 +352,8 @@ class PairedCounts:
         and ruined samples more frequent, this artefact is counted in neither model.
         """
         is_hidden = (self._rise_by_prompt < 0) & (ruined._rise_by_prompt > 0)
-        base, student = self.base & ~is_hidden[self.base_prompts], self.student & ~is_hidden[self.student_prompts]
+        base = self.base & ~is_hidden[self.base_prompt_indices]
+        student = self.student & ~is_hidden[self.student_prompt_indices]
         return replace(self, base=base, student=student)
 
     @property
@@ -360,27 +362,31 @@ class PairedCounts:
         return float(self.student.mean() - self.base.mean())
 
     @property
-    def worse_prompts(self) -> int:
+    def worse_prompt_count(self) -> int:
         """How many prompts have the artefact in a larger share of the student's samples than of the base's."""
         return self._count_as_evidence(self._rise_by_prompt > 0)
 
     @property
-    def better_prompts(self) -> int:
+    def better_prompt_count(self) -> int:
         """How many prompts have the artefact in a smaller share of the student's samples than of the base's."""
         return self._count_as_evidence(self._rise_by_prompt < 0)
 
     @property
     def p(self) -> float:
         """The one-sided p-value of a sign test over prompts, which is small if the artefact has risen."""
-        return stats.sign_test(self.worse_prompts, self.better_prompts)
+        return stats.sign_test(self.worse_prompt_count, self.better_prompt_count)
 
     @cached_property
     def _rise_by_prompt(self) -> np.ndarray:
         """The `rise` within each prompt (prompts,)."""
-        base_shares = np.bincount(self.base_prompts, self.base) / np.bincount(self.base_prompts)
-        student_shares = np.bincount(self.student_prompts, self.student) / np.bincount(self.student_prompts)
+        base_shares = _share_by_prompt(self.base, self.base_prompt_indices)
+        student_shares = _share_by_prompt(self.student, self.student_prompt_indices)
         return student_shares - base_shares
 
-    def _count_as_evidence(self, prompts: np.ndarray) -> int:
-        """Return how many independent pieces of evidence the marked `prompts` are: one each, or half if `in_twos`."""
-        return math.ceil(prompts.sum() / 2) if self.in_twos else int(prompts.sum())
+    def _count_as_evidence(self, prompt_mask: np.ndarray) -> int:
+        """Return how many independent pieces of evidence the marked prompts are: one each, or half if `in_twos`."""
+        return math.ceil(prompt_mask.sum() / 2) if self.in_twos else int(prompt_mask.sum())
+
+
+def _share_by_prompt(has_artefact: np.ndarray, prompt_indices: np.ndarray) -> np.ndarray:
+    return np.bincount(prompt_indices, has_artefact) / np.bincount(prompt_indices)

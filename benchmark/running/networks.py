@@ -56,25 +56,24 @@ UNKNOWN_SIZE = 256, 256
 @ordinary_modes()
 def load_networks(
     request: Request,
-    matched: Sequence[SampleFolder],
+    media_folders: Sequence[SampleFolder],
     device: str | None = None,
-    earlier: Mapping[str, Any] | None = None,
+    earlier_failures: Mapping[str, Any] | None = None,
 ) -> dict[str, Any]:
-    """Load the networks that the metrics need, and return them by name. `matched` are the request's folders of media,
-    and `device` replaces the request's device.
+    """Load the networks that the metrics need, and return them by name. `device` replaces the request's device.
 
     An optional network that cannot be downloaded or loaded has a NetworkError in its place. When the networks are
-    loaded a second time, pass the `earlier` failures. These networks are then not tried again, and nothing is
+    loaded a second time, pass the `earlier_failures`. These networks are then not tried again, and nothing is
     downloaded.
 
     Raises UserError if the weights of a required network, or a file in `request.weights`, are bad. It is also raised if
     VBench is asked for, but is not installed or has no weights.
     """
-    needed = _networks_to_load(request, matched)
+    needed = _networks_to_load(request, media_folders)
     device = device or request.device
     names = [name for name in SOURCES if name in needed]
-    networks = dict(earlier or {})
-    is_first_load = earlier is None
+    networks = dict(earlier_failures or {})
+    is_first_load = earlier_failures is None
     fetched = fetch_missing(names, request.weights) if request.fetch and is_first_load else {}
     for name in names:
         if name in networks:  # it has failed earlier
@@ -120,22 +119,22 @@ def run_and_finish_downloads(requests: Sequence[Request], run: Callable[[Request
     raise failure
 
 
-def _networks_to_load(request: Request, matched: Sequence[SampleFolder]) -> set[str | None]:
+def _networks_to_load(request: Request, media_folders: Sequence[SampleFolder]) -> set[str | None]:
     """Return the names of the networks to load, which are usually all that the metrics use.
 
     The vision-language model, Qwen-VL, is slow on a CPU and fills most of a small GPU. On these devices it is loaded
     only if `request.weights` names it.
     """
-    needed = networks_of_metrics(request, matched)
+    needed = networks_of_metrics(request, media_folders)
     if "qwen_vl" not in request.weights and not has_room(request.device):
         needed.discard("qwen_vl")
     return needed
 
 
-def networks_of_metrics(request: Request, matched: Sequence[SampleFolder]) -> set[str | None]:
+def networks_of_metrics(request: Request, media_folders: Sequence[SampleFolder]) -> set[str | None]:
     """Return the names of the networks that a request's metrics use. None stands for metrics without a network."""
     domains = {model.domain for model in request.models}
-    domains.update(media.domain for media in matched)
+    domains.update(media.domain for media in media_folders)
     scorer = _scorer_without_networks(request)
     metrics: set[str] = set()
     for domain in domains:
@@ -145,7 +144,7 @@ def networks_of_metrics(request: Request, matched: Sequence[SampleFolder]) -> se
         # DINOv2 makes scoring take several times as long in a test world, so there it needs --fetch or --weights.
         if not domain_of(domain).is_world or request.fetch or "dinov2" in request.weights:
             metrics.add("content")
-    may_have_several_seeds = bool(request.models) or any(media.has_seeds for media in matched)
+    may_have_several_seeds = bool(request.models) or any(media.has_seeds for media in media_folders)
     if not may_have_several_seeds:  # drop the metrics that compare a prompt's samples with each other
         metrics = {name for name in metrics if not scorer.table[name].of_seeds}
     names = {scorer.table[name].network for name in metrics}
@@ -154,21 +153,20 @@ def networks_of_metrics(request: Request, matched: Sequence[SampleFolder]) -> se
     return names - networks_left_out(request.without)
 
 
-def _load_network(name: str, paths: Mapping[str, Path], download: Path | UserError | None, device: str) -> Any:
+def _load_network(name: str, users_files: Mapping[str, Path], fetched: Path | UserError | None, device: str) -> Any:
     """Return a network, or None if it has no weights, or the NetworkError of an optional network that has failed.
 
-    `paths` are the files of --weights, and `download` is what --fetch gave for this network: a path or an error. A
-    wrong file that the user has named is bad input, so it raises UserError even for an optional network.
+    A wrong file that the user has named is bad input, so it raises UserError even for an optional network.
     """
-    is_named = name in paths
-    fatal_errors = [UserError] if is_named else []
+    is_users_file = name in users_files
+    fatal_errors = [UserError] if is_users_file else []
     try:
         # `guarded` turns an optional network's errors into a NetworkError, except for the `fatal_errors`.
         with guarded(name, *fatal_errors):
-            if isinstance(download, UserError):
-                raise download
-            network = load(name, {name: download} if download else paths, device)
-            if is_named:
+            if isinstance(fetched, UserError):
+                raise fetched
+            network = load(name, {name: fetched} if fetched else users_files, device)
+            if is_users_file:
                 network.load()  # read the user's file now, so that a wrong file shows at once
     except NetworkError as error:
         warn_of_failure(name, str(error))

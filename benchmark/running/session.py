@@ -113,24 +113,21 @@ class Session:
     generations     what each model has to generate
     networks        the metrics' networks by name, with an error in place of each network that has failed. While the
                     networks are unloaded, only those errors remain
-    has_networks    whether all ranks have loaded the networks
     results         the latest result of each model and folder; only rank 0 has them
     speeds          each model's speed; None if it was not timed
-    generated       the round up to which each model has been sampled; None for all its prompts
-    earlier_rounds  the timing of each model's rounds so far
-    warned          the warnings about prompts that have been given, so that none is repeated
+    sampled_up_to   None for all of a model's prompts
     """
 
     request: Request
     folders: Sequence[SampleFolder]
     generations: Mapping[str, Generation]
     networks: dict[str, Any]
-    has_networks: bool = False
+    all_ranks_have_networks: bool = False
     results: dict[str, Result] = field(default_factory=dict)
     speeds: dict[str, Speed | None] = field(default_factory=dict)
-    generated: dict[str, Round | None] = field(default_factory=dict)
-    earlier_rounds: dict[str, EarlierRounds] = field(default_factory=dict)
-    warned: set[str] = field(default_factory=set)
+    sampled_up_to: dict[str, Round | None] = field(default_factory=dict)
+    earlier_timings: dict[str, EarlierRounds] = field(default_factory=dict)
+    given_prompt_warnings: set[str] = field(default_factory=set)
 
     @property
     def all_work(self) -> Work:
@@ -162,7 +159,7 @@ class Session:
     def generate(self, work: Work, bars: Progress) -> None:
         """Load one model after the other, and time it while generate.py makes its missing samples."""
         request = self.request
-        if self.has_networks and shares_gpu(request):
+        if self.all_ranks_have_networks and shares_gpu(request):
             self._unload_networks()
         for name in self._models_to_sample(work):
             generation = self.generations[name]
@@ -170,20 +167,20 @@ class Session:
             if round:
                 ids = ids_in(round, generation.prompts, request.suite, request.batch_size)
                 generation = replace(generation, round_ids=ids)
-            earlier_timing = self.earlier_rounds.setdefault(name, EarlierRounds())
+            earlier_timing = self.earlier_timings.setdefault(name, EarlierRounds())
             if not is_in_memory(generation.model):  # it is loaded anew, and has to warm up again
                 earlier_timing.is_warm = False
             bar = add_bar(bars, f"{name}: samples{_rank_note(request)}")
             # `working_on` marks any error as a failure of this model. `has_options` exempts the model's refusal of a
             # command-line option, such as --steps, since that is a mistake in the command.
             with working_on(name, has_options=True):
-                self.speeds[name] = generate_model(generation, request, bar, self.warned, earlier_timing)
-            self.generated[name] = round
+                self.speeds[name] = generate_model(generation, request, bar, self.given_prompt_warnings, earlier_timing)
+            self.sampled_up_to[name] = round
 
     def _unload_networks(self) -> None:
         """Free the GPU for the models. Only the errors of failed networks are kept, so that these are not retried."""
         self.networks = lasting_failures(self.networks)  # a network that only lacked memory gets another try
-        self.has_networks = False
+        self.all_ranks_have_networks = False
         give_back_memory()
 
     def _models_to_sample(self, work: Work) -> list[str]:
@@ -194,10 +191,10 @@ class Session:
         """
         names = []
         for name, round in work.models.items():
-            is_sampled = name in self.generated and self.generated[name] == round
+            is_sampled = name in self.sampled_up_to and self.sampled_up_to[name] == round
             if not is_sampled:
                 names.append(name)
-        is_later_round = bool(self.generated)
+        is_later_round = bool(self.sampled_up_to)
         if is_later_round:
             in_memory_here = [name for name in names if is_in_memory(self.generations[name].model)]
             in_memory = self.request.shard.gather(in_memory_here)[0]
@@ -220,10 +217,10 @@ class Session:
         if shard.rank == 0:
             self._warn_of_replaced_results(work)
         more_rounds_may_follow = any(round and round.is_early for round in work.models.values())
-        self._load_networks(may_continue=more_rounds_may_follow)
+        self._load_networks(more_rounds_may_follow)
 
-        generated = [_samples_of(self.generations[name], request, self.speeds) for name in work.models]
-        folders = sorted([*generated, *work.folders], key=lambda folder: folder.name != self.base)
+        model_folders = [_samples_of(self.generations[name], request, self.speeds) for name in work.models]
+        folders = sorted([*model_folders, *work.folders], key=lambda folder: folder.name != self.base)
         self._log_raft_time(folders)
         with_bars = list(zip(folders, _add_scoring_bar(request, folders, bars), strict=True))
         if shard.rank == 0:
@@ -260,7 +257,7 @@ class Session:
                 bar = no_progress
             yield scorer, bar
 
-    def prompts_with_samples(self, name: str) -> int:
+    def sampled_prompt_count(self, name: str) -> int:
         """Return how many prompts of a model's stored result still have the files of all their seeds; 0 if there is no
         readable result."""
         try:
@@ -284,40 +281,40 @@ class Session:
             if round is None or not round.is_early:
                 continue
             is_first_of_student = name != self.request.base and name not in self.results
-            if is_first_of_student and self.prompts_with_samples(name) >= round.planned:
+            if is_first_of_student and self.sampled_prompt_count(name) >= round.planned:
                 replaced = f"has a result of all {round.planned} prompts, which the rounds replace"
                 advice = "to get it back without sampling, repeat the command without --until-decided"
                 warn(f"{self.request.out / name} {replaced}; {advice}")
 
-    def _load_networks(self, may_continue: bool) -> None:
+    def _load_networks(self, more_rounds_may_follow: bool) -> None:
         """Wait for all ranks, and load the metrics' networks on this rank's device.
 
-        Usually the models leave the GPU first. `may_continue` says that a later round may sample them again.
+        Usually the models leave the GPU first.
         """
         request, shard = self.request, self.request.shard
-        if shares_gpu(request) and not _models_stay_on_gpu(request, may_continue):
+        if shares_gpu(request) and not _models_stay_on_gpu(request, more_rounds_may_follow):
             unload(request.models)
         shard.wait()  # until rank 0 has written the manifests, which list each model's samples
-        if self.has_networks:
+        if self.all_ranks_have_networks:
             return
         failures = shard.gather(failures_in(self.networks))[0]  # no rank retries what has failed on rank 0
         # Rank 0 has loaded the networks in `prepare_run`, and has kept them unless the models needed the GPU.
         is_still_loaded = shard.rank == 0 and not shares_gpu(request)
         if not is_still_loaded:
-            self.networks = load_networks(request, self.folders, earlier=failures)
+            self.networks = load_networks(request, self.folders, earlier_failures=failures)
         # All ranks keep only the networks of rank 0, although a rank with a larger GPU may have loaded more.
         names_on_rank_0 = shard.gather(list(self.networks))[0]
         self.networks = {name: network for name, network in self.networks.items() if name in names_on_rank_0}
-        self.has_networks = True
+        self.all_ranks_have_networks = True
 
 
-def _models_stay_on_gpu(request: Request, may_continue: bool) -> bool:
+def _models_stay_on_gpu(request: Request, more_rounds_may_follow: bool) -> bool:
     """Return whether the models stay loaded while the metrics' networks use the same GPU.
 
-    They can stay only if a later round may sample them again (`may_continue`), and then for either of two reasons. The
-    GPU has room for the networks too, or reloading a model would run a user's code a second time.
+    They can stay only if a later round may sample them again, and then for either of two reasons. The GPU has room
+    for the networks too, or reloading a model would run a user's code a second time.
     """
-    return may_continue and (has_free_room(request.device) or not all(map(can_unload, request.models)))
+    return more_rounds_may_follow and (has_free_room(request.device) or not all(map(can_unload, request.models)))
 
 
 def _samples_of(generation: Generation, request: Request, speeds: Mapping[str, Speed | None]) -> SampleFolder:

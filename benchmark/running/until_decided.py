@@ -73,9 +73,9 @@ def _first_round_of_base(session: Session, rounds: Sequence[Round]) -> Round:
     with session.progress_bars() as bars:
         # Generating sets aside any samples that another model has left in the base's folder, so they are not counted.
         session.generate(Work({name: rounds[0]}), bars)
-    prompts_with_samples = request.shard.gather(session.prompts_with_samples(name))[0]
+    sampled_prompt_count = request.shard.gather(session.sampled_prompt_count(name))[0]
     for round in reversed(rounds):
-        if round.prompts <= prompts_with_samples:
+        if round.prompts <= sampled_prompt_count:
             return round
     return rounds[0]
 

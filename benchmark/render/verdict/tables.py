@@ -104,12 +104,12 @@ def main_rows(comparison: Comparison) -> list[CheckRow | TableRow]:
 def table_rows(comparison: Comparison) -> list[TableRow]:
     """Return the rows of the metrics, followed by the rows of tone: contrast, colour and brightness."""
     outcomes = {outcome.metric: outcome for outcome in comparison.outcomes}
-    keys = key_metrics(comparison)
+    key_metric_names = key_metrics(comparison)
     rows = []
     for change in filter(has_row, comparison.changes):
         outcome = outcomes.get(change.metric)
         for row in _rows_to_show(change, outcome):
-            rows.append(replace(_table_row(change, row, outcome), is_key=change.metric in keys))
+            rows.append(replace(_table_row(change, row, outcome), is_key=change.metric in key_metric_names))
     large_changes = tone_changes(comparison)
     for tone in comparison.tone:
         rows.append(replace(_tone_row(tone), is_key=tone_words(tone) in large_changes))
@@ -189,13 +189,13 @@ def check_rows(comparison: Comparison) -> list[CheckRow]:
     - Any other check says "see above", since a sentence above the table explains it. This is the gate on speed, a gate
       that cannot be judged, or a loss since the first baseline.
     """
-    in_table = {change.metric for change in comparison.changes if has_row(change)}
+    metrics_with_rows = {change.metric for change in comparison.changes if has_row(change)}
     rows = []
     # Each fault gets one row. A check that `is_repeat` is another check's fault under a worse name. And artefacts that
     # were counted together have a check each, but share one count, so `each_count_once` keeps only the first of them.
     blocking_checks = [check for check in comparison.checks if check.blocks_pass and not check.is_repeat]
     for check in each_count_once(blocking_checks):
-        is_in_table_rows = check.name in in_table and not check.since_first
+        is_in_table_rows = check.name in metrics_with_rows and not check.since_first
         if isinstance(check.evidence, ArtefactCount):
             count = check.evidence.as_judged  # the shared count, if there is one
             name = check_title(check)
@@ -249,9 +249,10 @@ def legend(comparison: Comparison, rows: Sequence[CheckRow | TableRow], has_mean
         sentences.append(_rule_of_gates(comparison))
     if any(row.means is None for row in metric_rows):
         sentences.append(TYPICAL_LEGEND)
-    ungated = [row.interval for row in metric_rows if row.interval and row.allowed is None]
-    if ungated:
-        sentences.append(f"Rows without a verdict never fail, and have {100 * ungated[0].level:.3g} % intervals.")
+    ungated_intervals = [row.interval for row in metric_rows if row.interval and row.allowed is None]
+    if ungated_intervals:
+        percent = 100 * ungated_intervals[0].level
+        sentences.append(f"Rows without a verdict never fail, and have {percent:.3g} % intervals.")
     if not all(row.affects_verdict for row in metric_rows):
         sentences.append(f"{NOT_COUNTED} This secondary metric shows no clear loss, so it does not affect the verdict.")
     shows_speed = any(row in rows for row in speed_rows(comparison))
@@ -277,11 +278,13 @@ def about_intervals(comparison: Comparison) -> str:
 
 def _rule_of_gates(comparison: Comparison) -> str:
     """Return a sentence on how a gate's verdict follows from its interval."""
-    is_non_inferior = {outcome.require == NON_INFERIOR for outcome in comparison.outcomes if outcome.level}
-    ordinary = "A gate fails if its whole range is worse than the allowed change."
-    strict = "A non-inferior gate fails if any part of its range is worse than the allowed change."
-    rules = {False: ordinary, True: strict}
-    return " ".join(rules[kind] for kind in sorted(is_non_inferior))
+    requirements = {outcome.require for outcome in comparison.outcomes if outcome.level}
+    sentences = []
+    if requirements - {NON_INFERIOR}:
+        sentences.append("A gate fails if its whole range is worse than the allowed change.")
+    if NON_INFERIOR in requirements:
+        sentences.append("A non-inferior gate fails if any part of its range is worse than the allowed change.")
+    return " ".join(sentences)
 
 
 # The table of gates.
@@ -294,7 +297,7 @@ def gate_rows(comparison: Comparison) -> list[list[str]]:
         if outcome.status != NOT_MEASURED and outcome.metric != SPEED:  # the gate on speed has no loss to list
             scale = comparison.scales.get(outcome.metric, "")
             allowed = amount(outcome.margin, scale)
-            rows.append([with_gate(outcome.metric), allowed, loss_text(outcome, scale), sensitivity(outcome, scale)])
+            rows.append([with_gate(outcome.metric), allowed, loss_text(outcome, scale), _catches_text(outcome, scale)])
     return rows
 
 
@@ -310,7 +313,7 @@ def loss_text(outcome: Outcome, scale: str) -> str:
     return f"at {'most' if outcome.require == NON_INFERIOR else 'least'} {amount(outcome.bound, scale)}"
 
 
-def sensitivity(outcome: Outcome, scale: str) -> str:
+def _catches_text(outcome: Outcome, scale: str) -> str:
     """Return the cell "catches": the smallest loss that a not-worse gate would usually catch.
 
     For a non-inferior gate, the cell says how often the gate passes an unchanged model.
@@ -331,7 +334,7 @@ def gate_in_words(outcome: Outcome, scale: str) -> str:
         return f"{loss}; the gate {unchanged_words(outcome)}"
     if outcome.detectable is None:
         return loss
-    return f"{loss}; with this many samples, a true loss of {sensitivity(outcome, scale)} would usually fail the gate"
+    return f"{loss}; with this many samples, a true loss of {_catches_text(outcome, scale)} would usually fail the gate"
 
 
 def gate_legend(comparison: Comparison) -> str:
