@@ -67,6 +67,10 @@ class Guided(Sampler):
     def steps(self) -> int:
         return self.settings.steps
 
+    @steps.setter
+    def steps(self, steps: int) -> None:
+        self.settings = replace(self.settings, steps=steps)
+
     @property
     def guidance(self) -> Guidance:
         return self.teacher.guidance

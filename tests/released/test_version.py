@@ -27,14 +27,22 @@ def differences(then: set[str], now: set[str], added_metrics: set[str]) -> list[
     return [f"new: {line}" for line in sorted(compared - then)] + [f"gone: {line}" for line in sorted(then - compared)]
 
 
+def by_column(lines: set[str]) -> set[str]:
+    """The lines of a record, with a line for each column of a CSV file."""
+    split = set()
+    for line in lines:
+        place, _, header = line.partition(": ")
+        split |= {f"{place}: {column}" for column in header.split(",")} if place.endswith(".csv") else {line}
+    return split
+
+
 def check_that_nothing_stored_is_gone(folder: Path) -> None:
     """A version in development may add files and keys to those of the last release, but it has to keep them all."""
     release = record.ARCHIVES[-1].name.removesuffix(".tar.gz")
     assert version_numbers(__version__) > version_numbers(release)
     lines = record.RECORD.with_name(f"{release}.txt").read_text(encoding="utf-8").splitlines()
     stored = {line.replace(release, __version__) for line in lines if line.startswith("stores ")}
-    changed = differences(stored, record.today(folder), added_since(release))
-    assert not [line for line in changed if line.startswith("gone: ")]
+    assert sorted(by_column(stored) - by_column(record.today(folder))) == []
 
 
 def test_this_version_offers_and_stores_what_its_release_did(tmp_path):
