@@ -9,7 +9,7 @@ No sample is opened. The comparison uses the signatures (artefacts/signature.py)
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 
@@ -17,7 +17,7 @@ import numpy as np
 
 from ..artefacts.alignment import align, similarity
 from ..artefacts.cells import LUMA
-from ..artefacts.detectors import ItemRow
+from ..artefacts.detectors import STOPS_EARLY, ItemRow
 from ..artefacts.faults import DAMAGED, FAULTS, MIRRORED, SCENE
 from ..artefacts.same_sample import MAX_REDRAWN, Damage, redrawn
 from ..artefacts.signature import Signature
@@ -146,11 +146,14 @@ class _PartnerComparison:
         pair = self._signatures(base_row, student_row)
         if not pair:
             return _PairOutcome(student_row, [])
-        damages = self._damage_of_pair(*pair)
+        allowed = [*JUDGED_ELSEWHERE, *self.pairs.gates.allowed_causes]
+        if float(base_row.get("still_lead") or 0) > STOPS_EARLY:
+            allowed.append("jump")  # against a base that starts late, any motion at the start looks like a jump
+        damages = self._damage_of_pair(*pair, allowed)
         parts = self._shared_parts(*pair) if damages else None
         if not parts:
             return _PairOutcome(student_row, damages)
-        damages_of_parts = self._damage_of_pair(*parts)
+        damages_of_parts = self._damage_of_pair(*parts, allowed)
         return _PairOutcome(student_row, damages_of_parts, is_only_reframed=not damages_of_parts)
 
     def _shared_parts(self, base: Signature, student: Signature) -> tuple[Signature, Signature] | None:
@@ -158,8 +161,8 @@ class _PartnerComparison:
         no excuse in image-to-video, where the input image fixes the framing."""
         return None if self.pairs.results.base.result.suite == FIRST_FRAMES else shared_parts(base, student)
 
-    def _damage_of_pair(self, base: Signature, student: Signature) -> list[Damage]:
-        """Return a pair's damage, or an empty list if harmless changes explain all of it.
+    def _damage_of_pair(self, base: Signature, student: Signature, allowed: Collection[str]) -> list[Damage]:
+        """Return a pair's damage apart from the `allowed` causes, or an empty list if harmless changes explain it.
 
         Two harmless changes are undone (sound_changes.py), and the pair is judged again after each:
 
@@ -169,7 +172,6 @@ class _PartnerComparison:
 
         If any damage remains, the result is the original damage, from before anything was undone.
         """
-        allowed = *JUDGED_ELSEWHERE, *self.pairs.gates.allowed_causes
         original = damage_above_tolerance(base, student, allowed)
         causes = {damage.cause for damage in original}
         remaining = original

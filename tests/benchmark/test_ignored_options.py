@@ -6,6 +6,7 @@ import inspect
 import json
 import shlex
 from dataclasses import fields
+from importlib import import_module
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -120,6 +121,7 @@ def test_a_student_of_clips_is_not_judged_on_images_in_silence(
             raise UserError("no run")
         return SimpleNamespace(image_every=image_every, frames=None), {}
 
+    import_module("pdmd.train.origin")  # if it were first imported under the patch, it would keep the stand-in
     monkeypatch.setattr("pdmd.train.run_config.read_config", read_config)
     model = SimpleNamespace(identity={"kind": "student", "path": "run/student"}, frames=frames, domain="open")
     request = SimpleNamespace(suite=suite, models=[model], shard=ALONE)

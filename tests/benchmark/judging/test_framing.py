@@ -69,3 +69,14 @@ def test_a_picture_that_is_not_intact_still_fails(view: View, cause: str) -> Non
 @pytest.mark.integration
 def test_an_input_image_fixes_the_framing() -> None:
     assert "damaged" in compared(crop(34), clips=True, suite="motion-i2v").failed
+
+
+def test_a_student_does_not_jump_because_its_base_starts_late() -> None:
+    """Both cameras take the same way, but the base's waits for half of the clip."""
+    ways = {"base": np.clip((np.arange(17) - 8) * 4, 0, None), "student": np.arange(17) * 2}
+    for name, way in ways.items():
+        for number in range(4):
+            scene = film(number)[0]
+            write_video(Path(name, FILMS[number].name), np.stack([crop(left)(scene) for left in way]), 8)
+    comparison = pdmd.compare("base", "student", quiet=True)
+    assert comparison.statuses.get("damaged") != "failed"
