@@ -72,11 +72,10 @@ def test_an_input_image_fixes_the_framing() -> None:
 
 
 def test_a_student_does_not_jump_because_its_base_starts_late() -> None:
-    """Both cameras take the same way, but the base's waits for half of the clip."""
-    ways = {"base": np.clip((np.arange(17) - 8) * 4, 0, None), "student": np.arange(17) * 2}
-    for name, way in ways.items():
-        for number in range(4):
-            scene = film(number)[0]
-            write_video(Path(name, FILMS[number].name), np.stack([crop(left)(scene) for left in way]), 8)
-    comparison = pdmd.compare("base", "student", quiet=True)
-    assert comparison.statuses.get("damaged") != "failed"
+    """Both show the same film, but the base waits for half of the clip, and then runs twice as fast."""
+    times = {"base": np.clip((np.arange(17) - 8) * 2, 0, None), "student": np.arange(17)}
+    for name, indices in times.items():
+        for number in range(6):
+            frames = np.stack([crop(20 + 2 * index)(film(number)[index]) for index in indices])
+            write_video(Path(name, FILMS[number].name), frames, 8)
+    assert pdmd.compare("base", "student", quiet=True).statuses.get("damaged") != "failed"
