@@ -73,8 +73,14 @@ def train(shown: Shown, folder: Path) -> None:
 
 
 def sample(shown: Shown, folder: Path) -> None:
-    assert shown.had_row(r"^sampling \S.*" + BAR), shown
     assert last_line(shown) == (option(shown, "--out") or last_line(shown)), shown
+    if file := option(shown, "--prompts"):
+        assert shown.had_row(r"^\S+: samples" + BAR), shown
+        clips = list((folder / last_line(shown) / "media").iterdir())
+        assert len(clips) == len((folder / file).read_text(encoding="utf-8").splitlines()), shown
+        assert all(read_video(clip).frames.std() > 0 for clip in clips), shown
+        return
+    assert shown.had_row(r"^sampling \S.*" + BAR), shown
     assert read_video(folder / last_line(shown)).frames.std() > 0, shown
 
 
