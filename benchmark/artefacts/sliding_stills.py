@@ -10,6 +10,7 @@ from collections.abc import Callable
 
 import numpy as np
 
+from ..metrics.optical_flow import MAX_SLOW_DRIFT
 from ..metrics.table import FLOW
 from .clip_statistics import DEFAULT_FPS, SPAN_SECONDS
 
@@ -30,7 +31,11 @@ def only_camera_moves(column: Column, partner_column: Column) -> np.ndarray:
     # Nobody knows whether a fast clip of an older result is a sliding still, so a new clip is not counted against it.
     partner_may_be_missed = _is_fast(partner_column) & (partner_column("own_change") >= MAX_SHARE)
     by_own_change = (column("own_change") < MAX_SHARE) & ~(is_tracked & partner_may_be_missed)
-    return np.where(is_tracked & partner_is_tracked, by_tracking, by_own_change)
+
+    # A pair without flow is either so slow that both rules agree, or has a pan that its estimator cannot see, as dis-1
+    # may not. Then no gate on the flow would catch a slower student, whereas the earlier rule does.
+    has_no_flow = (column(FLOW) < MAX_SLOW_DRIFT) & (partner_column(FLOW) < MAX_SLOW_DRIFT)
+    return np.where(is_tracked & partner_is_tracked & ~has_no_flow, by_tracking, by_own_change)
 
 
 def _is_fast(column: Column) -> np.ndarray:

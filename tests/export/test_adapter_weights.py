@@ -183,7 +183,7 @@ def test_a_student_comes_back_with_its_weights_for_sampling_and_as_a_teacher(tun
 
 def test_the_model_card_has_the_strength_of_each_of_the_teachers_files(tuned):
     """In Python, each file may have a strength of its own."""
-    assert "strength 0.5, 0.7, 1.5, 2 |" in (tuned.folder / "README.md").read_text(encoding="utf-8")
+    assert "strength 0.5, 0.7, 1.5, 2, on top" in (tuned.folder / "README.md").read_text(encoding="utf-8")
 
 
 def test_adapters_that_are_merged_for_sampling_have_their_weights(simple):
