@@ -10,7 +10,6 @@ from collections.abc import Callable
 
 import numpy as np
 
-from ..metrics.optical_flow import MAX_SLOW_DRIFT
 from ..metrics.table import FLOW
 from .clip_statistics import DEFAULT_FPS, SPAN_SECONDS
 
@@ -18,6 +17,7 @@ MAX_SHARE = 0.35  # of a clip's change that the camera may leave unexplained
 MAX_PIXELS = 0.65  # of `untracked_pixels`; compressed stills reach 0.35, and published clips with motion begin at 1.1
 #: `own_change` may have lost a camera that moves by more than this share of the short side in SPAN_SECONDS.
 FAST_CAMERA = 0.1
+NO_FLOW = 0.02  # pixels a frame
 
 Column = Callable[[str], np.ndarray]  # returns a statistic of each clip (n,), with NaN where a clip lacks it
 
@@ -34,7 +34,7 @@ def only_camera_moves(column: Column, partner_column: Column) -> np.ndarray:
 
     # A pair without flow is either so slow that both rules agree, or has a pan that its estimator cannot see, as dis-1
     # may not. Then no gate on the flow would catch a slower student, whereas the earlier rule does.
-    has_no_flow = (column(FLOW) < MAX_SLOW_DRIFT) & (partner_column(FLOW) < MAX_SLOW_DRIFT)
+    has_no_flow = (column(FLOW) < NO_FLOW) & (partner_column(FLOW) < NO_FLOW)
     return np.where(is_tracked & partner_is_tracked & ~has_no_flow, by_tracking, by_own_change)
 
 
