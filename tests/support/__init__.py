@@ -11,7 +11,8 @@ Made-up samples      moving_squares, two_folders, panning_clips, moving_photogra
                      blank_clips, exact_clips, embeddings, random_tensors
 Damaged samples      viewer_students (a student's artefacts), engine_faults (an engine's bugs)
 Results and reports  result_folders, measured, overviews, paired_names, added_metrics, html_pages, browser
-Metrics' networks    published_networks (random weights), stand_in_network, tiny_judge, fingerprints, trained_weights
+Metrics' networks    published_networks (random weights), stand_in_network, optional_networks, tiny_judge, fingerprints,
+                     trained_weights
 Services             hub, github_action, trackers
 Devices              simulation/ (GPUs), moves, without_float64
 Failures             interruptions, forks, hostile_inputs, hostile_formats, sandbox

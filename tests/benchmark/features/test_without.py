@@ -11,13 +11,14 @@ import pdmd
 from pdmd.benchmark.features import weights
 from pdmd.benchmark.features.without import networks_left_out
 from pdmd.errors import UserError
-from tests.benchmark.features.test_optional import BENCH, failing, missing_in  # noqa: F401
+from tests.support.optional_networks import BENCH, missing_in, stand_ins_that_fail
 
 WITHOUT = "--without=prompt_match"
 
 
 @pytest.fixture
-def downloaded(failing, monkeypatch, tmp_path) -> list[str]:  # noqa: F811
+def downloaded(monkeypatch, tmp_path) -> list[str]:
+    stand_ins_that_fail(tmp_path, monkeypatch)
     names: list[str] = []
     monkeypatch.setattr(weights, "download", lambda name, _: names.append(name) or tmp_path / name)
     return names
