@@ -19,8 +19,10 @@ PIPELINE = "WanImageToVideoPipeline"
 @pytest.fixture
 def published(tiny, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
+    folder = tiny("wan2.2-5b")
+    tiny("wan2.2-5b-i2v")  # built now too, because a tokenizer's files record whether the hub was offline
     with serving(tmp_path / "cache") as hub:
-        hub.publish(ti2v.HUB_ID, tiny("wan2.2-5b"))
+        hub.publish(ti2v.HUB_ID, folder)
         yield hub
 
 

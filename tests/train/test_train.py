@@ -285,7 +285,7 @@ def test_a_signal_while_a_run_starts_or_its_student_is_written_is_one_line(tmp_p
         signal.raise_signal(signal.SIGTERM)
         time.sleep(10)
 
-    settings = [part for text in (*SHORT, "probe_every=0") for part in ("--set", text)]
+    settings = [f"--set={text.replace('probe_every=5', 'probe_every=0')}" for text in SHORT]
     command, run = ["train", "--teacher", "mixture", *settings, "--out", str(tmp_path / "run")], tmp_path / "run"
     with monkeypatch.context() as patch:
         patch.setattr("pdmd.train.preparation.prepare", killed)
