@@ -4,8 +4,8 @@ model is sampled. A change that should not change samples keeps this output iden
     python -m tests.scripts.sampling_checksums WORK [MODEL ...] > after.tsv
 
 tests/released/sampling.tsv is the output of version 0.8.0, except for the stated levels of flows, which that version
-shifted, for settings that it refused only while sampling, and for levels over a base's steps, which it refused. Its
-checksums of samples depend on the machine.
+shifted, for settings that it refused only while sampling, and for levels over a base's steps and a LoRA on a
+student, which it refused. Its checksums of samples depend on the machine.
 """
 
 from __future__ import annotations
