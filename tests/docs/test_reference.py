@@ -8,6 +8,7 @@ from pathlib import Path
 import pdmd
 from pdmd.benchmark.artefacts.faults import TITLES
 from pdmd.benchmark.judging import gate_files
+from pdmd.benchmark.judging.extended_gates import extended
 from pdmd.benchmark.metrics.table import BUILT_IN
 from pdmd.benchmark.results.schema import Result
 from pdmd.benchmark.suites import SUITES
@@ -16,6 +17,7 @@ from pdmd.prompt_files import image_columns, prompt_table
 from pdmd.teachers.sources.built_in import BUILT_IN as BUILT_IN_TEACHERS
 from pdmd.teachers.sources.model_files import SettingsFile, read_overrides
 from pdmd.teachers.sources.sampling import SAMPLING_KEYS
+from tests.acceptance.manual import documented_code
 from tests.scripts import reference_tables
 from tests.support.two_folders import write_clips
 
@@ -75,9 +77,22 @@ def test_the_manual_has_exactly_the_keys_of_a_gates_file():
     assert names_in_table("gates.md", "The keys of a gate") == fields_of(gate_files._GateTable)
 
 
-def test_the_example_of_a_gates_file_is_valid():
-    (example,) = re.findall(r"```toml\n(.*?)```", text_of("gates.md"), re.DOTALL)
-    gates = gate_files.parse_gates(example, "gates.md")
+def documented_gates(words: str) -> gate_files.Gates:
+    """Return the gates of the suite `motion` under the example in gates.md that has these words."""
+    gates = gate_files.parse_gates(documented_code("docs/gates.md", words), "gates.md")
+    return extended(gates, "motion", measured=["optical_flow_dis"])
+
+
+def test_the_first_gates_file_tightens_the_flow_and_nothing_else():
+    gates = documented_gates("[gate.optical_flow]")
+    changed = set(gates.gates) - set(gate_files.default_gates("motion").gates)
+    assert {gate.metric for gate in changed} == {"optical_flow", "optical_flow_dis"}
+    assert {(gate.margin, gate.require) for gate in changed} == {(0.1, "non-inferior")}
+    assert not gates.allows("still")
+
+
+def test_the_second_gates_file_allows_blur_and_demands_speed():
+    gates = documented_gates("min_speedup")
     assert gates.min_speedup == 10
     assert gates.allows("soft")
     assert not gates.allows("flicker")
@@ -115,6 +130,13 @@ def test_the_manual_has_exactly_the_keys_of_an_ordinary_comparison(cli, tmp_path
     assert set(written) == shared | names_in_table("json.md", "An ordinary comparison")
     assert set(written["changes"][0]) == names_in_table("json.md", "A change")
     assert set(written["outcomes"][0]) == names_in_table("json.md", "An outcome")
+
+
+def test_the_script_that_reads_a_comparison_runs(cli, tmp_path, capsys):
+    written = comparison_json(cli, tmp_path)
+    capsys.readouterr()
+    exec(documented_code("docs/json.md", "json.load"), {})
+    assert capsys.readouterr().out.splitlines()[0] == written["verdict"]
 
 
 def test_the_manual_has_exactly_the_keys_of_a_comparison_from_the_same_seed(cli, tmp_path):

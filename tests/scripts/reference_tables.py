@@ -11,12 +11,11 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from functools import partial
 from pathlib import Path
 from typing import Any
 
 from pdmd import recipes
-from pdmd.benchmark.artefacts.faults import FAULTS, TITLES
+from pdmd.benchmark.artefacts.faults import TITLES
 from pdmd.benchmark.features.weights_sources import SOURCES
 from pdmd.benchmark.judging.gate_files import SMALL_FRAMES, Gate, default_gates
 from pdmd.benchmark.metrics.table import BUILT_IN, PROMPT_FIDELITY_METRICS, title
@@ -30,6 +29,13 @@ DOCS = Path(__file__).resolve().parents[2] / "docs"
 REGION = re.compile(r"<!-- table: (?P<name>[^>]+) -->\n.*?<!-- end of table -->", re.DOTALL)
 #: The networks that come with a package, and so are not in the table of downloads.
 SHIPPED_NETWORKS = {"ocr": "PP-OCRv6, no download", "sprites": "built in"}
+SUITE_QUESTIONS = {
+    "motion": "moves as much as its base, in text to video",
+    "motion-i2v": "moves as much as its base, in image to video",
+    "diversity": "still makes different samples from different seeds",
+    "text": "still writes legible words",
+    "camera": "still moves the camera as the prompt says",
+}
 
 
 def table(head: Sequence[str], rows: Iterable[Sequence[object]]) -> str:
@@ -66,14 +72,12 @@ def network_of(metric: str) -> str:
     if network is None:
         return "none"
     if network == "raft":
-        return "RAFT, or none with DIS"
+        return "RAFT or DIS"
     return SHIPPED_NETWORKS.get(network) or SOURCES[network].what.split()[0]
 
 
-def margin_of(gate: Gate | None) -> str:
+def margin_of(gate: Gate) -> str:
     """Return the loss that a gate allows, in the unit in which reports print it."""
-    if gate is None:
-        return "no gate"
     scale = BUILT_IN[gate.metric].scale
     if scale == "share":
         return f"{100 * gate.margin:g} points"
@@ -107,25 +111,30 @@ def can_measure(suite: str, metric: str) -> bool:
     return metric not in PROMPT_FIDELITY_METRICS
 
 
+def suite_names(names: Sequence[str]) -> str:
+    """Return the names of some suites, or a few words if they are all suites."""
+    return "all five suites" if list(names) == list(SUITES) else as_code(names)
+
+
 def suites() -> str:
-    """Return the table of the suites' sizes."""
+    """Return the table of the suites' questions and sizes."""
     rows = []
     for name, suite in SUITES.items():
         prompts = len(load_prompts(suite, "open").prompts)
         samples = f"{prompts * len(suite.seeds)} {'images' if suite.frames == 1 else 'clips'}"
-        worlds = [domain for domain in suite.prompt_files if domain != "open"]
-        rows.append([f"[`{name}`](#{name})", prompts, len(suite.seeds), samples, as_code(worlds) or "none"])
-    return table(["suite", "prompts", "seeds for each prompt", "samples", "built-in domains"], rows)
+        rows.append([f"[`{name}`](#{name})", SUITE_QUESTIONS[name], prompts, samples])
+    return table(["suite", "asks whether the student", "prompts", "samples"], rows)
 
 
-def suite_metrics(name: str) -> str:
-    """Return the table of one suite's metrics, with their default gates."""
-    gates = gates_of(name)
+def suite_metrics() -> str:
+    """Return the table of the metrics that the suites have for real models."""
+    metrics_by_suite = {name: metrics_of(suite) for name, suite in SUITES.items()}
     rows = []
-    for metric in metrics_of(SUITES[name]):
-        network = "built-in teachers only" if BUILT_IN[metric].world else network_of(metric)
-        rows.append([f"[`{metric}`](metrics.md#{metric})", title(metric), margin_of(gates.get(metric)), network])
-    return table(["metric", "printed as", "allowed loss", "network"], rows)
+    for metric, spec in BUILT_IN.items():
+        names = [name for name in SUITES if metric in metrics_by_suite[name]]
+        if names and not spec.world:
+            rows.append([f"[{title(metric)}](metrics.md#{metric})", spec.direction, suite_names(names)])
+    return table(["metric", "better", "in"], rows)
 
 
 def metrics() -> str:
@@ -146,15 +155,14 @@ def gates() -> str:
                 suites_by_gate.setdefault((metric, margin_of(gate)), []).append(suite)
     rows = []
     for (metric, margin), names in suites_by_gate.items():
-        where = "all five suites" if names == list(SUITES) else as_code(names)
-        rows.append([f"`{metric}`", margin, where, "yes" if BUILT_IN[metric].secondary else ""])
+        rows.append([f"`{metric}`", margin, suite_names(names), "yes" if BUILT_IN[metric].secondary else ""])
     return table(["metric", "allowed loss", "in", "secondary"], rows)
 
 
 def artefacts() -> str:
     """Return the table of everything that a comparison counts."""
-    rows = [[f"`{name}`", words, FAULTS[name].description] for name, words in TITLES.items()]
-    return table(["key", "printed as", '"5 of 20 samples ..."'], rows)
+    rows = [[f"`{name}`", words] for name, words in TITLES.items()]
+    return table(["key", "printed as"], rows)
 
 
 def networks() -> str:
@@ -275,7 +283,7 @@ def newer_versions() -> str:
 #: The function that makes each table, by the name in the page's comment.
 TABLES: dict[str, Callable[[], str]] = {
     "suites": suites,
-    **{f"suite {name}": partial(suite_metrics, name) for name in SUITES},
+    "suite metrics": suite_metrics,
     "metrics": metrics,
     "gates": gates,
     "artefacts": artefacts,

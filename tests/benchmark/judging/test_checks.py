@@ -74,7 +74,7 @@ def test_scrambling_every_sentence_changes_no_verdict() -> None:
 
 
 def test_a_new_count_takes_one_function_and_one_row(cli, capsys, monkeypatch) -> None:
-    """As docs/own-metric.md describes it."""
+    """As CONTRIBUTING.md describes it."""
 
     def murky(samples: Samples) -> np.ndarray:
         return samples.column("light") < 40
