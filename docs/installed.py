@@ -17,7 +17,7 @@ from setuptools.command.build_py import build_py
 #: Where the repository's folders lie inside the installed package.
 INSTALLED = {"pdmd": ".", "benchmark": "benchmark", "prompts": "prompts", "docs": "docs"}
 #: Files in these places are copied if a page links to them.
-COPIED = ("reports", "examples", "README.md", "CONTRIBUTING.md", "LICENSE")
+COPIED = ("reports", "examples", "README.md", "CHANGELOG.md", "CONTRIBUTING.md", "LICENSE")
 LINK = re.compile(
     r"\[(?P<text>[^\]]*)\]\((?P<path>(?!https?:)[^)\s#]+)(?P<anchor>#[^)\s]*)?\)"  # [text](path#anchor)
     r'|src="(?P<src>(?!https?:)[^"]+)"'

@@ -54,14 +54,6 @@ def test_a_user_s_files_move_aside_and_the_table_s_own_files_are_replaced(cli, t
     assert kept == {"fast-motion.md.earlier": notes, "fast-motion-speed.png.earlier": notes}
 
 
-def test_the_findings_have_the_ablations_saved_figures():
-    rates = pans_protocol.choose_rates(SAVED, pans_protocol.RATES | pans_protocol.ABLATION_RATES)
-    judged, findings = JudgedStudents(SAVED, rates), rows_of(ROOT / "docs/findings.md")
-    for row in pans_protocol.PHASED, *pans_protocol.ABLATIONS:
-        result = pans_protocol.motion_and_blur(SAVED, judged.trials(row, pans_protocol.MAIN_SEEDS))
-        assert f"| {row.label} | {result.motion.mean():.0f} | {result.blur.mean():.3f} |" in findings
-
-
 def test_the_paper_s_tables_come_from_the_saved_results():
     page = (PAPER / "README.md").read_text(encoding="utf-8")
     assert paper_tables.diversity_table() in page

@@ -8,7 +8,7 @@ import pytest
 
 from tests.released import offered
 
-#: Lines of offered.txt that no longer hold, on purpose, with the reason. docs/upgrade.md says what to do instead.
+#: Lines of offered.txt that no longer hold, on purpose, with the reason. CHANGELOG.md says what to do instead.
 ON_PURPOSE = {
     "command pdmd bench(*, batch_size=8)": "the default is None, which still means 8 where all models take batches",
     "command pdmd bench(*, dtype='float32')": "bfloat16 on a GPU",
@@ -18,7 +18,7 @@ ON_PURPOSE = {
     "pdmd.config:Config(*, pool_refresh=0)": "later phases start from fresh samples",
 }
 ADVICE = """A release offered this, and somebody's program uses it. Keep it, or keep an alias under the older name. If
-it has to go, add it to ON_PURPOSE with the reason, and say in docs/upgrade.md what to do instead. If no release had
+it has to go, add it to ON_PURPOSE with the reason, and say in CHANGELOG.md what to do instead. If no release had
 it, delete its line from tests/released/offered.txt."""
 
 

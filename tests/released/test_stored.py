@@ -107,7 +107,7 @@ def test_a_recipe_means_the_same(stored, monkeypatch):
 
 
 def test_the_manual_says_how_to_train_as_earlier_versions_did(stored, monkeypatch):
-    page = (HERE.parents[1] / "docs" / "upgrade.md").read_text(encoding="utf-8")
+    page = (HERE.parents[1] / "CHANGELOG.md").read_text(encoding="utf-8")
     rows = re.findall(r"^\| (\d[^|]*) \| `?([^|`]+)`? \| `(.*)` \|$", page.replace("your own", "teacher"), re.MULTILINE)
     options = {(f"version {version}", teacher): words for version, teacher, words in rows}
     monkeypatch.chdir(stored)
@@ -118,7 +118,7 @@ def test_the_manual_says_how_to_train_as_earlier_versions_did(stored, monkeypatc
             recipe = Path(words.pop(1)) if "--recipe" in words else None
             config = make_config(None, teacher, recipe, [word for word in words if "=" in word])
             now = {key: value for key, value in as_stored(config).items() if key in then}
-            assert now == then | {key: now[key] for key in COMPUTED}, f"docs/upgrade.md for {version}, {teacher}"
+            assert now == then | {key: now[key] for key in COMPUTED}, f"CHANGELOG.md for {version}, {teacher}"
 
 
 def test_a_comparison_comes_to_the_same_numbers(stored, cli):

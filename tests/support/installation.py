@@ -34,7 +34,7 @@ def build_wheel(work: Path, project: str = ".") -> Path:
     source, out = work / "source", work / "wheel"
     for folder in *FOLDERS, "reports", "examples", "light":
         shutil.copytree(ROOT / folder, source / folder, ignore=NO_SOURCE)
-    for name in ("pyproject.toml", "README.md", "CONTRIBUTING.md", "LICENSE", "compare-only.txt"):
+    for name in ("pyproject.toml", "README.md", "CHANGELOG.md", "CONTRIBUTING.md", "LICENSE", "compare-only.txt"):
         shutil.copy(ROOT / name, source)
     # No build isolation: isolation would fetch setuptools anew; the dev extra brings it.
     pip_wheel = [sys.executable, "-m", "pip", "wheel", "--no-deps", "--no-build-isolation", "--no-index"]
