@@ -211,7 +211,7 @@ _ROWS = (
         INFLATED,
         "have suspiciously high values",
         advice="look at the page, since blotches multiply the sharpness and boiling multiplies the flow; if the "
-        f'samples look good, take "{INFLATED}" out of `forbid` in a copy of the gates (docs/gates.md)',
+        f'samples look good, use gates with extends = "default" and allow = ["{INFLATED}"] (docs/gates.md)',
         opt_in=True,
         is_suspicion=True,
     ),
