@@ -11,7 +11,7 @@ from typing import Any
 from mkdocs.structure.files import File, Files
 
 ROOT = Path(__file__).resolve().parents[2]
-LIVE = "demo.md#the-browser-demo"  # README's link to it leads to the page itself with `nox -s site`
+LIVE = "examples/README.md#the-browser-demo"  # README's link to it leads to the page itself with `nox -s site`
 PICTURES = (".png", ".webp")
 LINK = re.compile(r'(\]\(|src=")(?!https?:|#)([^)"\s#]+)')
 
@@ -50,5 +50,5 @@ def on_page_markdown(markdown: str, page: Any, config: Any, files: Files) -> str
 
     markdown = LINK.sub(replaced, markdown)
     if folder == ROOT and "LIVE_PAGE" in os.environ:
-        markdown = markdown.replace(LIVE, "live/")
+        markdown = markdown.replace(f"{config.repo_url}/blob/main/{LIVE}", "live/")
     return markdown

@@ -4,12 +4,14 @@ import json
 import runpy
 import shutil
 import subprocess
+import sys
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from queue import Queue
+from types import SimpleNamespace
 from urllib.parse import parse_qs, urlsplit
 
 import numpy as np
@@ -103,6 +105,20 @@ def test_the_ports_write_the_same_prompts_and_read_the_same_factors(tmp_path):
     with browser(tmp_path, "ports.html", tmp_path / "profile") as answers:
         answer = json.loads(answers.get(timeout=120)[1])
     assert answer == [[grammar.prompt(s), reader.read(clip).factors] for s, clip in zip(stated, clips, strict=True)]
+
+
+def test_readmes_link_to_the_browser_demo_leads_to_the_live_page(monkeypatch):
+    """Only a website that has the live page links to it. Otherwise the link leads to the repository."""
+    # The tests run without mkdocs, whose classes the hook needs only for pictures.
+    monkeypatch.setitem(sys.modules, "mkdocs.structure.files", SimpleNamespace(File=None, Files=None))
+    rewrite = runpy.run_path(str(PAGE / "website.py"))["on_page_markdown"]
+    link = "[Browser demo](examples/README.md#the-browser-demo)"
+    page = SimpleNamespace(file=SimpleNamespace(src_uri="index.md"))
+    config = SimpleNamespace(repo_url="https://example.com/pdmd")
+    monkeypatch.delenv("LIVE_PAGE", raising=False)
+    assert rewrite(link, page, config, None) == link.replace("(", "(https://example.com/pdmd/blob/main/")
+    monkeypatch.setenv("LIVE_PAGE", "1")
+    assert rewrite(link, page, config, None) == "[Browser demo](live/)"
 
 
 def test_the_modes_are_recorded_from_a_runs_checkpoints(tmp_path, cli):
