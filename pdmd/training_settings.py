@@ -60,21 +60,24 @@ class Config:
     teacher: str = "sprites"
     #: A LoRA to merge into the teacher before training, so that you distil your fine-tune. Give a `.safetensors` file,
     #: or `owner/name/FILE` on the hub. Separate several files with commas. Wan2.2-A14B takes a file for each of its two
-    #: transformers, with the high-noise file first.
+    #: transformers, with the high-noise file first. A file may also be a DoRA, LoHa or LoKr, and may have the tensor
+    #: names of diffusers, ComfyUI, PEFT, kohya, DiffSynth-Studio, musubi-tuner or OneTrainer.
     teacher_lora: str = ""
-    #: The scale of the LoRAs in `teacher_lora`. For example, 0.5 applies half of their effect.
+    #: The scale of the LoRAs in `teacher_lora`. It multiplies each file's own alpha / rank.
     teacher_lora_strength: float = 1.0
-    #: Start the student from earlier weights instead of the teacher's weights. Give a run, a checkpoint or a student,
-    #: such as `runs/wan`. The optimiser and the critic start anew.
+    #: Start the student from a run, a checkpoint, a student or LoRA files, such as `runs/wan`. The optimiser and the
+    #: critic start anew. A whole pipeline or a fully fine-tuned student needs `student=full`.
     start_from: str = ""
     #: The seed of all random numbers in training. Repeat a run with other seeds to see how much its outcome varies.
     seed: Annotated[int, Range(0, 2**62)] = 0
 
     # == The method ==
-    # These settings shape the student's steps and the loss. Most people change only `steps`. The other settings serve
-    # experiments with the method, and several apply only to some methods.
+    # Most people change only `steps`. The other settings serve experiments with [the method](method.md), and several
+    # apply only to some methods.
 
-    #: The number of steps in which the student makes a sample. The method `dmd` always has one step.
+    #: The number of the student's sampling steps. A student works only with the number that it was trained for. The
+    #: recipes are made for four steps, and we have not measured two or eight. For a single step, use the method `dmd`,
+    #: because `phased` needs a step for each phase.
     steps: Steps = 4
     #: The number of phases into which the steps are split. Each phase gets an expert. `phased` has two phases by
     #: default, and `trajectory` and `path` have one.
@@ -86,17 +89,17 @@ class Config:
     #: `phased` splits the steps evenly. A method with one network, such as `sgts`, gets a second network for the
     #: remaining steps.
     boundary: Count | None = None
-    #: The time shift of the student's steps. With 1 the steps are evenly spaced, and a higher value moves them towards
-    #: high noise.
+    #: The shift of the student's steps. With 1 the steps are evenly spaced, and a higher value moves them towards high
+    #: noise.
     shift: Positive = 5.0
     #: The noise levels of the student's steps. Leave it unset: pdmd fills it in for a teacher whose scheduler fixes the
     #: levels, such as Stable Diffusion.
     grid: tuple[float, ...] = ()
-    #: Whether `phased` uses stochastic gradient truncation (SGTS) within a phase, which it does by default. A rollout
-    #: then stops at a random step, and jumps to the end of the phase.
+    #: Whether `phased` uses SGTS within a phase, which it does by default. A rollout then stops at a random step, and
+    #: jumps to the end of the phase.
     sgts: bool | None = None
-    #: The range of t at which a phase is trained. `nested` reaches from the phase's end up to pure noise, and is the
-    #: default of `phased`. `disjoint` reaches only up to the phase's start, and is the default of `tdm`.
+    #: The range of noise levels at which a phase is trained. `nested` reaches from the phase's end up to pure noise,
+    #: and is the default of `phased`. `disjoint` reaches only up to the phase's start, and is the default of `tdm`.
     interval: Interval | None = None
     #: What the critic learns to predict. `exact` is Phased DMD's target, which is also correct for samples that are
     #: still noisy. `x0` is the student's estimate of the clean sample, as in `tdm`. `naive` treats a noisy sample as
@@ -105,12 +108,12 @@ class Config:
     #: How the student's gradient is weighted. `normalised` divides each sample's gradient by the sample's distance from
     #: the teacher's prediction, as in DMD. `paper` is the weight in the Phased DMD paper.
     weight: Weight | None = None
-    #: The time shift of the noise levels t that are drawn in training. With 1 they are uniform, and a higher value
-    #: draws high noise more often. Public recipes for Wan use 5 to 8.
+    #: The shift of the noise levels that are drawn in training. With 1 they are uniform, and a higher value draws high
+    #: noise more often. Public recipes for Wan use 5 to 8.
     t_shift: Positive = 1.0
-    #: The lowest noise level t at which an early phase is trained; 0 sets no limit. For example, with 0.875 the first
-    #: of two phases is trained only from t = 0.875 up, which on Wan2.2 is the range of the high-noise network. The last
-    #: phase is never limited, and neither is a phase with a step that starts at or below this value.
+    #: The lowest noise level at which an early phase is trained; 0 sets no limit. For example, 0.875 keeps the first
+    #: phase within the range of Wan2.2-T2V-A14B's high-noise network. The last phase is never limited, and neither is a
+    #: phase with a step that starts at or below this value.
     t_floor: Share = 0.0
     #: Which of the student's rollouts the critic learns from. `stopped` rollouts end at a random step, as in the
     #: student's updates with SGTS. `finished` rollouts take all steps, as in sampling. The default is `stopped`.
@@ -121,40 +124,43 @@ class Config:
     #: Whether the last critic update reuses the samples of the student's update, as in the published DMD2. That saves
     #: one rollout for each update. It is off by default.
     reuse_sample: bool | None = None
-    #: The decay of the exponential moving average (EMA) of the student's weights. The finished student has the averaged
-    #: weights. 0 turns the average off.
+    #: The decay of the EMA of the student's weights. The finished student has the averaged weights. 0 turns the EMA
+    #: off.
     ema: Share | None = None
 
     # == Networks ==
-    # The student and the critic both start as the teacher. Each can be trained fully or as a LoRA, which needs less
-    # memory. `--student` and `--fake` are short for the settings of the same names.
+    # The student and the critic both start as the teacher. The names of the critic's settings begin with `fake`.
 
-    #: How the student is trained: `full` fine-tunes all weights, and `lora` trains a LoRA. Only a `lora` student can be
-    #: exported as LoRA files.
+    #: `lora` trains a LoRA, and `full` fine-tunes all weights. Keep the LoRA for a large teacher: it was [nearly as
+    #: good on a toy](../reports/paper/choices.md#how-fast-adapters-learn), and `full` needs far more memory. Only a
+    #: `lora` student can be exported as LoRA files.
     student: Training = "full"
-    #: The rank of the student's LoRA.
+    #: The rank of the student's LoRA. Lower it only to save memory or disk space, because we have not measured what
+    #: that costs in quality.
     student_rank: Count = 64
-    #: The alpha of the student's LoRA. The LoRA's output is scaled by alpha / rank.
+    #: The LoRA's output is scaled by alpha / rank. Leave the alpha alone when you lower the rank, because a lower alpha
+    #: slows learning.
     student_alpha: Positive = 8.0
     #: For a teacher with several networks, such as Wan2.2-A14B, whether the student gets an expert for each network.
     #: pdmd then sets `boundary` to the step at which the teacher switches networks. The default run of `phased`
     #: switches there already, and does not need this setting.
     student_experts: bool = False
-    #: How the critic is trained: `full` fine-tunes all weights, and `lora` trains a LoRA.
+    #: The same choice for the critic: `lora` or `full`.
     fake: Training = "full"
     #: The rank of the critic's LoRA.
     fake_rank: Count = 64
     #: The alpha of the critic's LoRA.
     fake_alpha: Positive = 8.0
     #: For a teacher with several networks, whether each network gets a separate critic. A single critic needs less
-    #: memory.
+    #: memory, and gave a [slightly better student on a toy](../reports/paper/choices.md#one-critic-for-two-experts).
     fake_experts: bool = True
 
     # == Length and batch ==
-    # The time of a run grows with `generator_steps` and `batch`. A large teacher already takes one sample at a
-    # time, so a smaller `batch` or a higher `accumulate` saves hardly any memory there.
+    # The time of a run grows in proportion to `generator_steps` and `batch`. A large teacher already takes one
+    # sample at a time, so a smaller `batch` or a higher `accumulate` saves hardly any memory there.
 
-    #: The length of the run, as the total number of student updates. It includes the warm start and all phases.
+    #: The total number of student updates, including the warm start and all phases. Keep the default at first, because
+    #: you can [resume a finished run](resume.md) with a higher total.
     generator_steps: Count = 400
     #: The number of updates in each phase before the last. The last phase gets the remaining updates. With 0, all
     #: phases get an equal share.
@@ -162,18 +168,19 @@ class Config:
     #: The number of updates in each phase before the last, as a list. For example, `[100, 50]` gives the first of three
     #: phases 100 updates, and the second 50.
     phase_steps: tuple[CountOr0, ...] = ()
-    #: The number of samples in each update, counted over all GPUs.
+    #: The number of samples in each update, counted over all GPUs. pdmd does not adapt the learning rate to it.
     batch: Count = 16
     #: The number of micro-batches into which each GPU splits its share of the batch (gradient accumulation). For
     #: example, `batch=16` with `accumulate=16` processes one sample at a time.
     accumulate: Count = 1
     #: The number of GPUs that share the tokens of one sample (context parallelism). Raise it if a single sample does
-    #: not fit on a GPU.
+    #: not fit on a GPU. It works only for Wan, and not together with `compile`.
     context: Count = 1
 
     # == Warm start ==
-    # A warm start trains the student by regression on the teacher, before a method with a critic begins. The student
-    # then starts close to the teacher, so the critic can follow it more easily.
+    # A warm start brings the student close to the teacher by regression, so that the critic can follow it more easily.
+    # One network learns all steps, and every expert then starts as a copy of it. `phased` has a warm start by default
+    # only for unconditional U-Nets, and for modules that were trained as in DDPM.
 
     #: The number of updates in the warm start; 0 means no warm start. They count towards `generator_steps`.
     warm_start: CountOr0 = 0
@@ -198,8 +205,8 @@ class Config:
     offload: bool = False
     #: Whether to compile the transformer's blocks with `torch.compile`.
     compile: bool = False
-    #: The implementation of attention: `torch`, `cudnn` or `flash3`. `flash3` downloads its code from the Hugging Face
-    #: hub.
+    #: The implementation of attention: `torch`, `cudnn` or `flash3`. `flash3` needs Wan and an H100, and downloads its
+    #: code from the Hugging Face hub. With transformers before 5.25, it also needs `pip install kernels`.
     attention: Literal["torch", "cudnn", "flash3"] = "torch"
     #: Whether a run of more than an hour chooses `attention`, `compile` and `keep_attention` for speed. Setting any of
     #: these three yourself turns `tune` off.
@@ -209,10 +216,12 @@ class Config:
     device: str = "cpu"
 
     # == Optimisers (AdamW) ==
-    # The student and the critic each have an AdamW optimiser. Begin with the default learning rates, which pdmd
-    # adapts to your teacher as the table describes. If you give a new run a rate, pdmd uses exactly that rate.
+    # The student and the critic each have an AdamW optimiser, with no weight decay and with the gradient's norm clipped
+    # at 1. Begin with the default learning rates, which pdmd adapts to your teacher. They follow public recipes, and we
+    # have tested them only on toys. If you give a new run a rate, pdmd uses exactly that rate.
 
-    #: The student's learning rate. If you switch the student from `lora` to `full`, the default is divided by 10.
+    #: The student's learning rate. Multiply it by four if the student hardly learns, and halve it if the samples
+    #: flicker or show grain. If you switch the student from `lora` to `full`, the default is divided by 10.
     lr: Positive = 1e-4
     #: The critic's learning rate. If you switch the critic from `lora` to `full`, the default is divided by 10. The
     #: opposite switch multiplies it by 10.
@@ -231,8 +240,8 @@ class Config:
     beta2: Share = 0.999
 
     # == The teacher's CFG ==
-    # The student learns to imitate the teacher with classifier-free guidance (CFG), and then needs no CFG itself. So
-    # you choose the guidance before training. By default, pdmd uses the teacher's usual values.
+    # The student learns to imitate the teacher with CFG, so you choose the guidance before training. By default, pdmd
+    # uses the teacher's usual values.
 
     #: The teacher's CFG scale. 1 turns CFG off.
     guidance: NotNegative | None = None
@@ -242,42 +251,44 @@ class Config:
     negative_prompt: str | None = None
 
     # == Data ==
-    # Distillation needs prompts, but no target images or clips. By default, pdmd trains on built-in prompts at the
-    # teacher's usual size.
+    # By default, pdmd trains on built-in prompts at the teacher's usual size. Train at the size and length that you
+    # will sample at. A student also runs at other sizes, but we have not measured how well.
 
     #: The sizes to train on, each as HEIGHTxWIDTH, such as `["480x832", "832x480"]`. Each update uses one size, and the
-    #: first size becomes the student's default.
+    #: largest decides how much memory you need. The first is used for validation, and becomes the student's default.
+    #: Only [the families](supported-models.md) with dedicated code take several sizes. Wan's sides are multiples of 16,
+    #: or of 32 for TI2V-5B.
     sizes: tuple[str, ...] = ()
     #: The share of the updates that each of the `sizes` gets, such as `[0.75, 0.25]`. By default the shares are equal.
     size_shares: tuple[Positive, ...] = ()
-    #: The length of the clips in training, in frames. With 1, a video model is trained on images. The default is the
-    #: teacher's length.
+    #: The number of frames in a clip, which for Wan is 1 + 4k, such as 49 or 81. With 1, a video model is trained on
+    #: images.
     frames: Annotated[int, Range(1, 10**4)] | None = None
     #: Train a video model on single images in every n-th update, so that its student can make images too. With 0, it
     #: trains only on clips.
     image_every: CountOr0 = 4
     #: The number of critic updates in an update on single images. The default is `fits`.
     image_fits: CountOr0 | None = None
-    #: A file of your prompts to train on. Give a `.txt` file with one prompt in each line, a `.jsonl` or `.json` file,
-    #: or a table such as a `.csv` file. [Distil a diffusers model](train.md) has examples.
+    #: A [file of your prompts](files.md) to train on, such as a `.txt` file with one prompt in each line. Prompt
+    #: weights such as `(red:1.2)` are read as plain text.
     prompts: str = ""
     #: For a model that edits images, the width divided by the height of the samples, such as 1.5. With 0, pdmd takes
-    #: the median of your input images.
+    #: the median of your input images. An editing run trains at one size, which has the area of the pipeline's default
+    #: size.
     aspect_ratio: NotNegative = 0.0
     #: The number of built-in prompts to train on if you give no `prompts`.
     prompt_count: Annotated[int, Range(1, 10**6)] = 2048
-    #: The folder in which the encoded prompts are cached. The default is `~/.cache/pdmd/embeddings`.
+    #: The folder in which the encoded prompts are cached. The default is `~/.cache/pdmd/embeddings`. Allow about 1 MB
+    #: for each prompt with Wan, and 8 to 13 MB with FLUX.2-klein.
     embeddings: str = ""
-    #: The size of the pool, a cache of samples that the earlier phases have partly denoised. A later phase starts from
-    #: these samples, which saves running the earlier experts for every batch. 0 turns the pool off.
+    #: The number of samples in the pool, which saves running the earlier experts for every batch. 0 turns the pool off.
     pool: Samples = 512
     #: The number of updates after which the whole pool is refilled; with 0 it is never refilled. By default, each
     #: update replaces the pool's oldest batch.
     pool_refresh: CountOr0 | None = None
 
     # == Checkpoints and validation ==
-    # A run saves checkpoints, from which you can resume or sample. It also validates the student: it samples a few
-    # prompts, and warns if the samples clearly differ from the teacher's. [Watching a run](monitor.md) explains both.
+    # [Watching a run](monitor.md) explains how to read the validation and choose a checkpoint.
 
     #: The number of updates between checkpoints. A run also saves after 30 minutes without a checkpoint.
     checkpoint_every: Count = 50

@@ -56,11 +56,8 @@ if TYPE_CHECKING:
 def bench(**arguments: Any) -> None:
     """Measure the motion, diversity and quality of models or samples.
 
-    pdmd generates samples with each --model, or reads them from a folder that you give as --media. It measures them,
-    prints a table, and stores a result with a report for each model. With several models, it also judges each against a
-    base, usually the teacher. That verdict does not change the exit code. To fail a CI job, use pdmd compare.
-
-    A suite is a fixed set of prompts, seeds and metrics (docs/suites.md). Each suite answers one question:
+    pdmd samples each --model, or reads the files in --media, and writes a table and a report. A failed verdict does not
+    change the exit code, so use pdmd compare in CI. The suites are:
 
     \b
       motion      how much do the clips move? 220 prompts, one clip each
@@ -69,12 +66,8 @@ def bench(**arguments: Any) -> None:
       camera      does the camera move as asked? 112 prompts, one clip each
       text        can the requested words be read? 100 prompts, 2 images each
 
-    Models without prompts need no suite. An unconditional model, such as google/ddpm-cifar10-32, is compared with its
-    teacher at full and at fewer steps. For a student of the teacher mixture, a plot shows how many samples fall into
-    each mode.
-
     If a benchmark is interrupted, repeat the command to continue. To share the work among N GPUs, start it with
-    torchrun (torchrun --nproc-per-node N -m pdmd bench ...).
+    torchrun (torchrun --nproc-per-node N -m pdmd bench ...). docs/commands.md has the details of the options.
     """
     run_bench(Options(**arguments))
 

@@ -25,34 +25,27 @@ class Options:
         str | None,
         typer.Argument(
             metavar="prepare-i2v",
-            help="Measure nothing, and generate input images for the suite motion-i2v with one --model. Pass their "
-            "folder to --first-frames later. With --suite diversity, it generates images to edit.",
+            help="Measure nothing, and make the input images for --first-frames with an image model.",
             show_default=False,
         ),
     ] = None
     suite: Annotated[
         str | None,
-        typer.Option(
-            help=f"The suite to run, from the list above. Give {ALL} to run every suite that fits the model.  [motion]"
-        ),
+        typer.Option(help=f"The suite to run. Give {ALL} for every suite that fits the model.  [motion]"),
     ] = None
     model: Annotated[
         list[str] | None,
         typer.Option(
             metavar="MODEL",
-            help="A model to sample and measure. Give the folder of a run, of a checkpoint or of an exported student; "
-            "a diffusers pipeline as a folder or a Hugging Face hub id; or a built-in teacher such as pans. "
-            "RUN/checkpoints stands for all checkpoints of a run. FILE.py:FUNCTION names your function that "
-            "takes a prompt and a seed, and returns an image or a clip. Repeat the option to compare "
-            "models.  [the newest finished run in runs/, or else sprites]",
+            help="A model to measure: a run, a checkpoint, a student, a pipeline's folder or hub id, or a built-in "
+            "teacher. Repeatable.  [the newest finished run]",
         ),
     ] = None
     teacher: Annotated[
         str | None,
         typer.Option(
             metavar="MODEL",
-            help=f"{shared.MOVED_TEACHER} {shared.OWN_TEACHER} The module's prompts then replace the suite's prompts. "
-            "To measure the teacher too, use --with-teacher.",
+            help=f"{shared.MOVED_TEACHER} {shared.OWN_TEACHER}",
         ),
     ] = None
     lora: shared.Lora = None
@@ -60,8 +53,7 @@ class Options:
         list[float] | None,
         typer.Option(
             metavar="X",
-            help="The scale of the LoRAs, such as 0.5 for half of their effect. Repeat the option to measure several "
-            "scales, each in a row of the table.  [1]",
+            help="The scale of the LoRAs. Repeat the option to compare several scales.  [1]",
         ),
     ] = None
     scheduler: shared.Scheduler = None
@@ -71,18 +63,15 @@ class Options:
         str | None,
         typer.Option(
             metavar="NAME",
-            help="The base, which the other models are judged against. Name one of this command's models or folders, "
-            "the folder of an earlier result, or a baseline that you stored with pdmd compare --accept.  [a "
-            "student's teacher if it is measured, or else the first model]",
+            help="The model, earlier result or baseline to judge against.  [the teacher, or the first model]",
         ),
     ] = None
     until_decided: Annotated[
         bool,
         typer.Option(
             "--until-decided",
-            help="Save samples by judging in rounds, after 16, 32, 64, 128 and all prompts. A model stops as soon as "
-            "it has passed or failed against the base. An early stop tends to overstate a loss, so leave this "
-            "option out for numbers that you will publish.",
+            help="Judge in rounds, and stop sampling a model as soon as it has passed or failed. An early stop tends "
+            "to overstate a loss.",
         ),
     ] = False
     gates: shared.Gates = None
@@ -90,59 +79,51 @@ class Options:
         bool,
         typer.Option(
             "--with-teacher",
-            help="Also measure the original model, for comparison. For a student, this is its teacher, with the "
-            "settings used in training and the student's --lora. For a pipeline, it is the model without the LoRA.",
+            help="Also measure the student's teacher, which gets the same --lora. For a pipeline with a LoRA, also "
+            "measure the pipeline without it.",
         ),
     ] = False
     with_untrained: Annotated[
         bool,
         typer.Option(
             "--with-untrained",
-            help="Also measure the teacher and the undistilled teacher, which is the teacher sampled with few steps. "
-            "This shows whether training gained anything: a student should beat the undistilled teacher at the "
-            "same cost.",
+            help="Also measure the teacher and the undistilled teacher, to see whether training gained anything.",
         ),
     ] = False
     untrained_calls: Annotated[
         list[int] | None,
         typer.Option(
             metavar="N",
-            help="Sample the undistilled teacher with N calls of its network for each sample. This number is called "
-            "NFE, and a step with classifier-free guidance (CFG) takes two calls. Implies --with-untrained. "
-            "Repeatable.  [4, 8, 16 and 32, as far as they are below the teacher's NFE]",
+            help="The NFE of the undistilled teacher. Repeatable.  [4, 8, 16 and 32]",
         ),
     ] = None
     untrained_solver: Annotated[
         list[str] | None,
         typer.Option(
             metavar="NAME",
-            help="How to sample the undistilled teacher: euler (Euler steps), pc (a predictor-corrector), or unguided "
-            "(Euler steps without CFG). Implies --with-untrained. Repeatable.  [euler and pc; also unguided if "
-            "the teacher uses CFG and you give no --untrained-calls]",
+            help="How to sample the undistilled teacher: euler, pc (a predictor-corrector) or unguided. Repeatable.",
         ),
     ] = None
     media: Annotated[
         list[Path] | None,
         typer.Option(
             metavar="DIR",
-            help="Measure a folder of videos or images that another tool made. pdmd does not change the folder. "
-            "Repeat the option to compare folders (docs/measure.md).",
+            help="Measure a folder of videos or images that another tool made (docs/measure.md). Repeatable.",
         ),
     ] = None
     names: shared.Names = None
     domain: Annotated[
         str | None,
         typer.Option(
-            help="Which version of the suite's prompts the files of --media show: open for real models, or sprites or "
-            "pans for the built-in teacher of that name.  [what the folder's manifest says, or else open]"
+            help="Which version of the suite's prompts the files of --media show: open (for real models), sprites or "
+            "pans."
         ),
     ] = None
     out: Annotated[
         Path | None,
         typer.Option(
             metavar="DIR",
-            help="The folder for the results, with a subfolder for each model. With --suite all, each suite gets a "
-            "subfolder first.  [bench/SUITE]",
+            help="The folder for the results.  [bench/SUITE]",
         ),
     ] = None
     metric: shared.Metric = None
@@ -153,41 +134,35 @@ class Options:
         Path | None,
         typer.Option(
             metavar="FILE",
-            help="Use the prompts in this file instead of the suite's prompts. Give a .txt file with one prompt in "
-            "each line, a .jsonl or .json file, or a table such as a .csv file with a column named prompt.",
+            help="Use your own prompts, such as a .txt file with one prompt in each line (docs/files.md).",
         ),
     ] = None
     first_frames: Annotated[
         Path | None,
         typer.Option(
             metavar="DIR",
-            help="The input images for the suite motion-i2v, or for a model that edits images. Give a folder that "
-            "prepare-i2v wrote, or a folder with an image for each prompt, named after the prompt's id as "
-            "ID.png.  [pdmd draws them for sprites-i2v]",
+            help="The input images for motion-i2v or an editing model, such as the folder that prepare-i2v wrote.",
         ),
     ] = None
     limit: Annotated[
         int | None,
         typer.Option(
             metavar="N",
-            help="Use only the first N prompts, for a quick trial. With few prompts, the verdict is often undecided. "
-            "For an unconditional model, N is the number of images.  [all prompts, or 256 images]",
+            help="Use only the first N prompts, for a quick trial.",
         ),
     ] = None
     seeds: Annotated[
         int | None,
         typer.Option(
             metavar="N",
-            help="The number of samples for each prompt. If you raise it later, pdmd reuses the samples that it "
-            "has.  [8 for diversity, 2 for text, and 1 for the other suites]",
+            help="The number of samples for each prompt.  [8 for diversity, 2 for text, or else 1]",
         ),
     ] = None
     dynamic_degree: Annotated[
         str,
         typer.Option(
             metavar="NAME",
-            help="Whose code computes dynamic degree, the share of clips that clearly move by VBench's rule: pdmd, or "
-            "vbench. VBench's code is slower, and you have to install it.",
+            help="Whose code computes VBench's dynamic degree: pdmd or vbench.",
         ),
     ] = "pdmd"
     flow: shared.Flow = None
@@ -195,9 +170,8 @@ class Options:
         list[int] | None,
         typer.Option(
             metavar="N",
-            help="The number of sampling steps of a pipeline. Repeat the option to measure several numbers, each in a "
-            "row of the table. For an unconditional model, it sets the steps of the teacher that serves as the "
-            "reference.  [the model's steps]",
+            help="The number of steps of a pipeline. Repeat the option to compare several numbers.  [the model's "
+            "steps]",
         ),
     ] = None
     guidance: shared.Guidance = None
@@ -208,54 +182,44 @@ class Options:
         int | None,
         typer.Option(
             metavar="N",
-            help="The number of samples that are generated at once. Lower it if you run out of memory. The batch size "
-            "affects rounding, so pdmd generates the samples again if you change it.  [that of a model's existing "
-            "samples; else 8, and fewer for samples that are large for the GPU, or for a model that takes no batches]",
+            help="The number of samples that are made at once. Lower it if you run out of memory, but a change makes "
+            "all samples again.  [up to 8]",
         ),
     ] = None
     clips: Annotated[
         bool,
         typer.Option(
             "--clips",
-            help="Make the suite diversity compare clips instead of single images. Use it for a video model that was "
-            "not trained on images.",
+            help="Make the suite diversity compare clips. Use it for a video model that was not trained on images.",
         ),
     ] = False
     same_seed: Annotated[
         bool,
         typer.Option(
             "--same-seed",
-            help="Also measure how close each sample is to the base's sample from the same seed, by PSNR, SSIM and "
-            "LPIPS. This suits a cached or quantised model, which should draw the same scenes as its base.",
+            help="Also measure PSNR, SSIM and LPIPS against the base's sample from the same seed.",
         ),
     ] = False
     lossless: Annotated[
         bool,
         typer.Option(
             "--lossless",
-            help="Store the generated clips without loss, as FFV1 instead of H.264. The files are larger, but "
-            "compression cannot affect the metrics.",
+            help="Store the clips as lossless FFV1 instead of H.264.",
         ),
     ] = False
     device: shared.Device = "cpu"
     dtype: Annotated[
         str | None,
-        typer.Option(
-            help="The precision of the models: float32 or bfloat16.  [bfloat16 on a GPU, float32 on a CPU; for an "
-            "unconditional model, the faster of the two]"
-        ),
+        typer.Option(help="The precision of the models: float32 or bfloat16.  [bfloat16 on a GPU, float32 on a CPU]"),
     ] = None
     dry_run: Annotated[
         bool,
         typer.Option(
             "--dry-run",
-            help="Print the samples, time, cost and downloads that the benchmark would need, and do not run it. This "
-            "needs neither the model's weights nor a GPU.",
+            help="Only estimate the time, cost and downloads. This needs neither the model's weights nor a GPU.",
         ),
     ] = False
-    quiet: Annotated[
-        bool, typer.Option("--quiet", help="Hide the progress bars, and the lines that say how each model is sampled.")
-    ] = False
+    quiet: Annotated[bool, typer.Option("--quiet", help="Hide the progress bars and the notes on sampling.")] = False
     json: shared.Json = None
 
     @property

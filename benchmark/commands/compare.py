@@ -59,49 +59,41 @@ def compare(
         Path,
         typer.Argument(
             metavar="BASE",
-            help="What the student is judged against, often the teacher's samples. Give a folder of videos or images, "
-            "a result that pdmd bench wrote, or a baseline that you stored with --accept. It can also be one "
-            "video or image, or an .npz or .zip file of images.",
+            help="What the student is judged against: a folder of videos or images, a result of pdmd bench, a "
+            "baseline, or a single file.",
         ),
     ],
     new: Annotated[
         Path,
-        typer.Argument(
-            metavar="STUDENT", help="The samples or the result of the model to judge, in any of the same forms."
-        ),
+        typer.Argument(metavar="STUDENT", help="The samples or the result to judge."),
     ],
     same_seed: Annotated[
         bool,
         typer.Option(
             "--same-seed",
-            help="Check that each of the student's samples still matches the base's sample from the same seed, and "
-            "report PSNR, SSIM and LPIPS. One sample that is missing or clearly differs fails the comparison. "
-            "Use it after a change that should keep the pictures, such as an export or a new kernel "
-            "(docs/same-seed.md).",
+            help="Fail if any sample is missing, or clearly differs from the base's sample from the same seed. Use it "
+            "after a change that should keep the pictures (docs/same-seed.md).",
         ),
     ] = False,
     tolerance: Annotated[
         float | None,
         typer.Option(
             metavar="X",
-            help="Multiply the limits of that check by X. For example, 2 allows twice the difference, which suits a "
-            "cached or quantised model.  [1]",
+            help="Multiply the limits of that check by X. For example, 2 suits a cached or quantised model.  [1]",
         ),
     ] = None,
     allow: Annotated[
         list[str] | None,
         typer.Option(
             metavar="CAUSE",
-            help="Let one kind of difference pass that check. A failure names its cause: size, length, scene, "
-            "geometry, warp, brightness, contrast, shading, colour, blur, noise, pattern, region, freeze, jump, "
-            "speed, order or missing. Repeatable.",
+            help="Let one kind of difference pass that check, such as blur. A failure names its cause. Repeatable.",
         ),
     ] = None,
     suite: Annotated[
         str | None,
         typer.Option(
-            help=f"The suite that chooses the metrics and the default gates: {', '.join(SUITES)}. pdmd bench --help "
-            "describes the suites.  [motion for videos, diversity for images]"
+            help=f"The suite that chooses the metrics and the default gates: {', '.join(SUITES)}.  [motion for "
+            "videos, diversity for images]"
         ),
     ] = None,
     as_: Annotated[
@@ -109,8 +101,8 @@ def compare(
         typer.Option(
             "--as",
             metavar="pairs|sets",
-            help="How to compare two folders. pairs matches their files by prompt. sets compares two collections of "
-            "images as a whole, and needs the network DINOv2.  [pairs if the names match, or else sets]",
+            help="Match the files by prompt, or compare two sets of images as a whole.  [pairs if the names match, or "
+            "else sets]",
         ),
     ] = None,
     names: shared.Names = None,
@@ -121,25 +113,22 @@ def compare(
         bool,
         typer.Option(
             "--downscale",
-            help="Compare samples of different sizes, by measuring both sides at the smaller size. Detail that only "
-            "the larger size can show is then not compared.",
+            help="Compare samples of different sizes, by measuring both sides at the smaller size.",
         ),
     ] = False,
     prompts: Annotated[
         Path | None,
         typer.Option(
             metavar="FILE",
-            help="A file with the prompts that the samples were made from, such as a .txt file with one prompt in "
-            "each line. Metrics such as prompt accuracy need these texts.  [the suite's prompts, if the files "
-            "are named after them]",
+            help="The prompts that the samples were made from, which prompt accuracy needs.  [the suite's prompts, if "
+            "the files are named after them]",
         ),
     ] = None,
     out: Annotated[
         Path | None,
         typer.Option(
             metavar="DIR",
-            help="The folder in which pdmd stores its measurements of the two sides, and the comparison's "
-            "page.  [bench/SUITE]",
+            help="The folder for the measurements and the comparison's page.  [bench/SUITE]",
         ),
     ] = None,
     device: Annotated[str, typer.Option(help=f"Where the metrics' networks run: {shared.DEVICES}.")] = "cpu",
@@ -151,24 +140,21 @@ def compare(
     gates: shared.Gates = None,
     markdown: Annotated[
         Path | None,
-        typer.Option(
-            metavar="FILE", help="Also write the comparison as Markdown, for example for a comment on a pull request."
-        ),
+        typer.Option(metavar="FILE", help="Also write the comparison as Markdown."),
     ] = None,
     html: Annotated[
         Path | None,
         typer.Option(
             metavar="FILE",
-            help="Write the comparison's page to this file, with the samples embedded, so that you can send it to "
-            "somebody.  [compare-BASE-STUDENT.html in --out, if pdmd had to measure a folder]",
+            help="Write the comparison's page to this file, with the samples embedded.",
         ),
     ] = None,
     blind: Annotated[
         Path | None,
         typer.Option(
             metavar="FILE",
-            help="Write a page for a blind vote. It shows people pairs of samples without naming the models, and "
-            "saves their votes in a file (docs/vote.md).",
+            help="Write a page for a blind vote, which shows pairs of samples without naming the models "
+            "(docs/vote.md).",
         ),
     ] = None,
     question: Annotated[
@@ -179,15 +165,12 @@ def compare(
         list[Path] | None,
         typer.Option(
             metavar="PATH",
-            help="Report the student's share of the votes. Give a file or a folder of votes from that page. "
-            "Repeatable.",
+            help="Count a file or a folder of votes from that page. Repeatable.",
         ),
     ] = None,
     junit: Annotated[
         Path | None,
-        typer.Option(
-            metavar="FILE", help="Also write the comparison as JUnit XML, which CI systems show as test results."
-        ),
+        typer.Option(metavar="FILE", help="Also write the comparison as JUnit XML, for CI."),
     ] = None,
     json: shared.Json = None,
     other_noise: Annotated[
@@ -198,8 +181,7 @@ def compare(
         bool,
         typer.Option(
             "--fail-if-undecided",
-            help="Exit with code 1 for an undecided verdict too. Use it if a model must be shown to be good enough, "
-            "for example before a release.",
+            help="Exit with code 1 for an undecided verdict too.",
         ),
     ] = False,
     without_fidelity: Annotated[bool, typer.Option("--without-fidelity", hidden=True)] = False,
@@ -207,24 +189,22 @@ def compare(
         bool,
         typer.Option(
             "--accept",
-            help="Store the result STUDENT as the baseline in the folder BASE, so that later comparisons are judged "
-            "against it. The folder is created if it does not exist. Needs --reason (docs/ci.md).",
+            help="Store the result STUDENT as the baseline in the folder BASE. This needs --reason (docs/ci.md).",
         ),
     ] = False,
     reason: Annotated[
         str | None,
         typer.Option(
             metavar="TEXT",
-            help="Why you accept the result, such as 'first baseline'. pdmd saves the text in the baseline's history.",
+            help="Why you accept the result, for the baseline's history.",
         ),
     ] = None,
     quiet: Annotated[bool, typer.Option("--quiet", help="Hide the progress bars, and print only the outcome.")] = False,
 ) -> None:
     """Judge whether a student is worse than its base.
 
-    The student is the model to judge, and the base is the model that it should match, often its teacher. pdmd measures
-    the samples of both, and compares them prompt by prompt. It counts visible artefacts, and applies gates. A gate
-    limits the loss in one metric, such as motion or diversity. The verdict is one of these:
+    pdmd measures the samples of both sides, and compares them prompt by prompt. It counts visible artefacts, and
+    applies the gates. The verdict is one of these:
 
     \b
       passed     the losses are within their limits (exit code 0)
@@ -232,12 +212,7 @@ def compare(
       failed     a loss is beyond its limit, or artefacts rose (exit code 1)
 
     The exit code is 2 if the two sides cannot be compared, for example because their frame rates differ.
-
-    If you give two files, pdmd takes them for a reference and a new sample from the same seed. The new sample fails if
-    it is damaged, has clearly different details, or shows another scene.
-
-    Two folders of images whose names do not match are compared as whole sets. No gate judges sets, so they fail only
-    for damaged files, or for an artefact in nearly all of the student's images.
+    docs/commands.md has the details of the options.
     """
     from ..compare import ignored
     from ..compare.pairs_or_sets import choose_kind_and_compare

@@ -50,9 +50,8 @@ def prompts(
 ) -> None:
     """Print a suite's prompts, to make samples with another tool.
 
-    A suite is a fixed set of prompts with the metrics that pdmd measures on them. Generate a sample for each prompt
-    with any tool, and name each file after its prompt's id, such as m003.mp4. Then measure the folder with pdmd bench
-    --media (docs/measure.md).
+    Generate a sample for each prompt with any tool, and name each file after its prompt's id, such as m003.mp4. Then
+    measure the folder with pdmd bench --media (docs/measure.md).
     """
     check_known(f"no suite {suite!r}", suite, SUITES)
     check_known(f"--format {format}", format, FORMAT_BY_SUFFIX.values())

@@ -42,8 +42,8 @@ LAYOUTS = {
             "Follow the curves in Weights & Biases": "pdmd train --teacher pans --report-to wandb",
         },
         {
-            "Common options": "--teacher --method --out --device --processes --resume --report-to",
-            "Training settings": "--recipe --set --student --fake --trainer",
+            "Common options": "--teacher --method --set --out --device --processes --resume --report-to",
+            "Training settings": "--recipe --student --fake --trainer",
             "Estimating the cost": "--dry-run --gpus --json",
         },
     ),
@@ -56,11 +56,9 @@ LAYOUTS = {
             "Sample a file of prompts": "pdmd sample runs/wan --prompts prompts.txt --out samples",
         },
         {
-            "Common options": "--prompt --prompts --image --seed --out --device",
+            "Common options": "--prompt --prompts --image --seed --lora --lora-strength --out --device",
             "Size": "--frames --height --width",
-            "Sampling": "--steps --guidance --negative-prompt --scheduler --shift --timesteps --lora "
-            "--lora-strength --dtype",
-            "Loading a student": "--teacher",
+            "Sampling": "--steps --guidance --negative-prompt --scheduler --shift --timesteps --dtype --teacher",
         },
     ),
     "bench": Layout(
@@ -68,29 +66,25 @@ LAYOUTS = {
             "See whether a student has kept its teacher's motion": (
                 "pdmd bench --suite motion --model runs/pans-phased --with-teacher"
             ),
-            "See whether it beats simply sampling the teacher with fewer steps": (
-                "pdmd bench --suite motion --model runs/pans-phased --with-untrained"
+            "Do the same with your LoRA on both the student and its teacher": (
+                "pdmd bench --model runs/wan --lora my.safetensors --with-teacher --device cuda"
             ),
-            "Measure the diversity of images that another tool made": (
+            "Measure the diversity of a folder of images that another tool made": (
                 "pdmd bench --suite diversity --media images/ --fetch"
             ),
             "Download the metrics' networks, but not the 17 GB for prompt accuracy": (
                 "pdmd bench --model runs/wan --device cuda --fetch --without prompt_match"
             ),
-            "Make first frames, to measure an image-to-video model later": (
-                "pdmd bench prepare-i2v --model Qwen/Qwen-Image --out frames --device cuda"
-            ),
         },
         {
-            "Common options": "--suite --model --media --with-teacher --with-untrained --device --fetch --out",
-            "Judging against a base": "--base --gates",
-            "Saving time": "--dry-run --until-decided",
-            "Prompts and samples": "--prompts --limit --seeds --clips --first-frames",
-            "The teacher": "--teacher --untrained-calls --untrained-solver",
-            "Sampling": "--steps --guidance --negative-prompt --scheduler --shift --timesteps --lora "
-            "--lora-strength --height --width --batch-size --dtype",
-            "Reading --media": "--names --domain",
-            "Metrics": "--metric --weights --without --flow --dynamic-degree --same-seed",
+            "Common options": "--suite --model --with-teacher --lora --media --device --fetch --without --dry-run "
+            "--out",
+            "Prompts and samples": "--prompts --limit --seeds --clips --first-frames --names --domain",
+            "Judging against a base": "--base --gates --until-decided --with-untrained --untrained-calls "
+            "--untrained-solver",
+            "Sampling": "--steps --guidance --lora-strength --height --width --batch-size --dtype --negative-prompt "
+            "--scheduler --shift --timesteps --teacher",
+            "Metrics": "--metric --same-seed --weights --flow --dynamic-degree",
             "Output": "--json --lossless --quiet",
         },
     ),
@@ -111,12 +105,12 @@ LAYOUTS = {
             ),
         },
         {
-            "Common options": "--suite --gates --fail-if-undecided --device --fetch --out",
-            "Checking samples from the same seed": "--same-seed --tolerance --allow",
-            "Pairing and measuring": "--as --names --prompts --clips --other-noise --downscale --metric --weights "
-            "--without --flow",
+            "Common options": "--suite --gates --fail-if-undecided --device --fetch --without --out",
             "Output": "--html --markdown --junit --json --quiet",
             "Storing a baseline": "--accept --reason",
+            "Checking samples from the same seed": "--same-seed --tolerance --allow",
+            "Pairing and measuring": "--names --prompts --clips --as --other-noise --downscale --metric --weights "
+            "--flow",
             "Letting people vote": "--blind --question --votes",
         },
     ),
@@ -150,6 +144,9 @@ LAYOUTS = {
         {
             "Check a new installation": "pdmd doctor",
             "Download a metric's network before you go offline": "pdmd doctor --fetch dinov2",
+            "Skip one of the listed networks, here the 17 GB for prompt accuracy": (
+                "pdmd doctor --fetch raft --fetch qwen_vl --without prompt_match"
+            ),
         }
     ),
 }

@@ -40,49 +40,41 @@ def sample(
     model: Annotated[
         str,
         typer.Argument(
-            help="The model to sample. Give the folder of a run, of a checkpoint or of an exported student; a "
-            "diffusers pipeline as a folder or a Hugging Face hub id; or a built-in teacher such as sprites. "
-            "FILE.py:FUNCTION names your function that takes a prompt and a seed, and returns an image or a clip."
+            help="The model to sample: a run, a checkpoint, a student, a pipeline's folder or hub id, or a built-in "
+            "teacher."
         ),
     ],
     prompt: Annotated[
         str | None,
-        typer.Option(
-            metavar="TEXT", help="The text that describes the sample. Leave it out for an unconditional model."
-        ),
+        typer.Option(metavar="TEXT", help="The prompt. Leave it out for an unconditional model."),
     ] = None,
     prompts: Annotated[
         Path | None,
         typer.Option(
             metavar="FILE",
-            help="Sample each prompt of this file, in any format that pdmd bench --prompts takes, into the folder "
-            "--out. If it is interrupted, repeat the command to continue.",
+            help="Sample each prompt of this file into the folder --out (docs/files.md). If it is interrupted, repeat "
+            "the command to continue.",
         ),
     ] = None,
     image: Annotated[
         list[Path] | None,
         typer.Option(
             metavar="FILE",
-            help="The input image: the first frame for an image-to-video model, or the image to edit. Repeat the "
-            "option for a model that takes several reference images.",
+            help="The first frame of the clip, or the image to edit. Repeat the option for several reference images.",
         ),
     ] = None,
     seed: Annotated[
         list[int] | None,
         typer.Option(
             metavar="N",
-            help="The seed of the noise. Repeat the option to get a contact sheet, a picture that shows a sample for "
-            "each seed. With --prompts, each prompt gets a file for each seed.  [0; with --prompts, 0 for the first "
-            "prompt, 1 for the second, and so on]",
+            help="The seed of the noise. Repeat the option to see several seeds in one picture.  [0]",
         ),
     ] = None,
     out: Annotated[
         Path | None,
         typer.Option(
             metavar="FILE",
-            help="The file to write. Its name must end in .mp4 for a clip, in .png for an image or a contact sheet, "
-            "and in .npy for samples that are not pictures. With --prompts, it is a folder.  [sample.mp4, "
-            "sample.png, sample.npy or samples/]",
+            help="The .mp4 or .png file to write, or the folder for --prompts.  [sample.mp4, sample.png or samples/]",
         ),
     ] = None,
     frames: Annotated[
@@ -98,8 +90,8 @@ def sample(
         int | None,
         typer.Option(
             metavar="N",
-            help="The number of sampling steps of a teacher or a pipeline. A student of pdmd always takes the steps "
-            "that it was trained for.  [the model's steps]",
+            help="The number of steps of a pipeline. A student always takes the steps that it was trained for.  [the "
+            "model's steps]",
         ),
     ] = None,
     guidance: shared.Guidance = None,
@@ -109,8 +101,7 @@ def sample(
         list[float] | None,
         typer.Option(
             metavar="X",
-            help="The scale of the LoRAs, such as 0.5 for half of their effect. Give one value for all LoRAs, or "
-            "repeat the option for each --lora.  [1]",
+            help="The scale of the LoRAs. Give one value for all, or repeat the option for each --lora.  [1]",
         ),
     ] = None,
     scheduler: shared.Scheduler = None,
@@ -127,11 +118,8 @@ def sample(
 ) -> None:
     """Generate a clip or an image with a student or another model.
 
-    Use this command to look at a model's samples before you measure it. It writes one file, and prints the path. With
-    --prompts it writes a folder, which pdmd compare and pdmd bench --media can read.
-
-    An unconditional model, such as google/ddpm-cifar10-32, takes no prompt and makes a sheet of 64 images. The teacher
-    mixture and its students make a plot of 3,000 points.
+    The command writes one file, and prints its path. With --prompts it writes a folder, which pdmd compare and
+    pdmd bench --media can read. docs/commands.md has the details of the options.
     """
     from pdmd.train.teacher_option import check_is_used, read_teacher_option
     from pdmd.train.trained import find_trained

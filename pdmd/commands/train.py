@@ -54,35 +54,30 @@ def train(
         str | None,
         typer.Option(
             metavar="MODEL",
-            help="The model to distil. Usually it is a diffusers pipeline, given as a folder or a Hugging Face hub "
-            "id. It can also be a .safetensors checkpoint of SD 1.5 or SDXL, or FILE.py:FUNCTION, a function "
-            "that returns your PyTorch module as a pdmd.FlowModel. Four small teachers are built in and train on "
-            "a CPU: sprites (clips of moving shapes), sprites-i2v (the same from a first frame), pans (fast "
-            "camera pans) and mixture (points in the plane).  [sprites]",
+            help="The model to distil: a pipeline's folder or hub id, a checkpoint file of SD 1.5 or SDXL, or "
+            "FILE.py:FUNCTION for your own module. The built-in teachers are sprites, sprites-i2v, pans and mixture.  "
+            "[sprites]",
         ),
     ] = None,
     recipe: Annotated[
         Path | None,
         typer.Option(
-            help="Take the settings from a recipe: your TOML file of settings, or the name of a built-in recipe. For "
-            "example, the recipe paper has the batch size, networks and learning rates of the Phased DMD paper, "
-            "with DMD's normalised gradient (docs/methods.md).  [the built-in recipe for the teacher]"
+            help="Your TOML file of settings, or the name of a built-in recipe such as paper (docs/methods.md).  [the "
+            "teacher's recipe]"
         ),
     ] = None,
     student: Annotated[
         str | None,
         typer.Option(
             metavar="full|lora",
-            help="How to train the student: full trains all weights, and lora trains a LoRA, which needs less "
-            "memory.  [set by the recipe; lora for large teachers]",
+            help="Train all of the student's weights, or a LoRA.  [lora for large teachers]",
         ),
     ] = None,
     fake: Annotated[
         str | None,
         typer.Option(
             metavar="full|lora",
-            help="How to train the critic, which DMD calls the fake score network: full trains all weights, and lora "
-            "trains a LoRA.  [set by the recipe; lora for large teachers]",
+            help="Train all of the critic's weights, or a LoRA.  [lora for large teachers]",
         ),
     ] = None,
     device: Annotated[str | None, typer.Option(help=f"Where to train: {DEVICES}.  [cpu]")] = None,
@@ -91,35 +86,29 @@ def train(
         typer.Option(
             "--set",
             metavar="KEY=VALUE",
-            help="Change one setting, as in --set batch=8 or --set prompts=mine.txt. This overrides the recipe. "
-            "Repeat the option for each setting; docs/settings.md lists them all.",
+            help="Override one setting of the recipe, as in --set prompts=mine.txt (docs/settings.md). Repeatable.",
         ),
     ] = None,
     out: Annotated[
         Path | None,
         typer.Option(
             metavar="DIR",
-            help="The run's folder, which gets the checkpoints, the logs and the finished "
-            "student.  [runs/TEACHER-METHOD]",
+            help="The run's folder.  [runs/TEACHER-METHOD]",
         ),
     ] = None,
     resume: Annotated[
         bool,
         typer.Option(
             "--resume",
-            help="Continue the run in --out from its newest checkpoint. If there is no run yet, the other options "
-            "start it, so a requeued job can repeat its command. To train a finished run for longer, add --set "
-            "generator_steps=N with a higher total. You can also change the learning rates and the critic's "
-            "updates. If the teacher has moved, add --teacher FOLDER, and the run records the new place "
-            "(docs/resume.md).",
+            help="Continue the run in --out, or start it if there is none yet. To train a finished run for longer, "
+            "add --set generator_steps=N with a higher total (docs/resume.md).",
         ),
     ] = False,
     dry_run: Annotated[
         bool,
         typer.Option(
             "--dry-run",
-            help="Print the memory, time and cost that the run would need, and do not train. For a pipeline, this "
-            "needs neither the teacher's weights nor a GPU.",
+            help="Only estimate the memory, time and cost. For a pipeline, this needs neither its weights nor a GPU.",
         ),
     ] = False,
     gpus: Annotated[
@@ -135,23 +124,21 @@ def train(
         typer.Option(
             min=1,
             metavar="N",
-            help="Train on N GPUs of this machine, with one process for each GPU. The processes divide the batch and "
-            "the weights among themselves. For several machines, use torchrun (docs/teachers.md).",
+            help="Train on N GPUs of this machine. For several machines, use torchrun (docs/teachers.md).",
         ),
     ] = 1,
     json: Annotated[
         Path | None,
         typer.Option(
             metavar="FILE",
-            help="Also write the estimate of --dry-run as JSON to this file. Give - to write it to standard output.",
+            help="Also write the estimate as JSON to this file, or to standard output if FILE is -.",
         ),
     ] = None,
     trainer: Annotated[
         str | None,
         typer.Option(
             metavar="FILE.py:CLASS",
-            help="Train with your subclass of pdmd.trainer.Trainer, for example to add a reward to the loss "
-            "(docs/extend.md). Give this option again when you resume.",
+            help="Train with your subclass of pdmd.trainer.Trainer (docs/extend.md). Give it again when you resume.",
         ),
     ] = None,
     report_to: Annotated[
@@ -165,11 +152,8 @@ def train(
 ) -> None:
     """Distil a slow model into a student that needs few steps.
 
-    The slow model is called the teacher. pdmd chooses settings that suit the teacher, trains the student, and saves it
-    in the run's folder. Press Ctrl-C to save and stop, and use --resume to continue.
-
-    Most methods are forms of distribution matching distillation (DMD). They also train a critic, a second network that
-    learns what the student's samples look like. The methods are:
+    pdmd chooses settings that suit the teacher, trains the student, and saves it in the run's folder. Press Ctrl-C to
+    save and stop, and use --resume to continue. The methods are:
 
     \b
       phased      Phased DMD: split the steps into phases, with a network each

@@ -1,4 +1,4 @@
-"""Print docs/commands.md from the commands' own help.
+"""Print docs/commands.md from the commands' own help, and from the details in commands_details.txt.
 
 python -m tests.scripts.commands_page > docs/commands.md
 """
@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import re
 import textwrap
+from pathlib import Path
 
 import typer
 from typer.testing import CliRunner
@@ -16,21 +17,14 @@ from pdmd.commands.help import LAYOUTS
 
 HEAD = """# Commands
 
-This page lists every command of pdmd with its options and examples. It has the same text as `pdmd COMMAND --help`.
-
-A typical job uses four commands. `pdmd train` distils a slow model, the teacher, into a fast student. `pdmd bench`
-measures both models, `pdmd compare` judges whether the student has lost too much, and `pdmd export` writes the student
-for other programs.
+Each section has the text of `pdmd COMMAND --help`, and the longer ones end with details that the help leaves out.
 
 | command | what it does |
 | --- | --- |
 {commands}
 
-A word in capitals, such as `DIR`, stands for a value that you supply. If an option is called repeatable, give the
-option once for each value, as in `--metric mine.py:redness --metric mine.py:exposure`.
-
-Training has more settings than options. You change them with `--set`, and the [list of settings](settings.md) describes
-them. pdmd also reads a few [environment variables](environment.md).
+Give a repeatable option once for each value, as in `--model runs/a --model runs/b`. Training has further
+[settings](settings.md), and pdmd reads a few [environment variables](environment.md).
 
 Every command ends with one of these exit codes:
 
@@ -46,6 +40,10 @@ These options belong to the program itself, as in `pdmd --version`:
 
 {options}
 """
+#: What the help leaves out, as Markdown under a heading such as "### Details of bench".
+DETAILS = Path(__file__).with_name("commands_details.txt")
+#: The sentence with which the help sends people to this page.
+POINTER = r"\s+docs/commands\.md has the details of the options\."
 #: A width at which the help wraps no line.
 UNWRAPPED = 10_000
 #: A page of the manual, which becomes a link.
@@ -86,9 +84,15 @@ def table(heading: str, rows: str) -> str:
     return "\n".join(lines)
 
 
+def details() -> dict[str, str]:
+    """The hand-written passage of each command that has one."""
+    _, *pieces = re.split(r"^### Details of (\w+)$", DETAILS.read_text(encoding="utf-8"), flags=re.MULTILINE)
+    return dict(zip(pieces[::2], map(str.strip, pieces[1::2]), strict=True))
+
+
 def section(command: str) -> str:
     """A command's part of the page. Its examples are no code block, because the acceptance tests would type them."""
-    usage, *blocks = help_of(command).strip().split("\n\n")
+    usage, *blocks = re.sub(POINTER, "", help_of(command)).strip().split("\n\n")
     parts = [f"## pdmd {command}", f"`{usage.removeprefix('Usage: ')}`"]
     for block in blocks:
         heading, _, rows = block.partition(":\n")
@@ -101,6 +105,8 @@ def section(command: str) -> str:
             parts += ["Examples:", "\n".join(examples)]
         elif rows := re.sub(r"  -h, --help .*", "", rows).strip("\n"):
             parts.append(table(heading, rows))
+    if passage := details().get(command):
+        parts += [f"### Details of {command}", passage]
     return "\n\n".join(parts) + "\n"
 
 

@@ -15,8 +15,7 @@ from pdmd.recipes.compat import COMPLETE_RECIPE_KEYS
 
 HEAD = """# Settings of `pdmd train`
 
-This page lists every setting of a training run. You rarely need more than a few, because pdmd starts from a recipe, a
-set of defaults that suits your teacher.
+You rarely need more than a few of these settings, because pdmd starts from a recipe that suits your teacher.
 
 ## Change a setting
 
@@ -42,23 +41,9 @@ A pipeline that makes images is trained with `trajectory` by default, a method w
 but change a setting of the critic, the phases, the pool or the warm start, pdmd trains with `phased` instead. For
 example, Z-Image with `--set fake_rank=8` trains with `phased`.
 
-## Read the tables
-
-Each table has two columns of defaults. The column `sprites` is for the small built-in teacher of that name. The column
-"your teacher" is for a large diffusers model such as Wan2.1. Other kinds of teachers, such as Stable Diffusion or your
-PyTorch module, have [other recipes](methods.md). A dash means that the setting is not set, so the method or the teacher
-decides.
-
-The descriptions use these terms, and [the page on the method](method.md) explains how they fit together:
-
-- A **step** is a step of sampling, and an **update** is one change of the student's weights in training. The names
-  `generator_steps`, `early_steps` and `phase_steps` count updates.
-- A **rollout** is the student's sampling during training.
-- The **critic** is a second network, which learns what the student's samples look like. DMD calls it the fake score
-  network, so the names of its settings begin with `fake`.
-- A **phase** is a group of consecutive steps, and its **expert** is the network that takes these steps. The methods
-  `phased`, `trajectory` and `path` can have several phases, each with an expert.
-- **t** is a noise level, from 0 for a clean sample to 1 for pure noise.
+In the tables, the column `sprites` has the defaults of that built-in teacher, and "your teacher" has those of a large
+model such as Wan2.1, while other kinds of teachers have [other recipes](methods.md). A dash means that the method or
+the teacher decides.
 """
 EXCEPTION = """A file can also replace the teacher's recipe altogether, and take nothing from it. For that, leave out
 `extends`, and set all of these keys: {}."""
