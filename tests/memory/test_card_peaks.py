@@ -9,9 +9,9 @@ from tests.scripts.card_peaks import COLUMNS, ROOT, documented_cards, usable_byt
 
 
 def reported_peaks() -> dict[str, dict[str, float]]:
-    """The table in docs/teachers.md: GB by teacher and column."""
-    page = (ROOT / "docs/teachers.md").read_text(encoding="utf-8")
-    section = page.partition("### Simulated peaks of memory")[2].partition("\n## ")[0]
+    """The table in reports/speed/gpus.md: GB by teacher and column."""
+    page = (ROOT / "reports/speed/gpus.md").read_text(encoding="utf-8")
+    section = page.partition("## Simulated peaks of memory")[2].partition("\n## ")[0]
     table = {}
     for teacher, cells in re.findall(r"^\| (\S+) \| (\d.*) \|$", section, re.MULTILINE):
         values = map(float, cells.split(" | "))

@@ -1,4 +1,4 @@
-"""The simulated peaks of GPU memory beside the documented cards: the table in docs/teachers.md.
+"""The simulated peaks of GPU memory beside the documented cards: the table in reports/speed/gpus.md.
 
 python -m tests.scripts.card_peaks
 """
