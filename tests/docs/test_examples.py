@@ -9,6 +9,7 @@ import shutil
 import subprocess
 import sys
 from pathlib import Path
+from types import SimpleNamespace
 
 import matplotlib
 import pytest
@@ -118,11 +119,13 @@ def test_the_examples_of_digits_from_an_installed_wheel(installed, tmp_path):
 def test_the_manuals_example_of_a_module(tmp_path, monkeypatch):
     """Its blocks run in their order, on an untrained network, shortened, and with random weights for LPIPS."""
     blocks = re.findall(r"```python\n(.*?)```", (EXAMPLES.parent / "docs/python.md").read_text(), re.DOTALL)
-    lines = "".join(block for block in blocks if "Trainer" not in block)
+    lines = "".join(blocks)
     monkeypatch.chdir(tmp_path)
     torch.save(alexnet().state_dict(), "alexnet.pth")
     lines = lines.replace("=200", "=4").replace("fetch=True", "limit=2, weights={'lpips_trunk': 'alexnet.pth'}")
-    names = {"net": runpy.run_path(str(EXAMPLES / "digits.py"))["Net"]()}
+    untrained_net = runpy.run_path(str(EXAMPLES / "digits.py"))["Net"]
+    monkeypatch.setitem(sys.modules, "digits", SimpleNamespace(trained_net=untrained_net))
+    names = {}
     exec(lines, names)
     assert names["pixels"].shape == (2, 1, 64, 64, 3)
     assert (pdmd.results("bench/diversity").groupby("result").lpips.mean() > 0).to_dict() == {
