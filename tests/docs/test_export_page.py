@@ -1,5 +1,6 @@
-"""The programs for diffusers in docs/export.md sample a student of the default recipe as pdmd does."""
+"""The programs and ComfyUI's values in docs/export.md sample a student of the default recipe as pdmd does."""
 
+import json
 import re
 from pathlib import Path
 
@@ -8,13 +9,17 @@ from diffusers import WanPipeline
 
 import pdmd
 from pdmd.export.formats import export
+from pdmd.media import read_video
+from pdmd.sample import load_model
+from tests.acceptance.manual import documented_code
+from tests.acceptance.stand_ins import write_lora
 from tests.support.round_trip import PROMPTS, difference, watched
 
 PAGE = Path(__file__).resolve().parents[2] / "docs" / "export.md"
 
 
 @pytest.mark.integration
-def test_both_programs_make_pdmds_own_sample(tiny, tmp_path, monkeypatch):
+def test_the_programs_make_pdmds_own_sample(tiny, tmp_path, monkeypatch):
     """The page spells out the scheduler's values, so they must follow a change of the recipe."""
     monkeypatch.chdir(tmp_path)
     teacher = str(tiny("wan2.1"))
@@ -22,6 +27,8 @@ def test_both_programs_make_pdmds_own_sample(tiny, tmp_path, monkeypatch):
     student = pdmd.distill(teacher, out="runs/wan", lr=0.01, ema=0, dtype="float32", quiet=True, **short)
     export("runs/wan", Path("wan-lora"), "lora")
     export("runs/wan", Path("wan-4step"))
+    write_lora(Path("mine.safetensors"), Path(teacher))
+    styled = load_model("runs/wan", lora=["mine.safetensors"])
     height, width = student.teacher.size
     for_tiny_model = {
         "Wan-AI/Wan2.1-T2V-1.3B-Diffusers": teacher,
@@ -35,10 +42,28 @@ def test_both_programs_make_pdmds_own_sample(tiny, tmp_path, monkeypatch):
     }
 
     programs = re.findall(r"```python\n(import torch\n.*?)```", PAGE.read_text(encoding="utf-8"), re.DOTALL)
-    assert len(programs) == 2
-    for program in programs:
+    for program, model in zip(programs, (student, styled, student), strict=True):
         for old, new in for_tiny_model.items():
             program = program.replace(old, new)
         with watched(WanPipeline) as sample:
             exec(program, {})
-        assert difference(student, sample) < 1e-4
+        assert difference(model, sample) < 1e-4
+
+    exec(documented_code("docs/export.md", "pdmd.load_student").replace("cuda", "cpu"), {})
+    assert len(read_video(Path("clip.mp4")).frames) == student.teacher.frames
+    check_table_of_nodes(json.loads(Path("wan-lora/comfyui.json").read_text(encoding="utf-8")))
+
+
+def check_table_of_nodes(workflow: dict) -> None:
+    """Assert that the page's table for ComfyUI has the values of the exported workflow."""
+    table = PAGE.read_text(encoding="utf-8").partition("| node | input |")[2].partition("\n\n")[0]
+    rows = table.replace("`", "").splitlines()[2:]
+    assert rows
+    node_class = ""
+    for row in rows:
+        first_cell, names, *cells = (cell.strip() for cell in row.split("|")[1:-1])
+        node_class = first_cell or node_class
+        nodes = [node["inputs"] for node in workflow.values() if node["class_type"] == node_class]
+        for inputs, cell in zip(nodes, cells, strict=True):
+            for name, text in zip(names.split(", "), cell.split(", "), strict=True):
+                assert inputs[name] == (pytest.approx(int(text)) if text.isdigit() else text), name

@@ -1,4 +1,4 @@
-"""docs/logging.md explains every name in a run's log."""
+"""docs/files.md explains every name in a run's log."""
 
 import json
 import re
@@ -8,7 +8,7 @@ import pdmd
 from pdmd.domains.pans import Pans
 from pdmd.train.subclass_watch import RATE_NAMES
 
-PAGE = Path(__file__).resolve().parents[2] / "docs" / "logging.md"
+PAGE = Path(__file__).resolve().parents[2] / "docs" / "files.md"
 
 
 def test_the_page_has_exactly_the_logged_names(tmp_path, monkeypatch):
@@ -19,6 +19,6 @@ def test_the_page_has_exactly_the_logged_names(tmp_path, monkeypatch):
     for line in (tmp_path / "metrics.jsonl").read_text(encoding="utf-8").splitlines():
         logged.update(re.sub(r"/\w+_error$", "/NAME_error", name) for name in json.loads(line))
 
-    section = PAGE.read_text(encoding="utf-8").partition("\n## The logged names\n")[2]
+    section = PAGE.read_text(encoding="utf-8").partition("\n### The logged names\n")[2].partition("\n#")[0]
     first_cells = re.findall(r"^\|([^|]*)\|", section, re.MULTILINE)
     assert set(re.findall(r"`(.+?)`", " ".join(first_cells))) == logged

@@ -2,6 +2,7 @@
 
 import json
 import re
+import runpy
 import shutil
 import textwrap
 from collections.abc import Callable
@@ -421,13 +422,11 @@ def test_what_cannot_be_exported_is_one_line(wan_folder, student, tmp_path, refu
 
 
 @pytest.mark.slow
-def test_the_lines_in_the_docs_run_graphs_that_make_pdmds_own_latents_and_pixels(tmp_path):
+def test_the_example_runs_graphs_that_make_pdmds_own_latents_and_pixels(tmp_path, monkeypatch):
     teacher = str(tiny_pipelines.FAMILIES["wan2.1"](tmp_path / "teacher"))
     export(teacher, tmp_path / "graphs", "onnx")
-    docs = Path(__file__).parents[2] / "docs" / "export.md"
-    (lines,) = re.findall(r"```python\n(import json.*?)```", docs.read_text(), re.S)
-    got: dict = {}
-    exec(lines.replace('"graphs"', repr(str(tmp_path / "graphs"))), got)
+    monkeypatch.chdir(tmp_path)
+    got = runpy.run_path(str(Path(__file__).parents[2] / "examples" / "sample_onnx.py"))
     model = load_model(teacher, scheduler="euler")  # its own is UniPC, which the graphs do not have
     start = np.random.default_rng(0).standard_normal([1, *got["model"]["latent"]], np.float32)
     x = model.flow(torch.tensor(start), model.teacher.encode(["a red circle"]))
