@@ -18,8 +18,7 @@ nav:
       - GPUs and memory: teachers.md
       - Watch a run: monitor.md
       - Log to a tracker: logging.md
-      - Stop and resume: resume.md
-      - Move a run: move.md
+      - Resume or move a run: resume.md
       - Use a student elsewhere: export.md
       - Troubleshoot a student: symptoms.md
   - Evaluate:
@@ -58,7 +57,6 @@ nav:
       - How the benchmark works: benchmark.md
       - Findings: findings.md
       - The paper's experiments: paper.md
-      - Demos: demo.md
 not_in_nav: index.md  # the site's name links to it
 hooks: [docs/live/website.py]
 extra_css: [website.css]

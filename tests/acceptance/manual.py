@@ -1,4 +1,4 @@
-"""The commands in README.md and docs/, and how they are shortened for a test."""
+"""The commands in the manual, and how they are shortened for a test."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-PAGES = ["README.md", *sorted(f"docs/{path.name}" for path in ROOT.glob("docs/*.md"))]
+PAGES = ["README.md", "examples/README.md", *sorted(f"docs/{path.name}" for path in ROOT.glob("docs/*.md"))]
 #: A line of a code block is a command if it has a prompt, or begins with one of these programs.
 PROGRAMS = (
     *("pdmd", "nox", "python", "python3", "pip", "uv", "torchrun", "srun", "tensorboard", "pytest", "jupyter"),
@@ -22,7 +22,7 @@ NOT_RUN = {
     "python examples/phased_dmd.py": "tests/docs/test_examples.py runs it at full length",
     "pip install nox && nox -s site": "it needs npm, and trains for 20 minutes; the workflow docs.yml runs it",
     "python -m http.server --directory site": "it only serves the site; tests/docs/test_live.py tests the page",
-    "pdmd train --resume --processes 8 --recipe paper-wan2.1-t2i --device cuda --out runs/job &": (
+    "pdmd train --resume --processes 8 --teacher wan2.1-1.3b --device cuda --out runs/job &": (
         "tests/train/test_scheduler.py runs its whole script"
     ),
     "pip install --force-reinstall -c constraints.txt torch==2.13.0+cu126 torchvision==0.28.0+cu126 "
@@ -36,8 +36,7 @@ NOT_RUN = {
     'pip install -c mine.txt "./light[all]"': NEEDS_INDEX,
     "pip install -c constraints.txt -r compare-only.txt": NEEDS_INDEX,
     "pip install --no-deps -e .": "it would replace the installation that is being tested",
-    "pdmd export sprites graphs --format onnx": "it takes a minute; `nox -s slow` runs the page's graphs and code",
-    "pip install --no-deps vbench==0.1.5 decord==0.6.0 easydict==1.14": f"{NEEDS_INDEX}; `nox -s tests` runs it",
+    "pdmd export sprites graphs --format onnx": "it takes a minute; `nox -s slow` runs the graphs with examples/sample_onnx.py",
 }
 
 #: What is replaced in a command that is typed, because tests have no GPU and no server with the metrics' weights.
@@ -49,8 +48,7 @@ REPLACED = {
     "pip install nox && nox": "nox --no-venv --no-install",
     "generator_steps=1200": "generator_steps=6",
     "--out runs/paper-": "--set 'sizes=[32x32]' --set frames=5 --out runs/paper-",
-    "warm_start=40": "warm_start=1",
-    "phase_steps=[100]": "phase_steps=[1]",
+    "frames=49 --set generator_steps=720": "frames=5",
 }
 SHORT_TRAINING = "--set batch=2 --set accumulate=1 --set pool=4 --set prompt_count=8"
 UPDATES = 4
@@ -140,8 +138,6 @@ def shortened(line: str, names: dict[str, str] | None = None, on_card: bool = Fa
         return f"{line} --limit {FEW_PROMPTS}"
     if kind == "bench" and "--with-teacher" in line:
         return f"{line} --limit {FEW_IMAGES}"
-    if kind == "reproduce" and "--set" in line:
-        return f"{line} --teacher tiny-sprites --limit 2 --set generator_steps=2 {SHORT_TRAINING}"
     if kind == "tensorboard":
         return f"{line} --port 0"
     return line

@@ -17,12 +17,11 @@ import pytest
 import yaml
 
 from pdmd.media import write_video
-from tests.support import tiny_pipelines
 from tests.support.film_clips import changed, film, setting
 
 from . import screens, stand_ins
 from .manual import NOT_RUN, PAGES, ROOT, commands_of, documented_code, kind_of, shortened
-from .stand_ins import SD15, WAN, WAN_I2V, Z_IMAGE
+from .stand_ins import SD15, WAN, WAN_A14B, WAN_I2V, Z_IMAGE
 from .terminal import Shown, Terminal
 
 THREE_USES = "Three uses"
@@ -75,7 +74,10 @@ class Reader:
             "my.safetensors": lambda file: stand_ins.write_lora(file, self.stand_in(Z_IMAGE)),
             "my-style.safetensors": lambda file: stand_ins.write_lora(file, self.stand_in(SD15), "unet"),
             "my-fine-tune.safetensors": lambda file: stand_ins.write_checkpoint(file, self.stand_in(SD15)),
-            "tiny-sprites": lambda model: tiny_pipelines.wan(model, height=64, width=64),
+            "style.safetensors": lambda file: stand_ins.write_lora(file, self.stand_in(WAN), seed=2),
+            "high.safetensors": lambda file: stand_ins.write_lora(file, self.stand_in(WAN_A14B)),
+            "low.safetensors": lambda file: stand_ins.write_lora(file, self.stand_in(WAN_A14B), seed=1),
+            "gates.toml": lambda file: file.write_text(documented_code("docs/ci.md", "[gate.optical_flow]")),
             "models/my-wan": lambda model: shutil.copytree(self.stand_in(WAN), model),
             "mine.py": stand_ins.write_function,
             "my_metrics.py": lambda file: file.write_text(documented_code("docs/own-metric.md", "def redness")),
@@ -111,13 +113,11 @@ class Reader:
 
     def name_clips(self, line: str) -> None:
         """Fill base/ and student/ with clips whose names fit the command's patterns."""
-        base = student = ["cat", "dog", "fox", "owl"]
+        names = ["cat", "dog", "fox", "owl"]
         if "{category}" in line:
-            base = student = ["pets/cat_0", "pets/dog_0", "wild/fox_0", "wild/owl_0"]
-        elif "rank*" in line:
-            base, student = ["1", "2", "3", "4"], ["rank0_0", "rank1_1", "rank0_2", "rank1_3"]
-        stand_ins.write_clips(self.terminal.folder / "base", base)
-        stand_ins.write_clips(self.terminal.folder / "student", student, speed=1)
+            names = ["pets/cat_0", "pets/dog_0", "wild/fox_0", "wild/owl_0"]
+        stand_ins.write_clips(self.terminal.folder / "base", names)
+        stand_ins.write_clips(self.terminal.folder / "student", names, speed=1)
 
     def vote(self, votes: Path) -> None:
         """Save the files of two people who chose the left clip of each pair on the page of the vote."""
@@ -214,13 +214,16 @@ def job_of_the_manual() -> dict[str, Any]:
 
 
 @pytest.mark.acceptance
-def test_the_workflow_tells_a_broken_commit_from_a_sound_one(terminal) -> None:
+def test_the_jobs_for_github_and_gitlab_tell_a_broken_commit_from_a_sound_one(terminal) -> None:
     """The commits change only the engine that the function imports, and the broken one spares the first sample."""
     job = job_of_the_manual()
     assert job["if"] == "github.event.pull_request.head.repo.full_name == github.repository"
     checkout, bench, action = job["steps"]
     assert checkout["uses"].startswith("actions/checkout@")
     base, student = action["with"]["base"], action["with"]["student"]
+    gitlab_bench, gitlab_compare = yaml.safe_load(documented_code("docs/ci.md", "script:"))["motion"]["script"]
+    assert gitlab_bench == bench["run"]
+    assert gitlab_compare.startswith(f"pdmd compare {base} {student} ")
     measure = f"{shortened(bench['run'])} --limit 8"
     commit = "git -c user.name=Jo -c user.email=jo@example.com commit -m change"
 
@@ -235,7 +238,7 @@ def test_the_workflow_tells_a_broken_commit_from_a_sound_one(terminal) -> None:
         assert terminal.type(f"{commit} --all && git clean -ffdx").code == 0  # actions/checkout cleans like this
         measured = terminal.type(measure)
         assert measured.code == 0, measured
-        return screens.run(terminal, f"pdmd compare {base} {student}")
+        return screens.run(terminal, gitlab_compare)
 
     sound = job_after_commit("1 + 1")
     assert sound.code == 0, sound

@@ -11,6 +11,7 @@ from pkgutil import resolve_name
 
 import pytest
 import typer
+import yaml
 
 import pdmd
 from pdmd.cli import app
@@ -25,6 +26,14 @@ PAGES = sorted([*ROOT.glob("*.md"), *(path for folder in FOLDERS for path in (RO
 #: Other files that may name a page of the manual. Tests are left out, because they also name pages of an installation.
 SOURCE_FOLDERS = "pdmd", "benchmark", "examples", "docs", ".github"
 SOURCE_SUFFIXES = {".py", ".toml", ".j2", ".js", ".yml", ".ipynb"}
+#: The pages and sections that released messages and help texts name. People find them in old logs and comments.
+NAMED_BY_A_RELEASE = """
+api ci cifar compare export extend files findings gates install#an-older-driver measure method methods metrics#in-python
+models own-family own-metric#add-a-suite paper paper-tables pipelines python resume same-seed settings suites
+supported-models symptoms teachers train#images vote
+""".split()
+#: A guide takes at most ten minutes to read.
+WORDS_OF_A_GUIDE = 2000
 
 
 def test_the_settings_page_is_up_to_date():
@@ -97,6 +106,30 @@ def test_pages_that_the_source_names_exist():
                 broken.append(f"{source.relative_to(ROOT)}: {name}#{anchor}")
     assert "docs/settings.md" in named
     assert broken == []
+
+
+@pytest.mark.parametrize("place", NAMED_BY_A_RELEASE)
+def test_a_page_that_a_release_names_still_exists(place):
+    name, _, anchor = place.partition("#")
+    assert anchor in anchors(ROOT / "docs" / f"{name}.md")
+
+
+def test_no_guide_is_too_long():
+    guides = [ROOT / "README.md"]
+    for section in yaml.safe_load((ROOT / "mkdocs.yml").read_text(encoding="utf-8"))["nav"]:
+        ((title, entries),) = section.items()
+        if title != "Reference":
+            guides += [ROOT / "docs" / name for entry in entries for name in entry.values()]
+    assert len(guides) > 20
+    assert [path.name for path in guides if len(path.read_text(encoding="utf-8").split()) > WORDS_OF_A_GUIDE] == []
+
+
+def test_the_manual_names_todays_version():
+    """A version in development need not be named yet."""
+    if ".dev" not in pdmd.__version__:
+        for name in "CHANGELOG.md", "docs/upgrade.md", "docs/paper.md":
+            first_version = re.search(r"\d+\.\d+\.\d+", (ROOT / name).read_text(encoding="utf-8"))
+            assert first_version[0] == pdmd.__version__, name
 
 
 def test_the_website_lists_every_page():

@@ -7,12 +7,13 @@ import pytest
 import torch
 
 import pdmd
-from pdmd.reproduce.pans_protocol import PHASED, SGTS, SGTS_FINISHED
+from pdmd.reproduce.pans_protocol import PHASED, SGTS, SGTS_FINISHED, TRAJECTORY
 from pdmd.reproduce.students import ReproduceOptions
 from tests.scripts import saved_students
 from tests.scripts.training_length import page, students
 
 PAPER = Path(__file__).parents[2] / "reports/paper"
+README_METHODS = PHASED, SGTS, TRAJECTORY
 
 pytestmark = pytest.mark.integration
 
@@ -30,12 +31,15 @@ def test_the_page_has_the_figures_of_the_saved_results(study):
     assert page.gain_of_validations_choice(study) in " ".join(text.split())
 
 
-def test_readme_has_the_motion_of_the_saved_results(study):
-    candidates = [students.on_curve(method, students.DEFAULT_LENGTH) for method in (PHASED, SGTS, SGTS_FINISHED)]
-    candidates.append(study.tuned(SGTS))
-    expected = [f"{study.outcome(candidate)['motion'].mean():.0f}" for candidate in candidates]
-    section = (PAPER.parents[1] / "README.md").read_text(encoding="utf-8").partition("## Does it work?")[2]
-    assert re.findall(r"keeps\s(\d+) %", section.partition("On published samples")[0]) == expected
+def test_readme_has_the_motion_and_blur_of_the_saved_results(study):
+    phased, sgts, trajectory = (students.on_curve(method, students.DEFAULT_LENGTH) for method in README_METHODS)
+    expected = []
+    for candidate in phased, sgts, study.tuned(SGTS), study.tuned(SGTS_FINISHED), trajectory:
+        outcome = study.outcome(candidate)
+        expected.append(f"{candidate.length} | {outcome['motion'].mean():.0f} % | {outcome['blur'].mean():.3f}")
+    readme = (PAPER.parents[1] / "README.md").read_text(encoding="utf-8")
+    assert re.findall(r"^\| .* \| (\S+ \| \d+ % \| \S+) \|$", readme, re.MULTILINE) == expected
+    assert f"the teacher has {study.teacher['blur']:.3f}" in readme
 
 
 @pytest.mark.parametrize("method", ["sgts", "trajectory"])

@@ -200,16 +200,6 @@ def recipe_values() -> str:
     return table(["recipe", "`student`, `fake`", *(f"`{key}`" for key in keys)], rows)
 
 
-def recipe_methods() -> str:
-    """Return the table of the settings that a recipe has for one method only."""
-    rows = []
-    for name, settings in recipe_settings().items():
-        for method, changes in settings.items():
-            if isinstance(changes, dict):
-                rows.append([f"`{name}`", f"`{method}`", as_settings(changes)])
-    return table(["recipe", "method", "changed settings"], rows)
-
-
 def published_names() -> str:
     """Return the table of the published teachers' names."""
     rows = []
@@ -290,7 +280,6 @@ TABLES: dict[str, Callable[[], str]] = {
     "networks": networks,
     "network files": network_files,
     "recipe values": recipe_values,
-    "recipe methods": recipe_methods,
     "published names": published_names,
     "published sampling": published_sampling,
     "public students": public_students,

@@ -2,7 +2,7 @@
 
 Metrics and artefacts map to a few diagnoses, such as "the student moves too little" (metrics/common/diagnoses.py). Each
 diagnosis has a list of remedies, and only those that apply to this student are shown. For example, a student that was
-trained with SGTS is not told to use SGTS. docs/symptoms.md has the evidence for the remedies.
+trained with SGTS is not told to use SGTS. docs/symptoms.md links each remedy to its evidence.
 """
 
 from __future__ import annotations
