@@ -36,7 +36,7 @@ NOT_RUN = {
     'pip install -c mine.txt "./light[all]"': NEEDS_INDEX,
     "pip install -c constraints.txt -r compare-only.txt": NEEDS_INDEX,
     "pip install --no-deps -e .": "it would replace the installation that is being tested",
-    "pdmd export sprites graphs --format onnx": "it takes a minute; `nox -s slow` runs the graphs with examples/sample_onnx.py",
+    "pdmd export sprites graphs --format onnx": "it takes a minute; `nox -s slow` exports and samples the graphs",
 }
 
 #: What is replaced in a command that is typed, because tests have no GPU and no server with the metrics' weights.

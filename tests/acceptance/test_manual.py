@@ -1,4 +1,4 @@
-"""Every command of README.md and docs/ works when it is typed. A page's commands run in their order, in one folder."""
+"""Every command of the manual works when it is typed. A page's commands run in their order, in one folder."""
 
 from __future__ import annotations
 
