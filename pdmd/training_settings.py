@@ -112,8 +112,8 @@ class Config:
     #: noise more often. Public recipes for Wan use 5 to 8.
     t_shift: Positive = 1.0
     #: The lowest noise level at which an early phase is trained; 0 sets no limit. For example, 0.875 keeps the first
-    #: phase within the range of Wan2.2-T2V-A14B's high-noise network. The last phase is never limited, and neither is a
-    #: phase with a step that starts at or below this value.
+    #: phase within the range of Wan2.2-T2V-A14B's high-noise network. The limit applies only to a phase whose steps all
+    #: start above it, and never to the last phase.
     t_floor: Share = 0.0
     #: Which of the student's rollouts the critic learns from. `stopped` rollouts end at a random step, as in the
     #: student's updates with SGTS. `finished` rollouts take all steps, as in sampling. The default is `stopped`.
@@ -194,7 +194,7 @@ class Config:
     # effect on a large teacher's memory before you train, add `--dry-run`.
 
     #: The precision of matrix products and frozen weights: `float32`, `bfloat16`, or `auto` for the faster of the two
-    #: on your device. Trained weights stay in float32.
+    #: on your device. Trained weights stay in float32. On a GPU, the text encoder always runs in bfloat16.
     dtype: Precision = "float32"
     #: Whether to recompute activations in the backward pass (gradient checkpointing). That saves memory and costs time.
     checkpointing: bool = False
@@ -295,7 +295,8 @@ class Config:
     #: The number of regular checkpoints to keep: those of `checkpoint_every`, and those at the end of a phase. Older
     #: checkpoints are deleted, so raise it if you want to choose among them later.
     keep: Count = 2
-    #: The number of updates between validations. 0 turns validation off.
+    #: The number of updates between validations. The end of each phase is validated too, but a warm start is not, so
+    #: it has no previews. 0 turns validation off.
     probe_every: CountOr0 = 30
     #: Whether a long run saves and stops if its student hardly learns in the first 10 updates. The run then prints a
     #: command with a higher `lr`.
