@@ -1,7 +1,7 @@
 """Samples a clip from ONNX graphs, without torch or pdmd.
 
-pdmd export sprites graphs --format onnx
-python sample_onnx.py          # beside the folder graphs; writes frames.npy
+pdmd export runs/sprites graphs --format onnx
+python examples/sample_onnx.py    # reads the folder graphs, and writes frames.npy
 """
 
 import json

@@ -110,7 +110,10 @@ def _export_weights(source: ModelSource, to: Path, form: str, tables: Sequence[s
     if not source.student:
         raise UserError(f"{source.name} is a teacher; export takes a run, a checkpoint or a student's folder")
     if source.kind not in EXPORTS:
-        raise UserError(f"{source.name} is a student of {source.kind}, which is not a pipeline: use its run folder")
+        raise UserError(
+            f"{source.name} cannot be exported, because its teacher is not a diffusers pipeline; "
+            "give its run folder to pdmd sample or pdmd.load_student (docs/python.md)"
+        )
     job = EXPORTS[source.kind](source, form, compute)
     _check_needs(job, to)
     try:

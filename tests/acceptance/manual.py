@@ -16,6 +16,7 @@ PROGRAMS = (
 )
 NEEDS_INDEX = "it installs from the package index"
 NEEDS_WEIGHTS = "it downloads the metrics' networks; tests/benchmark/features/test_weights.py tests the downloads"
+SLOW_GRAPHS = "the export takes a minute; `nox -s slow` exports graphs and samples them"
 #: The documented commands that no acceptance test runs, with the reason.
 NOT_RUN = {
     "pip install nox && nox -s tests": "it runs these tests",
@@ -36,7 +37,8 @@ NOT_RUN = {
     'pip install -c mine.txt "./light[all]"': NEEDS_INDEX,
     "pip install -c constraints.txt -r compare-only.txt": NEEDS_INDEX,
     "pip install --no-deps -e .": "it would replace the installation that is being tested",
-    "pdmd export sprites graphs --format onnx": "it takes a minute; `nox -s slow` exports and samples the graphs",
+    "pdmd export runs/sprites graphs --format onnx": SLOW_GRAPHS,
+    "python examples/sample_onnx.py": SLOW_GRAPHS,
 }
 
 #: What is replaced in a command that is typed, because tests have no GPU and no server with the metrics' weights.
@@ -122,7 +124,8 @@ def shortened(line: str, names: dict[str, str] | None = None, on_card: bool = Fa
     for placeholder, name in (names or {}).items():
         line = re.sub(rf"\b{placeholder}\b", name, line)
     kind = kind_of(line)
-    if kind == "train" and (".py:" in line or "--teacher pans" in line):  # a module brings its own prompts
+    is_module = ".py:" in line or "--teacher pans" in line or "recipe.toml" in line  # that recipe's teacher is pans
+    if kind == "train" and is_module:  # a module brings its own prompts
         return f"{line} --set generator_steps={UPDATES} --set batch=2"
     if kind == "train" and "--resume" not in line and "--dry-run" not in line:
         return f"{line} --set generator_steps={UPDATES} {SHORT_TRAINING}"

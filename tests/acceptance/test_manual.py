@@ -81,6 +81,7 @@ class Reader:
             "models/my-wan": lambda model: shutil.copytree(self.stand_in(WAN), model),
             "mine.py": stand_ins.write_function,
             "my_metrics.py": lambda file: file.write_text(documented_code("docs/own-metric.md", "def redness")),
+            "recipe.toml": lambda file: file.write_text(documented_code("docs/settings.md", "teacher = ")),
             "my_teacher.py": lambda file: file.write_text(f"{OWN_MODULES.read_text()}\nmake = images\n"),
             "prompts.txt": lambda file: file.write_text("a dog runs\na boat drifts away\n"),
             "frames.jsonl": stand_ins.write_prompts_with_images,
@@ -153,8 +154,9 @@ def test_the_three_uses_of_readme(teacher, cold_terminal, stand_in) -> None:
     lines = [command.line for command in commands_of("README.md") if command.heading == THREE_USES]
     if teacher != "pans":
         lines = [line.replace("--teacher pans ", "").replace("pans", teacher) for line in lines]
+        lines = [re.sub('--prompt ".*"', '--prompt "a red circle"', line) for line in lines]
     trained = screens.run(cold_terminal, f"{shortened(lines[0])} --set pool=128")  # a small pool shows no bar
-    measured, compared = Reader(cold_terminal, stand_in).follow(lines[1:])
+    _, measured, compared = Reader(cold_terminal, stand_in).follow(lines[1:])
     for phase in 1, 2:
         assert trained.had_row(f"^phase {phase}, step" + screens.BAR), trained
     assert teacher == "pans" or trained.had_row("^samples for the next phase" + screens.BAR), trained

@@ -56,6 +56,17 @@ def test_the_gates_file_allows_at_most_a_tenth_less_motion(cli, tmp_path, share:
     assert cli(*words) == code
 
 
+@pytest.mark.parametrize(("share", "code"), [(0.95, 0), (0.87, 1)])
+def test_the_gates_file_allows_at_most_a_tenth_less_diversity(cli, tmp_path, share: float, code: int) -> None:
+    """The default gate allows both losses."""
+    (tmp_path / "gates.toml").write_text(documented_code(PAGE, "[gate.lpips]"))
+    lpips = np.linspace(0.15, 0.2, 21)
+    write(tmp_path / "base", {"lpips": lpips}, "diversity")
+    write(tmp_path / "student", {"lpips": share * lpips}, "diversity")
+    assert cli("compare", "base", "student") == 0
+    assert cli("compare", "base", "student", "--gates", "gates.toml") == code
+
+
 def test_the_gates_file_for_the_same_seed_limits_each_pair() -> None:
     gates = parse_gates(documented_code("docs/same-seed.md", "min_ssim"), "gates.toml")
     assert gates.pair_limits == {"psnr": 25, "ssim": 0.8, "lpips_to_base": 0.2}

@@ -21,6 +21,7 @@ from safetensors.torch import load_file, save_file
 from torch import Tensor
 from torch.utils._python_dispatch import TorchDispatchMode
 
+from pdmd import distill
 from pdmd.errors import UserError
 from pdmd.export.formats import export
 from pdmd.export.lora import as_lora
@@ -397,6 +398,12 @@ def test_four_phases_come_back_and_teach(student, tmp_path, name, kind, form):
     card = (tmp_path / "out" / "README.md").read_text()
     assert "| table |" in card
     assert "load_model(FOLDER)" in card
+
+
+def test_the_student_of_a_module_is_refused_with_the_way_to_sample_it(tmp_path, refused):
+    distill("pans", "dmd", out=tmp_path / "run", quiet=True, generator_steps=1, batch=2, probe_every=0)
+    assert "pdmd sample" in refused("export", str(tmp_path / "run"), str(tmp_path / "exported"))
+    assert not (tmp_path / "exported").exists()
 
 
 def test_what_cannot_be_exported_is_one_line(wan_folder, student, tmp_path, refused):

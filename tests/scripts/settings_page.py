@@ -22,18 +22,29 @@ You rarely need more than a few of these settings, because pdmd starts from a re
 Give `--set key=value` once for each setting, as in `pdmd train --set batch=8 --set generator_steps=720`. In Python, the
 settings are keyword arguments, as in `pdmd.distill("pans", batch=8)`.
 
-To keep several settings together, write them into a TOML file, and pass the file with `--recipe FILE`:
+To keep a run's configuration together, write it into a TOML file, which can have any setting on this page. Save this as
+`recipe.toml`:
 
 ```toml
-batch = 8
-generator_steps = 720
+teacher = "pans"        # or a hub id, or a folder
+method = "phased"
+device = "cpu"
+steps = 4               # of the student's sampling
+generator_steps = 900   # the number of updates
+batch = 64
+lr = 6e-4
 
-[trajectory]  # applies only to the method trajectory
+[trajectory]            # applies only to the method trajectory
 points = 3
 ```
 
+Then train with it:
+
+    pdmd train --recipe recipe.toml --out runs/mine
+
 Your file changes only the settings that it names, and `--set` overrides the file. The other settings come from the
-teacher's recipe. To take them from another built-in recipe, begin the file with a line such as `extends = "paper"`.
+teacher's recipe. The example's values suit `pans`, so for another teacher, keep only the lines that you mean to change.
+To take the other settings from another built-in recipe, begin the file with a line such as `extends = "paper"`.
 
 {exception}
 
