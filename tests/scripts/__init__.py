@@ -11,7 +11,7 @@ To generate a page or a file:
 
 To measure a report's figures:
     the gates      gate_error_rates, flow_gate, early_verdicts, verdicts/
-    the artefacts  viewer_check, labelled_pairs
+    the artefacts  viewer_check, labelled_pairs, sliding_stills
     the metrics    dis_against_raft
     real students  real_students, sound_draws
     speed          overhead, metric_speed, pair_speed
