@@ -95,6 +95,8 @@ class Reader:
             "runs/my-student": lambda _: self.train_from_images("runs/my-student"),
         }
         read = re.sub(r"--out \S+|(?<=export )(\S+) \S+", r"\1", line)  # without what the command writes
+        if "--resume" in line:  # it reads the run that it writes
+            read = line
         read += {"quickstart": " noxfile.py", "demo": " noxfile.py", "reproduce": " reports/paper"}.get(
             kind_of(line), ""
         )
