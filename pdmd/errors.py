@@ -30,6 +30,10 @@ class OptionError(UserError):
     """A model cannot follow an option, such as --steps. Nothing is wrong with the model itself."""
 
 
+class MissingModuleError(UserError):
+    """A student needs the user's own module, whose code its folder does not hold."""
+
+
 #: What helps when the memory runs out, by what pdmd was doing. Once a run has begun, train/advice.py gives more
 #: specific advice, from the run's settings.
 OUT_OF_MEMORY_ADVICE = {

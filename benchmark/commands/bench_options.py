@@ -94,7 +94,7 @@ class Options:
         list[int] | None,
         typer.Option(
             metavar="N",
-            help="The NFE of the undistilled teacher. Repeatable.  [4, 8, 16 and 32]",
+            help="The NFE of the undistilled teacher. Repeatable.  [4, 8, 16 and 32, if below the teacher's]",
         ),
     ] = None
     untrained_solver: Annotated[
@@ -210,7 +210,9 @@ class Options:
     device: shared.Device = "cpu"
     dtype: Annotated[
         str | None,
-        typer.Option(help="The precision of the models: float32 or bfloat16.  [bfloat16 on a GPU, float32 on a CPU]"),
+        typer.Option(
+            help="The precision of the models: float32 or bfloat16.  [bfloat16 on a GPU, usually float32 on a CPU]"
+        ),
     ] = None
     dry_run: Annotated[
         bool,

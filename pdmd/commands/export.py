@@ -9,7 +9,7 @@ from typing import Annotated
 import typer
 
 from pdmd.commands import shared_options as shared
-from pdmd.errors import UserError, visible
+from pdmd.errors import MissingModuleError, UserError, visible
 
 
 def export(
@@ -57,7 +57,7 @@ def export(
     A pipeline and LoRA files come with a model card, README.md. Sample with the code in that card, which sets the
     student's noise levels and networks. Without that code, diffusers makes worse samples (docs/export.md).
     """
-    from pdmd.export.formats import check, find_measured
+    from pdmd.export.formats import check, find_measured, not_a_pipeline
     from pdmd.export.formats import export as export_student
     from pdmd.io.progress import announce
     from pdmd.teachers import compute_in
@@ -77,8 +77,11 @@ def export(
 
     own_teacher, moved = read_teacher_option(teacher)
     if own_teacher:
-        raise UserError(f"--teacher {teacher}: the student of your own module cannot be exported; use its run folder")
-    source = find_trained(model, device, find_model, moved=moved)
+        raise not_a_pipeline(model)
+    try:
+        source = find_trained(model, device, find_model, moved=moved)
+    except MissingModuleError as error:  # giving the module would not help
+        raise not_a_pipeline(model) from error
     check_is_used(moved, [source])
 
     # Make a table from each result file. A file may hold several models, and only this student's numbers are taken.

@@ -67,14 +67,15 @@ def sample(
         list[int] | None,
         typer.Option(
             metavar="N",
-            help="The seed of the noise. Repeat the option to see several seeds in one picture.  [0]",
+            help="The seed of the noise. Repeat the option for several samples.  [0, or with --prompts 0, 1, 2, ...]",
         ),
     ] = None,
     out: Annotated[
         Path | None,
         typer.Option(
             metavar="FILE",
-            help="The .mp4 or .png file to write, or the folder for --prompts.  [sample.mp4, sample.png or samples/]",
+            help="The .mp4, .png or .npy file to write, or the folder for --prompts.  "
+            "[sample.mp4, sample.png, sample.npy or samples/]",
         ),
     ] = None,
     frames: Annotated[

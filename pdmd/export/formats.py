@@ -46,6 +46,14 @@ def check(spec: str, to: Path, form: str) -> None:
     check_place("DIR", to, folder=True)
 
 
+def not_a_pipeline(name: str) -> UserError:
+    """Return the refusal of a student whose teacher is a plain module."""
+    return UserError(
+        f"{name} cannot be exported, because its teacher is not a diffusers pipeline; "
+        "give its run folder to pdmd sample or pdmd.load_student (docs/python.md)"
+    )
+
+
 def find_measured(source: ModelSource, path: Path, measured: Sequence[Mapping[str, Any]]) -> int:
     """Return which of the models in the benchmark result at `path` is the student `source`, as an index.
 
@@ -110,10 +118,7 @@ def _export_weights(source: ModelSource, to: Path, form: str, tables: Sequence[s
     if not source.student:
         raise UserError(f"{source.name} is a teacher; export takes a run, a checkpoint or a student's folder")
     if source.kind not in EXPORTS:
-        raise UserError(
-            f"{source.name} cannot be exported, because its teacher is not a diffusers pipeline; "
-            "give its run folder to pdmd sample or pdmd.load_student (docs/python.md)"
-        )
+        raise not_a_pipeline(source.name)
     job = EXPORTS[source.kind](source, form, compute)
     _check_needs(job, to)
     try:

@@ -181,11 +181,11 @@ class Run:
         return bool(self.begun_with) and "rules" not in self.begun_with
 
     def note_or_compare(
-        self, teacher: dict[str, Any], prompts_sha256: str, pin: str = "", earlier: Iterable[dict[str, Any]] = ()
+        self, teacher: dict[str, Any], prompts: str, pin: str = "", earlier: Iterable[dict[str, Any]] = ()
     ) -> list[str]:
         """Record in config.json what a new run begins with. For a resumed run, compare it with that record instead.
 
-        The record has the `teacher`'s identity, its commit on the hub (`pin`), the checksum of the prompts, the
+        The record has the `teacher`'s identity, its commit on the hub (`pin`), the checksum of the `prompts`, the
         library versions and the number of threads.
 
         Returns warnings about other versions or threads. Raises UserError if the teacher or the prompts changed.
@@ -193,23 +193,23 @@ class Run:
         versions = {name: version_of(name) for name in LIBRARIES if version_of(name)}
         current = {
             "teacher": identity_without_path(teacher),
-            "prompts": prompts_sha256,
+            "prompts": prompts,
             "versions": versions,
             "threads": torch.get_num_threads(),
         }
         current = json.loads(json.dumps(current))  # tuples become lists, as in the file
         if self.begun_with:
-            self.check_same(teacher, prompts_sha256, earlier)
+            self.check_same(teacher, prompts, earlier)
             return self._environment_warnings(current)
         self.content["made_of"] = current | {"with_configuration": True, "rules": RULES} | pin_record(pin)
         self._write_content()
         return []
 
-    def check_same(self, teacher: dict[str, Any], prompts_sha256: str, earlier: Iterable[dict[str, Any]]) -> None:
-        """Raise UserError if the run began with another teacher's identity, or with another checksum of the prompts."""
+    def check_same(self, teacher: dict[str, Any], prompts: str, earlier: Iterable[dict[str, Any]]) -> None:
+        """Raise UserError if the run began with another teacher's identity, or with another checksum of `prompts`."""
         if not is_same_teacher(self.begun_with, teacher, earlier):
             difference = f"teacher ({teacher_differences(self.begun_with.get('teacher'), teacher)})"
-        elif self.begun_with.get("prompts") != prompts_sha256:
+        elif self.begun_with.get("prompts") != prompts:
             difference = "prompts (the checksum in its config.json differs)"
         else:
             return
@@ -239,23 +239,23 @@ class Run:
         """The learning rates and numbers of critic updates that changed during the run, oldest first."""
         return recorded_changes(self.folder, self.content)
 
-    def adopt(self, config: Config, checkpoint_step: int) -> None:
-        """Continue after `checkpoint_step` with the settings in `config`, and record them in config.json.
+    def adopt(self, config: Config, last_checkpoint: int) -> None:
+        """Continue after the step `last_checkpoint` with the settings in `config`, and record them in config.json.
 
         If a finished run is given more updates, its student is kept as student-STEP.
         """
-        # If the newest checkpoints were deleted, a recorded change may lie after `checkpoint_step`. For example, lr
+        # If the newest checkpoints were deleted, a recorded change may lie after `last_checkpoint`. For example, lr
         # changed at step 300, but the run resumes at step 200. The new lr then holds from step 200 on.
-        changes = [dataclasses.replace(change, step=min(change.step, checkpoint_step)) for change in self.changes]
+        changes = [dataclasses.replace(change, step=min(change.step, last_checkpoint)) for change in self.changes]
         if config == self.config and changes == self.changes:
             return
-        self._record_changes(config, changes, checkpoint_step)
+        self._record_changes(config, changes, last_checkpoint)
 
-        was_finished = checkpoint_step == self.config.generator_steps
+        was_finished = last_checkpoint == self.config.generator_steps
         if was_finished and config.generator_steps > self.config.generator_steps:
-            self.content["finished_at"] = checkpoint_step
+            self.content["finished_at"] = last_checkpoint
             if self._is_writer and self.student.exists():
-                self.student.rename(self.folder / f"{STUDENT}-{checkpoint_step:06d}")
+                self.student.rename(self.folder / f"{STUDENT}-{last_checkpoint:06d}")
 
         remember_place(self.content, self.config, config)
         self.config = config

@@ -34,6 +34,7 @@ from pdmd.teachers.sources.model_files import BOUNDARY_MARGIN, StudentFile, read
 from pdmd.teachers.sources.model_source import find_model
 from pdmd.teachers.students import pipeline_students
 from pdmd.teachers.students.other_programs import other_programs, workflow
+from tests.released.store import module_teacher
 from tests.support import tiny_pipelines
 from tests.support.random_students import trained_adapter, write_student
 from tests.support.simulation.meter import Meter
@@ -400,9 +401,13 @@ def test_four_phases_come_back_and_teach(student, tmp_path, name, kind, form):
     assert "load_model(FOLDER)" in card
 
 
-def test_the_student_of_a_module_is_refused_with_the_way_to_sample_it(tmp_path, refused):
-    distill("pans", "dmd", out=tmp_path / "run", quiet=True, generator_steps=1, batch=2, probe_every=0)
-    assert "pdmd sample" in refused("export", str(tmp_path / "run"), str(tmp_path / "exported"))
+@pytest.mark.parametrize("is_built_in", [True, False])
+def test_the_student_of_a_module_is_refused_with_the_way_to_sample_it(tmp_path, refused, is_built_in):
+    """The refusal must not ask for --teacher, which would be refused in turn."""
+    teacher = "pans" if is_built_in else module_teacher()
+    distill(teacher, "dmd", out=tmp_path / "run", quiet=True, generator_steps=1, batch=2, probe_every=0)
+    for student in tmp_path / "run", tmp_path / "run/checkpoints/step-000001":
+        assert "pdmd sample" in refused("export", str(student), str(tmp_path / "exported"))
     assert not (tmp_path / "exported").exists()
 
 

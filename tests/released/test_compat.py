@@ -1,6 +1,7 @@
 """The import paths, names and calls of earlier versions keep working: pdmd/_compat/ and benchmark/compat.py."""
 
 import inspect
+from dataclasses import replace
 from importlib import import_module
 from importlib.util import find_spec
 from pathlib import Path
@@ -14,6 +15,7 @@ from pdmd._compat import compat
 from pdmd.benchmark import compat as benchmark_compat
 from pdmd.benchmark.run import run_suite
 from pdmd.config import make_config
+from pdmd.errors import UserError
 from pdmd.flow import renoise
 from pdmd.loss import importance
 from pdmd.plan import METHODS
@@ -176,3 +178,16 @@ def test_a_family_may_set_an_earlier_name_in_a_mixin_or_on_itself():
     assert teacher.identity()["negative_prompt"] == "red"
     teacher.no_prompt, teacher.negative_prompt = "blue", "an attribute of its own"
     assert teacher.identity()["negative_prompt"] == "blue"
+
+
+def test_a_run_takes_the_keywords_of_version_0_14(tmp_path):
+    config = make_config("dmd", "mixture")
+    run = Run(tmp_path, config, {})
+    run.note_or_compare(teacher={"name": "mixture"}, prompts="abc")
+    assert run.begun_with["prompts"] == "abc"
+    with pytest.raises(UserError, match="prompts"):
+        run.check_same(teacher={"name": "mixture"}, prompts="other", earlier=())
+    run.adopt(
+        config=replace(config, generator_steps=config.generator_steps + 1), last_checkpoint=config.generator_steps
+    )
+    assert run.finished_at == config.generator_steps

@@ -68,7 +68,7 @@ def record_moved_teacher(job: Job, run: Run, config: Config) -> None:
         # The recorded checksum of the prompts is passed back in, so that only the teacher is compared.
         run.check_same(teacher.identity(), run.begun_with.get("prompts", ""), teacher.earlier_identities())
     moved = replace(run.config, teacher=config.teacher, teacher_lora=config.teacher_lora)
-    run.adopt(moved, checkpoint_step=run.config.generator_steps)  # writes these settings to config.json
+    run.adopt(moved, last_checkpoint=run.config.generator_steps)  # writes these settings to config.json
     job.log(f"recorded that the teacher of {run.folder} is {', with '.join([config.teacher, *config.lora_files])}")
 
 

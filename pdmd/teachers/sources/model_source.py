@@ -25,7 +25,7 @@ from pathlib import Path
 from shlex import quote
 from typing import Any
 
-from pdmd.errors import OptionError, UserError, explained, warn
+from pdmd.errors import MissingModuleError, OptionError, UserError, explained, warn
 from pdmd.flow_model import FlowModel
 from pdmd.io import hub
 from pdmd.io.checksums import SUMS, check_student, listed_in
@@ -511,9 +511,9 @@ def _require_pipeline(class_name: str, model: str) -> None:
         require(class_name, model)
 
 
-def needs_module(name: object) -> UserError:
+def needs_module(name: object) -> MissingModuleError:
     """Return the error for a student or a checkpoint of a user's own module, when that module is not given."""
-    return UserError(
+    return MissingModuleError(
         f"{name} is a student of your own module, whose code is not in its folder; add --teacher FILE.py:make, or "
         f"load it in Python with pdmd.load_student({str(name)!r}, teacher)"
     )
