@@ -142,7 +142,8 @@ def change_words(change: Change, margin: float | None = None) -> str:
 
 
 def stopped_words(change: Change) -> str:
-    return f"{change.judged.stopped} of {change.n} prompts have lost all motion"
+    verb = "has" if change.judged.stopped == 1 else "have"
+    return f"{change.judged.stopped} of {change.n} prompts {verb} lost all motion"
 
 
 def _size_and_interval(change: Change, margin: float | None) -> str:
