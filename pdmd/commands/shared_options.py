@@ -38,7 +38,10 @@ NegativePrompt = Annotated[str | None, Option(metavar="TEXT", help=NEGATIVE_PROM
 # How samples are measured and judged, in `pdmd bench` and `pdmd compare`.
 NAMES = "Say how your files are named if pdmd guesses wrongly, as in {category}/{prompt}_{seed} (docs/measure.md)."
 METRIC = "Also measure a metric that you wrote, such as mine.py:redness (docs/own-metric.md). Repeatable."
-WEIGHTS = "Load a metric's network from this path, as in raft=raft.pth (docs/weights.md). Repeatable."
+WEIGHTS = (
+    "Load a metric's network from this path, as in raft=raft.pth (docs/weights.md). Repeat it for any of raft, dinov3, "
+    "lpips_trunk, dinov2, musiq and qwen_vl."
+)
 GATES = (
     'Judge by the gates in this TOML file. Begin it with extends = "default" to change only the gates that it names '
     "(docs/gates.md)."
