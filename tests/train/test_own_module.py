@@ -172,7 +172,7 @@ def test_a_folder_alone_runs_no_code(cli, tmp_path, capsys, monkeypatch):
         "train --teacher mixture --set start_from=run",
     ):
         assert cli(*words.split()) == 2
-        assert "pdmd.load_student(" in capsys.readouterr().err, words
+        assert "pdmd.load_student" in capsys.readouterr().err, words
     for words in "train --recipe recipe.toml", "train --resume --out run --dry-run":
         assert cli(*words.split()) == 2
         assert "runs only if you name it yourself" in capsys.readouterr().err
