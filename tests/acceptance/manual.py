@@ -117,7 +117,7 @@ def kind_of(line: str) -> str:
 
 
 def shortened(line: str, names: dict[str, str] | None = None, on_card: bool = False) -> str:
-    """A command that takes seconds on a CPU. `names` has what the page's placeholders, such as RUN, stand for. A
+    """A command that takes seconds on a CPU. `names` maps a name in the command to the name that replaces it. A
     command `on_card` is for the simulated card, and keeps its device and its downloads."""
     for old, new in (REPLACED if on_card else WITHOUT_GPU | REPLACED).items():
         line = line.replace(old, new)

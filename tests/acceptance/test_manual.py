@@ -29,8 +29,6 @@ TUTORIAL = "docs/tutorial.md"
 #: The other pages are marked `extended`, so that a quick run can leave them out.
 CORE_PAGES = "README.md", TUTORIAL, "docs/install.md", "docs/compare.md", "docs/measure.md", "docs/models.md"
 OWN_MODULES = ROOT / "tests/support/own_modules.py"
-#: What the placeholders on a page stand for.
-NAMES = {"RUN": "runs/wan", "DIR": "exported"}
 #: The frames, rows and columns in which README's new.mp4 is damaged.
 BLACK_TILE = np.s_[8:13, :40, -60:]
 #: A repository's code, which pans over tiles.
@@ -58,7 +56,7 @@ class Reader:
     def follow(self, lines: Iterable[str]) -> list[Shown]:
         shown = []
         for line in lines:
-            line = shortened(line, NAMES)
+            line = shortened(line)
             self.bring_files(line)
             shown.append(screens.run(self.terminal, line))
         return shown
@@ -94,9 +92,10 @@ class Reader:
             "runs/wan": lambda _: self.train(f"--teacher {WAN} --out runs/wan"),
             "runs/my-student": lambda _: self.train_from_images("runs/my-student"),
         }
-        read = re.sub(r"--out \S+|(?<=export )(\S+) \S+", r"\1", line)  # without what the command writes
         if "--resume" in line:  # it reads the run that it writes
             read = line
+        else:
+            read = re.sub(r"--out \S+|(?<=export )(\S+) \S+", r"\1", line)  # without what the command writes
         read += {"quickstart": " noxfile.py", "demo": " noxfile.py", "reproduce": " reports/paper"}.get(
             kind_of(line), ""
         )
@@ -105,7 +104,6 @@ class Reader:
                 make(folder / name)
         if "base/ student/" in line:
             self.name_clips(line)
-        shutil.rmtree(folder / NAMES["DIR"], ignore_errors=True)  # the manual asks for a new folder
 
     def train(self, options: str) -> None:
         screens.run(self.terminal, shortened(f"pdmd train {options}"))

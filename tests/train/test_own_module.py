@@ -167,12 +167,13 @@ def test_a_folder_alone_runs_no_code(cli, tmp_path, capsys, monkeypatch):
         "sample run/checkpoints/step-000002 --prompt a",
         "sample based --prompt a",
         "bench --model run --with-teacher",
-        "export run exported",
         "train --teacher run",
         "train --teacher mixture --set start_from=run",
     ):
         assert cli(*words.split()) == 2
-        assert "pdmd.load_student" in capsys.readouterr().err, words
+        assert "pdmd.load_student(" in capsys.readouterr().err, words
+    assert cli("export", "run", "exported") == 2
+    assert "pdmd.load_student" in capsys.readouterr().err
     for words in "train --recipe recipe.toml", "train --resume --out run --dry-run":
         assert cli(*words.split()) == 2
         assert "runs only if you name it yourself" in capsys.readouterr().err
