@@ -10,7 +10,7 @@ import logging
 import math
 import sys
 import unicodedata
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import cache
 from typing import Literal, get_args, get_origin, get_type_hints
@@ -19,6 +19,8 @@ from pdmd.spelling import likely_meant
 
 #: The exit code after Ctrl-C and SIGTERM.
 INTERRUPTED = 130
+#: A message names this many items of a list, and counts the rest.
+MAX_LISTED = 3
 
 
 class UserError(Exception):
@@ -122,6 +124,12 @@ def nearest(name: str, known: Iterable[str]) -> str:
     """Return a hint such as "did you mean 'batch'?", or "" if no known name is likely to be meant."""
     names = " or ".join(map(repr, likely_meant(name, known)))
     return f"did you mean {names}?" if names else ""
+
+
+def listed(texts: Sequence[str], between: str = ", ") -> str:
+    """Join the first few texts for a message, and count the rest, as in "a, b, c and 2 more"."""
+    rest = f" and {len(texts) - MAX_LISTED} more" if len(texts) > MAX_LISTED else ""
+    return between.join(texts[:MAX_LISTED]) + rest
 
 
 def suggest(name: str, known: Iterable[str]) -> str:

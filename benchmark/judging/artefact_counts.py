@@ -10,9 +10,10 @@ from operator import attrgetter
 
 import numpy as np
 
+from pdmd.errors import listed
+
 from ..artefacts.detectors import Detector, Samples
 from ..artefacts.faults import BRIGHT, DRIFTING, FAULTS, TITLES, detectors, find_artefacts
-from ..samples.matching.file_names import listed
 from ..stats import ROUNDING, sign_test
 from .align.aligned_results import AlignedResults
 from .checks import PASSED, Check

@@ -9,6 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
+from pdmd.errors import listed
+
 from ..artefacts.decay import COLOUR
 from ..artefacts.detectors import PURE_NOISE, judged_by_thumbnail
 from ..metrics.table import (
@@ -25,7 +27,6 @@ from ..results.causes import causes_of, reasons_of
 from ..results.judging import Judging, is_custom, recorded_judging
 from ..results.stale import why_stale
 from ..results.stored_user_metrics import STATE_A_VERSION, is_edited, user_metrics_of
-from ..samples.matching.file_names import listed
 from ..suites import SUITES
 from .align.aligned_results import AlignedResults
 from .align.comparable_metrics import can_compare, lost_embeddings, why_other_code

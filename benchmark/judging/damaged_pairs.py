@@ -15,6 +15,8 @@ from functools import cached_property
 
 import numpy as np
 
+from pdmd.errors import listed
+
 from ..artefacts.alignment import align, similarity
 from ..artefacts.cells import LUMA
 from ..artefacts.detectors import STOPS_EARLY, ItemRow
@@ -23,7 +25,6 @@ from ..artefacts.same_sample import MAX_REDRAWN, Damage, redrawn
 from ..artefacts.signature import Signature
 from ..results import signatures
 from ..samples.black import is_black
-from ..samples.matching.file_names import listed
 from ..samples.preview import evenly
 from ..suites import FIRST_FRAMES
 from .align.aligned_results import AlignedResults

@@ -6,12 +6,11 @@ import shlex
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
-from pdmd.errors import UserError
+from pdmd.errors import UserError, listed
 
 from ..metrics.table import for_each_estimator, title
 from ..results.recorded_gates import recorded_gates
 from ..results.schema import Result
-from ..samples.matching.file_names import listed
 from .artefact_counts import ArtefactCount
 from .caveats import Caveat, why_skipped
 from .checks import NOT_MEASURED, PASSED

@@ -25,7 +25,7 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 
 from pdmd.domains import domain_of
-from pdmd.errors import UserError
+from pdmd.errors import UserError, listed
 from pdmd.io.checksums import digest
 from pdmd.io.files import lock_folder, typed_path
 from pdmd.io.progress import Update, no_progress
@@ -43,7 +43,6 @@ from ..generating.generation import Generation
 from ..generating.shard import ALONE, Shard
 from ..samples.folder_files import media_files
 from ..samples.manifest import Sample, read_manifest
-from ..samples.matching.file_names import listed
 from ..samples.matching.prompts import Match, match_names
 from ..samples.sample_folder import SampleFolder
 from ..suites import FIRST_FRAMES, Suite, load_prompts

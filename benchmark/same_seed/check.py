@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import numpy as np
 
-from pdmd.errors import UserError, check_known
+from pdmd.errors import UserError, check_known, listed
 from pdmd.media import Clip, Frames
 from pdmd.media.picture import check_picture
 
@@ -25,7 +25,6 @@ from ..artefacts.same_sample import CERTAIN, Damage, is_clean_redraw, rank_of
 from ..judging.checks import FAILED, PASSED, Check
 from ..metrics.quality.to_base import LPIPS_TO_BASE, PAIR_METRICS, PSNR, SSIM, psnr, ssim
 from ..samples.frame_format import FrameFormat, frame_format
-from ..samples.matching.file_names import listed
 from ..scoring.python_inputs import measure_clip
 from ..scoring.workers import FramesWithProgress, TaskProgress
 from .lossy import damage_beyond_compression

@@ -9,14 +9,13 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from pdmd.errors import UserError
+from pdmd.errors import UserError, listed
 
 from ..judging.align.comparable import with_same_ids
 from ..judging.align.pair_checks import check_any_pair
 from ..results.saved import SavedResult
 from ..results.stale import why_stale
 from ..samples.manifest import Sample
-from ..samples.matching.file_names import listed
 from ..samples.matching.pairing import JointTable, without_common_seed
 from .check import Pair
 

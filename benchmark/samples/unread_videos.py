@@ -5,14 +5,13 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from pathlib import Path
 
-from pdmd.errors import warn
+from pdmd.errors import listed, warn
 from pdmd.io.files import readable_name
 from pdmd.io.terminal import log
 
 from ..suites import DIVERSITY, Suite, for_clips_only
 from .folder_files import has_videos, image_files, previews_among, video_files
 from .manifest import is_foreign
-from .matching.file_names import listed
 from .sample_folder import SampleFolder
 
 MANIFEST_FILE = "manifest.jsonl"

@@ -15,14 +15,13 @@ import cv2
 import numpy as np
 from PIL import Image, ImageOps
 
-from pdmd.errors import UserError, warn
+from pdmd.errors import UserError, listed, warn
 from pdmd.media import read_video
 from pdmd.media.kinds import IMAGES
 
 from ..artefacts.cells import cells_of
 from ..artefacts.signature import Signature
 from ..results.signatures import INPUT
-from ..samples.matching.file_names import listed
 from ..samples.sample_folder import SampleFolder
 from .items import Item
 

@@ -21,12 +21,10 @@ from typing import IO
 
 import numpy as np
 
-from pdmd.errors import UserError, first_line, out_of_memory
+from pdmd.errors import UserError, first_line, listed, out_of_memory
 from pdmd.io.files import is_clutter
 from pdmd.io.outputs import EARLIER_FILE
 from pdmd.media import VIDEOS, kind_of, read_video
-
-from ..samples.matching.file_names import listed
 
 SUFFIXES = (".npz", ".zip")
 #: A file with one of these suffixes counts as an image. Any other file is recognised by its content, as in a folder.

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import numpy as np
 
-from pdmd.errors import UserError
+from pdmd.errors import UserError, listed
 from pdmd.io.progress import add_bar, progress_bars
 from pdmd.media import path_inside, read_video
 
@@ -25,7 +25,6 @@ from ..judging.checks import FAILED, Check
 from ..metrics.sets.pairs import MAX_IMAGES, MIN_IMAGES
 from ..samples.folder_files import has_videos
 from ..samples.manifest import MAX_DAMAGED_SHARE
-from ..samples.matching.file_names import listed
 from ..samples.not_samples import sample_files
 from .archives import Batch, Zipped, is_archive, open_archive
 from .artefacts import artefacts_of_nearly_all

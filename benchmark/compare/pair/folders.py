@@ -14,7 +14,7 @@ from functools import cache, partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from pdmd.errors import warn
+from pdmd.errors import listed, warn
 from pdmd.io.terminal import log
 from pdmd.media import Size
 
@@ -22,7 +22,6 @@ from ...judging.align import pair_checks
 from ...results.saved import SavedResult
 from ...samples.folder_files import format_in
 from ...samples.frame_format import Formats, FrameFormat, size_in_words
-from ...samples.matching.file_names import listed
 from ...samples.matching.pairing import JointTable, joint_table
 from ...samples.sample_folder import SampleFolder
 from ...suites import NO_PROMPTS

@@ -15,7 +15,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from pdmd.errors import UserError
+from pdmd.errors import UserError, listed
 from pdmd.io.terminal import log
 
 from ...features.dis import dis_version
@@ -30,7 +30,6 @@ from ...results import schema
 from ...results.saved import SavedResult, is_result, locate, read_saved, saved_in
 from ...results.stored_user_metrics import user_metrics_of
 from ...samples.folder_files import has_numbered_folders, has_videos
-from ...samples.matching.file_names import listed
 from ...samples.sample_folder import SampleFolder, read_record
 from ...samples.unread_videos import suite_for_folders
 from ...suites import DIVERSITY, MIXTURE, UNCONDITIONAL, Suite, get_suite

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Set
 
+from pdmd.errors import listed
+
 from ...metrics.common.spec import MetricSpec
 from ...results.saved import Key, SavedResult
 from ...results.stored_user_metrics import spec_in
 from ...results.values import Values
 from ...samples.manifest import MAX_DAMAGED_SHARE
-from ...samples.matching.file_names import listed
 from .aligned_results import AlignedResults
 
 

@@ -6,11 +6,12 @@ from collections.abc import Mapping, Sequence, Set
 
 import numpy as np
 
+from pdmd.errors import listed
+
 from ...results.judging import is_custom, judging_of
 from ...results.saved import Key
 from ...results.stored_user_metrics import user_metrics_of
 from ...results.values import prompt_means, without_blank
-from ...samples.matching.file_names import listed
 from ..paired_tests import PairedValues
 from .aligned_results import AlignedResults
 from .comparable_metrics import why_incomparable, why_other_code

@@ -7,13 +7,12 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from pdmd.errors import UserError
+from pdmd.errors import UserError, listed
 
 from ...metrics.table import DIS, FLOW
 from ...results.saved import FIRST_BASELINE, SavedResult, locate, read_saved
 from ...results.values import corrected_for_blank
 from ...samples.black import is_black_image
-from ...samples.matching.file_names import listed
 from ...samples.matching.unit_pairs import IN_ORDER
 from ...suites import NO_PROMPTS
 from ..paired_tests import PairedValues

@@ -6,12 +6,13 @@ from collections.abc import Sequence
 from dataclasses import fields, is_dataclass, replace
 from typing import Any, ClassVar
 
+from pdmd.errors import listed
+
 from ...judging.artefact_counts import ArtefactCount
 from ...judging.checks import FAILED, NOT_MEASURED, UNDECIDED, Check
 from ...judging.comparison import Change, Comparison, PromptChange
 from ...judging.gates import Outcome
 from ...metrics.table import title
-from ...samples.matching.file_names import listed
 from ...samples.speed import SPEED
 from ..formats.findings import Findings, markdown_list, markdown_table
 from ..formats.markdown_text import escape

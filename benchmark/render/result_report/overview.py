@@ -11,13 +11,14 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import chain
 
+from pdmd.errors import listed
+
 from ...judging.checks import WORST_FIRST, word
 from ...judging.comparison import ShareOfBase
 from ...metrics.sets.jackknife import Estimate
 from ...metrics.table import DIS, SHARPNESS, TOPICS, title
 from ...results.saved import SavedResult
 from ...results.stored_user_metrics import spec_in, user_metrics_of
-from ...samples.matching.file_names import listed
 from ...samples.speed import Speed, Speedup, rounded
 from ..formats.charts import figure
 from .paper import STAND_INS

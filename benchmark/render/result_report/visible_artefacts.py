@@ -11,10 +11,11 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from itertools import compress, product
 
+from pdmd.errors import listed
+
 from ...artefacts.detectors import Samples
 from ...artefacts.faults import FAULTS, TOTAL_FAILURES, detectors, find_artefacts
 from ...results.saved import SavedResult
-from ...samples.matching.file_names import listed
 
 NOT_COUNTED = "–"
 

@@ -10,12 +10,13 @@ from __future__ import annotations
 import shlex
 from dataclasses import dataclass
 
+from pdmd.errors import listed
+
 from ...artefacts.faults import SAME_SCENES, SAME_SCENES_ADVICE
 from ...judging.checks import FAILED, UNDECIDED, Check
 from ...judging.comparison import Comparison
 from ...judging.gates import Outcome
 from ...results.schema import is_undistilled
-from ...samples.matching.file_names import listed
 from ...samples.speed import SPEED
 from ...suites import FIRST_FRAMES, SUITES, load_prompts
 from .causes import doubtful_prompts, leading_count, ranked_failures

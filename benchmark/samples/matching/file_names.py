@@ -37,7 +37,6 @@ MIN_TIMES, MIN_SECONDS_PER_FILE, MAX_SECONDS_PER_RUN = 3, 2, 90 * 24 * 3600
 COUNTED = re.compile(r"(?:.*[-_ ])?(?:\d{5,}_|0\d{4,})", re.DOTALL)
 #: A longer run of digits is not read as a number.
 MAX_DIGITS = 20
-MAX_LISTED = 3
 
 
 class _Letters(dict[int, str]):
@@ -252,9 +251,3 @@ def prompt_in(stem: str) -> str:
 def in_file_name(text: str) -> str:
     """Return a text as tools write it into a file name, with underscores for spaces and slashes."""
     return text.replace(" ", "_").replace("/", "_")
-
-
-def listed(texts: Sequence[str], between: str = ", ") -> str:
-    """Join the first few texts for a message, and count the rest, as in "a, b, c and 2 more"."""
-    other_files = f" and {len(texts) - MAX_LISTED} more" if len(texts) > MAX_LISTED else ""
-    return between.join(texts[:MAX_LISTED]) + other_files

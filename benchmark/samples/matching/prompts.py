@@ -23,7 +23,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path, PurePosixPath
 from typing import Any
 
-from pdmd.errors import UserError, warn
+from pdmd.errors import UserError, listed, warn
 from pdmd.io.files import readable_name
 from pdmd.prompt_files.prompt_set import Prompt, PromptSet, first_frames_record, prompts_record
 
@@ -31,7 +31,7 @@ from ...suites import NO_PROMPTS, ONLY_SAMPLES, Suite, load_prompts
 from ..manifest import NAME, NO_SEED, Sample, grouped, is_foreign, read_manifest, with_relative_paths
 from ..not_samples import sample_files
 from ..sample_folder import SampleFolder, read_record
-from .file_names import listed, names_of
+from .file_names import names_of
 from .name_pattern import NamePattern, ambiguity_warning, samples_by_pattern
 from .named_prompts import named_after, prompts_by_line, prompts_named, states_ids
 from .pairing import table_from_names

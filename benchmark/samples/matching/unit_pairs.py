@@ -6,8 +6,10 @@ from collections import Counter
 from collections.abc import Sequence, Set
 from itertools import chain
 
+from pdmd.errors import listed
+
 from ..manifest import grouped
-from .file_names import compact, counting_order, listed, name_of, words
+from .file_names import compact, counting_order, name_of, words
 from .text_index import TextIndex
 from .units import SHORT_NAMES, WAYS, WHOLE_WAYS, Unit
 
