@@ -10,6 +10,7 @@ from typing import Any
 LOCAL_TRACKERS = {
     "WANDB_MODE": "offline",
     "WANDB_ERROR_REPORTING": "false",
+    "WANDB_X_DISABLE_STATS": "true",  # its system monitor would ask a cloud's metadata address
     "MLFLOW_DISABLE_TELEMETRY": "true",
     "MLFLOW_DISABLE_AGENT_HINT": "true",
     "MLFLOW_ALLOW_FILE_STORE": "true",  # the only local store of mlflow-skinny
