@@ -12,7 +12,8 @@ from dataclasses import dataclass
 from pdmd.errors import listed
 
 from ..artefacts.decay import COLOUR
-from ..artefacts.detectors import PURE_NOISE, judged_by_thumbnail
+from ..artefacts.detectors import PURE_NOISE, judged_by_thumbnail, still
+from ..artefacts.sliding_stills import uncounted_sliding_stills
 from ..metrics.table import (
     CONTENT,
     MISSING_REASON_FROM,
@@ -70,6 +71,7 @@ def caveats_of(aligned: Aligned, gates: Gates, outcomes: Sequence[Outcome]) -> t
         *_missing_frames(results),
         *_unmeasured_decay(results),
         *_roughly_judged_noise(results),
+        *_uncounted_sliding_stills(results, gates),
         *_unjudged_topic(results, gates, judged),
         *_skipped_gates(results, [gate for gate in gates.gates if gate.metric not in judged]),
         *_gates_on_less_evidence(aligned, judged),
@@ -138,6 +140,17 @@ def _roughly_judged_noise(results: AlignedResults) -> Iterator[Caveat]:
     if is_uncertain.any():
         cause = "the base was measured by a pdmd before 0.10.0; measure it again"
         yield Caveat(f"noise was only roughly told from texture in {is_uncertain.sum()} {results.what}", cause)
+
+
+def _uncounted_sliding_stills(results: AlignedResults, gates: Gates) -> Iterator[Caveat]:
+    """Yield a caveat if the student has sliding stills, and an older base cannot show whether it has them too."""
+    student = results.student_samples
+    if gates.allows("dead") or "dead" in results.base.inapplicable_artefacts or results.same_files:
+        return
+    count = (uncounted_sliding_stills(student.column, student.partner_column) & ~still(student)).sum()
+    if count:
+        cause = "the base was measured by a pdmd before 0.15.0, which loses a fast camera; measure it again"
+        yield Caveat(f"sliding stills in {count} of {len(student.rows)} clips were not counted", cause)
 
 
 def _unjudged_topic(results: AlignedResults, gates: Gates, judged: Sequence[str]) -> Iterator[Caveat]:
