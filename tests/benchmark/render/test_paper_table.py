@@ -1,7 +1,11 @@
 """table.csv and table.tex go into papers, so a wrong bold value or a lost file of the user's would be costly."""
 
+import csv
+import io
+import re
 import shutil
 import subprocess
+from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 
@@ -152,6 +156,45 @@ def test_only_the_users_work_is_kept(results, tmp_path, name) -> None:
     assert [path.read_text() for path in sorted(tmp_path.glob("*.earlier*"))] == [edited]
     delete_reports(tmp_path)
     assert not table.exists()
+
+
+def resaved(change: Callable[[pd.DataFrame], pd.DataFrame], **options: object) -> Callable[[str], str]:
+    return lambda text: change(pd.read_csv(io.StringIO(text))).to_csv(**{"index": False} | options)
+
+
+def without_marker(table: pd.DataFrame) -> pd.DataFrame:
+    return table.drop(columns="pdmd-output")
+
+
+TIDIED = {
+    "csv without its marker": resaved(without_marker),
+    "csv with an index and semicolons": resaved(without_marker, index=True, sep=";"),
+    "csv in quotes": resaved(lambda table: table, quoting=csv.QUOTE_ALL),
+    "csv with a date": resaved(lambda table: table.assign(date="monday")),
+    "csv of two columns": resaved(lambda table: table[["model", "optical flow (DIS)"]]),
+    "csv transposed": resaved(lambda table: without_marker(table).set_index("model").T, index=True),
+    "tex without comments": lambda text: re.sub(r"(?m)^%.*\n", "", text),
+    "tex with only the tabular": lambda text: re.search(r"(?s)\\begin{tabular}.*\\end{tabular}", text)[0],
+}
+OWN = {
+    "csv with like titles": lambda text: "model,NFE,FID,LPIPS (AlexNet)\nours,4,3.1,0.4\n",
+    "csv of two nights": resaved(lambda table: without_marker(pd.concat([table, table]))),
+    "csv with a line appended": lambda text: resaved(without_marker)(text) + "monday,passed\n",
+    "tex of a paper": lambda text: "\\begin{tabular}{lc}\nMethod & FID $\\downarrow$ \\\\\n\\end{tabular}\n",
+}
+
+
+@pytest.mark.parametrize("edit", TIDIED | OWN)
+def test_a_tidied_table_is_renewed_and_a_users_own_is_not(results, tmp_path, edit: str) -> None:
+    """A job that dropped the marker before it published the table kept publishing the first night's numbers."""
+    table = tmp_path / f"table.{edit[:3]}"
+    report_on(results[:2], tmp_path)
+    edited = (TIDIED | OWN)[edit](table.read_text())
+    table.write_text(edited)
+    report_on(results[:3], tmp_path)
+    new, old = (table, f"{table.name}.earlier") if edit in TIDIED else (tmp_path / f"pdmd-{table.name}", table.name)
+    assert "slow" in new.read_text()
+    assert (tmp_path / old).read_text() == edited
 
 
 def test_every_edited_version_of_the_latex_table_is_kept(results, tmp_path) -> None:
