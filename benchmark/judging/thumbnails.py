@@ -5,13 +5,25 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+import numpy as np
+
+from ..artefacts.cells import TONE
+from ..artefacts.detectors import ItemRow
+from ..artefacts.signature import Signature
 from ..metrics.table import PICTURES_ALIKE, compares_seeds
+from ..results import signatures
+from ..results.saved import key_of
+from ..samples.manifest import grouped
 from .align.aligned_results import AlignedResults
 from .checks import FAILED, NOT_MEASURED, UNDECIDED, Check
 from .gate_files import Gates
 from .gates import Outcome
 
 NEEDS_NETWORK = Check("diversity between seeds", UNDECIDED, "a collapse cannot be ruled out without --fetch")
+#: A sample nearly equals its partner if their distance is at most NEAR_SHARE of the distance from the partner to its
+#: nearest other seed, or if no cell differs by more than ROUNDING_LEVELS.
+NEAR_SHARE, ROUNDING_LEVELS = 0.2, 2
+MAX_UNLIKE_SHARE = 0.05  # of the pairs, since a good engine draws another scene now and then
 
 
 def only_thumbnails_judged(results: AlignedResults, judged: Sequence[str]) -> bool:
@@ -28,4 +40,47 @@ def needs_network(results: AlignedResults, gates: Gates, outcomes: Sequence[Outc
     if not gates.is_default or PICTURES_ALIKE in gates.tables or results.same_files:
         return False
     statuses = {outcome.metric: outcome.status for outcome in outcomes if outcome.status != NOT_MEASURED}
-    return only_thumbnails_judged(results, list(statuses)) and statuses[PICTURES_ALIKE] != FAILED
+    if not only_thumbnails_judged(results, list(statuses)) or statuses[PICTURES_ALIKE] == FAILED:
+        return False
+    return not _repeats_the_base(results)
+
+
+def _repeats_the_base(results: AlignedResults) -> bool:
+    """Return whether nearly all of the student's samples nearly equal their partners, as after a conversion to another
+    engine or format. The student is then as diverse as the base."""
+    student = results.student_samples
+    pairs = [pair for pair in zip(student.partners, student.rows, strict=True) if _is_judged(pair[1], results)]
+    misses = 0
+    with (
+        signatures.reader(results.base.path.with_name(signatures.FILE), Signature.from_bytes) as read_base,
+        signatures.reader(results.student.path.with_name(signatures.FILE), Signature.from_bytes) as read_student,
+    ):
+        for of_prompt in grouped(pairs, lambda pair: pair[0]["id"]).values():
+            in_base = [read_base(base_row.get("sha256", "")) for base_row, _ in of_prompt]
+            in_student = [read_student(row.get("sha256", "")) for _, row in of_prompt]
+            misses += _count_unlike_pairs(in_base, in_student)
+            if misses > MAX_UNLIKE_SHARE * len(pairs):
+                return False
+    return bool(pairs)
+
+
+def _is_judged(row: ItemRow, results: AlignedResults) -> bool:
+    return key_of(row) not in results.skipped_pairs
+
+
+def _count_unlike_pairs(in_base: Sequence[Signature | None], in_student: Sequence[Signature | None]) -> int:
+    """Return how many pairs of one prompt are not shown to be nearly equal.
+
+    "Nearly" is measured against the distance between the base's seeds, which may differ in only a small thing.
+    """
+    colours = [signature.cells[..., TONE].astype(np.float32) for signature in (*in_base, *in_student) if signature]
+    if len(colours) < 2 * len(in_base) or len({cells.shape for cells in colours}) > 1:
+        return len(in_base)
+    base, student = np.stack(colours).reshape(2, len(in_base), -1)
+    count = 0
+    for index, difference in enumerate(student - base):
+        to_other_seeds = np.linalg.norm(np.delete(base, index, axis=0) - base[index], axis=1)
+        is_near = np.linalg.norm(difference) <= NEAR_SHARE * to_other_seeds.min(initial=np.inf)
+        if not is_near and abs(difference).max() > ROUNDING_LEVELS:
+            count += 1
+    return count

@@ -50,6 +50,12 @@ def images(folder: str, gain: float = 1, prompts: int = 6, seeds: int = 3) -> No
             write_png(Path(folder, f"{animal}_seed{seed}.png"), (gain * picture(prompt, seed)).astype(np.uint8))
 
 
+def swap_seeds(folder: str) -> None:
+    """Give each seed the picture of the next, so that the images stay as diverse, but are unlike their partners."""
+    for prompt, seed in np.ndindex(6, 3):
+        write_png(Path(folder, f"{ANIMALS[prompt]}_seed{seed}.png"), picture(prompt, (seed + 1) % 3))
+
+
 @pytest.fixture(autouse=True)
 def sound_student(tmp_path, monkeypatch) -> None:
     monkeypatch.chdir(tmp_path)
@@ -78,6 +84,7 @@ def only_caveat(comparison: Comparison) -> str:
 @pytest.mark.parametrize("gates", [None, 'extends = "default"'])
 def test_thumbnails_alone_cannot_pass_the_default_gates(gates: str | None) -> None:
     Path("gates.toml").write_text(gates or "")
+    swap_seeds("student")
     comparison = compare(gates=gates and "gates.toml")
     assert (comparison.verdict, comparison.exit_code(), comparison.exit_code(True)) == ("undecided", 0, 1)
     assert "--fetch" in comparison.summary[0]
@@ -92,7 +99,26 @@ def test_a_file_that_names_the_gate_on_thumbnails_can_pass(first_line: str) -> N
     assert compare(gates="gates.toml").summary[0].endswith(wording.BUT.format(caveats=THUMBNAILS))
 
 
+@pytest.mark.parametrize("quality", [None, 90, 60])
+def test_images_that_nearly_equal_the_bases_need_no_network(quality: int | None) -> None:
+    """Another engine or format gives other bytes, but cannot have lost any diversity."""
+    for file in Path("student").iterdir() if quality else ():
+        _, jpeg = cv2.imencode(".jpg", cv2.imread(str(file)), [cv2.IMWRITE_JPEG_QUALITY, quality])
+        cv2.imwrite(str(file), cv2.imdecode(jpeg, cv2.IMREAD_COLOR))
+    assert not compare().needs_network
+
+
+def test_seeds_that_differ_in_a_small_thing_can_collapse_with_little_change() -> None:
+    for prompt, seed in np.ndindex(6, 3):
+        image = picture(prompt, 0)
+        write_png(Path("student", f"{ANIMALS[prompt]}_seed{seed}.png"), image)
+        image[:4, 8 * seed : 8 * seed + 4] ^= 64
+        write_png(Path("base", f"{ANIMALS[prompt]}_seed{seed}.png"), image)
+    assert compare().needs_network
+
+
 def test_a_missing_network_asks_for_no_further_round() -> None:
+    swap_seeds("student")
     comparison = compare()
     with mock.patch.object(Result, "stopped_early", True):
         assert not comparison.is_unfinished

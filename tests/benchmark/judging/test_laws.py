@@ -25,7 +25,6 @@ from pdmd.benchmark.judging.count_rules import decide_artefacts
 from pdmd.benchmark.judging.distance import distance_over_prompts
 from pdmd.benchmark.judging.gate_files import NON_INFERIOR, Gates, default_gates, parse_gates
 from pdmd.benchmark.judging.paired_tests import PairedCounts, PairedValues
-from pdmd.benchmark.judging.thumbnails import NEEDS_NETWORK
 from pdmd.benchmark.metrics.table import title
 from pdmd.benchmark.render.comparison_report import comparison_page
 from pdmd.benchmark.render.comparison_report.comparison_reporter import ComparisonReporter
@@ -280,8 +279,7 @@ def test_noise_in_one_seed_of_the_base_costs_only_that_pair(ruined_prompts: int)
     assert (changes["sharpness"].n, changes["pictures_alike"].n) == (5, 5)
     assert changes["sharpness"].change == pytest.approx(0, abs=0.01)
     assert changes["pictures_alike"].change == pytest.approx(0, abs=0.01)
-    assert [check for check in comparison.checks if check.blocks_pass] == [NEEDS_NETWORK]
-    assert "--fetch" in comparison.summary[0]
+    assert comparison.passed
 
 
 @pytest.mark.parametrize(("ruined_prompts", "remaining"), [(2, 3), (3, 5)])
