@@ -6,6 +6,7 @@ renamed.
 
 from __future__ import annotations
 
+from numbers import Real
 from typing import Any
 
 #: A teacher's members in version 0.8.0, and their names today.
@@ -43,3 +44,38 @@ def _nearest_class_with(family: type, names: set[str]) -> type:
 def attribute_alias(name: str) -> Any:
     """Return a property that reads and writes the attribute with this name."""
     return property(lambda self: getattr(self, name), lambda self, value: setattr(self, name, value))
+
+
+class GuidanceWeights:
+    """`Runner.weights`, the name of `guidance_by_expert` up to version 0.14.0.
+
+    The name was free in 0.15.0, so a family may use it for something else, such as a path. Only numbers are guidance.
+    """
+
+    def __get__(self, teacher: Any, family: type | None = None) -> Any:
+        if teacher is None:
+            return self
+        other_use = vars(teacher).get("weights")
+        return teacher.guidance_by_expert if other_use is None else other_use
+
+    def __set__(self, teacher: Any, value: Any) -> None:
+        if _are_numbers(value):
+            vars(teacher).pop("weights", None)
+            teacher.guidance_by_expert = value
+        else:
+            vars(teacher)["weights"] = value
+
+
+def alias_guidance_weights(family: type) -> None:
+    """If a subclass has a class attribute or a writable property `weights`, keep the guidance there."""
+    members = vars(_nearest_class_with(family, {"weights", "guidance_by_expert"}))
+    if "weights" not in members or "guidance_by_expert" in members:
+        return
+    weights = members["weights"]
+    if weights is None or _are_numbers(weights) or (isinstance(weights, property) and weights.fset):
+        family.guidance_by_expert = attribute_alias("weights")  # type: ignore[attr-defined]
+
+
+def _are_numbers(value: Any) -> bool:
+    items = value.tolist() if hasattr(value, "tolist") else value  # a tensor or an array
+    return isinstance(items, list | tuple) and all(isinstance(item, Real) for item in items)

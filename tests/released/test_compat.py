@@ -22,6 +22,7 @@ from pdmd.plan import METHODS
 from pdmd.rollout import simulate
 from pdmd.run import Run
 from pdmd.teachers.families.mixture import Mixture
+from pdmd.teachers.runtime.runner import Runner
 from pdmd.train import prepare, train
 from pdmd.training.reporter import Reporter
 
@@ -191,3 +192,57 @@ def test_a_run_takes_the_keywords_of_version_0_14(tmp_path):
         config=replace(config, generator_steps=config.generator_steps + 1), last_checkpoint=config.generator_steps
     )
     assert run.finished_at == config.generator_steps
+
+
+class TwoExperts(Runner):
+    """Its velocity is the guidance scale that it gets."""
+
+    name, guidance = "two", 2.0
+
+    def guided_by(self, net, w, x, t, cond):
+        return torch.full_like(x, float(w))
+
+
+class SetsWeights(TwoExperts):
+    def set_experts(self, experts, bounds):
+        super().set_experts(experts, bounds)
+        self.weights = [w + 1 for w in self.weights]
+
+
+class DeclaresWeights(SetsWeights):
+    weights = (7.0, 7.0)  # `set_experts` has always replaced this
+
+
+class OverridesWeights(TwoExperts):
+    weights = property(lambda self: [w + 1 for w in self.scales], lambda self, value: setattr(self, "scales", value))
+
+
+class ChangesOneWeight(TwoExperts):
+    def set_experts(self, experts, bounds):
+        super().set_experts(experts, bounds)
+        self.weights[1] = 5.0
+
+
+class HasOtherWeights(TwoExperts):
+    def set_experts(self, experts, bounds):
+        super().set_experts(experts, bounds)
+        self.weights = "model.safetensors"
+
+
+@pytest.mark.parametrize(
+    ("family", "guidance", "weights"),
+    [
+        (SetsWeights, [3, 3], [3, 3]),
+        (DeclaresWeights, [3, 3], [3, 3]),
+        (OverridesWeights, [3, 3], [3, 3]),
+        (ChangesOneWeight, [2, 5], [2, 5]),
+        (HasOtherWeights, [2, 2], "model.safetensors"),
+    ],
+)
+def test_a_family_keeps_its_guidance_under_the_name_weights(family, guidance, weights, monkeypatch) -> None:
+    """Version 0.15.0 renamed the member, and such a family silently got another guidance."""
+    monkeypatch.setattr(family, "__abstractmethods__", frozenset())
+    teacher = family()
+    teacher.set_experts([torch.nn.Identity()] * 2, [0.5])
+    assert teacher.guided(torch.zeros(2), torch.tensor([0.9, 0.1]), torch.zeros(2)).tolist() == guidance
+    assert teacher.weights == weights
