@@ -1,4 +1,7 @@
-"""The dry run of `pdmd train` for a pipeline: its memory, time and cost on each kind of GPU in gpus.toml."""
+"""The dry run of `pdmd train` for a pipeline: its memory, time and cost on each kind of GPU in gpus.toml.
+
+A small model, such as `sprites`, gets a few lines instead, because no such estimate would hold for it.
+"""
 
 from __future__ import annotations
 
@@ -8,6 +11,7 @@ from dataclasses import replace
 from typing import Any
 
 from pdmd.config import ON_RESUME, Config
+from pdmd.errors import visible
 from pdmd.memory import estimate
 from pdmd.memory.advice import SAFE_SHARE, busy_processes, disk_needs, download_bytes
 from pdmd.memory.fitting import as_options, largest_micro_batch, processes_that_fit, settings_that_save
@@ -16,8 +20,10 @@ from pdmd.memory.machine import (
     GPU,
     GPUS,
     HOUR,
+    device_in_words,
     duration,
     read_gpus,
+    size_in_words,
     typical_gpu,
 )
 from pdmd.memory.passes import updates_in_words
@@ -86,6 +92,8 @@ def dry_run(size: Size, config: Config, processes: int, resumed: bool = False) -
 
     A `resumed` run is offered only settings that it may change.
     """
+    if size.is_small:
+        return _small_dry_run(size, config, processes)
     config = replace(config, device="cuda")
     gpus, utilisation = read_gpus()
     required = requirements(size, config, processes)
@@ -101,6 +109,32 @@ def dry_run(size: Size, config: Config, processes: int, resumed: bool = False) -
         lines += ["", processes_advice(processes)]
     if config.teacher in HUB_IDS:
         lines += ["", "To train, leave out --dry-run and set --device cuda"]
+    return "\n".join(lines)
+
+
+def _small_dry_run(size: Size, config: Config, processes: int) -> str:
+    """Return what is known of a small model's run, on the device that the run would use."""
+    where = device_in_words(config.device)
+    if processes > 1:
+        where += f" in {processes} processes"
+    lines = [
+        f"trains: a {config.method} student of {visible(config.teacher)}, on {where}",
+        f"        in {config.generator_steps:,} updates of {config.batch} samples",
+    ]
+    if updates_by_stage := updates_in_words(config):
+        lines.append(f"        {updates_by_stage}")
+
+    memory = sum(estimate.needs(size, config, processes).values())
+    required = requirements(size, config, processes)
+    disk = sum(required[key] for key in DISK_LABELS)
+    per_process = " for each process" if processes > 1 else ""
+    lines += [
+        "takes:  not estimated, because a model this small cannot keep a GPU busy;",
+        "        the progress bar will show the time that is left",
+        f"needs:  about {size_in_words(memory)} of memory{per_process} besides torch, {size_in_words(disk)} of disk",
+    ]
+    if processes > 1:
+        lines += ["", processes_advice(processes)]
     return "\n".join(lines)
 
 
@@ -125,7 +159,8 @@ def _memory_and_disk_table(size: Size, config: Config, processes: int, required:
 def _describe_step(config: Config, flops: float) -> list[str]:
     plan = config.plan()
     if plan.has_fake:
-        updates = f"{plan.fits} critic updates (fits={plan.fits}) and one student update, each"
+        noun = "update" if plan.fits == 1 else "updates"
+        updates = f"{plan.fits} critic {noun} (fits={plan.fits}) and one student update, each"
     else:
         updates = "one update"
     lines = [

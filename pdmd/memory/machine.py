@@ -16,7 +16,7 @@ from pdmd.io.files import nearest_existing, parse_toml
 from pdmd.io.strict import NotNegative, Positive, Range, read
 
 GPUS = Path(__file__).with_name("gpus.toml")
-GB = 10**9
+MB, GB = 10**6, 10**9
 HOUR, DAY = 3600.0, 24 * 3600.0
 #: A run with fewer operations than this ends within an hour on any device, so measuring the device's speed is needless.
 SHORT_RUN_FLOPS = 5e11
@@ -194,6 +194,15 @@ def _headroom_of(group: Path, version: int) -> float:
     statistics = dict(row.split() for row in (group / "memory.stat").read_text().splitlines())
     usage = int((group / usage_file).read_text())
     return max(0.0, limit - usage + int(statistics.get(reclaimable_row, 0)))
+
+
+def device_in_words(device: str) -> str:
+    return "the CPU" if device == "cpu" else device
+
+
+def size_in_words(bytes_: float) -> str:
+    """Format bytes as "1.5 GB", or as "12 MB" if they would round to hardly any GB."""
+    return f"{bytes_ / GB:,.1f} GB" if bytes_ >= GB / 10 else f"{math.ceil(bytes_ / MB)} MB"
 
 
 def duration(seconds: float) -> str:

@@ -49,6 +49,9 @@ ENCODER_SHARE, ENCODER_SHARE_ONE_FRAME = 0.7, 0.085
 BLOCK_BYTES = {"bfloat16": ((46, 4), (58, 6), (15, 5)), "float32": ((60, 8), (84, 14), (30, 10))}
 #: The extra bytes for each token and channel if each token has its own noise level.
 LEVEL_BYTES = 68
+#: A model is small if a sample's forward pass has fewer FLOPs than this. A GPU computes them in well under a
+#: millisecond, which is less than Python takes to call the layers. `sprites` has 3e8, and Stable Diffusion 1.5 8e11.
+SMALL_FORWARD_FLOPS = 1e10
 #: Matches the names of layers that process only the prompt's tokens, and not the sample's.
 PROMPT_LAYERS = re.compile(r"\b(add_|to_add_|txt_|ff_context|context_refiner)")
 
@@ -101,6 +104,11 @@ class Size:
     def forward_flops(self, length: float = 1.0) -> float:
         """Return the floating-point operations of a forward pass, for a sample with `length` times the usual tokens."""
         return self.linear_flops * length + self.attention_flops * length**2
+
+    @property
+    def is_small(self) -> bool:
+        """Whether the model is too small to keep a GPU busy, so that its time does not follow from its FLOPs."""
+        return self.forward_flops() < SMALL_FORWARD_FLOPS
 
 
 def block_activations(dtype: str, hidden: float, feed_forward: float, blocks: float) -> Activations:

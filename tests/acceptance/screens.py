@@ -86,7 +86,7 @@ def sample(shown: Shown, folder: Path) -> None:
 
 def bench(shown: Shown, folder: Path) -> None:
     if "--dry-run" in shown.command:
-        assert shown.had_row(r"NFE +samples +exist +time +dollars"), shown
+        assert shown.had_row(r"NFE +samples +exist"), shown
         assert not shown.had_row(r"^\S.*" + BAR), shown
         return
     if "prepare-i2v" in shown.command:

@@ -170,7 +170,7 @@ def test_a_run_its_checkpoint_and_its_teacher_get_the_lora(tmp_path, cli, refuse
     for strength, reused in (0.5, 1), (1, 0):
         assert cli(*bench, f"--lora-strength={strength}", "--dry-run") == 0
         out, err = capfd.readouterr()
-        assert re.findall(r"(?:wan|run)-ink +4 +1 +(\d) ", out) == [str(reused)] * 2
+        assert re.findall(r"(?:wan|run)-ink +4 +1 +(\d)\n", out) == [str(reused)] * 2
         assert "ink.safetensors: rank 2, scale 2.5" in err
     assert "differ in it or in its strength" in refused(*bench, "--lora-strength=0.5", "--lora-strength=1")
 

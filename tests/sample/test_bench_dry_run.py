@@ -32,7 +32,7 @@ pytestmark = pytest.mark.integration
 ROOT = Path(__file__).parents[2]
 WAN = "Wan-AI/Wan2.1-T2V-1.3B-Diffusers"
 FEW = "--suite=diversity --limit=1 --seeds=2"
-#: The NFE, the samples, the existing samples, the time and the dollars of each model.
+#: The NFE, the samples, the existing samples, and the time and the dollars of each model, if any has a price.
 Table = dict[str, list[str]]
 
 
@@ -44,7 +44,8 @@ def without_weights() -> Iterator[None]:
 
 def table_of(printed: str, section: str = "all") -> Table:
     rows = re.search(rf"^{section}.*\n((?: .*\n)+)", printed, re.MULTILINE)[1]
-    return {name: cells for name, *cells in re.findall(r"  (\S+)\s+(\S+) +(\S+) +(\S+) +(\S.*?) +(\S+)\n", rows)}
+    row = r"  (\S+)\s+(\S+) +(\S+) +(\S+)(?: +(\S.*?) +(\S+))?\n"
+    return {name: list(filter(None, cells)) for name, *cells in re.findall(row, rows)}
 
 
 @pytest.fixture
@@ -178,7 +179,7 @@ def test_the_manual_has_the_cost_of_readmes_commands(suite, dry_run, tmp_path) -
 def test_a_function_is_not_run_and_its_cost_is_not_known(dry_run, tmp_path) -> None:
     (tmp_path / "mine.py").write_text("raise SystemExit('it loads its weights')")
     printed = dry_run("--model=mine.py:make")
-    assert table_of(printed) == {"mine-make": ["?", "220", "0", "?", "?"]}
+    assert table_of(printed) == {"mine-make": ["?", "220", "0"]}
     assert "The cost of mine-make is not known" in printed
 
 

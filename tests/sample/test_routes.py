@@ -163,7 +163,7 @@ def test_a_dry_run_knows_the_samples_of_experts_with_a_stated_shift(wan, tmp_pat
     (record,) = tmp_path.glob("out/*/generation.json")
     assert json.loads(record.read_text())["model"]["fine_tune"]["own_copies"]
     assert cli(*bench, "--dry-run") == 0
-    assert re.search(r"wan-student +4 +1 +1 ", capfd.readouterr().out)  # 4 NFE, 1 sample planned, 1 already made
+    assert re.search(r"wan-student +4 +1 +1\n", capfd.readouterr().out)  # 4 NFE, 1 sample planned, 1 already made
 
 
 @pytest.mark.integration

@@ -1,7 +1,8 @@
 """Estimates the samples, time, price and disk space of a benchmark. Start with `dry_run`, which returns the lines that
 `pdmd bench --dry-run` prints.
 
-A model's time is the operations (FLOPs) of its missing samples, divided by a GPU's speed.
+A model's time is the operations (FLOPs) of its missing samples, divided by a GPU's speed. That does not hold for a
+small model, such as `sprites`, so its time is left out.
 
 With --until-decided, a benchmark samples its prompts in rounds, and may stop after the first. So the tables show the
 cost of the first round as well as that of all prompts.
@@ -16,7 +17,8 @@ from dataclasses import dataclass
 from fractions import Fraction
 from typing import cast
 
-from pdmd.memory.machine import GB, GPU, GPUS, HOUR, duration, read_gpus, typical_gpu
+from pdmd.errors import listed
+from pdmd.memory.machine import GPU, GPUS, HOUR, device_in_words, duration, read_gpus, size_in_words, typical_gpu
 from pdmd.memory.sampling import sample_flops
 
 from ...features.weights import find
@@ -33,7 +35,8 @@ from .planned import PlannedModel
 #: What a table shows for a value that a dry run cannot know.
 UNKNOWN = "?"
 #: The widths of the columns after the name, and the width of the name, which make 80 characters together.
-MODEL_COLUMNS = {"NFE": 5, "samples": 9, "exist": 7, "time": 10, "dollars": 9}
+COUNT_COLUMNS = {"NFE": 5, "samples": 9, "exist": 7}
+PRICE_COLUMNS = {"time": 10, "dollars": 9}
 NAME_WIDTH = 40
 #: The number of prompts in the first round.
 FIRST_ROUND = EARLY_ROUNDS[0]
@@ -47,7 +50,7 @@ class Work:
 
     samples   how many samples are needed
     existing  how many of them exist already, and would be reused
-    flops     the operations of one sample
+    flops     the operations of one sample, if its time follows from them
     pixels    the pixels of one sample, over all its frames
     """
 
@@ -100,7 +103,7 @@ def work_of(request: Request) -> SuiteWork:
 def _work_for_prompts(model: PlannedModel, suite: Suite, ids: frozenset[str], existing: Counter[str] | None) -> Work:
     """Return a model's work for the prompts with these `ids`. `existing` counts its reusable samples by prompt id."""
     flops = None
-    if model.architecture and model.network_calls:
+    if model.architecture and model.network_calls and not model.is_small:
         flops = sample_flops(model.architecture, model.network_calls, suite.frames)
     pixels = (suite.frames or model.frames) * math.prod(model.size)  # 0 if the length or the size is not known
     reused = None if existing is None else sum(existing[prompt_id] for prompt_id in ids)
@@ -117,12 +120,13 @@ def dry_run(requests: Sequence[Request], device: str, dtype: str) -> list[str]:
     works: list[Work] = []
     if models:
         suites = [work_of(request) for request in requests]
+        has_price = any(work.flops is not None for work in suites[0].whole)
         for suite in suites:
-            lines += [*_table_of_models(suite, dtype), ""]
+            lines += [*_table_of_models(suite, dtype, has_price), ""]
             works += suite.whole
-        if any(model.architecture for model in models):  # FLOPs can only be counted for a known architecture
+        if has_price:
             lines += [*_table_of_gpus(suites, dtype), ""]
-        lines += _notes_on_unknowns(suites[0].whole)
+        lines += _notes_on_unknowns(suites[0].whole, device)
     if requests[0].media:
         lines.append("The folders of --media need no sampling. Only RAFT's time to measure them is estimated.")
     if time := raft_time(sum(map(_flops_of_raft, requests)), device):
@@ -165,31 +169,38 @@ def _total_size(sizes: Sequence[float | None]) -> str:
     known = [size for size in sizes if size is not None]
     if not known:
         return "size unknown"
-    total = f"{sum(known) / GB:,.1f} GB"
+    total = size_in_words(sum(known))
     return total if len(known) == len(sizes) else f"{total}, plus those of unknown size"
 
 
-def _table_of_models(suite: SuiteWork, dtype: str) -> list[str]:
-    """Return the lines of a suite's table, which has each model's samples, time and price on one typical GPU."""
+def _table_of_models(suite: SuiteWork, dtype: str, has_price: bool) -> list[str]:
+    """Return the lines of a suite's table, which has each model's samples. If some model `has_price`, the table also
+    has the time and the price on one typical GPU."""
     gpu = typical_gpu(read_gpus()[0])  # from the list of GPUs in gpus.toml
     sections = {}
     if suite.prompts > FIRST_ROUND:
         sections[f"first round, {FIRST_ROUND} prompts"] = suite.first_round
     noun = "prompt" if suite.prompts == 1 else "prompts"
     sections[f"all {suite.prompts} {noun}"] = suite.whole
-    lines = _table_row(f"{suite.suite}, on one {gpu.name}", list(MODEL_COLUMNS))
+    if has_price:
+        lines = _table_row(f"{suite.suite}, on one {gpu.name}", [*COUNT_COLUMNS, *PRICE_COLUMNS])
+    else:
+        lines = _table_row(suite.suite, list(COUNT_COLUMNS))
     for title, works in sections.items():
         lines.append(title)
         for work in works:
             existing = UNKNOWN if work.existing is None else f"{work.existing:,}"
-            counts = [str(work.model.network_calls or UNKNOWN), f"{work.samples:,}", existing]
-            lines += _table_row(f"  {work.model.name}", [*counts, *_time_and_dollars(work.remaining_flops, gpu, dtype)])
+            cells = [str(work.model.network_calls or UNKNOWN), f"{work.samples:,}", existing]
+            if has_price:
+                cells += _time_and_dollars(work.remaining_flops, gpu, dtype)
+            lines += _table_row(f"  {work.model.name}", cells)
     return lines
 
 
 def _table_row(name: str, cells: Sequence[str]) -> list[str]:
     """Return the lines of one row in the table of models. If the name is too long, the cells go into a second line."""
-    columns = "".join(f"{cell:>{width}}" for cell, width in zip(cells, MODEL_COLUMNS.values(), strict=True))
+    widths = [*COUNT_COLUMNS.values(), *PRICE_COLUMNS.values()]
+    columns = "".join(f"{cell:>{width}}" for cell, width in zip(cells, widths, strict=False))
     return [name.ljust(NAME_WIDTH) + columns] if len(name) <= NAME_WIDTH else [name, " " * NAME_WIDTH + columns]
 
 
@@ -228,11 +239,16 @@ def _time_and_dollars(flops: float | None, gpu: GPU, dtype: str) -> tuple[str, s
     return time, "-" if gpu.price is None else f"{gpu.price * seconds / HOUR:,.2f}"
 
 
-def _notes_on_unknowns(works: Sequence[Work]) -> list[str]:
-    """Return a line for each model that has an UNKNOWN value in the table, which says why."""
+def _notes_on_unknowns(works: Sequence[Work], device: str) -> list[str]:
+    """Return lines that say why the table lacks a model's time, or the number of its existing samples."""
     lines = []
+    if small := [work.model.name for work in works if work.model.is_small]:
+        lines.append(
+            f"{listed(small)} would run on {device_in_words(device)}. The time is not estimated, because a model this "
+            "small cannot keep a GPU busy. Time it with --limit 2."
+        )
     for work in works:
-        if work.flops is None:
+        if work.flops is None and not work.model.is_small:
             lines.append(f"The cost of {work.model.name} is not known: {work.model.unknown}. Time it with --limit 2.")
         elif work.existing is None:
             lines.append(f"Only the run can tell which samples of {work.model.name} exist, so all are counted.")

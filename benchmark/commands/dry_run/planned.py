@@ -65,6 +65,10 @@ class PlannedModel:
     architecture: Size | None = None
     unknown: str = ""
 
+    @property
+    def is_small(self) -> bool:
+        return self.architecture is not None and self.architecture.is_small
+
 
 def plan_model(source: ModelSource, compute: Compute) -> PlannedModel:
     """Return the stand-in for a named model. Raises UserError if the model's files show that it cannot follow a

@@ -127,7 +127,8 @@ def test_the_dry_run_counts_a_real_u_net_without_its_weights(tmp_path):
     assert (size.pixels, size.latent, size.guided) == (512 * 512, 4 * 64 * 64, True)
 
 
-def test_the_dry_run_prints_memory_and_hours(stock, cli, capsys):
+def test_the_dry_run_prints_memory_and_hours(stock, cli, capsys, monkeypatch):
+    monkeypatch.setattr(sizes, "SMALL_FORWARD_FLOPS", 0)
     assert cli("train", "--teacher", stock("hunyuan_video"), "--dry-run") == 0
     output = capsys.readouterr().out
     assert "GB of memory on the GPU" in output
