@@ -21,7 +21,7 @@ load_empty.py       loads a pipeline without its weights, for exports and estima
 load_planned.py     builds the teacher of a dry run, which needs no files for a published model
 fine_tune.py        merges the user's own LoRA files into a teacher, or into a model that is sampled
 added_lora.py       merges such files on top of a student's experts, or of its teacher
-adapter_files.py    reads such a file as changes of parameters
+adapter_files.py    reads such a file as changes of parameters, and decides its scale
 adapter_report.py   tells the user the rank and the scale of such a file
 layer_names.py      finds the parameters that the layer names in such a file stand for
 original_names.py   the layer names in the original code of Stable Diffusion, FLUX.1 and SD3

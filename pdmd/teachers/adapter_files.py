@@ -5,7 +5,7 @@ A file with a key that is not understood is refused.
 
 Reading has two steps. First, each key is split into a layer and a "role", which says what the tensor is to that layer:
 "transformer.blocks.0.ffn.lora_down.weight" has the layer "blocks.0.ffn" and the role "lora_A". Then the tensors of each
-layer are multiplied out.
+layer are multiplied out, and scaled. `scale_of` decides where that scale comes from.
 """
 
 from __future__ import annotations
@@ -17,6 +17,8 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
+from enum import Enum, auto
+from functools import cached_property
 from pathlib import Path
 from typing import Any
 
@@ -55,6 +57,9 @@ UNSUPPORTED = {
 }  # fmt: skip
 PEFT_CONFIG = "adapter_config.json"  # next to a file that PEFT wrote
 DIFFUSERS_CONFIG = "lora_adapter_metadata"  # in the header of a file that diffusers wrote
+FINETRAINERS_CONFIG = (
+    "lora_config"  # in the header of a file that finetrainers wrote: the arguments of PEFT's LoraConfig
+)
 #: The keys of a header that state one alpha for all layers. The last is that of kohya's scripts and musubi-tuner.
 HEADER_ALPHAS = ("lora_alpha", "network_alpha", "alpha", "ss_network_alpha")
 #: The roles of the factors whose first dimension is the layer's rank. The first that a layer has counts.
@@ -76,7 +81,7 @@ LayerKeys = dict[str, str]
 class Reading:
     """What is ignored when a file is read.
 
-    only_alpha_tensors  ignore the alpha in its header and the adapter_config.json beside it, as an earlier training did
+    only_alpha_tensors  ignore the scale in its header and the adapter_config.json beside it, as an earlier training did
     skipped_layers      the layers to leave out, with underscores for dots
     """
 
@@ -129,8 +134,7 @@ def read_changes(
     file's names, without the prefix of the tool that wrote it. Raises ValueError if the file contains anything
     unsupported, and warns of tensors that have no effect.
     """
-    config = {} if reading.only_alpha_tensors else read_config(file)
-    alpha = None if reading.only_alpha_tensors else header_alpha(file)
+    scale = scale_of(file, reading)
     with safe_open(file, "pt") as opened:
         if not opened.keys():
             raise ValueError("it has no tensors")
@@ -140,79 +144,18 @@ def read_changes(
         if reading.skips(layer):
             continue
         by_role = {role: x.float() for role, x in stored.items()}
-        if alpha:
-            by_role["alpha"] = torch.tensor(alpha)
-        if not all(x.isfinite().all() for x in by_role.values()):
-            raise ValueError(f"its change of {layer} is not finite (NaN or infinite)")
-        for part, change in _pop_layer_changes(layer, by_role, config).items():
-            yield layer, part, change
-        if "alpha" in by_role and "alpha" in stored:  # `_pop_layer_changes` has removed the tensors that it used
+        alpha = by_role.pop("alpha", None)
+        # Trainers store an alpha even for a LoKr of two whole matrices, which has no use for one. ai-toolkit's is
+        # 9999999999, which is infinite in float16.
+        is_whole_lokr = "lokr_w1" in by_role and "lokr_w2" in by_role
+        if alpha is not None and layer not in scale.ranks and not is_whole_lokr:
             unused_alphas.append(f"{layer}.alpha")
+        if not (math.isfinite(scale.of_layer(layer)) and all(x.isfinite().all() for x in by_role.values())):
+            raise ValueError(f"its change of {layer} is not finite (NaN or infinite)")
+        for part, change in _pop_layer_changes(layer, by_role, scale).items():
+            yield layer, part, change
     if unused_alphas:
         warn(f"{file}: no effect of {first_and_count(unused_alphas)}, because an alpha scales only low-rank factors")
-
-
-def peft_config_of(file: Path) -> Path | None:
-    """Return the path of the adapter_config.json beside an adapter that PEFT wrote.
-
-    Returns None if PEFT did not write the adapter, or if there is no such file. It also returns None if the adapter's
-    own header has a configuration, which takes precedence.
-    """
-    beside = file.with_name(PEFT_CONFIG)
-    return beside if is_of_peft(file) and not _config_in_header(file) and beside.is_file() else None
-
-
-def is_of_peft(file: Path) -> bool:
-    with safe_open(file, "pt") as opened:
-        return any(WRAPPER.sub("", key).startswith("base_model.") for key in opened.keys())  # noqa: SIM118
-
-
-def _metadata(file: Path) -> dict[str, str]:
-    with safe_open(file, "pt") as opened:
-        return opened.metadata() or {}
-
-
-def _config_in_header(file: Path) -> Any:
-    return json.loads(_metadata(file).get(DIFFUSERS_CONFIG, "{}"))
-
-
-def alphas_in_header(file: Path) -> dict[str, str]:
-    """Return the HEADER_ALPHAS that a file states. It is empty if alpha tensors or a configuration give the scale."""
-    metadata = _metadata(file)
-    stated = {key: metadata[key] for key in HEADER_ALPHAS if metadata.get(key, "None") not in ("None", "")}
-    if not stated or _config_in_header(file) or peft_config_of(file):
-        return {}
-    if any("alpha" in keys for keys in keys_by_layer(file).values()):
-        return {}
-    if has_folded_alpha(file):
-        del stated["ss_network_alpha"]
-    return stated
-
-
-def has_folded_alpha(file: Path) -> bool:
-    """Return whether a file's factors include the ss_network_alpha of its header already.
-
-    kohya's trainers call the factors lora_down and lora_up. musubi-tuner's convert_lora.py renames them to lora_A and
-    lora_B, multiplies them by the scale and drops the alpha tensors, but keeps the trainer's header.
-    """
-    metadata = _metadata(file)
-    is_of_kohya = "ss_network_module" in metadata and metadata.get("ss_network_alpha", "None") not in ("None", "")
-    with safe_open(file, "pt") as opened:
-        return is_of_kohya and any(".lora_A." in key for key in opened.keys())  # noqa: SIM118
-
-
-def as_alpha(text: str) -> float | None:
-    """Return the number in a header's text; None unless it is positive and finite."""
-    try:
-        return float(text) if 0 < float(text) < math.inf else None
-    except ValueError:
-        return None
-
-
-def header_alpha(file: Path) -> float | None:
-    """Return the alpha that a file's header states for all layers; None if it states none, or the scale is 1 anyway."""
-    alpha = next(filter(None, map(as_alpha, alphas_in_header(file).values())), None)
-    return alpha if alpha and any(rank != alpha for rank in ranks_by_layer(file).values()) else None
 
 
 def keys_by_layer(file: Path) -> dict[str, LayerKeys]:
@@ -224,30 +167,6 @@ def keys_by_layer(file: Path) -> dict[str, LayerKeys]:
                 layer, role = _split_key(key)
                 layers[layer][role] = key
     return layers
-
-
-def ranks_by_layer(file: Path) -> dict[str, int]:
-    """Return the rank of each layer that has low-rank factors."""
-    ranks = {}
-    with safe_open(file, "pt") as opened:
-        for layer, keys in keys_by_layer(file).items():
-            shapes = [opened.get_slice(keys[role]).get_shape() for role in RANK_ROLES if role in keys]
-            if shapes and shapes[0] and shapes[0][0]:
-                ranks[layer] = shapes[0][0]
-    return ranks
-
-
-def read_config(file: Path) -> dict[str, Any]:
-    """Return PEFT's configuration of the adapter, from the file's header or from beside it, or else {}.
-
-    Raises ValueError if the adapter does not fit the unchanged base model.
-    """
-    beside = peft_config_of(file)
-    config = parse_json(beside.read_bytes()) if beside else _config_in_header(file)
-    for name, value in config.items():
-        if name.endswith("init_lora_weights") and CHANGES_BASE.match(str(value)):
-            raise ValueError(f"it fits only the model that {value} has changed, until PEFT converts it to a plain LoRA")
-    return {re.sub(r"^(transformer|unet)\.", "", name): value for name, value in config.items()}
 
 
 def _by_layer(tensors: Mapping[str, Tensor]) -> dict[str, dict[str, Tensor]]:
@@ -283,67 +202,54 @@ def _split_key(stored_key: str) -> tuple[str, str]:
     return layer, ALIASES.get(role, role) + bias_suffix
 
 
-def _pop_layer_changes(layer: str, by_role: dict[str, Tensor], config: Mapping[str, Any]) -> dict[str, ParameterChange]:
+def _pop_layer_changes(layer: str, by_role: dict[str, Tensor], scale: Scale) -> dict[str, ParameterChange]:
     """Return the changes of a layer's "weight" and "bias", from the layer's tensors.
 
-    The tensors that are used are removed from `by_role`. Raises ValueError if any is left other than an alpha.
+    The tensors that are used are removed from `by_role`. Raises ValueError if any is left.
     """
     changes = {}
-    scale = configured_scale(config, layer)
+    factor = scale.of_layer(layer)
     try:
-        weight_change = _pop_factor_product(by_role, scale)
+        weight_change = _pop_factor_product(by_role, factor)
     except KeyError as error:  # the key is the role of a missing factor
         raise ValueError(f"it has no {layer}.{error.args[0]}") from None
     if weight_change is not None:
         changes["weight"] = weight_change
-    if "lora_B.bias" in by_role:
-        changes["bias"] = ParameterChange(scale * by_role.pop("lora_B.bias"))
+    if "lora_B.bias" in by_role:  # only PEFT has this bias, so only its configuration scales it
+        changes["bias"] = ParameterChange(_configured_scale(scale.config, layer) * by_role.pop("lora_B.bias"))
     for role, part in ("diff", "weight"), ("diff_b", "bias"):  # a dense difference
         if role in by_role and part not in changes:
             changes[part] = ParameterChange(by_role.pop(role))
     for part in "weight", "bias":  # a whole new parameter
         if part in by_role and part not in changes:
             changes[part] = ParameterChange(by_role.pop(part), is_new=True)
-    if left_over := by_role.keys() - {"alpha"}:
-        raise ValueError(f"it has {layer}.{min(left_over)}, which does not go with the rest of that layer")
+    if by_role:
+        raise ValueError(f"it has {layer}.{min(by_role)}, which does not go with the rest of that layer")
     return changes
 
 
 def _pop_factor_product(by_role: dict[str, Tensor], scale: float) -> ParameterChange | None:
     """Return the weight change that a layer's LoRA, LoHa or LoKr factors define; None if it has no such factors.
 
-    The product is scaled by alpha / rank. If the layer has no alpha, the `scale` from PEFT's configuration is used.
-    The same goes for a LoKr that stores both matrices whole, since these have no rank.
-
     The tensors that are used are removed from `by_role`. Raises KeyError if a factor is missing.
     """
 
-    def scaled(x: Tensor, rank: int | None) -> Tensor:
-        if rank and "alpha" in by_role:
-            return x * (float(by_role.pop("alpha")) / rank)
-        return x * scale
-
-    def matrix_and_rank(role: str) -> tuple[Tensor, int | None]:
-        if role in by_role:  # LoKr may store a small matrix without factoring it
-            return by_role.pop(role), None
-        a, b = by_role.pop(f"{role}_a"), by_role.pop(f"{role}_b")
-        return a @ b, len(b)
+    def matrix(role: str) -> Tensor:
+        if role in by_role:  # LoKr may store a matrix without factoring it
+            return by_role.pop(role)
+        return by_role.pop(f"{role}_a") @ by_role.pop(f"{role}_b")
 
     factors = None
     if "lora_A" in by_role or "lora_B" in by_role:  # LoRA: B A
-        a, b = by_role.pop("lora_A"), by_role.pop("lora_B")
-        b = scaled(b, len(a))
+        a, b = by_role.pop("lora_A"), scale * by_role.pop("lora_B")
         factors = a, b
         x = b.flatten(1) @ a.flatten(1)
     elif any(role.startswith("hada_") for role in by_role):  # LoHa: the elementwise product of two matrices
-        first, rank = matrix_and_rank("hada_w1")
-        second, _ = matrix_and_rank("hada_w2")
-        x = scaled(first * second, rank)
+        x = scale * (matrix("hada_w1") * matrix("hada_w2"))
     elif any(role.startswith("lokr_") for role in by_role):  # LoKr: the Kronecker product of two matrices
-        first, first_rank = matrix_and_rank("lokr_w1")
-        second, second_rank = matrix_and_rank("lokr_w2")
+        first, second = matrix("lokr_w1"), matrix("lokr_w2")
         kernel_dims = [1] * (second.ndim - 2)  # those of a convolution
-        x = scaled(torch.kron(first.reshape(*first.shape, *kernel_dims), second), second_rank or first_rank)
+        x = scale * torch.kron(first.reshape(*first.shape, *kernel_dims), second)
     else:
         return None
     if "dora_scale" in by_role:  # DoRA rescales the result, so the factors do not describe the change
@@ -351,7 +257,177 @@ def _pop_factor_product(by_role: dict[str, Tensor], scale: float) -> ParameterCh
     return ParameterChange(x, factors=factors)
 
 
-def configured_scale(config: Mapping[str, Any], layer: str) -> float:
+# The scale of a file's factors
+
+
+class ScaleOrigin(Enum):
+    """Where a file's scale comes from. If a file states it in several ways, the first of these counts."""
+
+    ALPHA_TENSORS = auto()
+    EARLIER_TRAINING = auto()  # the scale is 1, since that training did not read what the file states
+    DIFFUSERS_HEADER = auto()
+    PEFT_FILE = auto()
+    HEADER_ALPHA = auto()
+    FOLDED = auto()  # the factors include the scale already
+    FINETRAINERS_HEADER = auto()
+    UNSTATED = auto()  # the scale is 1
+
+
+@dataclass(frozen=True)
+class Scale:
+    """The scale of a file's factors, and where it comes from. Merging, the file's identity and the line on the screen
+    all read this record. Its properties raise the errors of `read_changes` if the file is damaged.
+
+    ranks        the rank of each layer that has low-rank factors
+    peft_config  the adapter_config.json that belongs to the file, if there is one
+    stated       the alphas in the header, as text by their keys; empty if alpha tensors or a configuration come first
+    is_of_peft   whether PEFT wrote the file, which then needs an adapter_config.json
+    """
+
+    file: Path
+    reading: Reading
+    origin: ScaleOrigin
+    ranks: Mapping[str, int]
+    peft_config: Path | None
+    stated: Mapping[str, str]
+    is_of_peft: bool
+
+    def of_layer(self, layer: str) -> float:
+        """Return the number by which the product of a layer's factors is multiplied: usually alpha / rank."""
+        if layer in self._alphas:
+            return self._alphas[layer] / self.ranks[layer]
+        return _configured_scale(self.config, layer)
+
+    @property
+    def header_alpha(self) -> float | None:
+        """The alpha that is taken from the header; None if there is none, or if the scale is 1 anyway.
+
+        A file's identity records it, because earlier releases read the same file without that alpha.
+        """
+        if self.origin not in (ScaleOrigin.HEADER_ALPHA, ScaleOrigin.FINETRAINERS_HEADER):
+            return None
+        return _first_alpha(self.stated) if any(self.of_layer(layer) != 1 for layer in self.ranks) else None
+
+    @property
+    def has_doubtful_header(self) -> bool:
+        """Whether the header's alphas contradict each other, or one of them cannot be read."""
+        alphas = set(map(_as_alpha, self.stated.values()))
+        return None in alphas or len(alphas) > 1
+
+    @cached_property
+    def config(self) -> dict[str, Any]:
+        """PEFT's configuration of the adapter, or {}. Raises ValueError if it does not fit the unchanged base model."""
+        if self.reading.only_alpha_tensors:
+            return {}
+        if self.origin is ScaleOrigin.FINETRAINERS_HEADER:
+            return _finetrainers_config(_metadata(self.file))
+        if self.peft_config:
+            config = parse_json(self.peft_config.read_bytes())
+        else:
+            config = json.loads(_metadata(self.file).get(DIFFUSERS_CONFIG, "{}"))
+        for name, value in config.items():
+            if name.endswith("init_lora_weights") and CHANGES_BASE.match(str(value)):
+                raise ValueError(
+                    f"it fits only the model that {value} has changed, until PEFT converts it to a plain LoRA"
+                )
+        return {re.sub(r"^(transformer|unet)\.", "", name): value for name, value in config.items()}
+
+    @cached_property
+    def _alphas(self) -> dict[str, float]:
+        """The alpha of each layer that has a rank, and an alpha from a tensor or from one of HEADER_ALPHAS."""
+        if self.origin is ScaleOrigin.HEADER_ALPHA:
+            return dict.fromkeys(self.ranks, float(torch.tensor(_first_alpha(self.stated))))  # rounded like a tensor
+        alphas = {}
+        with safe_open(self.file, "pt") as opened:
+            for layer, keys in keys_by_layer(self.file).items():
+                if layer in self.ranks and "alpha" in keys:
+                    alphas[layer] = float(opened.get_tensor(keys["alpha"]).float())
+        return alphas
+
+
+def scale_of(file: Path, reading: Reading = WHOLE_FILE) -> Scale:
+    """Decide where a file's scale comes from. This reads only the file's header."""
+    metadata, layers = _metadata(file), keys_by_layer(file)
+    with safe_open(file, "pt") as opened:
+        keys = list(opened.keys())
+    has_alpha_tensors = any("alpha" in roles for roles in layers.values())
+    has_diffusers_config = metadata.get(DIFFUSERS_CONFIG, "{}") != "{}"
+    is_of_peft = any(WRAPPER.sub("", key).startswith("base_model.") for key in keys)
+    beside = file.with_name(PEFT_CONFIG)
+    peft_config = beside if is_of_peft and not has_diffusers_config and beside.is_file() else None
+
+    stated = {key: metadata[key] for key in HEADER_ALPHAS if metadata.get(key, "None") not in ("None", "")}
+    # kohya's trainers call the factors lora_down and lora_up. musubi-tuner's convert_lora.py renames them to lora_A and
+    # lora_B, multiplies them by the scale and drops the alpha tensors, but keeps the trainer's header.
+    is_of_kohya = "ss_network_module" in metadata and "ss_network_alpha" in stated
+    is_folded = is_of_kohya and any(".lora_A." in key for key in keys)
+    if is_folded:
+        del stated["ss_network_alpha"]
+    has_header_alpha = _first_alpha(stated) is not None
+    finetrainers_config = _finetrainers_config(metadata)
+    if FINETRAINERS_CONFIG in metadata and not is_folded:
+        stated[f"{FINETRAINERS_CONFIG}.lora_alpha"] = str(finetrainers_config.get("lora_alpha", "unreadable"))
+    if has_alpha_tensors or has_diffusers_config or peft_config:
+        stated = {}
+
+    applies = {
+        ScaleOrigin.ALPHA_TENSORS: has_alpha_tensors,
+        ScaleOrigin.EARLIER_TRAINING: reading.only_alpha_tensors,
+        ScaleOrigin.DIFFUSERS_HEADER: has_diffusers_config,
+        ScaleOrigin.PEFT_FILE: peft_config is not None,
+        ScaleOrigin.HEADER_ALPHA: has_header_alpha,
+        ScaleOrigin.FOLDED: is_folded,
+        ScaleOrigin.FINETRAINERS_HEADER: bool(finetrainers_config),
+        ScaleOrigin.UNSTATED: True,
+    }
+    origin = next(origin for origin in ScaleOrigin if applies[origin])
+    return Scale(file, reading, origin, _ranks(file, layers), peft_config, stated, is_of_peft)
+
+
+def _metadata(file: Path) -> dict[str, str]:
+    with safe_open(file, "pt") as opened:
+        return opened.metadata() or {}
+
+
+def _ranks(file: Path, layers: Mapping[str, LayerKeys]) -> dict[str, int]:
+    """Return the rank of each layer that has low-rank factors."""
+    ranks = {}
+    with safe_open(file, "pt") as opened:
+        for layer, keys in layers.items():
+            shapes = [opened.get_slice(keys[role]).get_shape() for role in RANK_ROLES if role in keys]
+            if shapes and shapes[0] and shapes[0][0]:
+                ranks[layer] = shapes[0][0]
+    return ranks
+
+
+def _finetrainers_config(metadata: Mapping[str, str]) -> dict[str, Any]:
+    """Return the configuration in finetrainers' header; {} unless it gives a rank and an alpha.
+
+    Other programs store other things under the same key, so a text that cannot be used is no error.
+    """
+    try:
+        config = parse_json(metadata.get(FINETRAINERS_CONFIG, "{}"))
+        numbers = [config["r"], config["lora_alpha"]]
+        for name in "rank_pattern", "alpha_pattern":
+            numbers += (config.get(name) or {}).values()
+    except (ValueError, KeyError, TypeError, AttributeError):
+        return {}
+    return config if all(_as_alpha(str(number)) for number in numbers) else {}
+
+
+def _first_alpha(stated: Mapping[str, str]) -> float | None:
+    return next(filter(None, map(_as_alpha, stated.values())), None)
+
+
+def _as_alpha(text: str) -> float | None:
+    """Return the number in a header's text; None unless it is positive and finite."""
+    try:
+        return float(text) if 0 < float(text) < math.inf else None
+    except ValueError:
+        return None
+
+
+def _configured_scale(config: Mapping[str, Any], layer: str) -> float:
     """Return the factor by which PEFT scales a layer's change: usually alpha / rank, or 1 without a configuration."""
     if encoder := re.match(r"(text_encoder(?:_\d)?\.)", layer):  # diffusers stores a configuration for each network
         config = {key.removeprefix(encoder[1]): value for key, value in config.items() if key.startswith(encoder[1])}

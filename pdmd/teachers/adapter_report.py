@@ -6,34 +6,30 @@ nothing, or that layers are left out. Only the file is read, so a dry run prints
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import Any
 
 from safetensors import safe_open
 
 from pdmd.io.once import log_once_per_command, warn_once_per_command
-from pdmd.teachers.adapter_files import (
-    PEFT_CONFIG,
-    LayerKeys,
-    Reading,
-    alphas_in_header,
-    as_alpha,
-    configured_scale,
-    has_folded_alpha,
-    header_alpha,
-    is_of_peft,
-    keys_by_layer,
-    peft_config_of,
-    ranks_by_layer,
-    read_config,
-)
+from pdmd.teachers.adapter_files import PEFT_CONFIG, LayerKeys, Reading, Scale, ScaleOrigin, keys_by_layer, scale_of
 from pdmd.teachers.sources.headers import first_and_count, stated_training
 from pdmd.teachers.sources.model_files import SETTINGS_FILE
 
 STRENGTH_OPTIONS = "--lora-strength, or --set teacher_lora_strength in training"
 #: The roles of the tensors that are multiplied to give a layer's change.
 FACTORS = ("lora_A", "lora_B", "hada_", "lokr_")
+#: How the line explains a scale that is not in doubt.
+EXPLANATIONS = {
+    ScaleOrigin.ALPHA_TENSORS: "from its alpha tensors",
+    ScaleOrigin.DIFFUSERS_HEADER: "from the configuration in its header",
+    ScaleOrigin.PEFT_FILE: "from {peft_config}",
+    ScaleOrigin.HEADER_ALPHA: "from {stated} in its header",
+    ScaleOrigin.FOLDED: "since it was converted from kohya's format, which puts alpha into the factors",
+    ScaleOrigin.FINETRAINERS_HEADER: "from {stated} in its header",
+    ScaleOrigin.UNSTATED: "since it states no alpha",
+}
 
 
 def report(file: Path, strength: float, reading: Reading) -> None:
@@ -41,7 +37,8 @@ def report(file: Path, strength: float, reading: Reading) -> None:
     layers = keys_by_layer(file)
     left_out = [layer for layer in layers if reading.skips(layer)]
     merged = {layer: keys for layer, keys in layers.items() if layer not in left_out}
-    _report_scale(file, merged, reading)
+    scale = scale_of(file, reading)
+    _report_scale(scale, merged)
     if left_out:
         warn_once_per_command(
             f"LoRA {file} has Wan2.1's layers for the input image, which Wan2.2 lacks; leaving out "
@@ -49,7 +46,7 @@ def report(file: Path, strength: float, reading: Reading) -> None:
         )
     if not strength:
         warn_once_per_command(f"LoRA {file} changes nothing at a strength of 0")
-    elif merged and all(_changes_nothing(file, keys) for keys in merged.values()):
+    elif merged and all(_changes_nothing(file, keys, scale.of_layer(layer)) for layer, keys in merged.items()):
         is_dora = any("dora_scale" in keys for keys in merged.values())
         warn_once_per_command(
             f"LoRA {file} changes nothing{' but the magnitudes of DoRA' if is_dora else ''}: its update is zero in "
@@ -85,52 +82,27 @@ def warn_of_other_training(file: Path, pipeline: Any, clip_skip: int | None) -> 
         )
 
 
-def _report_scale(file: Path, layers: dict[str, LayerKeys], reading: Reading) -> None:
-    ranks = {layer: rank for layer, rank in ranks_by_layer(file).items() if layer in layers}
+def _report_scale(scale: Scale, layers: Collection[str]) -> None:
+    ranks = {layer: rank for layer, rank in scale.ranks.items() if layer in layers}
     if not ranks:
-        log_once_per_command(f"LoRA {file}: no low-rank factors, so it has no rank and needs no alpha")
+        log_once_per_command(f"LoRA {scale.file}: no low-rank factors, so it has no rank and needs no alpha")
         return
-    config = {} if reading.only_alpha_tensors else read_config(file)
-    doubt = ""
-    if alphas := _alpha_tensors(file, {layer: layers[layer] for layer in ranks}):
-        scales = [alphas[layer] / ranks[layer] for layer in ranks if layer in alphas]
-        scales += [configured_scale(config, layer) for layer in ranks if layer not in alphas]
-        explanation = "from its alpha tensors"
-    elif config:
-        scales = [configured_scale(config, layer) for layer in ranks]
-        explanation = f"from {peft_config_of(file) or 'the configuration in its header'}"
+    figures = f"LoRA {scale.file}: rank {_range(ranks.values())}, scale {_range(list(map(scale.of_layer, ranks)))}"
+    if doubt := _doubt_about(scale):
+        warn_once_per_command(f"{figures}, {doubt}")
     else:
-        alpha = None if reading.only_alpha_tensors else header_alpha(file)
-        scales = [alpha / rank if alpha else 1.0 for rank in ranks.values()]
-        doubt = _doubt_about_scale(file, reading)
-        explanation = doubt or _explain_header(file)
-    print_once = warn_once_per_command if doubt else log_once_per_command
-    print_once(f"LoRA {file}: rank {_range(ranks.values())}, scale {_range(scales)}, {explanation}")
+        explanation = EXPLANATIONS[scale.origin].format(peft_config=scale.peft_config, stated=_as_text(scale.stated))
+        log_once_per_command(f"{figures}, {explanation}")
 
 
-def _alpha_tensors(file: Path, layers: dict[str, LayerKeys]) -> dict[str, float]:
-    with safe_open(file, "pt") as opened:
-        return {layer: float(opened.get_tensor(keys["alpha"])) for layer, keys in layers.items() if "alpha" in keys}
-
-
-def _explain_header(file: Path) -> str:
-    if stated := _as_text(alphas_in_header(file)):
-        return f"from {stated} in its header"
-    if has_folded_alpha(file):
-        return "since it was converted from kohya's format, which puts alpha into the factors"
-    return "since it states no alpha"
-
-
-def _doubt_about_scale(file: Path, reading: Reading) -> str:
-    """Return why the scale of a file without alpha tensors and configuration may be wrong, and what to do; or ""."""
-    stated = alphas_in_header(file)
-    alphas = {as_alpha(text) for text in stated.values()}
-    if reading.only_alpha_tensors:
-        ignored = peft_config_of(file) or f"{_as_text(stated)} in its header"
+def _doubt_about(scale: Scale) -> str:
+    """Return why a scale may be wrong, and what to do; "" if there is no doubt."""
+    if scale.origin is ScaleOrigin.EARLIER_TRAINING:
+        ignored = scale.peft_config or f"{_as_text(scale.stated)} in its header"
         return f"as in the earlier training, which did not use {ignored}; only a new run, without start_from, uses it"
-    if None in alphas or len(alphas) > 1:
-        return f"a guess, since its header has {_as_text(stated)}; correct it with {STRENGTH_OPTIONS}"
-    if not stated and is_of_peft(file):
+    if scale.has_doubtful_header:
+        return f"a guess, since its header has {_as_text(scale.stated)}; correct it with {STRENGTH_OPTIONS}"
+    if scale.is_of_peft and scale.origin in (ScaleOrigin.UNSTATED, ScaleOrigin.FOLDED):
         return (
             f"a guess, since PEFT's {PEFT_CONFIG} is missing; put it beside the file, or give alpha / rank as "
             f"{STRENGTH_OPTIONS}"
@@ -138,7 +110,7 @@ def _doubt_about_scale(file: Path, reading: Reading) -> str:
     return ""
 
 
-def _changes_nothing(file: Path, keys: LayerKeys) -> bool:
+def _changes_nothing(file: Path, keys: LayerKeys, scale: float) -> bool:
     """Return whether a layer's change is zero, apart from DoRA's magnitudes. One zero factor makes the product zero."""
     replaces_parameter = "weight" in keys or "bias" in keys
     if replaces_parameter:
@@ -146,7 +118,7 @@ def _changes_nothing(file: Path, keys: LayerKeys) -> bool:
     with safe_open(file, "pt") as opened:
         zero_roles = {role for role, key in keys.items() if not opened.get_tensor(key).float().any()}
     factor_roles = {role for role in keys if role.startswith(FACTORS) and not role.endswith(".bias")}
-    product_is_zero = not factor_roles or not zero_roles.isdisjoint({*factor_roles, "alpha"})
+    product_is_zero = not factor_roles or scale == 0 or not zero_roles.isdisjoint(factor_roles)
     added_roles = keys.keys() - {*factor_roles, "alpha", "dora_scale"}  # such as "diff" and "lora_B.bias"
     return product_is_zero and added_roles <= zero_roles
 
@@ -156,5 +128,5 @@ def _range(values: Collection[float]) -> str:
     return low if low == high else f"{low} to {high}"
 
 
-def _as_text(stated: dict[str, str]) -> str:
+def _as_text(stated: Mapping[str, str]) -> str:
     return " and ".join(f"{key}={text[:20]}" for key, text in stated.items())

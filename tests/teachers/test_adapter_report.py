@@ -20,6 +20,12 @@ FILE = Path("mine.safetensors")
 MUSUBI = {"ss_network_module": "networks.lora_wan", "ss_network_dim": "4", "ss_network_alpha": "1.0"}
 
 
+def finetrainers(alpha: object, **more: object) -> dict[str, str]:
+    """Return the header that finetrainers' SFTTrainer writes. Its ControlTrainer adds the two patterns."""
+    config = {"r": 4, "lora_alpha": alpha, "init_lora_weights": True, "target_modules": "blocks.*(to_q|to_k)", **more}
+    return {"format": "pt", "lora_config": json.dumps(config, indent=4)}
+
+
 def factors(layer: str = "layer", names: str = "lora_A lora_B", b: float = 0.25, width: int = 3) -> dict:
     """Return factors of rank 4, whose product is 1 everywhere for the default `b`."""
     down, up = names.split()
@@ -47,6 +53,12 @@ def in_own_folder(tmp_path, monkeypatch) -> None:
         (factors("base_model.model.layer"), {}, 1, "adapter_config.json", True),
         (factors(), {"alpha": "nan"}, 1, "alpha=nan", True),
         (factors(), {"lora_alpha": "8", "alpha": "1"}, 2, "--lora-strength", True),
+        (factors("transformer.layer"), finetrainers(2), 0.5, "lora_config", False),
+        (factors(), finetrainers(2, rank_pattern={"layer": 4}, alpha_pattern={"layer": 12}), 3, "lora_config", False),
+        (factors() | {"layer.alpha": torch.tensor(8.0)}, finetrainers(2), 2, "alpha tensors", False),
+        (factors(), finetrainers(2) | {"alpha": "8"}, 2, "lora_config", True),
+        (factors(), finetrainers(None), 1, "lora_config", True),
+        (factors(), {"lora_config": "rank 4"}, 1, "lora_config", True),
     ],
 )
 def test_the_printed_scale_is_the_merged_scale(capsys, tensors, header, scale, origin, warns):
@@ -63,9 +75,31 @@ def test_the_printed_scale_is_the_merged_scale(capsys, tensors, header, scale, o
 
 
 def test_only_an_alpha_that_changes_the_scale_changes_the_identity():
-    for alpha, keys in ("4", {"strength", "files"}), ("1", {"strength", "files", "header_alphas"}):
-        save_file(factors(), FILE, {"alpha": alpha})
-        assert identity_of([str(FILE)], 1.0).keys() == keys
+    """Samples that an earlier release has cached are reused only under the same identity."""
+    for alpha, keys in (4, {"strength", "files"}), (1, {"strength", "files", "header_alphas"}):
+        for header in {"alpha": str(alpha)}, finetrainers(alpha), finetrainers(4, alpha_pattern={"layer": alpha}):
+            save_file(factors(), FILE, header)
+            assert identity_of([str(FILE)], 1.0).keys() == keys
+
+
+@pytest.mark.parametrize("alpha", [9999999999, 4, 0])
+def test_a_lokr_of_whole_matrices_ignores_its_alpha(capsys, alpha):
+    """ai-toolkit's default alpha is infinite in its default float16."""
+    first, second = torch.tensor([[1.0, 2.0], [3.0, 4.0]]), torch.tensor([[0.5, 1.0], [0.0, 2.0]])
+    tensors = {"layer.lokr_w1": first, "layer.lokr_w2": second, "layer.alpha": torch.tensor(float(alpha))}
+    save_file({key: x.half() for key, x in tensors.items()}, FILE)
+    net = nn.ModuleDict({"layer": nn.Linear(4, 4)})
+    nn.init.zeros_(net.layer.weight)
+    merge_file(net, FILE, 1.0)
+    report(FILE, 1.0, WHOLE_FILE)
+    assert torch.equal(net.layer.weight, torch.kron(first, second))
+    assert "warning" not in capsys.readouterr().err
+
+
+def test_an_infinite_alpha_of_low_rank_factors_is_refused():
+    save_file(factors() | {"layer.alpha": torch.tensor(torch.inf)}, FILE)
+    with pytest.raises(ValueError, match="not finite"):
+        merge_file(nn.ModuleDict({"layer": nn.Linear(3, 3)}), FILE, 1.0)
 
 
 @pytest.mark.parametrize(

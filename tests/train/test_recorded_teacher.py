@@ -74,10 +74,10 @@ def test_a_students_teacher_may_have_a_strength_for_each_file(wan_folder, loras)
     assert load_source(origin_of(student)).teacher.fine_tune == teacher.fine_tune
 
 
-@pytest.fixture
-def student_without_alpha(wan_folder, loras) -> tuple[str, dict]:
+@pytest.fixture(params=[{"alpha": "1"}, {"lora_config": '{"r": 2, "lora_alpha": 1}'}])
+def student_without_alpha(wan_folder, loras, request) -> tuple[str, dict]:
     """A LoRA whose header states its alpha, and the record of a student whose training did not read that alpha."""
-    file = write_lora("turbo.safetensors", {"alpha": "1"})
+    file = write_lora("turbo.safetensors", request.param)
     source = replace(find_model(str(wan_folder)), recorded_loras=RecordedLoras([sha256(Path(file))]))
     teacher = load_teacher(source, lora=[file], check_parity=False)
     assert teacher.fine_tune.keys() == {"strength", "files"}  # as earlier releases recorded it
