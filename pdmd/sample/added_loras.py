@@ -2,23 +2,26 @@
 
 The student's teacher gets it by the same rules, so that the two can be compared. A single file goes to every network.
 Several files do too, unless the model descends from a base with two transformers, such as Wan2.2-A14B. They are then
-pairs, and each network gets the files for the transformer that it descends from.
+pairs, and each network gets the files for the transformer that it descends from. One line tells the
+user where several files go.
 """
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Sequence
 from pathlib import Path
 
 from pdmd.errors import OptionError, UserError
 from pdmd.io.checksums import cached_sha256
-from pdmd.io.once import warn_once_per_command
+from pdmd.io.once import log_once_per_command, warn_once_per_command
 from pdmd.plan import expert_at
 from pdmd.teachers.sources.model_files import TEACHER_BOUNDS
 from pdmd.teachers.sources.model_source import ModelSource
+from pdmd.teachers.sources.public_students import is_named_as_few_step_lora
 from pdmd.teachers.sources.recorded_loras import RecordedLoras
-from pdmd.teachers.sources.sampling import Loras, local_lora_file
-from pdmd.teachers.sources.student_header import TRANSFORMERS
+from pdmd.teachers.sources.sampling import Loras, Origin, local_lora_file, short_name
+from pdmd.teachers.sources.student_header import TRANSFORMERS, by_transformer, read_header
 from pdmd.train.origin import origin_of
 
 
@@ -30,17 +33,95 @@ def added_loras(source: ModelSource, loras: Loras) -> Loras:
         _warn_if_half_of_pair(model, files[0])
     transformer_of_expert = _transformers_of(model) if len(files) > 1 else ()
     if not transformer_of_expert:
+        if len(files) > 1 and not source.teacher_of:
+            log_once_per_command(f"every expert of {source.name} gets {_names(files)}")
         return loras
     if len(files) % len(TRANSFORMERS):
         raise OptionError(
             f"{source.name} comes from two transformers and got {len(files)} LoRA files; give pairs, each with the "
-            "file for high noise first, or one file for both"
+            "file for high noise first, and give a file twice in a row if it is for both"
         )
     if not any(transformer_of_expert):
         unused = ", ".join(files[1::2])
         warn_once_per_command(f"{source.name} has no expert from the transformer for low noise, so {unused} is unused")
+    elif not source.teacher_of:  # a teacher gets the files as its student does
+        _report_pairs(source, loras)
     has_adapters = source.is_sampled_as_student and model.student and model.student.lora
     return Loras(files, loras.strength, _transformers_of(model.base) if has_adapters else transformer_of_expert)
+
+
+def _report_pairs(source: ModelSource, loras: Loras) -> None:
+    """Say which files go to which expert. This is a warning if two files are paired that may be unrelated."""
+    if all(map(_is_file_of_expert, loras.files)):  # their headers choose the transformers
+        loras = Loras(*by_transformer(source, loras.files, loras.strength))
+    files = loras.files
+    high, low = _names(files[0::2]), _names(files[1::2])
+    routing = f"{source.name} takes LoRAs in pairs: its high-noise expert gets {high}, and its low-noise expert {low}"
+
+    suggested = []  # indices of files, in which both files of a doubtful pair stand twice
+    for first in range(0, len(files), 2):
+        second = first + 1
+        is_meant = _is_meant_as_pair(files[first], files[second])
+        suggested += [first, second] if is_meant else [first, first, second, second]
+    if len(suggested) == len(files):
+        log_once_per_command(routing)
+        return
+    options = []
+    for index in suggested:
+        options += ["--lora", files[index]]
+        if isinstance(loras.strength, Sequence):
+            options += ["--lora-strength", f"{loras.strengths[index]:g}"]
+    warn_once_per_command(f"{routing}; to apply a file to every expert, give it twice: {shlex.join(options)}")
+
+
+def _is_meant_as_pair(first: str, second: str) -> bool:
+    """Return whether two LoRAs are one file twice, or name their experts, or are the experts of a pdmd student."""
+    from pdmd.teachers.fine_tune import experts_in_name  # loads diffusers
+
+    if Path(first) == Path(second):
+        return True
+    return all(experts_in_name(Path(short_name(name))) or _is_file_of_expert(name) for name in (first, second))
+
+
+def _is_file_of_expert(name: str) -> bool:
+    """Return whether pdmd wrote a LoRA, as one of a student's experts."""
+    file = local_lora_file(name)
+    try:
+        return bool(file and read_header(file))
+    except UserError:  # it has pdmd's header, although that is damaged
+        return True
+
+
+def _names(files: Sequence[str]) -> str:
+    return " + ".join(files)
+
+
+def report_turns(source: ModelSource, files: Sequence[str], expert_count: int) -> None:
+    """Say which of the files in a pdmd.json go to which expert of its base, a student. They take the files in turn."""
+    shares = [f"expert {k + 1} gets {_names(files[k::expert_count])}" for k in range(expert_count)]
+    log_once_per_command(f"the experts of {source.name} take its LoRAs in turn: {', and '.join(shares)}")
+
+
+def warn_of_second_distillation(source: ModelSource) -> None:
+    """Warn of each few-step LoRA that is applied to a model that is distilled already.
+
+    Such a model is a student, or a pipeline with a few-step LoRA of its own, as lightx2v/Wan2.2-Lightning is.
+    """
+    if source.teacher_of or not source.loras:
+        return
+    model = source.without_alias
+    base = "" if model.student else Path(model.name).name
+    few_step = [name for name in source.loras if is_named_as_few_step_lora(name, base) or _is_file_of_expert(name)]
+    if not source.is_distilled:
+        in_options = [layer.values.get("lora", ()) for layer in source.option_layers if layer.origin == Origin.OPTIONS]
+        added = [name for name in few_step if any(name in loras for loras in in_options)]
+        has_own_few_step_lora = len(added) < len(few_step)
+        few_step = added if has_own_few_step_lora else []
+    for name in few_step:
+        warn_once_per_command(
+            f"{name} seems to be a few-step LoRA, but {source.name} is distilled already; leave out that LoRA, since "
+            "a second distillation can spoil the samples"
+        )
 
 
 def _transformers_of(source: ModelSource) -> list[int]:

@@ -34,7 +34,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from pdmd.errors import OptionError, UserError, warn
-from pdmd.sample.added_loras import added_loras
+from pdmd.sample.added_loras import added_loras, report_turns, warn_of_second_distillation
 from pdmd.sample.expert_files import ExpertFiles, as_trained, expert_files, read_headers
 from pdmd.teachers.interface import PIPELINE
 from pdmd.teachers.sources.model_source import FUNCTION, SIZE_KEYS, ModelSource
@@ -69,6 +69,7 @@ def resolve(source: ModelSource, downloads: bool = True) -> RequestedSettings:
         refuse_options(source.name, source.options)
         return RequestedSettings()
     _check_options(source)
+    warn_of_second_distillation(source)
     if source.is_sampled_as_student:
         return _resolve_student(source)
     if source.kind == PIPELINE:
@@ -184,6 +185,8 @@ def _split_loras(source: ModelSource, values: Values, experts: ExpertFiles | Non
     student = source.without_alias.student  # the base of a pdmd.json, whose experts take several files in turn
     if student and student.expert_count > 1 and len(loras.files) == 1:
         return Loras(), loras
+    if student and student.expert_count > 1 and loras.files and len(loras.files) % student.expert_count == 0:
+        report_turns(source, loras.files, student.expert_count)
     return loras, Loras()
 
 

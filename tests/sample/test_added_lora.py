@@ -15,6 +15,7 @@ from safetensors.torch import load_file, save_file
 from pdmd.errors import UserError
 from pdmd.export.formats import export
 from pdmd.sample import load_model, load_source, noise
+from pdmd.sample.resolve import resolve
 from pdmd.teachers import Compute, load_teacher
 from pdmd.teachers.sources.model_source import find_model
 from pdmd.train.origin import origin_of
@@ -81,7 +82,8 @@ def test_a_student_with_a_lora_equals_stock_diffusers(tiny, tmp_path, name, phas
 def test_an_export_knows_if_two_files_are_a_pair(tmp_path, capfd, name, count) -> None:
     """Both exports have two transformers, and their teacher is gone."""
     base = tiny_pipelines.MODELS[name](tmp_path / "base")
-    files = [write_style(base, tmp_path / f"style-{seed}.safetensors", seed) for seed in range(count)]
+    names = ["style"] if count == 1 else ["style-high", "style-low"]
+    files = [write_style(base, tmp_path / f"{name}.safetensors", seed) for seed, name in enumerate(names)]
     student = write_student(base, 2, tmp_path / "student")
     expected = latents(load_model(student, lora=files, lora_strength=[0.5, 1.5][:count]))
     whole = export(str(student), tmp_path / "whole")
@@ -115,6 +117,75 @@ def test_pairs_must_be_complete(tiny, tmp_path, capfd) -> None:
     assert "dance_HIGH.safetensors goes to every expert" in capfd.readouterr().err
     with pytest.raises(UserError, match="two transformers and got 3 LoRA files"):
         load_model(student, lora=[write_style(tiny("wan2.2"), tmp_path / "style.safetensors")] * 3)
+
+
+@pytest.fixture(scope="module")
+def students(tiny, tmp_path_factory) -> dict[str, str]:
+    folder = tmp_path_factory.mktemp("students")
+    return {name: str(write_student(tiny(name), 2, folder / name)) for name in ("wan2.1", "wan2.2")}
+
+
+@pytest.fixture
+def lines_about(tmp_path, monkeypatch, capfd):
+    """A function that returns what pdmd says of a model with LoRAs of these names, before it merges them."""
+    monkeypatch.chdir(tmp_path)
+
+    def lines(model: object, loras: str) -> list[str]:
+        files = [f"{name}.safetensors" for name in loras.split()]
+        for file in files:
+            save_file({f"transformer.{LAYER}.lora_A.weight": torch.ones(RANK, 24)}, file)
+        capfd.readouterr()
+        resolve(find_model(str(model)).with_options(lora=files))
+        return capfd.readouterr().err.replace(".safetensors", "").splitlines()
+
+    return lines
+
+
+@pytest.mark.parametrize(
+    ("loras", "high", "low", "suggested"),
+    [
+        ("ink anna", "ink", "anna", "ink ink anna anna"),
+        ("a_high a_low ink anna", "a_high + ink", "a_low + anna", "a_high a_low ink ink anna anna"),
+        ("ink ink anna anna", "ink + anna", "ink + anna", ""),
+        ("a_high a_low", "a_high", "a_low", ""),
+    ],
+)
+def test_one_line_says_which_file_goes_to_which_expert(students, lines_about, loras, high, low, suggested) -> None:
+    (line,) = lines_about(students["wan2.2"], loras)
+    assert f"high-noise expert gets {high}, and its low-noise expert {low}" in line
+    assert re.findall(r"--lora (\S+)", line) == suggested.split()
+    assert line.startswith("warning") == bool(suggested)
+    (line,) = lines_about(students["wan2.1"], loras)
+    assert line.startswith("every expert")
+
+
+def test_a_student_as_a_base_says_that_its_experts_take_turns(students, tmp_path, lines_about) -> None:
+    styled = write_settings(tmp_path / "styled", base=students["wan2.1"])
+    assert any("expert 1 gets ink, and expert 2 gets anna" in x for x in lines_about(styled, "ink anna"))
+
+
+@pytest.mark.parametrize(
+    ("lora", "is_few_step"),
+    [
+        ("Wan21_T2V_14B_lightx2v_cfg_step_distill_lora_rank32", True),
+        ("Wan21_CausVid_14B_T2V_lora_rank32", True),
+        ("fast-4steps", True),
+        ("ink_2000steps", False),
+        ("ink_klein-4b", False),
+        ("ink_v2_step500", False),
+    ],
+)
+def test_a_few_step_lora_on_a_student_is_warned_of(students, tiny, lines_about, lora, is_few_step) -> None:
+    assert any("distilled already" in x for x in lines_about(students["wan2.1"], lora)) == is_few_step
+    assert not any("distilled already" in x for x in lines_about(tiny("wan2.1"), lora))
+
+
+def test_other_distilled_models_warn_too_but_not_of_their_own_name(tiny, tmp_path, lines_about) -> None:
+    turbo = shutil.copytree(tiny("wan2.1"), tmp_path / "wan-turbo")
+    own_lora = write_style(tiny("wan2.1"), tmp_path / "causvid.safetensors")
+    with_lora = write_settings(tmp_path / "fast", base=str(tiny("wan2.1")), lora=own_lora)
+    for model, lora, count in (turbo, "lightx2v", 1), (turbo, "ink_wan_turbo", 0), (with_lora, "lightx2v", 1):
+        assert sum("distilled already" in line for line in lines_about(model, lora)) == count
 
 
 @pytest.mark.integration

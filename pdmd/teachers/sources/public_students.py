@@ -18,6 +18,10 @@ from pdmd.teachers.sources.sampling import Layer, Origin, as_on_hub, short_name
 SDXL = "stabilityai/stable-diffusion-xl-base-1.0"
 #: Words in the name of any other model or LoRA which say that it was made for few steps.
 FEW_STEP_WORDS = re.compile(r"turbo|lightning|lightx2v|fastwan|schnell|distill|klein-\d", re.IGNORECASE)
+#: Further signs of a few-step LoRA in its name. A name such as style_2000steps or style_2_step_500 counts updates.
+FEW_STEP_LORA_WORDS = re.compile(
+    r"causvid|hyper-?(?:sd|flux)|(?<![a-z])lcm(?![a-z])|(?<![\d.])[1-8]-?steps?(?![a-z\d])", re.IGNORECASE
+)
 #: The pipeline that FastVideo's folders name. diffusers does not have it.
 FASTWAN_PIPELINE = "WanDMDPipeline"
 
@@ -208,3 +212,14 @@ def needs_few_steps(name: str) -> bool:
     """Return whether the name of a model or a LoRA file says that it is distilled already."""
     is_public = recognise_public_student(name, "", [name])  # tries the name both as a LoRA and as a model
     return bool(is_public or FEW_STEP_WORDS.search(short_name(name)))
+
+
+def is_named_as_few_step_lora(lora: str, model: str) -> bool:
+    """Return whether a LoRA's name says that it distils a model.
+
+    A word that only names the base does not count: ink_z_image_turbo is a style if the `model` is Z-Image-Turbo, and
+    ink_klein-4b is a style for any model.
+    """
+    name = short_name(lora).lower().replace("klein", "")
+    words = FEW_STEP_WORDS.findall(name) + FEW_STEP_LORA_WORDS.findall(name)
+    return bool(_recognised_lora(lora)) or any(word not in model.lower() for word in words)
