@@ -68,7 +68,9 @@ class Limits:
 #:   reports/paper at commit 9f7d2f62). That is within the limit.
 LIMITS = {
     "distance": Limits("diversity", 0.6, "collapsing", 1.75, "adding grain"),
-    "motion": Limits("motion", 0.6, "slowing down", 3.0, "flickering or adding grain", CLEAR_MOTION),
+    "motion": Limits(
+        "pixel change between frames", 0.6, "slowing down or blurring", 3.0, "flickering or adding grain", CLEAR_MOTION
+    ),
     "colour": Limits("colour", 1 / 1.5, "too dark, too bright or pale", 1.5, "over-saturating or adding grain"),
     "contrast": Limits("contrast", 1 / 1.5, "too dark, too bright or foggy", 1.5, "over-saturating or adding grain"),
     "fidelity": Limits("prompt accuracy", 0.75, "ignoring its prompts"),
@@ -83,7 +85,8 @@ class ValidationMetrics:
     """The metrics of a model's samples on the validation set.
 
     distance   diversity: the mean RMS distance between the latents of one prompt, in standard deviations
-    motion     the mean change of a pixel from frame to frame, without flicker, from 0 to 1; 0 for images
+    motion     the mean change of a pixel from frame to frame, without flicker, from 0 to 1; 0 for images. Blur
+               lowers it too, so users read "pixel change": their "motion" is the benchmark's optical flow
     colour     the mean difference between a pixel's largest and smallest channel, from 0 to 1
     contrast   the mean standard deviation of a frame's grey values, from 0 to 1
     fidelity   prompt accuracy: the share of the prompts' attributes that the samples show. It can only be read in the

@@ -116,7 +116,7 @@ def test_sgts_loses_its_motion_and_both_validation_and_the_gates_notice(cli, tmp
     warned = {}
     for method in "sgts", "phased":
         assert cli("train", "--teacher", "pans", "--method", method) == 0
-        warned[method] = "warning: step 900: the motion is" in capfd.readouterr().err
+        warned[method] = "warning: step 900: the pixel change between frames is" in capfd.readouterr().err
     assert warned == {"sgts": True, "phased": False}
 
     names, prompts = ("pans", "runs/pans-sgts", "runs/pans-phased"), teacher.load().prompts

@@ -206,7 +206,7 @@ def test_a_run_warns_of_lost_motion_if_its_teacher_moves(tmp_path, monkeypatch, 
     monkeypatch.setattr(ValidationSet, "_teacher_metrics", lambda *_: replace(TEACHER, motion=teacher_motion))
     monkeypatch.setattr(ValidationSet, "measure", lambda *_: replace(TEACHER, motion=teacher_motion / 20))
     train(run, prepare(run.config), False, Reporter(warn=said.append))
-    assert ["the motion is 5% of the teacher's" in line for line in said] == [True] * warnings
+    assert ["the pixel change between frames is 5% of the teacher's" in line for line in said] == [True] * warnings
 
 
 IMAGES = (
