@@ -82,12 +82,19 @@ class Choice:
     recipe   the recipes that the settings come from, with the resolved teacher
     reason   which method was chosen, and why; "" if the user named the method, or if the teacher has only one default
     warning  names a setting of the user's that has no effect; "" if there is none
+    caveat   where a recipe for the paper's experiments departs from the paper; "" for any other recipe
     """
 
     config: Config
     recipe: Recipe
     reason: str
     warning: str = ""
+    caveat: str = ""
+
+    @property
+    def notes(self) -> list[str]:
+        """The lines that a new run and its dry run print first."""
+        return [note for note in (self.reason, self.caveat) if note]
 
 
 def choose(
@@ -117,7 +124,8 @@ def choose(
     check_files(config)
     if "t_shift" not in settings:  # the method's own value then applies, and not the default in Config
         config = replace(config, t_shift=config.method_plan().t_shift)
-    return Choice(config, recipes, reason, _warning_of_ignored_steps(config, user_settings))
+    warning = _warning_of_ignored_steps(config, user_settings)
+    return Choice(config, recipes, reason, warning, _caveat_on_weight(config, recipes, user_settings))
 
 
 def _defaults_for(recipe: Recipe, method: str, user_settings: Mapping[str, Any]) -> dict[str, Any]:
@@ -136,6 +144,19 @@ def _defaults_for(recipe: Recipe, method: str, user_settings: Mapping[str, Any])
     if user_settings.keys() & {"attention", "compile", "keep_attention"}:  # `tune` would choose these three itself
         defaults["tune"] = False
     return defaults
+
+
+def _caveat_on_weight(config: Config, recipe: Recipe, user_settings: Mapping[str, Any]) -> str:
+    """Return a line that says that a recipe for the paper's experiments does not use the paper's gradient weight.
+
+    It is "" if the user has chosen the weight, or if the method has no critic and therefore uses no weight.
+    """
+    if not recipe.is_of_paper or "weight" in user_settings or config.weight == "paper" or not config.plan().has_fake:
+        return ""
+    return (
+        f"{recipe.name} uses DMD's {config.weight} gradient weight, which is not the paper's; for the paper's "
+        "weight, add --set weight=paper"
+    )
 
 
 def _warning_of_ignored_steps(config: Config, user_settings: Mapping[str, Any]) -> str:

@@ -65,6 +65,7 @@ def find_models(
     Raises UserError if there is no such model, or if its samples are not pictures. It is also an error if --teacher or
     --with-teacher is given, but applies to none of the models.
     """
+    from pdmd.train.run_names import warn_of_newer_runs
     from pdmd.train.teacher_option import check_is_used
 
     from ..results.stale import working_on
@@ -74,6 +75,7 @@ def find_models(
         with working_on(name, has_options=own_teacher is not None or moved_teacher is not None):
             sources.append(call.in_memory.get(name) or _find_model(name, options, own_teacher, moved_teacher))
     check_is_used(moved_teacher, sources)
+    warn_of_newer_runs(name for name in options.model or [] if name not in call.in_memory)
     if own_teacher and not any(source.module is own_teacher.module for source in sources):
         raise UserError(f"--teacher {own_teacher.name}: no model is named that is its student; name one with --model")
     for source in sources:

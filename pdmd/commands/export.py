@@ -62,6 +62,7 @@ def export(
     from pdmd.io.progress import announce
     from pdmd.teachers import compute_in
     from pdmd.teachers.sources.model_source import find_model
+    from pdmd.train.run_names import warn_of_newer_runs
     from pdmd.train.teacher_option import check_is_used, read_teacher_option
     from pdmd.train.trained import find_trained
 
@@ -83,6 +84,7 @@ def export(
     except MissingModuleError as error:  # giving the module would not help
         raise not_a_pipeline(model) from error
     check_is_used(moved, [source])
+    warn_of_newer_runs([model])
 
     # Make a table from each result file. A file may hold several models, and only this student's numbers are taken.
     tables = []

@@ -28,6 +28,7 @@ from pdmd.teachers.sources.model_files import has_student
 from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.name_checks import check_name
 from pdmd.teachers.sources.run_layout import RUNS
+from pdmd.train.run_names import announce_earlier_runs, new_folder
 from pdmd.train.trackers import reporting
 
 if TYPE_CHECKING:
@@ -54,8 +55,8 @@ def _begin(job: Job) -> tuple[Run, Task]:
     if job.teacher_name and not job.module:
         check_name(job.teacher_name)
     choice = job.choose()
-    if choice.reason:
-        job.log(choice.reason)
+    for note in choice.notes:
+        job.log(note)
     if choice.warning:
         warn_on_rank_0(choice.warning)
     from pdmd.commands.training.dropped_settings import warn_of_dropped_settings
@@ -66,8 +67,10 @@ def _begin(job: Job) -> tuple[Run, Task]:
     # 2. Load the teacher and the prompts. This comes first, so that bad input leaves no folder.
     job.log(f"loading {choice.config.teacher}")
     from pdmd.distributed import processes
-    from pdmd.train.run import Run, new_folder
+    from pdmd.train.run import Run
 
+    if not job.out and processes.rank() == 0:
+        announce_earlier_runs(choice.config, job.report_to, job.log, warn_on_rank_0)
     task = _load(job, choice.config, choice.recipe.teacher)
 
     # 3. Make the run's folder, and train.

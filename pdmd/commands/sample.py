@@ -122,6 +122,7 @@ def sample(
     The command writes one file, and prints its path. With --prompts it writes a folder, which pdmd compare and
     pdmd bench --media can read. docs/commands.md has the details of the options.
     """
+    from pdmd.train.run_names import warn_of_newer_runs
     from pdmd.train.teacher_option import check_is_used, read_teacher_option
     from pdmd.train.trained import find_trained
 
@@ -141,6 +142,7 @@ def sample(
     module = module_source.module if module_source else None
     source = find_trained(model, device, module=module, moved=moved_teacher).with_options(**spacing)
     check_is_used(moved_teacher, [source])
+    warn_of_newer_runs([model])
     source = source.with_options(steps=steps, guidance=guidance, negative_prompt=negative_prompt, scheduler=scheduler)
     source = source.with_options(height=height, width=width, lora=lora, lora_strength=strength)
     unconditional = source.kind == UNCONDITIONAL

@@ -236,8 +236,8 @@ def _dry_run_of_a_new_run(job: Job, gpus: int, json: Path | None) -> None:
     if job.teacher_name:
         check_planned(job.teacher_name)
     choice = job.choose(find_planned)
-    if choice.reason:
-        print(choice.reason, file=sys.stderr)
+    for note in choice.notes:
+        print(note, file=sys.stderr)
     if choice.warning:
         warn_on_rank_0(choice.warning)
     warn_of_dropped_settings(job, choice)

@@ -67,6 +67,15 @@ def lock_folder(folder: Path, log: Callable[[str], object] | None = None) -> IO[
     return lock
 
 
+def is_locked(folder: Path) -> bool:
+    """Return whether a process holds the lock of a folder. This changes nothing in the folder."""
+    try:
+        with (folder / LOCK).open("r+b") as lock:
+            return not _try_lock(lock)
+    except OSError:  # no process has ever locked it, or it is read-only
+        return False
+
+
 def wait_for_lock(file: IO[bytes]) -> None:
     """Wait until no other process holds the lock on an open file, and then lock the file until it is closed."""
     while not _try_lock(file):

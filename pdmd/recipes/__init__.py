@@ -54,6 +54,7 @@ class Recipe:
     for_images   whether the default method is FOR_IMAGES, because the teacher makes images
     micro_batch  how many of the teacher's samples fit a GPU at once. If 4 fit, a batch of 16 is split into 4
                  micro-batches (the setting `accumulate`). None leaves that setting as it is in `base`
+    is_of_paper  whether the built-in recipe is one of those for the paper's experiments
     """
 
     name: str
@@ -62,6 +63,7 @@ class Recipe:
     stated: dict[str, Any]
     for_images: bool = False
     micro_batch: int | None = None
+    is_of_paper: bool = False
 
     def with_accumulate_for(self, defaults: Mapping[str, Any], user: Mapping[str, Any]) -> dict[str, Any]:
         """Return the `defaults`, with `accumulate` set to the number of micro-batches that the batch needs.
@@ -138,14 +140,15 @@ def find_recipe(
     # Only these two general recipes switch to the method FOR_IMAGES if the teacher makes images.
     for_images = name in ("default", "stable-diffusion") and compat.has_default_for_images(model)
     micro_batch = images_at_once(model) if name == "stable-diffusion" else None
+    is_of_paper = name.startswith("paper")
 
     if not stated:
-        return Recipe(f"the recipe {name}", model, base, {}, for_images, micro_batch)
+        return Recipe(f"the recipe {name}", model, base, {}, for_images, micro_batch, is_of_paper)
     # In earlier versions, a user's file replaced the built-in recipe entirely. A file that sets all the main keys, such
     # as `steps`, `batch` and `lr`, is still used that way.
     if compat.is_complete(stated, base) and not model.module and not chosen_name:
         return Recipe(f"{recipe}, a complete recipe", model, compat.complete_recipe_defaults(stated), stated)
-    return Recipe(f"{recipe} over the recipe {name}", model, base, stated, for_images, micro_batch)
+    return Recipe(f"{recipe} over the recipe {name}", model, base, stated, for_images, micro_batch, is_of_paper)
 
 
 def _read_recipe_option(recipe: Path | None) -> tuple[dict[str, Any], str | None]:

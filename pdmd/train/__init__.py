@@ -20,6 +20,7 @@ The run:
     schedule.py             says which phase a step belongs to
     run_trainer.py          gives the Trainer a run's networks and batches
     run.py                  writes a run's folder
+    run_names.py            names a run without --out, and tells the user of other runs with that name
     run_config.py           reads a run's config.json, and finds the settings that a command changes
     teacher_identity.py     compares a teacher with the one that a run has recorded
     earlier_places.py       keeps the earlier places of a run's teacher, and falls back on them

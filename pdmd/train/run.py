@@ -61,7 +61,9 @@ RULES = 2
 class Run:
     """A run's folder, opened by `create` or `reopen`. It is locked until `close`. Only rank 0 writes."""
 
-    def __init__(self, folder: Path, config: Config, content: dict[str, Any] | None = None) -> None:
+    def __init__(
+        self, folder: Path, config: Config, content: dict[str, Any] | None = None, writes: bool = True
+    ) -> None:
         self.folder, self.config = folder, config
         #: What config.json holds.
         self.content = content or {
@@ -76,7 +78,7 @@ class Run:
         self.report_to: tuple[str, ...] = ()  # the trackers that the command for resuming has to name again
         self._pending_file = folder / "pending.json"
         self._tensorboard: Any = None
-        self._lock = lock_folder(folder) if processes.rank() == 0 else None
+        self._lock = lock_folder(folder) if writes and processes.rank() == 0 else None
 
     @classmethod
     def create(cls, folder: Path, config: Config, trainer: TrainerRecord | None = None) -> Run:
@@ -99,6 +101,11 @@ class Run:
         run is damaged, in use, or of a newer version.
         """
         return cls(folder, *read_config(folder, teacher=teacher))
+
+    @classmethod
+    def read_only(cls, folder: Path) -> Run:
+        """Open an existing run without locking or changing its folder. Raises UserError as `reopen` does."""
+        return cls(folder, *read_config(folder), writes=False)
 
     @property
     def _is_writer(self) -> bool:
@@ -416,13 +423,6 @@ class Run:
 def _rounded(value: object) -> object:
     """Return a float with three significant digits, and any other value unchanged."""
     return float(f"{value:.3g}") if isinstance(value, float) else value
-
-
-def new_folder(config: Config) -> Path:
-    """Return an unused path for a run without --out: runs/TEACHER-METHOD, with a number such as -2 if that exists."""
-    base = f"{Path(config.teacher).name.replace('.py:', '-')}-{config.method}"
-    names = [base, *(f"{base}-{i}" for i in range(2, 10000))]
-    return next(RUNS / name for name in names if not (RUNS / name).exists())
 
 
 def newest_finished() -> Path | None:

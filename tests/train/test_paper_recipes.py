@@ -38,6 +38,32 @@ def test_a_recipe_brings_its_teacher_and_extends_the_papers_settings():
     assert make_config(recipe=Path("paper")).teacher == "sprites"
 
 
+@pytest.mark.parametrize(
+    ("recipe", "method", "settings", "is_said"),
+    [
+        ("paper", "phased", [], True),
+        ("paper-qwen-image", "sgts", [], True),
+        ("mine.toml", "phased", [], True),
+        ("paper", "phased", ["weight=paper"], False),
+        ("paper", "phased", ["weight=normalised"], False),
+        ("paper", "trajectory", [], False),
+        ("default", "phased", [], False),
+    ],
+)
+def test_a_recipe_says_that_its_weight_is_not_the_papers(tmp_path, monkeypatch, recipe, method, settings, is_said):
+    monkeypatch.chdir(tmp_path)
+    Path("mine.toml").write_text('extends = "paper"\nbatch = 8\n')
+    notes = choose(method, "sprites", Path(recipe), settings).notes
+    assert any("--set weight=paper" in note for note in notes) == is_said
+
+
+def test_the_run_and_the_dry_run_name_the_papers_weight(cli, capfd):
+    assert cli("train", "--recipe=paper", "--teacher=sprites", "--dry-run") == 0
+    assert capfd.readouterr().err.count("--set weight=paper") == 1
+    assert cli("train", "--recipe=paper", "--teacher=sprites", "--set=sizes=[1x1]") == 2  # it stops before it trains
+    assert capfd.readouterr().out.count("--set weight=paper") == 1
+
+
 @pytest.mark.long
 @pytest.mark.parametrize("row", ROWS, ids=lambda row: f"{row[0]} {row[1]}")
 def test_a_recipe_fits_64_cards_and_costs_what_the_page_says(row):
