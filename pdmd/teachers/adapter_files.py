@@ -29,6 +29,7 @@ from torch import Tensor
 
 from pdmd.errors import warn
 from pdmd.io.files import parse_json
+from pdmd.io.once import log_once_per_command
 from pdmd.teachers.sources.headers import first_and_count
 from pdmd.teachers.sources.quantised import dequantised
 
@@ -139,7 +140,8 @@ def read_changes(
         if not opened.keys():
             raise ValueError("it has no tensors")
         tensors = {key: opened.get_tensor(key) for key in opened.keys() if wanted(key)}  # noqa: SIM118
-    unused_alphas = []
+    unused_alphas: list[str] = []
+    lokr_alphas: list[str] = []
     for layer, stored in _by_layer(dequantised(tensors)).items():
         if reading.skips(layer):
             continue
@@ -148,12 +150,14 @@ def read_changes(
         # Trainers store an alpha even for a LoKr of two whole matrices, which has no use for one. ai-toolkit's is
         # 9999999999, which is infinite in float16.
         is_whole_lokr = "lokr_w1" in by_role and "lokr_w2" in by_role
-        if alpha is not None and layer not in scale.ranks and not is_whole_lokr:
-            unused_alphas.append(f"{layer}.alpha")
+        if alpha is not None and layer not in scale.ranks:
+            (lokr_alphas if is_whole_lokr else unused_alphas).append(f"{layer}.alpha")
         if not (math.isfinite(scale.of_layer(layer)) and all(x.isfinite().all() for x in by_role.values())):
             raise ValueError(f"its change of {layer} is not finite (NaN or infinite)")
         for part, change in _pop_layer_changes(layer, by_role, scale).items():
             yield layer, part, change
+    if lokr_alphas:
+        log_once_per_command(f"LoRA {file}: a LoKr of whole matrices does not use {first_and_count(lokr_alphas)}")
     if unused_alphas:
         warn(f"{file}: no effect of {first_and_count(unused_alphas)}, because an alpha scales only low-rank factors")
 

@@ -189,7 +189,7 @@ def test_the_module_prints_the_estimate_for_several_numbers_of_processes(monkeyp
 
 
 def printed(monkeypatch, capsys, gpus: list[GPU], *settings: str, teacher: str, count: int = 1) -> list[str]:
-    """The lines that a dry run with the paper's setting prints. GPUs reach half of their speed."""
+    """The lines that a dry run with the recipe paper prints. GPUs reach half of their speed."""
     monkeypatch.setattr(gpu_dry_run, "read_gpus", lambda: (gpus, 0.5))
     train.train(teacher=teacher, recipe=Path("paper"), set_=list(settings), dry_run=True, gpus=count)
     return capsys.readouterr().out.splitlines()
