@@ -24,7 +24,7 @@ from .judging.damaged_pairs import judge_pairs, with_repeats_marked
 from .judging.decaying_clips import check_artefacts
 from .judging.distance import distance_to_base
 from .judging.first_baseline import gates_for_first_baseline, with_first, without_first
-from .judging.gate_caveats import failures_by_default, other_gates_than_benchmark, unapplied_gates
+from .judging.gate_caveats import failures_by_default, other_gates_than_benchmark, turned_off_gates, unapplied_gates
 from .judging.gate_files import NON_INFERIOR, NOT_WORSE, Gate, Gates, for_small_frames
 from .judging.gate_fit import check_gates, gates_for, unjudged_gates, with_user_gates
 from .judging.gates import (
@@ -134,6 +134,7 @@ def _judge_by(aligned: Aligned, gates: Gates) -> Comparison:
 
 def _caveats_on_gates(comparison: Comparison, aligned: Aligned, gates: Gates) -> Iterator[Caveat]:
     """Yield the caveats on the choice of gates. If they replace the default gates, the student is judged by both."""
+    yield from turned_off_gates(comparison, gates)
     yield from other_gates_than_benchmark(aligned.results.student.result, gates)
     yield from unapplied_gates(comparison, gates)
     if gates.is_default or comparison.verdict == FAILED:

@@ -190,12 +190,15 @@ def _compare(old: Path, new: Path, same_noise: bool, gates: Gates | None) -> tup
             if gates is None:
                 raise
             warn(f"{error}; the default gates are used instead")
+            gates = None
             comparison = with_summary(judge(aligned))
     except UserError as error:
         return None, str(error)
     outcome = f"gates {comparison.verdict}"
     if comparison.failed:
         outcome += f": {', '.join(comparison.failed)}"
+    if gates and gates.turned_off:
+        outcome += f"; turned off: {', '.join(gates.turned_off)}"
     return comparison, outcome
 
 

@@ -168,7 +168,8 @@ def _unjudged_topic(results: AlignedResults, gates: Gates, judged: Sequence[str]
     elif suite.name in TOPICS and not any(metric in judged for metric in TOPICS[suite.name]):
         main_metric = TOPICS[suite.name][0]
         has_default_gate = any(gate.metric == main_metric for gate in default_gates(suite.name).gates)
-        if gates.is_default or not has_default_gate:
+        is_turned_off = any(map(gates.is_off, TOPICS[suite.name]))  # gate_caveats.py says so
+        if (gates.is_default or not has_default_gate) and not is_turned_off:
             cause = f"it has no default gate; give {main_metric} a margin in a file for --gates"
             yield Caveat(f"{title(main_metric)} was not judged", cause)
 

@@ -37,7 +37,8 @@ def extended(gates: Gates, suite: str, measured: Collection[str]) -> Gates:
             by_metric[metric] = gate
     allow = default.allow if gates.allow is None else gates.allow
     forbid = [name for name in default.forbid if name not in (allow or ())] + list(gates.forbid)
-    return replace(gates, gates=tuple(by_metric.values()), allow=allow, forbid=tuple(dict.fromkeys(forbid)))
+    enabled = tuple(gate for gate in by_metric.values() if not gates.is_off(gate.metric))
+    return replace(gates, gates=enabled, allow=allow, forbid=tuple(dict.fromkeys(forbid)))
 
 
 def _keys_for(metric: str, gates: Gates) -> dict[str, Any]:

@@ -6,19 +6,35 @@ import shlex
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
-from pdmd.errors import UserError, listed
+from pdmd.errors import UserError, listed, suggest
 
-from ..metrics.table import for_each_estimator, title
+from ..artefacts.faults import names_of_counts
+from ..metrics.table import DIS, UNKNOWN_METRIC, for_each_estimator, spec, title
 from ..results.recorded_gates import recorded_gates
 from ..results.schema import Result
 from .artefact_counts import ArtefactCount
 from .caveats import Caveat, why_skipped
 from .checks import NOT_MEASURED, PASSED
 from .comparison import Comparison
-from .gate_files import SMALL_FRAMES, Gate, Gates, default_gates
+from .gate_files import EXTENDS, SMALL_FRAMES, Gate, Gates, default_gates
 from .gates import Outcome
 
-EXTENDS = 'extends = "default"'
+
+def turned_off_gates(comparison: Comparison, gates: Gates) -> Iterator[Caveat]:
+    """Yield one caveat for the gates that the file turns off, and one for each such table that names no metric."""
+    results = comparison.results
+    measured = {metric.name for metric in (*results.base.result.metrics, *results.student.result.metrics)}
+    known = sorted({*measured, *(metric.removesuffix(DIS) for metric in measured)})
+    titles = []
+    for metric in gates.turned_off:
+        if metric in known or spec(metric) is not UNKNOWN_METRIC:
+            titles.append(title(metric))
+            continue
+        advice = f'an artefact needs allow = ["{metric}"]' if metric in names_of_counts() else suggest(metric, known)
+        yield Caveat(f"there is no gate on {metric} to turn off", advice)
+    if titles:
+        claim = "the gate on {} was turned off" if len(titles) == 1 else "the gates on {} were turned off"
+        yield Caveat(claim.format(", ".join(titles)), f"enabled = false in {gates.source}")
 
 
 def failures_by_default(by_default: Comparison, gates: Gates) -> Iterator[Caveat]:

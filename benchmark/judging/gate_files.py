@@ -6,6 +6,8 @@ Each suite has a default file in benchmark/gates/, and --gates names a user's fi
     allow = ["flicker"]   # this artefact may pass
     [gate.optical_flow]
     margin = 0.1          # the student may lose 10 % of the flow
+    [gate.sharpness]
+    enabled = false       # no gate on this metric
 
 A file may also set limits for each pair of samples under --same-seed, such as `min_psnr`.
 """
@@ -14,7 +16,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import asdict, dataclass, field, fields, replace
 from importlib.resources import files
 from pathlib import Path
 from typing import Annotated, Any, Final, Literal
@@ -26,7 +28,14 @@ from pdmd.io.strict import Positive, Range, read
 from .. import stats
 from ..artefacts.faults import FAULTS, MISSING, names_of_counts
 from ..metrics.quality.to_base import PAIR_METRICS
-from ..metrics.table import CONTENT, MISSING_REASON_FROM, PROMPT_FIDELITY_METRICS, UNKNOWN_METRIC, spec
+from ..metrics.table import (
+    CONTENT,
+    MISSING_REASON_FROM,
+    PROMPT_FIDELITY_METRICS,
+    UNKNOWN_METRIC,
+    for_each_estimator,
+    spec,
+)
 
 #: The margin of the gates on fidelity to the prompt, unless a gates file sets it. These gates are added to every gates
 #: file, because a student could otherwise pass with artefacts, which also raise motion and diversity.
@@ -37,6 +46,8 @@ NOT_WORSE: Final = "not-worse"
 NON_INFERIOR: Final = "non-inferior"
 #: Ends the warning about `without_fidelity`, an option and key that version 0.1.0 required.
 UNNEEDED = "is no longer needed: results without fidelity are compared anyway"
+EXTENDS = 'extends = "default"'
+TO_TURN_OFF = "to turn the gate off, write enabled = false"
 
 
 @dataclass(frozen=True)
@@ -101,9 +112,20 @@ class Gates:
 
     @property
     def tables(self) -> Mapping[str, Mapping[str, Any]]:
-        """The keys that a user's file sets under each [gate.METRIC], by metric."""
-        tables: Mapping[str, Mapping[str, Any]] = self.content.get("gate", {})
-        return tables
+        """The keys that a user's file sets under each [gate.METRIC], by metric, unless it turns that gate off."""
+        return _enabled_tables(self.content)
+
+    @property
+    def turned_off(self) -> list[str]:
+        """The metrics whose table says `enabled = false`."""
+        enabled = self.tables
+        return [metric for metric in self.content.get("gate", {}) if metric not in enabled]
+
+    def is_off(self, metric: str) -> bool:
+        """Return whether the file turns off a metric's gate. In a file that extends the default, a table holds for both
+        estimators of the flow, unless each has its own."""
+        names = for_each_estimator(metric) if self.extends_default else (metric,)
+        return metric not in self.tables and any(name in self.turned_off for name in names)
 
     def allows(self, count: str) -> bool:
         """Return whether the count of faulty samples with this name, such as "flicker", passes whatever it finds.
@@ -155,8 +177,9 @@ def default_gates(suite: str) -> Gates:
 
 @dataclass(frozen=True)
 class _GateTable:
-    """The schema of a table [gate.METRIC] in a gates file. Only a file that extends the default may omit `margin`."""
+    """The schema of a table [gate.METRIC]. An enabled gate needs a `margin`, unless the file extends the default."""
 
+    enabled: bool = True
     margin: float | None = None
     require: Literal["not-worse", "non-inferior"] = NOT_WORSE
     optional: bool = False
@@ -189,6 +212,7 @@ def parse_gates(text: str | bytes, where: str) -> Gates:
     """
     try:
         content = parse_toml(text)
+        _check_places(content, where)
         file = read(_GatesFile, content, f"gates {where}")
     except ValueError as error:
         raise UserError(f"gates {where}: not TOML ({first_line(error)})") from error
@@ -198,6 +222,9 @@ def parse_gates(text: str | bytes, where: str) -> Gates:
     if not (file.extends or file.gate or file.min_speedup or pair_limits):
         advice = "write [gate.METRIC] and a margin, or for two files and --same-seed a limit such as min_psnr = 25"
         raise UserError(f"gates {where}: there is no gate; {advice}")
+    only_turns_off = file.gate and not (file.extends or file.min_speedup or _enabled_tables(content))
+    if only_turns_off:
+        raise UserError(f"gates {where}: no gate is left; to keep the other default gates, add {EXTENDS} as line 1")
     _check_gate_tables(file, where)
     count_names = names_of_counts()  # maps synonyms, such as "blur", to the name of their count
     _check_count_names(file, count_names, where)
@@ -217,13 +244,45 @@ def parse_gates(text: str | bytes, where: str) -> Gates:
     )
 
 
+def _check_places(content: Mapping[str, Any], where: str) -> None:
+    """Raise UserError for a key that is in the wrong place. TOML puts a key into the nearest table above it."""
+    for key in fields(_GateTable):
+        if key.name in content:
+            raise UserError(f"gates {where}: {key.name} is a key of a gate; move it below a line [gate.METRIC]")
+    tables = content.get("gate")
+    if not isinstance(tables, Mapping):
+        return
+    for metric, table in tables.items():
+        keys = table if isinstance(table, Mapping) else [metric]  # the second is a key directly below [gate]
+        for key in fields(_GatesFile):
+            if key.name in keys:
+                place = f"[gate.{metric}]" if keys is table else "[gate]"
+                raise UserError(
+                    f"gates {where}: {key.name} stands below {place}, but is a key of the whole file; move it above "
+                    "the first gate"
+                )
+        if table is False:
+            raise UserError(f"gates {where}: gate.{metric} is not a table; {TO_TURN_OFF} below [gate.{metric}]")
+
+
+def _enabled_tables(content: Mapping[str, Any]) -> dict[str, dict[str, Any]]:
+    tables = {}
+    for metric, table in content.get("gate", {}).items():
+        if table.get("enabled", True):
+            tables[metric] = {key: value for key, value in table.items() if key != "enabled"}
+    return tables
+
+
 def _gates_in(file: _GatesFile) -> tuple[Gate, ...]:
     """Return the gates of a file that replaces the default gates."""
     gates = []
     for metric in PROMPT_FIDELITY_METRICS:
         if metric not in file.gate:
             gates.append(Gate(metric, COMPANION_MARGIN, optional=metric != "fidelity"))
-    gates += [Gate(metric, **vars(table)) for metric, table in file.gate.items()]
+    for metric, table in file.gate.items():
+        keys = asdict(table)
+        if keys.pop("enabled"):
+            gates.append(Gate(metric, **keys))
     return tuple(gates)
 
 
@@ -236,6 +295,8 @@ def _pair_limits(file: _GatesFile) -> dict[str, float]:
 def _check_gate_tables(file: _GatesFile, where: str) -> None:
     """Raise UserError for a gate on a metric that no gate can judge, and for a missing or bad margin."""
     for name, table in file.gate.items():
+        if not table.enabled:
+            continue
         if not spec(name).by_prompt:
             raise UserError(f"gates {where}: {name} is not a mean over prompts, and a gate can only judge such means")
         if table.margin is None:
@@ -266,7 +327,8 @@ def check_margin(where: str, metric: str, margin: float, max_margin: float) -> N
     """Raise UserError unless a gate's margin lies strictly between 0 and `max_margin`."""
     allowed = Range(0, max_margin, without=(0, max_margin))
     if margin not in allowed:
-        raise UserError(f"gates {where}, gate.{metric}: margin = {margin:g} is out of range: {allowed}")
+        advice = f"; {TO_TURN_OFF}" if margin == max_margin else ""  # a larger margin is probably in per cent
+        raise UserError(f"gates {where}, gate.{metric}: margin = {margin:g} is out of range: {allowed}{advice}")
 
 
 def check_suite(gates: Gates, suite: str) -> None:

@@ -61,7 +61,7 @@ def with_user_gates(gates: Gates, results: AlignedResults) -> Gates:
     already_gated = {gate.metric for gate in gates.gates}
     added = []
     for name, margin in margins.items():
-        if name not in already_gated:
+        if name not in already_gated and not gates.is_off(name):
             added.append(Gate(name, margin, optional=student.metric(name) is not None))
     return replace(gates, gates=(*gates.gates, *added))
 
@@ -145,6 +145,8 @@ def check_planned_gates(
     in_gates_file = gates.tables if gates else {}
     lacking = []
     for metric, metric_spec in user_metrics_of(base.result).items():
+        if gates and gates.is_off(metric):
+            continue
         name = metric.removesuffix(DIS)  # a result adds this suffix if DIS estimated the metric's optical flow
         is_gated_by_base_or_file = metric_spec.margin or metric in in_gates_file
         if is_gated_by_base_or_file and name not in codes:

@@ -15,6 +15,7 @@ from ..results import signatures
 from ..results.saved import key_of
 from ..samples.manifest import grouped
 from .align.aligned_results import AlignedResults
+from .align.comparable_metrics import can_compare
 from .checks import FAILED, NOT_MEASURED, UNDECIDED, Check
 from .gate_files import Gates
 from .gates import Outcome
@@ -28,19 +29,27 @@ MAX_UNLIKE_SHARE = 0.05  # of the pairs, since a good engine draws another scene
 
 def only_thumbnails_judged(results: AlignedResults, judged: Sequence[str]) -> bool:
     """Return whether PICTURES_ALIKE is the only one of the `judged` metrics that has compared a prompt's seeds."""
-    has_better_metric = any(metric == "seeds_alike" or compares_seeds(metric) for metric in judged)
-    return results.has_seeds and PICTURES_ALIKE in judged and not has_better_metric
+    return results.has_seeds and PICTURES_ALIKE in judged and not any(map(_is_better_than_thumbnails, judged))
+
+
+def _is_better_than_thumbnails(metric: str) -> bool:
+    return metric == "seeds_alike" or compares_seeds(metric)
 
 
 def needs_network(results: AlignedResults, gates: Gates, outcomes: Sequence[Outcome]) -> bool:
     """Return whether a comparison gets the check NEEDS_NETWORK.
 
-    Only the default gates demand more than thumbnails. A file that names PICTURES_ALIKE has chosen to rely on them.
+    Only the default gates demand more than thumbnails. A file has chosen to rely on them if it has a gate on
+    PICTURES_ALIKE, or turns off the better metrics that were measured.
     """
     if not gates.is_default or PICTURES_ALIKE in gates.tables or results.same_files:
         return False
     statuses = {outcome.metric: outcome.status for outcome in outcomes if outcome.status != NOT_MEASURED}
+    if gates.is_off(PICTURES_ALIKE):  # that is no reason to pass without any gate on the diversity
+        statuses[PICTURES_ALIKE] = UNDECIDED
     if not only_thumbnails_judged(results, list(statuses)) or statuses[PICTURES_ALIKE] == FAILED:
+        return False
+    if any(_is_better_than_thumbnails(metric) and can_compare(results.base, metric) for metric in gates.turned_off):
         return False
     return not _repeats_the_base(results)
 

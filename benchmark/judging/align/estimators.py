@@ -74,6 +74,8 @@ def networks_to_match(base: SavedResult, gates: Gates | None) -> set[str]:
     These are RAFT, and the networks without which one of the `gates` would fail. None stands for the default gates,
     which judge the metrics of every network.
     """
-    metrics = [gate.metric for gate in gates.gates] if gates and not gates.extends_default else METRICS
+    metrics = [gate.metric for gate in gates.gates] if gates and not gates.extends_default else list(METRICS)
+    if gates:
+        metrics = [metric for metric in metrics if not gates.is_off(metric)]
     gated = {spec(metric).network for metric in metrics if can_compare(base, metric)}
     return networks_behind(base).keys() & {"raft", *gated}

@@ -99,6 +99,13 @@ def test_a_file_that_names_the_gate_on_thumbnails_can_pass(first_line: str) -> N
     assert compare(gates="gates.toml").summary[0].endswith(wording.BUT.format(caveats=THUMBNAILS))
 
 
+def test_turning_off_the_gate_on_thumbnails_does_not_pass_a_collapse() -> None:
+    for prompt, seed in np.ndindex(6, 3):
+        write_png(Path("student", f"{ANIMALS[prompt]}_seed{seed}.png"), picture(prompt, 0))
+    Path("gates.toml").write_text('extends = "default"\n[gate.pictures_alike]\nenabled = false')
+    assert compare(gates="gates.toml").needs_network
+
+
 @pytest.mark.parametrize("quality", [None, 90, 60])
 def test_images_that_nearly_equal_the_bases_need_no_network(quality: int | None) -> None:
     """Another engine or format gives other bytes, but cannot have lost any diversity."""

@@ -7,6 +7,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
+from pdmd.benchmark.compare.accept import accept
 from pdmd.benchmark.judge import judge
 from pdmd.benchmark.judging.align.values import align
 from pdmd.benchmark.judging.comparison import Comparison
@@ -72,3 +73,60 @@ def test_a_tightened_margin_holds_for_small_frames_too(tmp_path) -> None:
 def test_allow_lifts_what_the_default_forbids_and_nothing_else() -> None:
     gates = for_suite('allow = ["damaged", "blur"]')
     assert [name for name in ("damaged", "soft", "bright", "flicker") if gates.allows(name)] == ["damaged", "soft"]
+
+
+@pytest.mark.parametrize("named", ["optical_flow", "optical_flow_dis"])
+@pytest.mark.parametrize("measured", ["optical_flow", "optical_flow_dis"])
+def test_a_gate_that_is_turned_off_is_named_and_the_others_stay(tmp_path, named: str, measured: str) -> None:
+    comparison = judged(tmp_path, f"{EXTENDS}[gate.{named}]\nenabled = false", sharpness=0.5, **{measured: 0.5})
+    assert comparison.failed == ["sharpness"]
+    (caveat,) = [caveat for caveat in comparison.caveats if "optical flow" in caveat]
+    assert "turned off" in caveat
+    assert "mine.toml" in caveat
+
+
+def test_an_estimator_with_its_own_table_keeps_its_gate() -> None:
+    gates = for_suite("[gate.optical_flow]\nenabled = false\n[gate.optical_flow_dis]\nmargin = 0.1").gates
+    assert [(gate.metric, gate.margin) for gate in gates if "flow" in gate.metric] == [("optical_flow_dis", 0.1)]
+
+
+def test_a_file_that_replaces_the_defaults_can_turn_off_a_gate_too(tmp_path) -> None:
+    text = "[gate.optical_flow_dis]\nmargin = 0.1\nenabled = true\n[gate.fidelity]\nenabled = false"
+    comparison = judged(tmp_path, text, optical_flow_dis=1.0, fidelity=0.5)
+    assert comparison.passed
+    assert any("turned off" in caveat for caveat in comparison.caveats)
+
+
+@pytest.mark.parametrize(("name", "advice"), [("sharpnes", "did you mean 'sharpness'"), ("soft", 'allow = ["soft"]')])
+def test_turning_off_what_is_no_gate_gets_advice(tmp_path, name: str, advice: str) -> None:
+    comparison = judged(tmp_path, f"{EXTENDS}[gate.{name}]\nenabled = false", sharpness=0.5)
+    assert comparison.failed == ["sharpness"]
+    assert any(advice in caveat for caveat in comparison.caveats)
+
+
+def test_a_gate_is_off_against_the_first_baseline_too_and_the_history_says_so(tmp_path) -> None:
+    gates, baseline = tmp_path / "gates.toml", tmp_path / "baseline"
+    gates.write_text(f"{EXTENDS}[gate.sharpness]\nenabled = false")
+    values = np.linspace(0.5, 0.9, 20)
+    for share in 1.0, 0.5, 0.25:
+        result = write(tmp_path / str(share), {"optical_flow_dis": values, "sharpness": share * values})
+        accepted = accept(baseline, result, "softer", gates)
+    assert accepted.comparison.first.passed
+    assert accepted.entry["comparison"] == "gates passed; turned off: sharpness"
+
+
+@pytest.mark.parametrize(
+    ("text", "advice"),
+    [
+        (f"[gate.sharpness]\nmargin = 0.1\n{EXTENDS}", "extends stands below .gate.sharpness.* above the first gate"),
+        ('[gate.a]\nallow = ["soft"]\n[gate.b]\nmargin = 0.1', "allow stands below .gate.a.* above the first gate"),
+        ("[gate]\nlevel = 0.9", "level stands below .gate.,"),
+        (f"{EXTENDS}margin = 0.1", "move it below"),
+        (f"{EXTENDS}gate.sharpness = false", "enabled = false"),
+        (f"{EXTENDS}[gate.sharpness]\nmargin = 1", "enabled = false"),
+        ("[gate.sharpness]\nenabled = false", "no gate is left.*extends"),
+    ],
+)
+def test_a_refused_file_is_told_what_to_write(text: str, advice: str) -> None:
+    with pytest.raises(UserError, match=advice):
+        parse_gates(text, "mine.toml")
