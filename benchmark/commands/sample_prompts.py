@@ -35,8 +35,8 @@ from ..suites import DIVERSITY, FIRST_FRAMES, MOTION, Suite, load_prompts
 OWN_FILES = (RECORD, *MANIFESTS, "media")
 #: The subfolder that is locked. Locking a folder clears its half-written files, and --out may hold other people's.
 LOCKED = ".pdmd"
-#: The columns that are named like an option. A file cannot set these for each prompt.
-SETTING_COLUMNS = ("seed", "negative_prompt", "steps", "guidance", "frames", "height", "width")
+#: The options that a file's columns may be named after. A file cannot set these for each prompt.
+SETTINGS = ("seed", "negative_prompt", "steps", "guidance", "frames", "height", "width")
 
 
 @dataclass(frozen=True)
@@ -58,12 +58,7 @@ def check_prompts(job: PromptJob, outline: Outline | None) -> None:
         _prompts_for(outline, job)
     else:
         load_prompts(MOTION, "open", job.file)
-    columns: set[str] = set()
-    for _, row in read_rows(job.file, warn):
-        columns.update(row)
-    if unused := [name for name in SETTING_COLUMNS if name in columns]:
-        options = ", ".join(f"--{name.replace('_', '-')}" for name in unused)
-        warn(f"{job.file}: pdmd does not use its {', '.join(unused)}; to set that for all prompts, give {options}")
+    read_rows(job.file, warn, SETTINGS)
 
 
 def sample_prompts(model: Any, job: PromptJob) -> None:
@@ -73,7 +68,8 @@ def sample_prompts(model: Any, job: PromptJob) -> None:
     generation = _plan(model, job)
     texts = [(f"prompt {prompt.id}", prompt.text) for prompt in generation.prompts.prompts]
     warnings = [*unread_text(model, texts), *first_frames.shape_warnings(model, generation.prompts)]
-    for warning in filter(None, [*warnings, _unused_images(model, job)]):
+    warnings.append(first_frames.unused_files(job.file, model, "--image" if job.images else ""))
+    for warning in filter(None, warnings):
         warn(warning)
 
     _log(f"sampling {model.name}: {getattr(model, 'sampling', '')}")
@@ -179,13 +175,3 @@ def _image_names(file: Path) -> list[str]:
     for entries in source_images(rows) or described_images(rows):
         names += [name for name in entries if name.lower().endswith(MEDIA)]
     return names
-
-
-def _unused_images(model: Any, job: PromptJob) -> str:
-    """Return a warning if the file of prompts names images that the model does not get, or else ""."""
-    if model.first_frames and not job.images:
-        return first_frames.unused_sources(job.file) if model.frames == 1 else ""
-    if not _image_names(job.file):
-        return ""
-    reason = "--image replaces them" if job.images else f"{model.name} takes no image; to use them, name such a model"
-    return f"{job.file}: its images are not used, since {reason}"

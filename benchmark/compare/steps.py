@@ -9,8 +9,9 @@ from pathlib import Path
 from typing import Any
 
 from pdmd.domains import domain_of
-from pdmd.errors import UserError
+from pdmd.errors import UserError, warn
 from pdmd.io.files import write_text
+from pdmd.prompt_files.prompt_file import read_rows
 
 from ..features.dis import VERSIONS
 from ..judge import judge
@@ -56,6 +57,8 @@ def compare_sides(
 
         check_keeps_gates_of(read_saved(base), sides.request, gates)
     warn_for_sides(sides, settings)
+    if sides.request and sides.request.prompts:
+        read_rows(sides.request.prompts, warn)  # warns of anything in the file that is left out
     base_result, student_result = results_of(sides)
     aligned = align(base_result, student_result, same_noise)
     comparison = judge(aligned, gates, ballots)

@@ -16,21 +16,25 @@ import json
 import os
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import numpy as np
 
-from pdmd.errors import UserError
+from pdmd.errors import UserError, warn
 from pdmd.io.checksums import digest
-from pdmd.io.files import PART, identity_without_path, parse_json, write_text
+from pdmd.io.files import PART, identity_without_path, parse_json, temporary_path, write_text
+from pdmd.io.outputs import keeping_earlier, move_aside
 from pdmd.io.records import differences
 from pdmd.media import read_video
+from pdmd.prompt_files.prompt_file import count
 from pdmd.prompt_files.prompt_set import Prompt
 from pdmd.teachers.interface import CONFIGURATION
+from pdmd.teachers.sources.model_source import FUNCTION
 
-from ..samples.manifest import Sample, is_file, manifest_line, read_manifest
-from .earlier import RECORD, make_room, recorded_schedule, warn_of_other_libraries
+from ..samples.manifest import Sample, grouped, is_file, manifest_line, read_manifest
+from .earlier import RECORD, make_room, record_in, recorded_schedule, warn_of_other_libraries
 from .generation import Generation, write_record
 from .shard import Shard
 
@@ -67,6 +71,7 @@ def resume(generation: Generation, out: Path, wanted: Mapping[str, tuple[Prompt,
     """Prepare a folder for the `wanted` samples, and return the intact samples that it already holds, by identity.
     Another model's samples are moved aside. Only rank 0 calls this."""
     _adopt_earlier_samples(generation, out, wanted)
+    _follow_edited_list(generation, out, wanted)
     record = generation.record()
     has_wanted_samples = any(sample.identity in wanted for sample in _listed_samples(out))
     if not has_wanted_samples:
@@ -75,11 +80,7 @@ def resume(generation: Generation, out: Path, wanted: Mapping[str, tuple[Prompt,
     write_record(out, record | recorded_schedule(out, record))
     for half_written in (out / "media").glob(PART):
         half_written.unlink()
-
-    def is_intact(sample: Sample) -> bool:
-        return is_file(out, sample.file) and digest(out / sample.file) == sample.sha256
-
-    old = merge_manifests(out, wanted, is_intact)
+    old = merge_manifests(out, wanted, partial(_is_intact, out))
     if old:
         warn_of_other_libraries(out)
     return old
@@ -231,6 +232,79 @@ def _new_identities_by_old(generation: Generation, wanted: Mapping[str, tuple[Pr
                 new_identities[generation.identity(prompt, seed, model_identity)] = new_identity
             new_identities[generation.identity(prompt, seed, without_configuration)] = new_identity
     return new_identities
+
+
+def _follow_edited_list(generation: Generation, out: Path, wanted: Mapping[str, tuple[Prompt, int]]) -> None:
+    """After an edit of the file of prompts, keep the samples of the unchanged lines, or say why that is impossible.
+
+    A sample's identity and its file's name have its prompt's id, which is usually the prompt's number in the list.
+    """
+    previous = record_in(out)
+    if previous is None or previous["prompts"].get("sha256") == generation.prompts.sha256:
+        return
+    listed = _samples_by_identity([out / OTHER_SAMPLES, out / "manifest.jsonl", *sorted(out.glob(RANK_MANIFESTS))])
+    unwanted = grouped([sample for key, sample in listed.items() if key not in wanted], lambda sample: sample.prompt)
+    old_model = _model_before_edit(generation, previous["model"], _listed_samples(out))
+
+    moves: dict[str, Sample] = {}  # the new line in the manifest, by the old identity
+    with_other_seed = set()
+    for key, (prompt, seed) in wanted.items():
+        for old in [] if key in listed else unwanted.get(prompt.text, []):
+            has_same_inputs = generation.identity(replace(prompt, id=old.id), old.seed, old_model) == old.identity
+            if not has_same_inputs or old.identity in moves:
+                continue
+            if old.seed not in generation.suite.seeds_of(prompt):
+                with_other_seed.add(prompt.id)
+            elif old.seed == seed and _is_intact(out, old):
+                file = f"media/{prompt.id}-{seed}{Path(old.file).suffix}"
+                moves[str(old.identity)] = replace(old, id=prompt.id, file=file, identity=key)
+                break
+    if moves:
+        _move_samples(out, listed, moves)
+    with_other_seed -= {sample.id for sample in moves.values()}
+    seeds_followed_position = previous.get("suite", {}).get("own_noise") and not generation.suite.shares_seeds
+    if with_other_seed and seeds_followed_position and previous["suite"].get("seeds") == list(generation.suite.seeds):
+        prompts = count(len(with_other_seed), "unchanged prompt")
+        or_option = ", or always give --seed" if generation.suite.only_samples else ""
+        warn(
+            f"{generation.prompts.file}: {prompts} moved to another line and will be sampled again, since a prompt's "
+            f"seed follows its position; to avoid that, add or delete lines only at the end{or_option}"
+        )
+
+
+def _model_before_edit(
+    generation: Generation, recorded: Mapping[str, Any], samples: Sequence[Sample]
+) -> Mapping[str, Any]:
+    """Return the identity that today's model had before the file of prompts was edited.
+
+    A function is partly known by its first sample, which changes with the first prompt. If its samples are reused, they
+    are checked by making some of them again.
+    """
+    identity = generation.model.identity
+    prompt, seed = generation.samples()[0]
+    has_other_start = bool(samples) and (samples[0].prompt, samples[0].seed) != (prompt.text, seed)
+    if identity.get("kind") == FUNCTION and has_other_start:
+        return {**identity, "first_sample": recorded.get("first_sample")}
+    return identity
+
+
+def _move_samples(out: Path, listed: Mapping[str, Sample], moves: Mapping[str, Sample]) -> None:
+    """Rename the files of the `listed` samples that have an entry in `moves`, and list all samples in manifest.jsonl.
+
+    One sample's new name is often another's old name, so all files first get a temporary name.
+    """
+    temporary = {key: temporary_path(out / "media" / key) for key in moves}
+    move_aside({out / listed[key].file: temporary[key] for key in moves})
+    for key, sample in moves.items():
+        with keeping_earlier(out / sample.file) as path:  # the sample of a deleted line may have that name
+            temporary[key].replace(path)
+    _write_manifest(out / "manifest.jsonl", [moves.get(key, sample) for key, sample in listed.items()])
+    for manifest in out / OTHER_SAMPLES, *out.glob(RANK_MANIFESTS):
+        manifest.unlink(missing_ok=True)
+
+
+def _is_intact(out: Path, sample: Sample) -> bool:
+    return is_file(out, sample.file) and digest(out / sample.file) == sample.sha256
 
 
 def _listed_samples(out: Path) -> list[Sample]:

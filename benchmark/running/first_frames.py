@@ -31,7 +31,13 @@ from pdmd.io.files import lock_folder, typed_path
 from pdmd.io.progress import Update, no_progress
 from pdmd.media import read_video
 from pdmd.prompt_files.foreign_prompts import MEDIA
-from pdmd.prompt_files.image_columns import DESCRIBED, described_images, source_images, unused_columns
+from pdmd.prompt_files.image_columns import (
+    DESCRIBED,
+    described_images,
+    source_images,
+    unused_columns,
+    unused_file_columns,
+)
 from pdmd.prompt_files.prompt_file import read_rows
 from pdmd.prompt_files.prompt_set import FirstFrame, Prompt, PromptSet
 from pdmd.teachers.input_images import aspect_ratio, shape_warning
@@ -185,18 +191,26 @@ def _missing_image(file: Path, prompt: Prompt, name: str) -> str:
     return f"{file}: prompt {prompt.id} has no image file {path}; correct its path, which is relative to {file.name}"
 
 
-def unused_sources(file: Path) -> str:
-    """Return a warning if a prompt file may have its images to edit in a column that pdmd does not read, or else "".
+def unused_files(file: Path, model: Model, replaced_by: str = "", names_samples: bool = False) -> str:
+    """Return a warning if a prompt file has columns of images or clips that the model does not get, or else "".
 
-    That is so if the file has no column that pdmd knows as the images to edit, but has an unused column of image files.
-    An editing model would then start from the column `image`.
+    `replaced_by` is the option that gives the model other images. With `names_samples`, the column `file_name` counts
+    as used, since the samples are named after it.
     """
-    rows = read_rows(file)
-    unused = [] if source_images(rows) else unused_columns(rows, DESCRIBED)
+    takes_them = model.first_frames and not replaced_by
+    unused = unused_file_columns(read_rows(file), takes_them, edits=model.frames == 1)
+    if names_samples and "file_name" in unused:
+        unused.remove("file_name")
     if not unused:
         return ""
-    advice = "if they are the images to edit, call that column 'edit_image'"
-    return f"{file}: the files in {unused[0]!r} are not used; {advice}"
+    if takes_them:
+        reason = f"{model.name} starts from those of another column"
+    elif model.first_frames:
+        reason = f"{replaced_by} replaces them"
+    else:
+        reason = f"{model.name} takes no image; to use them, name such a model"
+    columns = "" if unused == ["file_name"] else f" in {' and '.join(map(repr, unused))}"  # a text file has no header
+    return f"{file}: its images{columns} are not used, since {reason}"
 
 
 def shape_warnings(model: Any, prompts: PromptSet) -> list[str]:

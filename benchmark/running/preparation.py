@@ -12,7 +12,7 @@ from ..judging.gate_files import Gates
 from ..samples.sample_folder import SampleFolder
 from ..suites import load_prompts
 from .batch_size import with_earlier_batch_size
-from .first_frames import unused_sources, with_first_frames
+from .first_frames import unused_files, with_first_frames
 from .like_base import check_weights
 from .networks import (
     check_gated_metrics,
@@ -48,6 +48,7 @@ def prepare_run(
             networks |= try_networks(request, networks)
         check_gated_metrics(request, networks, folders)
         log_matching(request, folders)
+        _warn_of_unused_files(request)
     if shares_gpu(request):
         networks = lasting_failures(networks)
         give_back_memory()
@@ -56,13 +57,15 @@ def prepare_run(
     return [with_earlier_batch_size(generation, request) for generation in generations], networks
 
 
+def _warn_of_unused_files(request: Request) -> None:
+    if request.prompts and request.models:  # all models take images, or none does
+        replaced_by = "--first-frames" if request.first_frames else ""
+        if warning := unused_files(request.prompts, request.models[0], replaced_by, names_samples=True):
+            warn(warning)
+
+
 def _with_input_images(generations: Sequence[Generation], request: Request) -> list[Generation]:
     """Return the generations with an image for each prompt: the first frame of its clip, or the image to edit."""
-    has_editing_model = any(model.frames == 1 for model in request.models)
-    if has_editing_model and request.prompts and request.shard.rank == 0:
-        warning = unused_sources(request.prompts)
-        if warning:
-            warn(warning)
     return [
         with_first_frames(generation, request.first_frames, request.prompts, request.limit, request.out, request.shard)
         for generation in generations

@@ -13,10 +13,12 @@ from pathlib import Path
 from pdmd.prompt_files.caption_folder import folder_rows
 from pdmd.prompt_files.prompt_file import (
     LineFilter,
+    Log,
     clean_prompts,
     prompt_content,
     raw_rows,
     read_rows,
+    split_names_at_other_separators,
     without_comments,
     without_notes,
     without_options,
@@ -39,6 +41,15 @@ def _earlier_rows(path: Path, filter_lines: LineFilter) -> list[Row]:
     if path.is_dir():
         return folder_rows(path, recursive=False, lists=False)
     return raw_rows(prompt_content(path), str(path), filter_lines, titles=False)
+
+
+def _as_in_0_15(path: Path) -> list[Row]:
+    """Read as the versions up to 0.15.0 did. Of several bars after a file's name, they dropped only the first."""
+
+    def with_file_names(lines: list[Row], name: str, log: Log | None) -> list[Row]:
+        return split_names_at_other_separators(without_notes(lines, name, log))
+
+    return clean_prompts(raw_rows(prompt_content(path), str(path), with_file_names), str(path), None)
 
 
 def _as_in_second_0_3(path: Path) -> list[Row]:
@@ -81,4 +92,4 @@ def with_only_image(rows: Sequence[Row]) -> list[Row]:
 
 
 #: Today's reader, then the earlier readers from the newest to the oldest.
-READINGS = (read_rows, _as_in_second_0_3, _as_in_0_3, _as_in_0_2, _with_comments, _all_lines)
+READINGS = (read_rows, _as_in_0_15, _as_in_second_0_3, _as_in_0_3, _as_in_0_2, _with_comments, _all_lines)

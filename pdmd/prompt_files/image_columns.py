@@ -23,6 +23,8 @@ from pdmd.prompt_files.prompt_table import TEXT, Row
 SOURCES = ("edit_image", "kontext_images", "control_path", "input_image", "original_image", "source_image")
 #: The image or clip that a prompt describes. If a row has several of these columns, the first in this order counts.
 DESCRIBED = ("image", "file_name", "images", "input_image", "image_path", "video", "video_path")
+#: The columns under which data sets name the file that a caption belongs to.
+FILE_COLUMNS = "file_name", "filename", "file", "path", "video", "video_path", "media_path", "image_path"
 #: A name in a list that a table has as text, such as ["a.png", "b.png"].
 QUOTED = re.compile(r"\"([^\"]+)\"|'([^']+)'")
 
@@ -80,6 +82,29 @@ def file_names(cell: Any) -> list[str]:
     return [cell]
 
 
+def is_file_column(column: str) -> bool:
+    """Return whether pdmd knows a column as one that names images or clips."""
+    is_source = any(_numbered_columns(name, [column]) for name in SOURCES)
+    return is_source or column in FILE_COLUMNS or column in _described_columns([column])
+
+
+def unused_file_columns(rows: Sequence[Row], takes_images: bool, edits: bool) -> list[str]:
+    """Return the columns of files that pdmd knows, but that a model does not get. `read_rows` names all other columns.
+
+    A column `image` that describes first frames in words, as pdmd's own prompts do, is not among them.
+    """
+    source = _source_name(rows) if edits else None
+    used: set[str] = set()
+    filled: dict[str, None] = {}  # an ordered set
+    for _, row in rows:
+        if takes_images:
+            used.update(_columns_with_images(row, source))
+        for column, cell in row.items():
+            if cell and (column != "image" or _names_media(cell)):
+                filled[column] = None
+    return [column for column in filled if column not in used and is_file_column(column)]
+
+
 def unused_columns(rows: Sequence[Row], used: Collection[str]) -> list[str]:
     """Return the columns that name images or clips, apart from those that are `used` and those that hold prompts."""
     unused: list[str] = []
@@ -87,9 +112,13 @@ def unused_columns(rows: Sequence[Row], used: Collection[str]) -> list[str]:
         for column, cell in row.items():
             if column in used or column in TEXT or column in unused:
                 continue
-            if any(name.lower().endswith(MEDIA) for name in file_names(cell)):
+            if _names_media(cell):
                 unused.append(column)
     return unused
+
+
+def _names_media(cell: Any) -> bool:
+    return any(name.lower().endswith(MEDIA) for name in file_names(cell))
 
 
 def _columns_with_images(row: Mapping[str, Any], source: str | None) -> list[str]:

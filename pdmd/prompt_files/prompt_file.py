@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -17,7 +17,17 @@ from pdmd.errors import UserError, first_line
 from pdmd.io.files import decode, parse_json, read_content
 from pdmd.prompt_files.caption_folder import folder_rows
 from pdmd.prompt_files.foreign_prompts import NAME_AND_CAPTION, NOTE, split_name, split_prompt, split_tags
-from pdmd.prompt_files.prompt_table import PARQUET, TABLES, TEXT, Row, parquet_rows, table_rows, title_lines
+from pdmd.prompt_files.image_columns import is_file_column, unused_columns
+from pdmd.prompt_files.prompt_table import (
+    PARQUET,
+    TABLES,
+    TEXT,
+    Row,
+    parquet_columns,
+    parquet_rows,
+    table_rows,
+    title_lines,
+)
 
 COMMENT = re.compile("#")  # what a comment of a text file begins with
 HEADER = re.compile(r"\w+ ?[\t,;|] ?\w+")  # a line such as "file,caption", above file names and captions
@@ -31,20 +41,26 @@ BINARY = {
 RICH_TEXT = b"{\\rtf"
 #: Spaces that text from web pages has, and that tokenizers do not take for spaces.
 ODD_SPACES = str.maketrans({"\u00a0": " ", "\u202f": " ", "\u2007": " ", "\u200b": None})
+#: The columns of pdmd's own lists, apart from those of files.
+OWN_COLUMNS = "text", "id", "tags"
+MAX_NAMED_COLUMNS = 20
 
 Log = Callable[[str], object]
 #: Turns the lines of a plain text file into prompts: (a row for each line, the file's name, log) -> rows.
 LineFilter = Callable[[list[Row], str, Log | None], list[Row]]
 
 
-def read_rows(path: Path, log: Log | None = None) -> list[Row]:
+def read_rows(path: Path, log: Log | None = None, options: Sequence[str] = ()) -> list[Row]:
     """Return the prompts in a file, or the captions in a folder, without what other programs write around a prompt.
 
-    `log` gets a message about what is left out. Raises UserError if there is no prompt or the path cannot be read.
+    `log` gets a message about what is left out, including the columns that pdmd does not read. If such a column is
+    named like one of the command's `options`, such as "seed", the message points to that option.
+
+    Raises UserError if there is no prompt or the path cannot be read.
     """
     if path.is_dir():
         return clean_prompts(folder_rows(path), str(path), log)
-    return parse_rows(prompt_content(path), str(path), log)
+    return parse_rows(prompt_content(path), str(path), log, options)
 
 
 def prompt_content(path: Path) -> bytes:
@@ -57,7 +73,7 @@ def prompt_content(path: Path) -> bytes:
         raise UserError(f"cannot read prompts {path}: {getattr(error, 'strerror', None) or error}") from error
 
 
-def parse_rows(content: bytes, name: str, log: Log | None = None) -> list[Row]:
+def parse_rows(content: bytes, name: str, log: Log | None = None, options: Sequence[str] = ()) -> list[Row]:
     """Return the prompts in a file's content. The ending of its `name`, in any letter case, usually gives the format.
 
     In three cases the content decides instead:
@@ -71,7 +87,43 @@ def parse_rows(content: bytes, name: str, log: Log | None = None) -> list[Row]:
     with a message to `log`. Raises UserError, naming the file and the line, if there is no prompt or a prompt cannot be
     read.
     """
-    return clean_prompts(raw_rows(content, name, with_file_names, log), name, log)
+    rows = raw_rows(content, name, with_file_names, log)
+    prompts = clean_prompts(rows, name, log)
+    unknown = _unknown_columns(rows, content) if log else []
+    if log and unknown:
+        log(f"{name}: {_about_unknown_columns(unknown, rows, options)}")
+    return prompts
+
+
+def _unknown_columns(rows: Sequence[Row], content: bytes) -> list[str]:
+    """Return the filled columns that no command reads. Whether a known column of files is used depends on the model."""
+    filled: dict[str, None] = {}  # an ordered set
+    for _, row in rows:
+        for column, cell in row.items():
+            is_the_prompt = column in TEXT and cell in (row["text"], [row["text"]])
+            if cell not in (None, "") and not is_the_prompt:
+                filled[column] = None
+    unknown = [column for column in filled if column not in OWN_COLUMNS and not is_file_column(column)]
+    if content.startswith(PARQUET):  # its rows have only the columns that may be needed
+        unknown += [column for column in parquet_columns(content) if column not in filled and column not in TEXT]
+    return unknown
+
+
+def _about_unknown_columns(unknown: Sequence[str], rows: Sequence[Row], options: Sequence[str]) -> str:
+    names = ", ".join(map(repr, unknown[:MAX_NAMED_COLUMNS]))
+    if len(unknown) > MAX_NAMED_COLUMNS:
+        names += f" and {len(unknown) - MAX_NAMED_COLUMNS:,} more"
+    parts = [f"the column {names} is not used" if len(unknown) == 1 else f"the columns {names} are not used"]
+    with_files = [column for column in unused_columns(rows, used=()) if column in unknown]
+    if with_files:
+        parts.append(f"if {with_files[0]!r} has first frames, call it 'image', or 'edit_image' for images to edit")
+    similar = []
+    for option in options:
+        if any(re.search(rf"(\b|_){option}s?$", column.casefold()) for column in unknown if column not in with_files):
+            similar.append(f"--{option.replace('_', '-')}")
+    if similar:
+        parts.append(f"to set a value for all prompts, give {', '.join(similar)}")
+    return "; ".join(parts)
 
 
 def clean_prompts(rows: Iterable[Row], name: str, log: Log | None) -> list[Row]:
@@ -214,12 +266,15 @@ def _split_names_at_bars(rows: list[Row]) -> list[Row]:
 
 
 def with_file_names(rows: list[Row], name: str, log: Log | None) -> list[Row]:
-    """Drop comments and notes, and split off file names at any separator."""
-    rows = without_notes(rows, name, log)
-    return _split_names_at_other_separators(rows)
+    """Drop comments and notes, and split off file names at any separator, also at several bars: `cat.png|||a cat`."""
+    captions = []
+    for where, row in without_notes(rows, name, log):
+        is_split_at_bar = "file_name" in row
+        captions.append((where, {**row, "text": row["text"].lstrip("| \t")} if is_split_at_bar else row))
+    return split_names_at_other_separators(captions)
 
 
-def _split_names_at_other_separators(rows: list[Row]) -> list[Row]:
+def split_names_at_other_separators(rows: list[Row]) -> list[Row]:
     """Split lines such as `clip.mp4, a cat` into "file_name" and "text", but only if every line has that form.
 
     Such a list may begin with a header, which is dropped. Rows that were split at a bar already stay as they are.

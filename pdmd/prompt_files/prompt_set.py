@@ -16,10 +16,8 @@ from typing import Any
 from pdmd.errors import UserError
 from pdmd.io.checksums import json_sha256
 from pdmd.io.files import decode
+from pdmd.prompt_files.image_columns import FILE_COLUMNS
 from pdmd.prompt_files.prompt_file import parse_rows
-
-#: The columns under which data sets name the file that a caption belongs to.
-FILE_COLUMNS = "file_name", "filename", "file", "path", "video", "video_path", "media_path", "image_path"
 
 
 @dataclass(frozen=True)

@@ -56,6 +56,14 @@ def parquet_rows(content: bytes, name: str) -> list[Row]:
     return rows
 
 
+def parquet_columns(content: bytes) -> list[str]:
+    """Return the names of all columns in lower case, for a file that `parquet_rows` has read."""
+    from pyarrow.parquet import ParquetFile
+
+    names = ParquetFile(io.BytesIO(content)).schema_arrow.names
+    return [name.casefold() for name in names if not name.startswith("__index_level_")]  # pandas adds its index
+
+
 def _may_name_files(field: Any) -> bool:
     """Return whether a column of Parquet holds strings or lists of strings, under a name that suggests files."""
     # The types have names such as "string", "large_string" and "list<item: string>".

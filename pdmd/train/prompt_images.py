@@ -17,7 +17,7 @@ import numpy as np
 from pdmd.config import Config
 from pdmd.errors import UserError
 from pdmd.io.files import typed_path
-from pdmd.prompt_files.image_columns import image_columns, row_images, unused_columns
+from pdmd.prompt_files.image_columns import image_columns, row_images, unused_file_columns
 from pdmd.prompt_files.prompt_file import Log, Row, read_rows
 from pdmd.teachers import References, Teacher
 from pdmd.teachers.input_images import MAY_STRETCH, aspect_ratio, shape_warning
@@ -115,7 +115,7 @@ def column_warning(teacher: Teacher, rows: Sequence[Row], path: Path) -> str:
     if teacher.first_frames:
         for columns in image_columns(rows, teacher.edits):
             used |= dict.fromkeys(columns)
-    unused = unused_columns(rows, used)
+    unused = unused_file_columns(rows, teacher.first_frames, teacher.edits)
     # A folder of captions and a text file have no columns that the user has written, so there is nothing to warn of.
     if path.is_dir() or path.suffix.lower() == ".txt" or not unused:
         return ""

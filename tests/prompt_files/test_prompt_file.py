@@ -6,6 +6,7 @@ import csv
 import hashlib
 import json
 import os
+import re
 from pathlib import Path
 
 import pytest
@@ -326,7 +327,7 @@ def test_what_is_not_a_prompt_is_left_out_and_named(tmp_path, name, content, not
 def test_a_run_of_the_last_release_finds_its_prompts_again(tmp_path):
     (tmp_path / "p.txt").write_text("1.png\ta\u00a0cat <lora:ink:0.8> --ar 16:9\n", encoding="utf-8")
     readings = [read(tmp_path / "p.txt")[0][1]["text"] for read in READINGS]
-    assert readings[:3] == ["a cat", "1.png a cat", "1.png\ta\u00a0cat <lora:ink:0.8>"]
+    assert readings[:4] == ["a cat", "a cat", "1.png a cat", "1.png\ta\u00a0cat <lora:ink:0.8>"]
 
 
 def test_folders_may_have_subfolders_or_lists(tmp_path):
@@ -385,3 +386,33 @@ def test_a_txt_of_json_lines_gives_the_prompts_under_their_key(key: str) -> None
 def test_json_lines_with_a_row_that_lacks_its_prompt_are_refused(name: str, second_line: str) -> None:
     with pytest.raises(UserError, match=r'line 1: .*\{"text"'):
         parse_rows(f"{STRUCTURED[0]}\n{second_line}".encode(), name)
+
+
+@pytest.mark.parametrize("bars", ["|", "||", "|||", " ||| "])
+def test_any_run_of_bars_separates_an_image_from_its_prompt(tmp_path, bars: str) -> None:
+    file = tmp_path / "list.txt"
+    file.write_text(f"1.jpg{bars}a cat | asleep\n")
+    assert [row for _, row in read_rows(file)] == [{"file_name": "1.jpg", "text": "a cat | asleep"}]
+
+
+def test_a_run_that_began_with_bars_in_its_prompts_can_find_them_again(tmp_path) -> None:
+    file = tmp_path / "list.txt"
+    file.write_text("1.jpg|||a cat\n")
+    assert READINGS[1](file)[0][1] == {"file_name": "1.jpg", "text": "||a cat"}
+
+
+@pytest.mark.parametrize(
+    ("name", "content", "unused"),
+    [
+        ("list.csv", "id,Prompt,image,Edit Image\n1,a cat --ar 16:9,1.png,2.png", []),
+        ("list.csv", "case,prompt,ref\n1,a cat,1.png", ["case", "ref"]),
+        ("list.jsonl", '{"cap": ["a cat"], "tags": ["x"], "note": null}', []),
+        ("list.jsonl", '{"text": "a cat", "caption": "a dog"}\n{"text": "a fox", "seed": 0}', ["caption", "seed"]),
+    ],
+)
+def test_the_columns_that_no_command_reads_are_named(tmp_path, name: str, content: str, unused: list[str]) -> None:
+    (tmp_path / name).write_text(content)
+    warnings: list[str] = []
+    read_rows(tmp_path / name, warnings.append)
+    lists = [warning.partition("not used")[0] for warning in warnings if "not used" in warning]
+    assert re.findall(r"'(\w+)'", "".join(lists)) == unused

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from pathlib import Path
 
 import numpy as np
@@ -84,13 +85,78 @@ def test_each_prompt_gets_its_image(cli, capfd) -> None:
     assert [read_video(file).frames.mean() for file in Path("same/media").glob("*.png")] == [10] * len(TEXTS)
     capfd.readouterr()
     assert cli("sample", "my.py:picture", "--prompts=edits.jsonl", "--out=other") == 0
-    assert "images are not used" in capfd.readouterr().err
+    assert "images in 'image' are not used" in capfd.readouterr().err
 
 
-def test_a_column_of_seeds_is_named(cli, capfd) -> None:
-    Path("table.csv").write_text("prompt,seed\na cat,5\n")
+@pytest.mark.parametrize(("column", "advice"), [("seed", "--seed"), ("noise_seed", "--seed"), ("cfg", "is not used")])
+def test_an_unused_column_is_named_once(cli, capfd, column: str, advice: str) -> None:
+    Path("table.csv").write_text(f"id,prompt,{column},empty\ncat,a cat,5,\n")
     assert cli("sample", "my.py:picture", "--prompts=table.csv") == 0
-    assert "--seed" in capfd.readouterr().err
+    (warning,) = [line for line in capfd.readouterr().err.splitlines() if line.startswith("warning")]
+    assert f"the column '{column}'" in warning
+    assert advice in warning
+
+
+@pytest.mark.integration
+def test_the_benchmark_and_a_comparison_name_unused_columns(cli, capfd) -> None:
+    Path("table.csv").write_text("prompt,cfg,video\na cat,5,cat.mp4\na dog,5,dog.mp4\n")
+    assert cli("bench", "--model=my.py:clip", "--suite=motion", "--prompts=table.csv", "--out=bench") == 0
+    warnings = capfd.readouterr().err
+    assert (warnings.count("'cfg'"), warnings.count("'video'")) == (1, 1)
+    for out in "a", "b":
+        assert cli("sample", "my.py:clip", "--prompts=table.csv", f"--out={out}") == 0
+    capfd.readouterr()
+    assert cli("compare", "a", "b", "--prompts=table.csv") == 0
+    assert capfd.readouterr().err.count("'cfg'") == 1
+
+
+EIGHT = [f"a {number}" for number in range(8)]
+EDITS = {
+    "deleted": EIGHT[:1] + EIGHT[2:],
+    "first deleted": EIGHT[1:],
+    "first reworded": ["a bee", *EIGHT[1:]],
+    "inserted": [*EIGHT[:2], "a bee", *EIGHT[2:]],
+    "repeated": [*EIGHT[:2], EIGHT[5], *EIGHT[2:]],
+    "reversed": EIGHT[::-1],
+}
+
+
+@pytest.mark.parametrize("edit", EDITS)
+def test_an_edited_list_keeps_its_samples_and_equals_a_fresh_folder(cli, edit: str) -> None:
+    Path("my.py").write_text(MODELS.replace("default_rng(seed)", "default_rng([seed, *prompt.encode()])"))
+    command = "sample", "my.py:picture", "--prompts=prompts.txt", "--seed=4", "--seed=2"
+    Path("prompts.txt").write_text("\n".join(EIGHT))
+    assert cli(*command, "--out=out") == 0
+    Path("prompts.txt").write_text("\n".join(EDITS[edit]))
+    Path("calls").unlink()
+    assert cli(*command, "--out=out") == 0
+    assert len(Path("calls").read_text().splitlines()) <= 6  # a warm-up, three checks and one new line
+    assert cli(*command, "--out=fresh") == 0
+    assert Path("out/manifest.jsonl").read_text() == Path("fresh/manifest.jsonl").read_text()
+    files = [{path.name: path.read_bytes() for path in Path(out, "media").glob("*.png")} for out in ("out", "fresh")]
+    assert files[0] == files[1]
+
+
+def test_a_changed_function_keeps_no_sample_of_an_edited_list(cli) -> None:
+    """Its file is the same, and so only its samples show the change."""
+    Path("my.py").write_text(MODELS.replace("default_rng(seed)", "default_rng(int(Path('weights').read_text()))"))
+    for weights, texts in ("1", TEXTS), ("2", TEXTS[1:]):
+        Path("weights").write_text(weights)
+        Path("prompts.txt").write_text("\n".join(texts))
+        assert cli("sample", "my.py:picture", "--prompts=prompts.txt", "--seed=4", "--out=out") == 0
+    assert cli("sample", "my.py:picture", "--prompts=prompts.txt", "--seed=4", "--out=fresh") == 0
+    assert Path("out/manifest.jsonl").read_text() == Path("fresh/manifest.jsonl").read_text()
+
+
+@pytest.mark.parametrize(("texts", "moved"), [(TEXTS[:1] + TEXTS[2:], 3), (TEXTS[:-1], 0), ([*TEXTS, TEXTS[0]], 0)])
+def test_prompts_whose_seeds_change_with_their_line_are_announced(cli, capfd, texts, moved: int) -> None:
+    command = "sample", "my.py:picture", "--prompts=prompts.txt"
+    assert cli(*command) == 0
+    Path("prompts.txt").write_text("\n".join(texts))
+    capfd.readouterr()
+    assert cli(*command) == 0
+    assert re.findall(r"(\d+) unchanged prompt", capfd.readouterr().err) == ([str(moved)] if moved else [])
+    assert listed("samples") == [(text, number) for number, text in enumerate(texts)]
 
 
 @pytest.mark.parametrize(

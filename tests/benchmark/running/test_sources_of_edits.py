@@ -5,10 +5,11 @@ from pathlib import Path
 import pytest
 
 from pdmd.benchmark.generating.calls import _read_images
-from pdmd.benchmark.running.first_frames import named_files, unused_sources
+from pdmd.benchmark.running.first_frames import named_files
 from pdmd.errors import UserError
 from pdmd.media import write_png
 from pdmd.prompt_files.image_columns import image_columns
+from pdmd.prompt_files.prompt_file import read_rows
 from pdmd.prompt_files.prompt_set import parse_prompts
 from tests.support.stock_pipelines import picture
 
@@ -28,9 +29,13 @@ def test_a_column_that_may_hold_the_sources_is_named(tmp_path: Path) -> None:
     """Otherwise the results of the edits would be edited, without a word."""
     file = tmp_path / "edits.csv"
     file.write_text("prompt,image,source_img\nmake it rain,after.png,a.png\n")
-    assert "'source_img' are not used; if they are the images to edit, call that column" in unused_sources(file)
+    warnings: list[str] = []
+    read_rows(file, warnings.append)
     file.write_text(file.read_text().replace("source_img", "edit_image"))
-    assert not unused_sources(file)
+    read_rows(file, warnings.append)
+    (warning,) = warnings
+    assert "'source_img' is not used" in warning
+    assert "'edit_image'" in warning
 
 
 def test_a_missing_image_points_to_the_column_that_has_one() -> None:
