@@ -4,7 +4,7 @@ This file offers the Python interface, such as `pdmd.distill` and `pdmd.bench`. 
 first. In this map of the package, a name with a slash is a folder, and any other name is a Python file.
 
 The core, in reading order:    trainer, plan, step, rollout, loss, flow
-The core's helpers:            draw, experts, trainees, protocol, errors, spelling; regression (no critic)
+The core's helpers:            draw, experts, trainees, protocol, errors, spelling, wrapping; regression (no critic)
 The core's checks:             trainer_checks (the arguments), overrides (a user's subclass), loss_graph (a user's loss)
 The command line:              __main__, cli, commands/, habits (hints for other tools' options)
 The Python interface:          api, flow_model (a user's own module as a teacher), version

@@ -8,14 +8,16 @@ from __future__ import annotations
 import errno
 import logging
 import math
+import os
 import sys
 import unicodedata
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import cache
-from typing import Literal, get_args, get_origin, get_type_hints
+from typing import Any, Literal, get_args, get_origin, get_type_hints
 
 from pdmd.spelling import likely_meant
+from pdmd.wrapping import wrapped
 
 #: The exit code after Ctrl-C and SIGTERM.
 INTERRUPTED = 130
@@ -193,13 +195,33 @@ def _visible_character(character: str) -> str:
 
 
 def warn(text: str) -> None:
-    print(f"warning: {visible(text)}", file=sys.stderr)
+    print_message(f"warning: {text}")
 
 
 @cache
 def warn_once(text: str) -> None:
     """Print a warning unless this process has printed it already."""
     warn(text)
+
+
+def print_message(line: str) -> None:
+    """Print an error, a warning or a note on standard error. It is wrapped in a terminal, and stays one line in a pipe
+    or a file, where people search for it."""
+    width = _terminal_width()
+    print(wrapped(visible(line), width) if width else visible(line), file=sys.stderr)
+
+
+def _terminal_width() -> int:
+    """Return the number of columns of standard error, or 0 if it is no terminal."""
+    stream: Any = getattr(sys.stderr, "rich_proxied_file", sys.stderr)  # rich replaces the stream while it shows bars
+    try:
+        if not stream.isatty():
+            return 0
+        width = os.get_terminal_size(stream.fileno()).columns
+    except (AttributeError, OSError, ValueError):  # a caller's own stream may have no descriptor
+        return 0
+    columns = os.environ.get("COLUMNS", "")
+    return int(columns) if columns.isdecimal() else width
 
 
 def check_choices(settings: object) -> None:

@@ -17,7 +17,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from importlib.util import find_spec
 from pathlib import Path
 
-from pdmd.errors import UserError, first_line, suggest, warn, warn_once
+from pdmd.errors import UserError, first_line, print_message, suggest, warn, warn_once
 from pdmd.io import hub
 from pdmd.io.download import DownloadError, download_file
 from pdmd.io.file_formats import damage_in
@@ -153,7 +153,7 @@ def fetch_missing(names: Collection[str], paths: Mapping[str, Path]) -> dict[str
     for name in missing:
         _announce(name, source_of(name, paths))
     if advice := how_to_leave_out(missing):
-        print(advice, file=sys.stderr, flush=True)
+        print_message(advice)
     for name in missing:
         try:
             fetched[name] = download(name, source_of(name, paths))

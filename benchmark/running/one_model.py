@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import sys
 from dataclasses import replace
 
-from pdmd.errors import OutOfMemory, UserError, out_of_memory, visible, warn
+from pdmd.errors import OutOfMemory, UserError, out_of_memory, print_message, warn
 from pdmd.io.progress import Update
 
 from ..generating.earlier import earlier_result
@@ -58,7 +57,7 @@ def _out_of_memory_activity(error: Exception) -> str | None:
 def log_above_bars(line: str) -> None:
     """Print a line while progress bars are shown. `log` has a console of its own, which would write into the line of a
     bar."""
-    print(visible(line), file=sys.stderr)
+    print_message(line)
 
 
 def _memory_advice(generation: Generation) -> str:

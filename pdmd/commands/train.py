@@ -23,7 +23,7 @@ from pdmd.commands.shared_options import DEVICES
 from pdmd.commands.training.preflight import advise_on_training_device
 from pdmd.commands.training.report_to import checked_trackers
 from pdmd.commands.training.request import Job, warn_on_rank_0
-from pdmd.errors import INTERRUPTED, Interrupted, UserError, visible
+from pdmd.errors import INTERRUPTED, Interrupted, UserError, print_message, visible
 from pdmd.io.files import as_json, check_no_checkpoint
 from pdmd.io.function_name import FUNCTION_NAME
 from pdmd.io.outputs import json_output
@@ -237,7 +237,7 @@ def _dry_run_of_a_new_run(job: Job, gpus: int, json: Path | None) -> None:
         check_planned(job.teacher_name)
     choice = job.choose(find_planned)
     for note in choice.notes:
-        print(note, file=sys.stderr)
+        print_message(note)
     if choice.warning:
         warn_on_rank_0(choice.warning)
     warn_of_dropped_settings(job, choice)
@@ -288,7 +288,7 @@ def _computed_dry_run(source: ModelSource, config: Config, gpus: int, resumed: b
         warn_on_rank_0(warning)
     print(gpu_dry_run.dry_run(size, config, gpus, resumed))
     if line := advice.published_student_advice(config):
-        print(line, file=sys.stderr)
+        print_message(line)
     return gpu_dry_run.requirements(size, config, gpus)
 
 

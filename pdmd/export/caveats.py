@@ -5,9 +5,7 @@ A warning means that a program makes wrong samples with the export, or none. A n
 
 from __future__ import annotations
 
-import sys
-
-from pdmd.errors import visible, warn
+from pdmd.errors import print_message, warn
 from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.sources.model_files import StudentFile
 from pdmd.teachers.students.comfyui_base import base_files, published_files
@@ -83,4 +81,4 @@ def _announce_fine_tune(student: StudentFile) -> None:
 
 
 def _note(text: str) -> None:
-    print(f"note: {visible(text)}", file=sys.stderr)
+    print_message(f"note: {text}")

@@ -22,7 +22,7 @@ from itertools import pairwise
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from pdmd.errors import INTERRUPTED, Stopped, UserError, causes, first_line, out_of_memory, visible
+from pdmd.errors import INTERRUPTED, Stopped, UserError, causes, first_line, out_of_memory, print_message
 from pdmd.io.files import with_home
 from pdmd.io.once import one_command
 from pdmd.libraries.installed import is_before
@@ -205,5 +205,5 @@ def _line_for(error: Exception) -> str | None:
 
 
 def _exit(line: str, code: int) -> None:
-    print(f"pdmd: {visible(line)}", file=sys.stderr)
+    print_message(f"pdmd: {line}")
     sys.exit(code)

@@ -6,13 +6,12 @@ Unlike `errors.warn_once`, the next command in the same process prints the line 
 from __future__ import annotations
 
 import os
-import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import NamedTuple
 
-from pdmd.errors import visible
+from pdmd.errors import print_message
 
 
 class _Command(NamedTuple):
@@ -47,5 +46,5 @@ def _print_once(line: str) -> None:
     command = _running.get()
     printed = command.printed if command else set()
     if line not in printed and os.environ.get("RANK", "0") == "0":
-        print(visible(line), file=sys.stderr)
+        print_message(line)
     printed.add(line)

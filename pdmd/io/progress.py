@@ -23,6 +23,7 @@ from rich.table import Column
 from rich.text import Text
 
 from pdmd.errors import visible
+from pdmd.io.terminal import print_line
 
 #: The shortest and the longest time between two lines of a bar in a log, in seconds.
 MIN_INTERVAL, MAX_INTERVAL = 10.0, 600.0
@@ -113,7 +114,7 @@ class TerminalBars(Progress):
         yield self.make_tasks_table(others + main)
         for task in main:
             for line in _metrics(task):
-                yield Text(f"  {line}")
+                yield Text(f"  {line}", no_wrap=False, overflow="fold")
 
 
 class LogBars(Progress):
@@ -149,7 +150,7 @@ class LogBars(Progress):
 
 def log_line(bars: Progress, text: str) -> None:
     """Write a line above the bars. In a log file it is not wrapped."""
-    bars.console.print(visible(text), markup=False, highlight=False, soft_wrap=not bars.console.is_terminal)
+    print_line(text, bars.console)
 
 
 def progress_bars(quiet: bool = False) -> Progress:
@@ -159,7 +160,8 @@ def progress_bars(quiet: bool = False) -> Progress:
     if not (quiet or sys.stderr.isatty()):
         # force_terminal=False overrides the variable FORCE_COLOR, since a log has no use for control characters.
         return LogBars(*columns, console=Console(stderr=True, force_terminal=False))
-    return TerminalBars(*columns, console=Console(stderr=True, quiet=quiet), disable=quiet)
+    # Warnings pass through this console while the bars are shown. soft_wrap keeps it from breaking their commands.
+    return TerminalBars(*columns, console=Console(stderr=True, quiet=quiet, soft_wrap=True), disable=quiet)
 
 
 def add_bar(bars: Progress, text: str) -> Update:

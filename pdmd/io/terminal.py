@@ -8,6 +8,7 @@ from rich.console import Console, RenderableType
 from rich.text import Text
 
 from pdmd.errors import visible
+from pdmd.wrapping import wrapped
 
 UNWRAPPED_WIDTH = 1_000_000  # characters
 #: In a pipe, a smaller COLUMNS would leave no room for the cells.
@@ -16,12 +17,18 @@ MIN_TABLE_WIDTH = 40
 
 def show(line: str) -> None:
     """Print a line on standard output, with its control characters made visible."""
-    print_for_people(Text(visible(line)))
+    print_line(line, Console())
 
 
 def log(line: str) -> None:
     """Print a line on standard error, with its control characters made visible."""
-    print_for_people(Text(visible(line)), Console(stderr=True))
+    print_line(line, Console(stderr=True))
+
+
+def print_line(line: str, console: Console) -> None:
+    """Print a line as plain text. In a terminal, it wraps between words, but not within a command."""
+    text = wrapped(visible(line), console.width) if console.is_terminal else visible(line).rstrip()
+    console.print(Text(text), soft_wrap=True)
 
 
 def width_for_tables(console: Console) -> int:

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from pdmd.errors import INTERRUPTED, Interrupted, UserError, check_known, check_number
+from pdmd.errors import INTERRUPTED, Interrupted, UserError, check_known, check_number, print_message
 from pdmd.io.files import named_files
 from pdmd.reproduce.tables import ABLATIONS, FAST_MOTION, PAPER_BASELINES, TABLES, THREE_METHODS
 
@@ -149,7 +149,7 @@ def reproduce(
     wanted = IN_ALL if table == ALL else (table,)
     if table == ALL:
         main_commands = f"pdmd reproduce {FAST_MOTION} and pdmd reproduce {PAPER_BASELINES}"
-        print(f"note: {ALL} leaves out the two main tables; for those, run {main_commands}", file=sys.stderr)
+        print_message(f"note: {ALL} leaves out the two main tables; for those, run {main_commands}")
     start = time.monotonic()
     # Note what exists already, to say at the end what is new. Each line of the saved results is one measurement.
     students_before, results_before = _finished_students(runs), all_lines(options)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Iterable
 from dataclasses import replace
 from pathlib import Path
@@ -11,7 +10,7 @@ import torch
 
 from pdmd.config import Config
 from pdmd.distributed.sharding import check_heads
-from pdmd.errors import UserError, visible
+from pdmd.errors import UserError, print_message
 from pdmd.prompt_files.prompt_file import Log
 from pdmd.teachers import PIPELINE, Teacher
 from pdmd.teachers.frame_rate import frame_rate_warning
@@ -164,6 +163,6 @@ def _check_prompts(config: Config, teacher: Teacher) -> None:
         try:
             teacher.training_prompts(1, config.seed, False)  # raises if the teacher has no default prompts with images
         except UserError as error:
-            print(f"note: {visible(str(error))}", file=sys.stderr)
+            print_message(f"note: {error}")
     else:
         advise_on_triggers(config, ())

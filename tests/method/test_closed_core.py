@@ -11,7 +11,8 @@ import pytest
 import pdmd
 
 CORE = "trainer plan step rollout loss flow".split()
-CORE += "draw experts trainees protocol regression overrides loss_graph trainer_checks errors spelling".split()
+CORE += "draw experts trainees protocol regression overrides loss_graph trainer_checks".split()
+CORE += "errors spelling wrapping".split()
 LIBRARIES = {"numpy", "torch", *sys.stdlib_module_names}
 
 
