@@ -343,7 +343,7 @@ def _accept(baseline: Path, new: Path, reason: str, outputs: Outputs, **options:
 
     accepted = accept(baseline, new, reason, **options)
     if accepted.comparison is not None:
-        outputs.write(ComparisonReporter(accepted.comparison))
+        outputs.write(ComparisonReporter(accepted.comparison, may_fail_job=False))
     print(visible(f"baseline: {accepted.path} ({accepted.entry['comparison']})"))
     for what, place in accepted.set_aside.items():
         print(f"{what}: {visible(place)}")

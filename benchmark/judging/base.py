@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
@@ -9,7 +10,7 @@ from typing import Any
 from pdmd.errors import UserError, suggest
 
 from ..results.saved import SavedResult, labelled, read_all_saved
-from ..results.schema import Result, is_teacher, is_undistilled
+from ..results.schema import Result, is_teacher, is_undistilled, maker_of
 
 
 def with_base_first(paths: Sequence[Path], name: str | Path | None = None) -> dict[str, SavedResult]:
@@ -77,16 +78,56 @@ def _may_be_teacher(result: Result, recorded: Mapping[str, Any] | None) -> bool:
     """
     if not is_teacher(result):
         return False
-    if recorded is None:
-        return True
-    model = result.generation["model"]
+    return recorded is None or _has_recorded_weights(result, recorded)
+
+
+def _has_recorded_weights(result: Result, recorded: Mapping[str, Any]) -> bool:
+    model = maker_of(result)
     has_same_checksum = model.get("sha256") == recorded.get("sha256")
     has_same_name = result.model == Path(str(recorded.get("name"))).name
     return (has_same_checksum or has_same_name) and _lora_checksums(model) == _lora_checksums(recorded)
 
 
+def is_teacher_of(teacher: Result, student: Result) -> bool:
+    """Return whether the two results' records show that `student` is a fast version of `teacher`.
+
+    A student that pdmd has trained records its teacher. The same weights also count as a student if they take fewer
+    network calls, and are undistilled or have another LoRA, such as a published few-step LoRA.
+
+    A teacher that was sampled with few steps is a student's rival, and so does not count as its teacher.
+    """
+    slow, fast = maker_of(teacher), maker_of(student)
+    if slow.get("kind") != "teacher" or slow.get("untrained"):
+        return False
+    knows_both_nfe = bool(nfe_of(teacher) and nfe_of(student))
+    if knows_both_nfe and nfe_of(teacher) <= nfe_of(student):
+        return False
+    if recorded := student.generation.get("teacher"):
+        return _has_recorded_weights(teacher, recorded)
+    if not slow.get("sha256") or slow["sha256"] != fast.get("sha256"):
+        return False
+    has_other_lora = _lora_checksums(fast) != _lora_checksums(slow) or _added_lora(student) != _added_lora(teacher)
+    return bool(fast.get("untrained")) or (has_other_lora and knows_both_nfe)
+
+
+def compare_command(base: SavedResult, student: SavedResult, gates_file: str = "", other_noise: bool = False) -> str:
+    """Return the `pdmd compare` command that judges one stored result against another."""
+    command = ["pdmd", "compare", _as_argument(base.path), _as_argument(student.path)]
+    if gates_file:
+        command += ["--gates", gates_file]
+    if other_noise:
+        command.append("--other-noise")
+    return shlex.join(command)
+
+
+def _as_argument(result_file: Path) -> str:
+    """Return the shortest path that names a result and cannot be taken for an option."""
+    path = str(result_file.parent if result_file.name == "result.json" else result_file)
+    return f"./{path}" if path.startswith("-") else path
+
+
 def _added_lora(result: Result) -> object:
-    return result.generation["model"].get("added_lora")
+    return maker_of(result).get("added_lora")
 
 
 def _lora_checksums(identity: Mapping[str, Any]) -> list[str]:

@@ -34,6 +34,7 @@ from .align.comparable_metrics import can_compare, lost_embeddings, why_other_co
 from .align.estimators import alternative_in, networks_behind
 from .align.paired_values import CONTRAST
 from .align.values import Aligned
+from .base import compare_command, is_teacher_of
 from .checks import NOT_MEASURED, PASSED, UNDECIDED
 from .gate_files import Gate, Gates, default_gates
 from .gates import Outcome
@@ -45,28 +46,33 @@ from .thumbnails import only_thumbnails_judged
 class Caveat:
     """Something that a verdict does not cover.
 
-    claim  words that can follow "passed, but"
-    cause  the reason, or what to do about it
-    share  for a caveat about missing frames or prompts, their share of all frames or prompts; otherwise 0
+    claim    words that can follow "passed, but"
+    cause    the reason, or what to do about it
+    share    for a caveat about missing frames or prompts, their share of all frames or prompts; otherwise 0
+    command  the command that the user probably meant. It comes last, so that it can be copied
     """
 
     claim: str
     cause: str
     share: float = 0.0
+    command: str = ""
 
     def __str__(self) -> str:
-        return f"{self.claim} ({self.cause})"
+        text = f"{self.claim} ({self.cause})"
+        return f"{text}; you probably meant: {self.command}" if self.command else text
 
 
 WITHOUT_FIRST_BASELINE = Caveat("the losses since the first baseline were not judged", "it cannot be compared")
 #: The cause of a caveat about a user's metric that was edited but still states the same version.
 SAME_VERSION = "the checksums of its code or weights differ; raise its version if that changes its values"
+UNREADABLE_PAIRS = "no pair of their samples can be read"
 
 
 def caveats_of(aligned: Aligned, gates: Gates, outcomes: Sequence[Outcome]) -> tuple[Caveat, ...]:
     results = aligned.results
     judged = [outcome.metric for outcome in outcomes if outcome.status != NOT_MEASURED]
     return (
+        *_swapped_sides(results, gates),
         *_stale_results(results),
         *_missing_frames(results),
         *_unmeasured_decay(results),
@@ -89,6 +95,14 @@ def missing_parts(results: AlignedResults) -> list[Caveat]:
     return [*_skipped_prompts(results), *_missing_frames(results)]
 
 
+def about_unreadable_samples(results: AlignedResults) -> list[Caveat]:
+    """Return the caveat on prompts without a readable pair, if only the student's unreadable samples cause it."""
+    base_rows, _ = results.rows
+    if any(row["frames"] == "0" for row in base_rows.values()):
+        return []
+    return [caveat for caveat in _skipped_prompts(results) if caveat.cause == UNREADABLE_PAIRS]
+
+
 def why_one_sided(results: AlignedResults, metric: str, pronoun: str = "it") -> str:
     """Return why only one side can supply a metric, such as "the base was measured without it".
 
@@ -100,6 +114,16 @@ def why_one_sided(results: AlignedResults, metric: str, pronoun: str = "it") -> 
             return f"the {side}'s {file} is missing"
     lacking = [side for side, saved in sides.items() if not can_compare(saved, metric)]
     return f"the {lacking[0]} was measured without {pronoun}" if len(lacking) == 1 else ""
+
+
+def _swapped_sides(results: AlignedResults, gates: Gates) -> Iterator[Caveat]:
+    """Yield a caveat if a teacher is judged against its own student. The student's losses then count as gains."""
+    student, teacher = results.base, results.student
+    if is_teacher_of(teacher.result, student.result):
+        gates_file = gates.source if gates.content else ""
+        meant = compare_command(teacher, student, gates_file, bool(results.other_noise))
+        cause = f"{teacher.result.model} is the teacher of {student.result.model}"
+        yield Caveat("base and student seem swapped", cause, command=meant)
 
 
 def _stale_results(results: AlignedResults) -> Iterator[Caveat]:
@@ -253,7 +277,7 @@ def _skipped_prompts(results: AlignedResults) -> Iterator[Caveat]:
     _, readable = results.readable
     prompts_by_cause = {
         "the base lacks them": student - base,
-        "no pair of their samples can be read": (student & base) - readable.keys(),
+        UNREADABLE_PAIRS: (student & base) - readable.keys(),
         "their size or frame rate differs from the base's": set(results.other_format),
     }
     for cause, prompts in prompts_by_cause.items():

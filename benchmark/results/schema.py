@@ -188,6 +188,12 @@ def is_teacher(result: Result) -> bool:
     return bool(result.generation.get("model", {}).get("kind") == "teacher")
 
 
+def maker_of(result: Result) -> Mapping[str, Any]:
+    """Return the record of the model that made a result's samples, even if they were measured again as a folder."""
+    model = result.generation.get("model", {})
+    return model.get("made_by", model)
+
+
 def is_undistilled(result: Result) -> bool:
     """Return whether the samples are a teacher's with fewer steps, which show what a student has to beat."""
     return result.generation.get("model", {}).get("untrained") is True

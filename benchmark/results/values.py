@@ -94,7 +94,8 @@ def _read_column(
             problems[prompt] = f"{name} comes {row_counts[key]} times"
         elif not text:
             reason = saved.result.problems.get(name, {}).get(metric)
-            missing[key] = f"{name} is missing" + (f" ({reason})" if reason else "")
+            names_its_file = bool(reason and row.get("file")) and row["file"] in str(reason)
+            missing[key] = str(reason) if names_its_file else f"{name} is missing" + (f" ({reason})" if reason else "")
         elif not math.isfinite(value):
             problems[prompt] = f"{name} is {text!r}, not a number"
         else:

@@ -70,6 +70,10 @@ CONTRAST_NOT_COMPARED = "contrast was not compared"
 LACK_FRAMES = "{count} of {total} clips lack frames"
 STALE_RESULT = "the {side}'s result is from an earlier run"
 METRIC_CHANGED = "{metric} has changed from version {before} to {after}"
+SWAPPED = "base and student seem swapped"
+TEACHER_OF = "{teacher} is the teacher of {student}"
+SHARED_PROMPTS = "prompts on both sides: {count}"
+LOST_ALL_MOTION = "lost all motion"
 ONLY_SHARED_SEEDS = "only seeds that both sides have"
 
 # Gates that cannot be judged
@@ -109,7 +113,7 @@ CHEAPEST_BASELINE = "{model} against {baseline}, the cheapest undistilled"
 NO_BASELINE_AS_GOOD = "No undistilled teacher with up to {nfe} NFE keeps as much as {model}."
 FAST_BASE = "the base {base} looks like the faster model ({nfe} NFE against {other_nfe})"
 MORE_REMARKS = "{count} more remarks"
-MORE_COLUMNS = "{count} more columns"
+STAND_IN = "DIS stands in for RAFT to measure the flow ({reason})"
 TALLY = "FAILED: {failed}. Passed: {passed} and {more} more."
 
 # Headings and captions on a page

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from itertools import compress
 from operator import itemgetter
-from typing import Any, TypeVar
+from typing import TypeVar
 
 import numpy as np
 
@@ -18,7 +18,7 @@ from ...artefacts.detectors import ItemRow, Samples, blank, newly_pure_noise, th
 from ...artefacts.slow_drift import moves_visibly
 from ...results.judging import JUDGING
 from ...results.saved import LEADING_COLUMNS, Key, SavedResult, key_of
-from ...results.schema import media_folder
+from ...results.schema import maker_of, media_folder
 from ...samples.black import MIN_REMAINING, is_black_image
 from ...samples.frame_format import format_of, how_to_match, nearly
 from ...samples.manifest import grouped
@@ -282,7 +282,7 @@ def _is_same_model(base: SavedResult, student: SavedResult) -> bool:
     tool's samples only the folder is known, so the folders must agree. Any other model must have the same name, weights
     and LoRAs.
     """
-    base_model, student_model = _model_record(base), _model_record(student)
+    base_model, student_model = maker_of(base.result), maker_of(student.result)
     if base_model.get("kind") == student_model.get("kind") == "student":
         return True
     base_folder, student_folder = media_folder(base.result, base.path), media_folder(student.result, student.path)
@@ -290,11 +290,6 @@ def _is_same_model(base: SavedResult, student: SavedResult) -> bool:
         return base_folder.resolve() == student_folder.resolve()
     keys = "kind", "name", "sha256", "fine_tune", "added_lora"
     return all(base_model.get(key) == student_model.get(key) for key in keys)
-
-
-def _model_record(saved: SavedResult) -> Any:
-    model = saved.result.generation.get("model", {})
-    return model.get("made_by", model)  # "made_by" is there if the samples were measured again
 
 
 def _by_sample(saved: SavedResult) -> dict[Key, ItemRow]:

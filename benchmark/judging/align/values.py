@@ -97,6 +97,8 @@ def align_saved(base: SavedResult, student: SavedResult, same_noise: bool, by_pr
     notes += other_libraries(base.result, student.result)
     # `readings` are lines that say what was assumed about the files' names to pair them.
     background = [*noise_notes, *_notes_on_method(results), *results.pairs.readings]
+    if not _has_unpaired_prompts(results):
+        background += _notes_on_prompts(results)
     return Aligned(results, all_values, noise_notes, notes, background)
 
 
@@ -143,7 +145,16 @@ def _notes_on_method(results: AlignedResults) -> Iterator[str]:
         yield results.pairing_advice
 
 
-def _notes_on_pairing(results: AlignedResults) -> Iterator[str]:
+def _has_unpaired_prompts(results: AlignedResults) -> bool:
+    """Return whether one side lacks prompts of the other. A student that has stopped early is meant to have fewer."""
+    base, student = results.base.by_prompt.keys(), results.student.by_prompt.keys()
+    if results.student.result.stopped_early:
+        return len(base & student) < results.student.result.expected
+    return base != student
+
+
+def _notes_on_prompts(results: AlignedResults) -> Iterator[str]:
+    """Yield a note that counts the prompts, unless both sides have all prompts of the suite."""
     base, student = results.base.by_prompt.keys(), results.student.by_prompt.keys()
     expected = results.base.result.generation.get("prompts", {}).get("n") or 0
     if results.student.result.stopped_early:
@@ -152,6 +163,11 @@ def _notes_on_pairing(results: AlignedResults) -> Iterator[str]:
     if not _has_no_prompts(results) and shared < max(len(base), len(student), expected):
         counts = f"base: {len(base)}, student: {len(student)}, suite: {expected or 'unknown'}"
         yield f"prompts on both sides: {shared} ({counts})"
+
+
+def _notes_on_pairing(results: AlignedResults) -> Iterator[str]:
+    if _has_unpaired_prompts(results):
+        yield from _notes_on_prompts(results)
     if results.copies and not results.same_files:
         yield f"{len(results.copies)} of the student's files are identical to the base's: {listed(results.copies)}"
     if results.unpaired_seeds:

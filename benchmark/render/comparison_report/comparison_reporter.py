@@ -8,6 +8,7 @@ from typing import Any, ClassVar
 
 from pdmd.errors import listed
 
+from ...artefacts.faults import MISSING
 from ...judging.artefact_counts import ArtefactCount
 from ...judging.checks import FAILED, NOT_MEASURED, UNDECIDED, Check
 from ...judging.comparison import Change, Comparison, PromptChange
@@ -17,10 +18,9 @@ from ...samples.speed import SPEED
 from ..formats.findings import Findings, markdown_list, markdown_table
 from ..formats.markdown_text import escape
 from ..formats.reporter import Medium, Reporter
-from ..result_report.summary import counted
 from ..verdict import table_notes, tables, words
 from ..verdict.headline import Headline, failed_gates, headline_of
-from ..verdict.next_step import next_step
+from ..verdict.next_step import STAYS_GREEN, hides_probable_loss, next_step
 from ..verdict.suite_answer import gained_and_kept
 from . import comparison_page
 
@@ -45,14 +45,18 @@ class ComparisonReporter(Reporter[Comparison]):
     fail_if_undecided  whether Markdown and JUnit XML say that an undecided verdict fails the job
     has_page           whether the HTML page is written too. Piped output then omits details that the page shows and
                        that do not change the answer
+    may_fail_job       False if no verdict changes the exit code, as with --accept
     """
 
     template = "comparison.html.j2"
     json_layout: ClassVar = {"indent": 2}
 
-    def __init__(self, comparison: Comparison, fail_if_undecided: bool = False, has_page: bool = False) -> None:
+    def __init__(
+        self, comparison: Comparison, fail_if_undecided: bool = False, has_page: bool = False, may_fail_job: bool = True
+    ) -> None:
         super().__init__(comparison, fail_if_undecided)
         self.has_page = has_page
+        self.may_fail_job = may_fail_job
 
     @property
     def suite(self) -> str:
@@ -61,17 +65,18 @@ class ComparisonReporter(Reporter[Comparison]):
     def findings(self, medium: Medium) -> Findings:
         """Return what people read in this medium: the headline, the answers, the table, the notes and the advice.
 
-        A terminal only gets the table's key rows (verdict/key_rows.py), and a line that counts what is left out.
+        A terminal only gets the table's key rows (verdict/key_rows.py).
         """
         comparison = self.comparison
         in_terminal = medium == Medium.TERMINAL
         is_brief = in_terminal or (medium == Medium.PIPE and self.has_page)
         headline = headline_of(comparison)
         answers = _answers_beside_the_table(comparison, headline, medium, is_brief or medium == Medium.PAGE)
-        all_rows = tables.main_rows(comparison)
-        rows = [row for row in all_rows if row.is_key or not in_terminal]
+        if self.may_fail_job and medium != Medium.PAGE and not self.undecided_fails and hides_probable_loss(comparison):
+            answers = {STAYS_GREEN: False} | answers
+        rows = [row for row in tables.main_rows(comparison) if row.is_key or not in_terminal]
         notes = table_notes.notes(comparison)
-        # Markdown has the background notes in a folded section instead, and a terminal only counts them.
+        # Markdown has the background notes in a folded section instead, and a terminal leaves them out.
         if medium == Medium.PAGE or (medium == Medium.PIPE and not is_brief):
             notes += table_notes.background(comparison)
         full = Findings(
@@ -83,7 +88,6 @@ class ComparisonReporter(Reporter[Comparison]):
             failed_rows=[index for index, row in enumerate(rows) if row.status == FAILED],
             wrapping_columns=(),
             legend=tables.legend(comparison, rows),
-            left_out=self._left_out(all_rows) if in_terminal else "",
             notes=notes,
             next_step=next_step(comparison),
             folded=_folded_sections(comparison) if medium == Medium.MARKDOWN else (),
@@ -95,19 +99,6 @@ class ComparisonReporter(Reporter[Comparison]):
             legend=tables.legend(comparison, rows, has_means=False),
         )
         return replace(full, narrow=narrow)
-
-    def _left_out(self, all_rows: Sequence[tables.CheckRow | tables.TableRow]) -> str:
-        """Return a line that counts the rows and notes that a terminal does not show, and says where they are."""
-        parts = []
-        other_rows = [row for row in all_rows if not row.is_key]
-        if other_rows:
-            parts.append(tables.rows_in_words(other_rows))
-        if background := table_notes.background(self.comparison):
-            parts.append(counted(len(background), "notes"))
-        if not parts:
-            return ""
-        where = "The page has" if self.has_page else "--html FILE shows"
-        return f"{where} {' and '.join(parts)}."
 
     def script_lines(self) -> list[str]:
         """Return the line with the failed gates that scripts look for in piped output, if any gate failed."""
@@ -151,14 +142,19 @@ def _answers_beside_the_table(
     Facts that the headline or the table already shows get no line. Neither does an answer that `is_repeat`: another
     answer reports the same fault under a better name. Under a failure, a terminal also omits the undecided answers.
     """
-    lines = {remark.text: False for remark in headline.remarks if not remark.is_shown_below}
+    remarks = [remark.text for remark in headline.remarks if not remark.is_shown_below]
+    is_screen = medium in (Medium.TERMINAL, Medium.PIPE)
+    repeated = words.repeated_caveats(comparison) if is_screen else []
+    lines = {remark: False for remark in remarks if remark not in repeated}
     in_table = {change.metric for change in comparison.changes if tables.has_row(change)}
     answers = [answer for answer in words.current_answers(comparison) if not answer.is_repeat]
     if medium == Medium.TERMINAL and comparison.verdict == FAILED:
         answers = [answer for answer in answers if answer.status != UNDECIDED]
     for answer in words.each_count_once(answers):
         if isinstance(answer.evidence, ArtefactCount):
-            line = _line_of_count(answer, answer.evidence, headline, is_brief)
+            # The note on what was left out names the unreadable samples too, and gives the reason.
+            is_in_notes = is_screen and _are_unreadable(answer.evidence, comparison)
+            line = "" if is_in_notes else _line_of_count(answer, answer.evidence, headline, is_brief)
         elif answer.name == SPEED and not answer.status:
             # No gate judges the speed. The table shows it, so only a problem with the timing gets a line.
             line = comparison.speedup.problem if comparison.speedup else ""
@@ -170,6 +166,11 @@ def _answers_beside_the_table(
         if not answer.is_repeat:
             lines[words.line_of(answer)] = answer.status == FAILED
     return lines
+
+
+def _are_unreadable(count: ArtefactCount, comparison: Comparison) -> bool:
+    """Return whether a count is of samples that the student has, but that cannot be read."""
+    return count.name == MISSING and all(prompt in comparison.results.student.by_prompt for prompt in count.prompts)
 
 
 def _line_of_count(check: Check, count: ArtefactCount, headline: Headline, is_brief: bool) -> str:

@@ -6,22 +6,24 @@ model whose result does not fit the gates has an empty status.
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from pathlib import Path
 
+from ...artefacts.faults import TOTAL_FAILURES
 from ...judge import Verdict
+from ...judging.base import compare_command
 from ...judging.checks import word
 from ...judging.comparison import Comparison
 from ...metrics.table import TABLE_NOUNS
 from ...results.saved import SavedResult
 from ...results.schema import is_undistilled
+from ...samples.speed import SPEED
 from ..result_report.overview import ABSENT, BASE, Answer, ModelRow, Overview
 from ..result_report.summary import EARLY_STOP
 from ..verdict import words
 from ..verdict.headline import failed_gates, headline_of
 from ..verdict.key_rows import key_metrics
+from ..verdict.next_step import STAYS_GREEN, hides_probable_loss
 from ..verdict.sampler_notes import other_sampling
 from ..verdict.shares_kept import (
     ROW_ADJECTIVES,
@@ -65,6 +67,7 @@ def _row(label: str, base: SavedResult, model: SavedResult, verdict: Verdict, is
         word(verdict.status) or ABSENT,
         speedup=comparison.speedup,
         details=details,
+        repeats=[*words.repeated_caveats(comparison), *_remarks_on_frozen_clips(comparison)],
         changes=differences(comparison),
         distance=comparison.distance,
         fails_on_quality=comparison.fails_on_quality,
@@ -109,6 +112,15 @@ def _details(base: SavedResult, model: SavedResult, verdict: Verdict, is_student
     return details
 
 
+def _remarks_on_frozen_clips(comparison: Comparison) -> list[str]:
+    """Return the remarks on prompts that have lost all motion, if the overview names as many frozen or blank clips."""
+    named: set[str] = set()
+    for count in comparison.faults:
+        if count.name in TOTAL_FAILURES and count.stands_out:
+            named.update(count.prompts)
+    return [words.stopped_words(change) for change in comparison.changes if 0 < change.judged.stopped <= len(named)]
+
+
 def overview_with_sentences(
     base_row: ModelRow, rows: list[ModelRow], verdicts: Mapping[str, Verdict], command: str
 ) -> Overview:
@@ -140,6 +152,7 @@ def overview_with_sentences(
         gates=next((verdict.own_gates for verdict in verdicts.values()), ""),  # all verdicts have the same gates
         compare_commands=[_compare_command(verdicts[row.label]) for row in students if row.status],
         script_lines=script_lines,
+        has_speed_gate=any(SPEED in comparison.statuses for comparison in comparisons.values()),
         intervals=list(dict.fromkeys(map(about_intervals, judged.values()))),
     )
 
@@ -147,18 +160,7 @@ def overview_with_sentences(
 def _compare_command(verdict: Verdict) -> str:
     """Return the `pdmd compare` command that gives the same verdict, and with it an exit code."""
     results = verdict.comparison.results
-    command = ["pdmd", "compare", _as_argument(results.base.path), _as_argument(results.student.path)]
-    if verdict.own_gates:
-        command += ["--gates", verdict.own_gates]
-    if results.other_noise:
-        command.append("--other-noise")
-    return shlex.join(command)
-
-
-def _as_argument(result_file: Path) -> str:
-    """Return the shortest path that names a result and cannot be taken for an option."""
-    path = str(result_file.parent if result_file.name == "result.json" else result_file)
-    return f"./{path}" if path.startswith("-") else path
+    return compare_command(results.base, results.student, verdict.own_gates, bool(results.other_noise))
 
 
 def _answer(row: ModelRow, base_label: str, comparison: Comparison) -> Answer:
@@ -166,7 +168,10 @@ def _answer(row: ModelRow, base_label: str, comparison: Comparison) -> Answer:
     if not row.status:
         return Answer(f"{row.label} against {base_label}: {gained_and_kept(comparison)}")
     headline = headline_of(comparison)
-    return Answer(headline.about(row.label), [remark.text for remark in headline.remarks])
+    remarks = [remark.text for remark in headline.remarks]
+    if hides_probable_loss(comparison):
+        remarks.insert(0, STAYS_GREEN)
+    return Answer(headline.about(row.label), remarks)
 
 
 def _script_lines(students: Sequence[ModelRow], base_label: str, comparisons: Mapping[str, Comparison]) -> list[str]:

@@ -63,19 +63,16 @@ def terminal(findings: Findings, width: int) -> Group:
     """Lay out the headline, the answers, a table of at most `width` characters, the notes and the next step."""
     if findings.narrow and _table_width(_column_widths(findings), gap=1) > width:
         findings = findings.narrow
-    answers = []
-    for index, answer in enumerate(findings.answers):
-        answers.append(_plain(answer, "red" if index in findings.failed_answers else ""))
     parts: list[RenderableType] = [_plain(findings.headline, "bold")]
-    if answers:
-        parts += [Text(), bullets(answers)]
+    if findings.answers:
+        parts += [Text(), bullets(findings.answers, red=findings.failed_answers)]
     if findings.rows:
         parts += [Text(), Constrain(_terminal_table(findings, width), width)]
     below_table = [line for line in (findings.legend, findings.left_out) if line]
     if below_table:
         parts += [Text(), *(_plain(line, "dim") for line in below_table)]
     if findings.notes:
-        parts.append(bullets([with_commands(note, wrap=True) for note in findings.notes]))
+        parts.append(bullets(findings.notes))
     if findings.next_step:
         parts += [Text(), with_commands(f"What to do: {findings.next_step}")]
     return Group(*parts)
@@ -133,26 +130,42 @@ def _plain(text: str, style: str = "") -> Text:
     return Text(visible(text), style)
 
 
-def with_commands(text: str, wrap: bool = False) -> Group:
-    """Return a text for the terminal, with each command that it suggests indented on a separate line.
-
-    A wrapped command cannot be pasted, so only a text within the cell of a table should set `wrap`.
-    """
+def with_commands(text: str) -> Group:
+    """Return a text for the terminal, with each command that it suggests indented on a separate line."""
     suggestions, rest = split_commands(visible(text))
     lines = []
     for words, command in suggestions:
-        lines += [Text(f"{words}:"), Text(f"  {command}", no_wrap=not wrap, overflow=None if wrap else "ignore")]
+        lines += [Text(f"{words}:"), _unwrapped(f"  {command}")]
     if rest:
         lines.append(Text(rest))
     return Group(*lines)
 
 
-def bullets(lines: Sequence[RenderableType]) -> Table:
-    """Return a list with a dash before each item. An item that wraps stays indented."""
+def bullets(items: Sequence[str], red: Collection[int] = ()) -> Group:
+    """Return a list with a dash before each item. An item that wraps stays indented, and a command that it suggests
+    gets a separate line. `red` has the indices of the items that are red."""
+    lines: list[RenderableType] = []
+    for index, item in enumerate(items):
+        style = "red" if index in red else ""
+        suggestions, rest = split_commands(visible(item))
+        marker = "-"
+        for words, command in suggestions:
+            lines += [_indented(marker, Text(f"{words}:", style)), _unwrapped(f"    {command}")]
+            marker = " "
+        if rest:
+            lines.append(_indented(marker, Text(rest, style)))
+    return Group(*lines)
+
+
+def _indented(marker: str, text: Text) -> Table:
     table = Table.grid(padding=(0, 1, 0, 0))
-    for line in lines:
-        table.add_row("-", line)
+    table.add_row(marker, text)
     return table
+
+
+def _unwrapped(command: str) -> Text:
+    """Return a command that stays on one line however long it is, because a wrapped command cannot be pasted."""
+    return Text(command, no_wrap=True, overflow="ignore")
 
 
 def markdown(findings: Findings, alert: str = "") -> str:

@@ -34,11 +34,10 @@ Columns = Mapping[str, list[str]]  # the cells of each column, by head
 
 @dataclass(frozen=True)
 class FittedTable:
-    """What is left of the table in `width` characters. `dropped_columns` counts the columns that had no room."""
+    """What is left of the table in `width` characters."""
 
     columns: Columns
     width: int
-    dropped_columns: int
     has_intervals: bool
     has_false_gain: bool  # whether a cell has the star of `Overview.footnotes`
 
@@ -71,7 +70,6 @@ def fitted_table(overview: Overview, width: int) -> FittedTable:
     return FittedTable(
         columns,
         width,
-        dropped_columns=len(with_intervals) - len(columns),
         has_intervals=any(cells != without_intervals[head] for head, cells in values.items()),
         has_false_gain=any("%*" in " ".join(cells) for cells in values.values()),
     )

@@ -196,7 +196,7 @@ def _overview(overview: Overview) -> list[str]:
     for answer in overview.answers:
         lines += [f"**{escape(answer.headline)}**", ""]
         if answer.remarks:
-            lines += [*(f"- {escape(remark)}" for remark in answer.remarks), ""]
+            lines += [*(f"- {with_code(remark)}" for remark in answer.remarks), ""]
     rows = [list(map(escape, overview.cells(row))) for row in overview.rows]
     lines += [grid(overview.head, rows), ""]
     lines += _paragraphs([*overview.remarks, *overview.caveats, *overview.notes, *overview.advice])

@@ -61,6 +61,7 @@ class ModelRow:
     verdict           the text in the column "verdict"
     kept              its value as a share of the base's, by topic; a `share` of 1 means the same as the base
     details           further findings about it, which `Overview.remarks` joins into a line below the table
+    repeats           those `details` and remarks on its verdict that are about samples which other lines report
     changes           a line on the change of each metric that has no share in the table
     distance          the distance between its samples and the base's, in DINOv2's embeddings
     fails_on_quality  whether it fails on quality, which makes its gains doubtful (see `has_false_gain`)
@@ -78,6 +79,7 @@ class ModelRow:
     speedup: Speedup | None = None
     kept: Mapping[str, ShareOfBase] = field(default_factory=dict)
     details: Sequence[str] = ()
+    repeats: Collection[str] = ()
     changes: Sequence[str] = ()
     distance: Estimate | None = None
     fails_on_quality: bool = False
@@ -92,13 +94,18 @@ class ModelRow:
     @property
     def caveats(self) -> list[str]:
         """Warnings about this model's means: a line if blank clips inflate the dynamic degree (the share of clips that
-        count as moving), and a line if a metric has no value for some of the prompts."""
+        count as moving), and the `missing_values`."""
+        lines = [f"{self.label}: {blank_note(metric)}" for metric in self.saved.result.metrics if blank_note(metric)]
+        return [*lines, self.missing_values] if self.missing_values else lines
+
+    @property
+    def missing_values(self) -> str:
+        """A line that says if a metric has no value for some of the prompts; otherwise empty."""
         result = self.saved.result
-        lines = [blank_note(metric) for metric in result.metrics if blank_note(metric)]
         sparsest = min(result.metrics, key=lambda metric: metric.n, default=None)
-        if sparsest and sparsest.n < result.expected:
-            lines.append(f"{title(sparsest.name)} has {sparsest.n} of {result.expected} {result.units}")
-        return [f"{self.label}: {line}" for line in lines]
+        if sparsest is None or sparsest.n >= result.expected:
+            return ""
+        return f"{self.label}: {title(sparsest.name)} has {sparsest.n} of {result.expected} {result.units}"
 
     def has_false_gain(self, topic: str) -> bool:
         """Return whether the model fails on quality, and yet exceeds the base in a topic that artefacts inflate."""
@@ -161,6 +168,7 @@ class Overview:
     script_lines: Sequence[str] = ()
     intervals: Sequence[str] = ()
     compare_commands: Sequence[str] = ()  # for each student, the `pdmd compare` that gives its verdict
+    has_speed_gate: bool = False
 
     @property
     def base(self) -> ModelRow:

@@ -125,13 +125,15 @@ def not_run(result: Result) -> str:
 
 
 def not_run_in_brief(result: Result) -> str:
-    """Return a short remark on which of the paper's metrics did not run, and why. Return "" if all of them ran."""
+    """Return one line on which of the paper's metrics did not run, and why. Return "" if all of them ran."""
     lacking = _lacking(result)
     if not lacking:
         return ""
-    reason = "--fetch downloads the weights"
+    reason = "--fetch gets the weights"
     if choice := _choice_of_dis(result):
         reason, _ = choice
+    if all(result.metric(name + DIS) for name in lacking):
+        return f"DIS stands in for RAFT to measure the flow ({reason})"
     return f"the {_did_not_run(lacking)} ({reason})"
 
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from pathlib import Path
 
 from rich import box
@@ -28,7 +29,7 @@ from ..formats.charts import figure
 from ..formats.findings import bullets, with_commands
 from .fitted_table import FittedTable, fitted_table
 from .overview import Overview
-from .paper import how_to_run, not_run
+from .paper import not_run_in_brief
 from .paper_table import tables_in_words
 from .summary import blank_note, counted, summary
 from .visible_artefacts import unpaired_table
@@ -63,7 +64,8 @@ def show_result(result: Result, path: Path) -> None:
         if note := blank_note(metric):
             table.add_row(Text(f"  {visible(note)}", "yellow"))
     artefacts = unpaired_table({result.model: with_rows(path, result)})
-    lines = [Text(artefacts.in_one_line())] if artefacts.artefacts else []
+    lesser = artefacts.without_ruins()  # ruined samples are named instead
+    lines = [Text(lesser.in_one_line())] if lesser.artefacts else []
     lines += [Text(visible(line), "yellow") for line in artefacts.ruined_lines()]
     lines += [Text(visible(line)) for line in left_out(result, path)]
     if result.speed:
@@ -81,17 +83,13 @@ def show_results(paths: Sequence[Path], overview: Overview | None, out: Path, ad
     """
     results = [load(path) for path in paths]
     if overview:
-        hints = [advice] if advice else []
-        # If metrics of the paper are missing, say how to get them. The table's heads name their substitutes already.
-        if how_to := how_to_run(results[0]):
-            hints.append(f"The paper's metrics did not all run. {how_to}")
-        show_overview(overview, hints=hints, report=out / "report.html")
+        show_overview(overview, hints=[advice] if advice else [], report=out / "report.html")
         return
     show_answers([f"{result.model}: {summary(result)}" for result in results])
     for result, path in zip(results, paths, strict=True):
         show_result(result, path)
         print(f"report: {visible(path.with_name('report.md'))} and report.html", end="\n\n")
-    for line in (not_run(results[0]), advice):
+    for line in (not_run_in_brief(results[0]), advice):
         if line:
             show(line)
 
@@ -101,13 +99,16 @@ def show_overview(
 ) -> None:
     """Print the verdicts with their remarks, the table of several models, the advice, and the path of the `report`.
 
-    A pipe or a file gets all sentences. A terminal gets less:
+    The report also has the columns that do not fit, and says why times are unreliable. A terminal gets less than a
+    pipe or a file:
 
     - `hints` are advice of less importance. Only the first is shown, and only if the overview has no advice of its own.
     - The commands that fail a CI job are only shown to a user who has given --gates.
     - The output for one student is cut to MAX_LINES by dropping notes and remarks, which the report has too.
     """
     console = console or Console()
+    stand_ins = _stand_ins(overview)  # said once below the table, and not for each model
+    overview = _without_repeats(overview, stand_ins)
     verdict_remarks = [list(answer.remarks) for answer in overview.answers]
     notes = _notes(overview)
     table = fitted_table(overview, width_for_tables(console))
@@ -120,12 +121,12 @@ def show_overview(
     def screen(dropped: int) -> Group:
         """Lay out the output with the remarks and notes that are left, after `dropped` of them were removed."""
         parts = _verdicts(overview, verdict_remarks)
-        parts += [*_with_caption(table, overview), *notes, *map(with_commands, advice)]
+        parts += [*_with_caption(table, overview), *notes, *map(Text, stand_ins), *map(with_commands, advice)]
         if overview.compare_commands and (overview.gates or not console.is_terminal):
             parts.append(Text(ONLY_REPORTS))
             parts += [Text(f"  {visible(line)}", no_wrap=True, overflow="ignore") for line in overview.compare_commands]
-        if more := _more_in_report(table.dropped_columns, dropped):
-            parts.append(Text(more, "dim"))
+        if dropped:
+            parts.append(Text(f"The report has {counted(dropped, 'more remarks')} than this screen.", "dim"))
         if report:  # otherwise the caller prints the paths
             parts.append(Text(_report_line(report), no_wrap=True, overflow="ignore"))
         return Group(*parts)
@@ -147,15 +148,27 @@ def _verdicts(overview: Overview, remarks: Sequence[Sequence[str]]) -> list[Rend
     for answer, student_remarks in zip(overview.answers, remarks, strict=True):
         parts.append(Text(visible(answer.headline), "bold"))
         if student_remarks:
-            parts.append(bullets([Text(visible(remark)) for remark in student_remarks]))
+            parts.append(bullets(student_remarks))
     return parts
 
 
-def _more_in_report(dropped_columns: int, dropped_remarks: int) -> str:
-    """Return a sentence on what was dropped from the screen, or "" if nothing was."""
-    dropped = {"more columns": dropped_columns, "more remarks": dropped_remarks}
-    more = " and ".join(counted(count, noun) for noun, count in dropped.items() if count)
-    return f"The report has {more} than this screen." if more else ""
+def _stand_ins(overview: Overview) -> list[str]:
+    """Return the remarks on the paper's metrics that did not run, each once."""
+    remarks = [not_run_in_brief(row.saved.result) for row in overview.rows[1:]]
+    return [remark for remark in dict.fromkeys(remarks) if remark]
+
+
+def _without_repeats(overview: Overview, stand_ins: Sequence[str]) -> Overview:
+    """Return the overview without the remarks that another line of the screen makes too."""
+    rows, answers = [], []
+    for row in overview.rows:
+        details = [detail for detail in row.details if detail not in (*row.repeats, *stand_ins)]
+        rows.append(replace(row, details=details))
+    students = [row for row in overview.rows if row.is_student]
+    for row, answer in zip(students, overview.answers, strict=True):
+        remarks = [remark for remark in answer.remarks if remark not in (*row.repeats, *stand_ins)]
+        answers.append(replace(answer, remarks=remarks))
+    return replace(overview, rows=rows, answers=answers)
 
 
 def _report_line(report: Path) -> str:
@@ -185,14 +198,18 @@ def _with_caption(table: FittedTable, overview: Overview) -> list[RenderableType
 
 def _notes(overview: Overview) -> list[Text]:
     """Return the lines below the table, the most important first."""
-    notes = [Text(visible(line), "yellow") for line in overview.caveats]
+    left_out_lines, repeated = [], []
+    for row in overview.rows:
+        if lines := list(left_out(row.saved.result, row.saved.path)):
+            left_out_lines += [f"{row.label}: {line}" for line in lines]
+            repeated.append(row.missing_values)  # it only counts the samples that these lines name
+    notes = [Text(visible(line), "yellow") for line in overview.caveats if line not in repeated]
+    notes += [Text(visible(line), "yellow") for line in left_out_lines]
     one_line_each = len(overview.remarks) > MAX_WRAPPED_REMARKS
     for remark in overview.remarks:
         notes.append(Text(visible(remark), no_wrap=one_line_each, overflow="ellipsis" if one_line_each else None))
-    for row in overview.rows:
-        notes += [Text(visible(f"{row.label}: {line}")) for line in left_out(row.saved.result, row.saved.path)]
     notes += [Text(visible(note)) for note in overview.notes]
-    if overview.doubts:
+    if overview.doubts and overview.has_speed_gate:
         notes.append(Text(TIMES_LEFT_OUT, "dim"))
     return notes
 

@@ -164,6 +164,13 @@ class ArtefactTable:
                     lines.append(f"{samples} that {artefact}: {count.examples}")
         return lines
 
+    def without_ruins(self) -> ArtefactTable:
+        """Return the table without the counts that `ruined_lines` reports."""
+        columns = {}
+        for label, column in self.columns.items():
+            columns[label] = {artefact: count for artefact, count in column.items() if not self.is_ruin(count)}
+        return ArtefactTable(self.what, columns)
+
     def in_one_line(self) -> str:
         """Return the table in one line, such as "Suspected artefacts: 2 of 20 clips stand still; 3 flicker".
 

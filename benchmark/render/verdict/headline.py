@@ -18,6 +18,7 @@ from ...judging.checks import FAILED, PASSED, UNDECIDED, Check, word
 from ...judging.comparison import Comparison
 from ...judging.gates import Outcome
 from ...samples.speed import SPEED
+from ..formats.markup import COMMAND
 from ..result_report.paper import not_run_in_brief
 from ..result_report.summary import counted
 from . import words
@@ -95,7 +96,7 @@ def headline_of(comparison: Comparison) -> Headline:
         return _undecided(comparison)
     headline = _passed(comparison)
     if not_run := not_run_in_brief(comparison.results.student.result):
-        return replace(headline, remarks=[Remark(not_run), *headline.remarks])
+        return replace(headline, remarks=[*headline.remarks, Remark(not_run)])
     return headline
 
 
@@ -205,7 +206,8 @@ def _passed(comparison: Comparison) -> Headline:
     if not remarks:
         return Headline(PASSED, opening, [])
     in_full = f"{opening}, but {with_and([remark.text for remark in remarks])}"
-    if _fits(in_full):
+    suggests_command = COMMAND.search(in_full)  # a headline wraps, which would break the command
+    if _fits(in_full) and not suggests_command:
         return Headline(PASSED, in_full, [])
     if all(remark.is_tone for remark in remarks):  # a remark on tone has no short form, and is no caveat
         return Headline(PASSED, opening, remarks)

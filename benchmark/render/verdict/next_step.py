@@ -13,13 +13,15 @@ from dataclasses import dataclass
 from pdmd.errors import listed
 
 from ...artefacts.faults import SAME_SCENES, SAME_SCENES_ADVICE
+from ...judging.base import is_teacher_of
 from ...judging.checks import FAILED, UNDECIDED, Check
 from ...judging.comparison import Comparison
 from ...judging.gates import Outcome
 from ...results.schema import is_undistilled
 from ...samples.speed import SPEED
 from ...suites import FIRST_FRAMES, SUITES, load_prompts
-from .causes import doubtful_prompts, leading_count, ranked_failures
+from .causes import doubtful_prompts, leading_count, ranked_estimates, ranked_failures
+from .key_numbers import Concern
 from .more_seeds import (
     BENCH_COMMAND,
     command_for_both,
@@ -35,6 +37,7 @@ from .sampler_notes import has_other_noise
 from .words import check_title, more_prompts, number_needed
 
 JUDGE_BY_EYE = "so judge the samples by eye"
+STAYS_GREEN = "the job stays green (exit code 0); pdmd compare --fail-if-undecided fails it"
 
 
 def next_step(comparison: Comparison, command: str = "", max_remedies: int | None = None) -> str:
@@ -45,11 +48,21 @@ def next_step(comparison: Comparison, command: str = "", max_remedies: int | Non
     """
     if comparison.is_unfinished:
         return "continue its benchmark with --until-decided, against this base and with these gates"
+    base, student = comparison.results.base.result, comparison.results.student.result
+    if not comparison.passed and is_teacher_of(student, base):  # advice on training or seeds would lead astray
+        return f"make the teacher {student.model} the base, and judge {base.model} against it"
     if comparison.verdict == FAILED:
         return _after_failure(comparison, max_remedies)
     if comparison.verdict == UNDECIDED:
         return _advice_on_counts(comparison) or _look_and_decide(comparison, command)
     return ""
+
+
+def hides_probable_loss(comparison: Comparison) -> bool:
+    """Return whether the verdict is undecided, and so gets exit code 0, although a loss beyond a margin is probable."""
+    if comparison.verdict != UNDECIDED:
+        return False
+    return any(estimate.concern == Concern.PROBABLE for estimate in ranked_estimates(comparison))
 
 
 def advised_seeds(comparison: Comparison) -> int:

@@ -6,7 +6,9 @@ import math
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
+from ...artefacts.faults import MISSING
 from ...judging.artefact_counts import ArtefactCount
+from ...judging.caveats import about_unreadable_samples
 from ...judging.checks import FAILED, NOT_MEASURED, PASSED, UNDECIDED, Check
 from ...judging.comparison import Change, ChangeRow, Comparison, as_change
 from ...judging.gates import AT_EQUAL_CONTRAST, TYPICAL, Outcome
@@ -215,6 +217,12 @@ def artefacts_in_brief(comparison: Comparison) -> list[str]:
     failed = [check for check, _ in comparison.with_evidence(ArtefactCount) if check.status == FAILED]
     checks = each_count_once(check for check in failed if not check.is_repeat) + notable_counts(comparison)
     return [check.evidence.brief for check in checks if isinstance(check.evidence, ArtefactCount)]
+
+
+def repeated_caveats(comparison: Comparison) -> list[str]:
+    """Return the caveats that a screen leaves out, because the failed count of missing samples is about the same
+    samples."""
+    return list(map(str, about_unreadable_samples(comparison.results))) if MISSING in comparison.failed else []
 
 
 def switched_off(comparison: Comparison) -> str:

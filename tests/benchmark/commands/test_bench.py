@@ -135,7 +135,7 @@ def test_the_teacher_is_the_one_of_the_training_and_every_report_begins_with_the
     assert speed.network_calls == 4
     assert alone.startswith(f"run: {speed}")
     assert float(says(alone, wording.TEACHER_TIME)["seconds"]) >= 0
-    assert "by RAFT did not run; optical flow (DIS) and dynamic degree (DIS) stand in. Add --fetch" in alone
+    assert says(alone, wording.STAND_IN, reason="--fetch gets the weights")
 
     assert cli("bench", "--model", "run", "--with-teacher", "--steps", 6, "--limit", 4, "--quiet") == 0
     printed = capfd.readouterr().out

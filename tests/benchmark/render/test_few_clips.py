@@ -161,7 +161,7 @@ def test_two_metrics_of_diversity_do_not_contradict_each_other(monkeypatch) -> N
 @pytest.mark.parametrize(
     ("settings", "reason", "remedy"),
     [
-        ({}, "--fetch downloads the weights", "Add --fetch"),
+        ({}, "--fetch gets the weights", "Add --fetch"),
         ({"flow": "dis-2"}, "--flow chose DIS", "Leave out --flow, and add --fetch"),
         ({"gates": "gates.toml"}, "the gates name DIS", "Take _dis out"),
         ({"base": "first/base"}, "the base was measured by DIS", "so measure both models"),
@@ -174,7 +174,7 @@ def test_a_pass_without_the_paper_s_metrics_names_the_reason(settings: dict, rea
     comparison = pdmd.compare(settings.pop("base"), "student", out="second", quiet=True, **settings)
     assert comparison.passed
     line = ComparisonReporter(comparison).findings(Medium.TERMINAL).answers[0]
-    assert line == f"the paper's optical flow and dynamic degree by RAFT did not run ({reason})"
+    assert line == wording.STAND_IN.format(reason=reason)
     assert remedy in how_to_run(comparison.results.student.result)
 
 

@@ -20,6 +20,7 @@ from pdmd.benchmark.features.dis import Dis
 from pdmd.benchmark.judging.gates import TYPICAL
 from pdmd.benchmark.metrics.table import spec
 from pdmd.benchmark.render.comparison_report.comparison_reporter import ComparisonReporter
+from pdmd.benchmark.render.formats.reporter import Medium
 from pdmd.benchmark.render.result_report.featured_samples import ORDINARY
 from pdmd.benchmark.render.result_report.terminal import show_overview, show_result
 from pdmd.benchmark.render.result_report.visible_artefacts import unpaired_table
@@ -155,13 +156,36 @@ def test_many_students_leave_the_first_screen_to_the_one_that_failed(results, tm
     assert page.index("What to do") < page.index('<section class="opening">')
 
 
-def test_a_single_model_has_its_counts_in_one_line(results, capsys) -> None:
+def test_a_single_model_has_each_ruined_clip_once(results, capsys) -> None:
     path = results / "ruined" / "result.json"
     show_result(load(path), path)
     printed = capsys.readouterr().out
-    assert f"\nSuspected artefacts: 1 of 8 clips {BLANK}; 1 {STILL}" in printed
+    assert printed.count(BLANK) == printed.count(STILL) == 1
     assert f"\nClips that {BLANK}: clip7.mp4\n" in printed
     assert 'class="bad"' not in path.with_name("report.html").read_text(encoding="utf-8")
+
+
+def test_a_frozen_clip_is_reported_once_and_the_report_keeps_the_rest(tmp_path) -> None:
+    sides = measured(tmp_path / "moving", frozen=0), measured(tmp_path / "stopped", frozen=1)
+    _, markdown, terminal = reports(tmp_path / "out", *sides)
+    assert says(terminal, wording.RUINED_SAMPLES, model="stopped", artefact=STILL, files="clip0.mp4")
+    assert wording.LOST_ALL_MOTION not in terminal
+    assert wording.LOST_ALL_MOTION in markdown
+
+
+def test_an_unreadable_clip_is_reported_once_and_the_report_keeps_the_rest(results, tmp_path) -> None:
+    torn = measured(tmp_path / "torn")
+    (torn / "clip3.mp4").write_bytes(b"torn")
+    measure(read_media(torn, "motion"), Scorer(MOTION, {"dis": Dis()}), torn)
+    _, markdown, of_models = reports(tmp_path / "out", results / "teacher", torn)
+    reporter = ComparisonReporter(compare(results / "teacher", torn))
+    findings = reporter.findings(Medium.TERMINAL)
+    of_metrics = " ".join([*findings.answers, *findings.notes])
+    for terminal in of_models, of_metrics:
+        assert terminal.count("clip3") == 1
+        assert not says(terminal, wording.PROMPTS_NOT_JUDGED)
+    for report in markdown, reporter.markdown():
+        assert says(report, wording.PROMPTS_NOT_JUDGED, count=1, total=8)
 
 
 def test_a_share_is_not_capped_and_no_line_repeats_it(tmp_path) -> None:

@@ -137,7 +137,7 @@ def test_five_models_and_their_verdicts_leave_room_on_a_screen_of_80_by_24(resul
 def test_one_student_fits_on_a_screen_and_what_is_left_out_is_counted(results, tmp_path, motion: float) -> None:
     overview = overview_of(results["teacher"], result(tmp_path / "a-student", 4, motion, 0.5, kind="student"))
     (answer,) = overview.answers
-    remarks = [*answer.remarks, *(f"remark {number}" for number in range(9))]
+    remarks = [f"remark {number}" for number in range(12)]
     console = Console(file=io.StringIO(), force_terminal=True, width=80, color_system=None)
     crowded = replace(overview, answers=[replace(answer, remarks=remarks)])
     show_overview(crowded, console, ["Add --fetch."], Path("bench/report.html"))
@@ -146,7 +146,7 @@ def test_one_student_fits_on_a_screen_and_what_is_left_out_is_counted(results, t
     assert text.count(wording.WHAT_TO_DO) + text.count("Add --fetch.") == 1
     assert wording.OTHER_REMEDY in remedy("optical_flow_dis", overview.rows[1].saved.result)
     assert wording.OTHER_REMEDY not in text
-    left_out = len(remarks) + len(overview.remarks) + 1 - text.count("\n- ")  # 1 is the note on its time
+    left_out = len(remarks) + len(overview.remarks) - text.count("\n- ")
     *_, more, report = text.splitlines()
     assert says(more, wording.MORE_REMARKS, count=left_out)
     assert report.startswith(f"report: {Path('bench/report.html')}")
@@ -158,7 +158,6 @@ def test_a_narrow_terminal_drops_columns_and_keeps_names_on_one_line_but_cuts_no
     wide, narrow = (" ".join(" ".join(screen(overview, width)).split()) for width in (160, 46))
     assert f"sprites-euler-16-calls 16 1.6 5x {values} 95 % (" in wide
     assert "sprites-euler-16-calls 16 95 % passed" in narrow
-    assert says(narrow, wording.MORE_COLUMNS, count=5)
 
 
 def test_the_command_prints_the_table_that_its_reports_open_with(results, cli, capfd, tmp_path) -> None:

@@ -1,4 +1,4 @@
-"""A terminal shows what decides the verdict and counts the rest. Tables fit the width, with a line for each model."""
+"""A terminal shows what decides the verdict. Tables fit the width, with a line for each model."""
 
 from __future__ import annotations
 
@@ -46,11 +46,12 @@ def table_in(lines: list[str], row_count: int) -> list[str]:
         (UNSTEADY | BLURRED, ["sharpness"], "2 passed, 1 undecided"),
     ],
 )
-def test_a_terminal_has_the_deciding_rows_and_the_suites_own_and_counts_the_rest(tmp_path, changes, deciding, others):
+def test_a_terminal_has_the_deciding_rows_and_the_suites_own_and_the_page_the_rest(tmp_path, changes, deciding, others):
     reporter = ComparisonReporter(pdmd.compare(*sides(tmp_path, changes)))
     terminal = reporter.findings(Medium.TERMINAL)
     assert sorted(row[0] for row in terminal.rows) == FLOW_ROWS + deciding
-    assert says(terminal.left_out, wording.OTHER_ROWS, count=4 - len(deciding), statuses=others)
+    assert not terminal.left_out
+    assert says(reporter.page(), wording.OTHER_ROWS, count=4 - len(deciding), statuses=others)
     for medium in Medium.PIPE, Medium.MARKDOWN, Medium.PAGE:
         assert len(reporter.findings(medium).rows) == 6
 

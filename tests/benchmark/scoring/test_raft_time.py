@@ -35,7 +35,9 @@ def test_a_long_time_is_stated_before_raft_runs(cli, tmp_path, capfd, monkeypatc
     monkeypatch.setattr(module, "LONG", 0)
     sentence = raft_time(raft_flops(2, 64, 64, Fraction(8)), "cpu")
     assert "--flow" in sentence
-    assert f"Add --fetch to download RAFT-large (21 MB). {sentence}" in printed()
+    assert sentence not in printed()
+    report = (tmp_path / "bench/motion/clips/report.md").read_text().replace("\\", "")
+    assert f"Add --fetch to download RAFT-large (21 MB). {sentence}" in report
     assert sentence in printed("--dry-run", "--fetch")
     assert sentence not in printed("--dry-run") + printed("--dry-run", "--fetch", "--flow=dis-2")
     assert sentence in printed(with_raft, "--quiet")
