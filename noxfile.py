@@ -48,6 +48,7 @@ nox.needs_version = ">=2025.2"
 nox.options.sessions = ["tests"]
 nox.options.reuse_venv = "yes"
 os.environ.setdefault("ORT_DISABLE_TELEMETRY", "1")  # for every session, also where pdmd is not imported first
+os.environ.setdefault("WANDB_X_DISABLE_STATS", "true")  # W&B's system monitor would ask a cloud's metadata address
 
 #: No test downloads weights; one that tries is a defect and fails at once instead of hanging.
 ENV = {"HF_HUB_OFFLINE": "1"}

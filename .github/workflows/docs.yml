@@ -18,6 +18,7 @@ concurrency:
 
 env:
   ORT_DISABLE_TELEMETRY: "1"
+  WANDB_X_DISABLE_STATS: "true"
 
 jobs:
   docs:

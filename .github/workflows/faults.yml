@@ -39,6 +39,7 @@ concurrency:
 
 env:
   ORT_DISABLE_TELEMETRY: "1"
+  WANDB_X_DISABLE_STATS: "true"
 
 jobs:
   faults:
@@ -56,4 +57,4 @@ jobs:
       - run: pip install -c constraints.txt nox
       # Only root may mount the small disks, and PDMD_NO_SKIPS fails the job if a test is skipped.
       # The variables are named, because Ubuntu's sudo-rs ignores a bare --preserve-env.
-      - run: sudo --preserve-env=CI,PIP_EXTRA_INDEX_URL env "PATH=$PATH" PDMD_NO_SKIPS=1 nox -s faults -- -rs
+      - run: sudo --preserve-env=CI,PIP_EXTRA_INDEX_URL,WANDB_X_DISABLE_STATS env "PATH=$PATH" PDMD_NO_SKIPS=1 nox -s faults -- -rs

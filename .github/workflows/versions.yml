@@ -11,6 +11,7 @@ permissions:
 
 env:
   ORT_DISABLE_TELEMETRY: "1"
+  WANDB_X_DISABLE_STATS: "true"
 
 jobs:
   versions:
