@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+import re
+import traceback
+from contextlib import suppress
 from json import JSONDecodeError
 from typing import Any
+from urllib.parse import urlsplit
 
 from pdmd.errors import causes, first_line
 from pdmd.io.file_formats import FILTER_ADVICE
@@ -12,6 +16,8 @@ from pdmd.io.retries import is_transient
 from pdmd.libraries.differences import has_answer, hub_uses_requests, server_message
 
 NOT_FOUND = 404
+#: An address in an error's text. The group leaves out the path and the query, which may have a signature.
+URL_IN_TEXT = re.compile(r"(https?://[^/\s)\"']+)[^\s)\"']*")
 
 
 def explain(repository: str, error: Exception, cache_variable: str) -> tuple[str, int | None] | None:
@@ -27,7 +33,7 @@ def explain(repository: str, error: Exception, cache_variable: str) -> tuple[str
         return "it is neither a folder here nor a valid hub id (owner/name)", None
     if constants.HF_HUB_OFFLINE:
         return "it is not in the cache, and the hub cannot be reached while HF_HUB_OFFLINE is set", None
-    if fault := setup_fault(error, constants.ENDPOINT, _client()):
+    if fault := setup_fault(error, _failed_url(error), _client()):
         return fault, None
     if isinstance(error, MemoryError | ImportError | AttributeError):
         return None
@@ -35,6 +41,31 @@ def explain(repository: str, error: Exception, cache_variable: str) -> tuple[str
         if has_answer(cause):
             return _reason_in_answer(repository, cause)
     return _reason_without_answer(error, cache_variable), None
+
+
+def _failed_url(error: BaseException) -> str:
+    """Return the address whose request has failed. The hub sends a client to other hosts for large files."""
+    from huggingface_hub import constants
+
+    for cause in causes(error):
+        with suppress(AttributeError, RuntimeError):  # httpx raises the latter for an error without a request
+            return str(cause.request.url)  # type: ignore[attr-defined]
+    in_text = URL_IN_TEXT.search(str(error)) if _is_from_xet(error) else None
+    return in_text[1] if in_text else constants.ENDPOINT
+
+
+def _is_from_xet(error: BaseException) -> bool:
+    """Return whether a download from Xet, the hub's storage with a client of its own, has raised this error. That
+    client has no class for its errors."""
+    return any(frame.f_code.co_name == "xet_get" for frame, _ in traceback.walk_tb(error.__traceback__))
+
+
+def _server_at(url: str) -> str:
+    """Return what a message calls the server of an address: the hub, or its storage on another host."""
+    from huggingface_hub import constants
+
+    host = urlsplit(url).hostname
+    return "the hub" if host == urlsplit(constants.ENDPOINT).hostname else f"the hub's storage at {host}"
 
 
 def _client() -> Client:
@@ -52,8 +83,9 @@ def _reason_in_answer(repository: str, error: Any) -> tuple[str, int | None]:
     if isinstance(error, errors.RevisionNotFoundError):
         return "the hub has no such branch, tag or commit", NOT_FOUND
     status = error.response.status_code
-    fault = proxy_fault(error, constants.ENDPOINT, _client())
-    return fault or f"the hub answered {status} ({server_message(error)[:200]})", status
+    url = _failed_url(error)
+    fault = proxy_fault(error, url, _client())
+    return fault or f"{_server_at(url)} answered {status} ({server_message(error)[:200]})", status
 
 
 def _reason_without_answer(error: Exception, cache_variable: str) -> str:
@@ -66,8 +98,12 @@ def _reason_without_answer(error: Exception, cache_variable: str) -> str:
         return f"what arrived has another size than the hub has stated; {FILTER_ADVICE}"
     if isinstance(error, OSError) and error.errno and not isinstance(error, ConnectionError):
         return f"{error.strerror} in {constants.HF_HUB_CACHE}; {cache_variable} moves that cache"
-    if fault := proxy_fault(error, constants.ENDPOINT, _client()):
-        return fault
-    root_cause = list(causes(error))[-1]
-    advice = "" if is_transient(error) else "; check the connection, and try again"
-    return f"the hub cannot be reached, or the connection broke ({first_line(root_cause)}){advice}"
+    url = _failed_url(error)
+    reason = proxy_fault(error, url, _client())
+    if not reason:
+        root_cause = list(causes(error))[-1]
+        advice = "" if is_transient(error) else "; check the connection, and try again"
+        reason = f"{_server_at(url)} cannot be reached, or the connection broke ({first_line(root_cause)}){advice}"
+    if _is_from_xet(error):
+        reason = URL_IN_TEXT.sub(r"\1", reason) + "; to download without Xet, set HF_HUB_DISABLE_XET=1"
+    return reason

@@ -9,6 +9,7 @@ import shutil
 import socket
 import ssl
 import subprocess
+import sys
 import time
 import traceback
 from collections.abc import Iterator
@@ -346,6 +347,54 @@ def test_a_proxy_is_named_without_its_password(both_fail, server, scheme, start,
     for error in both_fail(scheme, **{variable: f"{start}@127.0.0.1:{server.server_port}"}):
         assert re.search(f"the proxy .*in {variable}.*({remedy})", str(error))
         assert "s3cret" not in "".join(traceback.format_exception(error)) + capsys.readouterr().err
+
+
+@pytest.fixture
+def no_proxies(monkeypatch, model_hub) -> None:
+    """The hub is reached directly, as a mirror in NO_PROXY is. Its storage is not, since that is named localhost."""
+    for name in list(os.environ):
+        if name.lower().endswith("_proxy"):
+            monkeypatch.delenv(name)
+    monkeypatch.setenv("no_proxy", "127.0.0.1")
+
+
+@pytest.mark.parametrize(
+    ("scheme", "has_proxy", "fault", "expected"),
+    [
+        ("https", True, 403, "in https_proxy .*allows localhost"),
+        ("http", True, 403, "in http_proxy .*allows localhost"),
+        ("https", True, 407, "in https_proxy wants a valid login"),
+        ("http", False, 403, "storage at localhost answered 403"),
+        ("http", False, HANG_UP, "storage at localhost cannot be reached"),
+    ],
+)
+def test_the_host_of_the_hubs_storage_is_named(
+    server, model_hub, no_proxies, monkeypatch, scheme, has_proxy, fault, expected
+) -> None:
+    server.faults = [fault] * 99
+    model_hub.storage = f"{scheme}://localhost:{server.server_port}"
+    if has_proxy:
+        monkeypatch.setenv(f"{scheme}_proxy", f"http://127.0.0.1:{server.server_port}")
+    close_session()
+    with pytest.raises(hub.HubError, match=expected) as failure:
+        fetch_model()
+    assert "s3cret" not in str(failure.value)  # the signature in the storage's address
+
+
+@pytest.mark.skipif(not version_of("hf_xet"), reason="needs hf_xet")
+@pytest.mark.parametrize("scheme", ["http", "https"])
+def test_a_proxy_that_blocks_xet_is_told_the_host_and_the_way_around(server, model_hub, no_proxies, tmp_path, scheme):
+    """Xet's client reads its variables only once, so it gets a process of its own."""
+    server.faults = [403] * 99
+    model_hub.storage, model_hub.uses_xet = f"{scheme}://localhost:{server.server_port}", True
+    env = os.environ | {"HF_ENDPOINT": model_hub.address, "HF_HUB_OFFLINE": "0", "HF_HUB_DISABLE_XET": "0"}
+    env |= {"HF_HOME": str(tmp_path), "HF_HUB_CACHE": str(tmp_path / "hub"), "HF_XET_CACHE": str(tmp_path / "xet")}
+    env |= {"HF_XET_CLIENT_RETRY_MAX_ATTEMPTS": "1", "HF_XET_CLIENT_RETRY_BASE_DELAY": "1ms"}
+    env |= {"HF_HUB_DISABLE_TELEMETRY": "1", "HF_XET_TELEMETRY_ENABLED": "false"}
+    env |= dict.fromkeys(["http_proxy", "https_proxy"], f"http://127.0.0.1:{server.server_port}")
+    program = f"from pdmd.io import hub; hub.download_file({MODEL!r}, 'model.safetensors')"
+    done = subprocess.run([sys.executable, "-c", program], env=env, capture_output=True, text=True, timeout=120)
+    assert re.search("HubError: .*allows localhost.*HF_HUB_DISABLE_XET=1", done.stderr), done.stderr
 
 
 def test_a_socks_proxy_names_the_missing_package(both_fail, server) -> None:

@@ -18,6 +18,7 @@ from huggingface_hub import constants, file_download, utils
 close_session = getattr(utils, "close_session", None) or utils.reset_sessions  # its name before version 1
 GATE, CUT, SILENCE, FILTER, FLIP = "gate", "cut", "silence", "filter", "flip"
 PAGE = b"<!DOCTYPE html><html>This site is blocked.</html>"
+XET_TOKEN = "/xet-read-token"
 REQUEST = re.compile(r"(?:/api/models)?/([^/]+/[^/]+)/(revision|resolve)/([^/]+)/?(.*)")
 
 
@@ -25,7 +26,8 @@ class Hub(ThreadingHTTPServer):
     """`requests` has each request so far, such as "GET /owner/name/resolve/main/file". `faults` maps a regular
     expression for requests to a status, GATE, CUT, SILENCE, FILTER (a web page in place of the answer) or FLIP (a
     changed last byte). A list of these holds for one request each. Every refusal has the `refusal_headers`. A `mirror`
-    sends none of the hub's error codes.
+    sends none of the hub's error codes. With the address of a `storage`, the hub sends a client there for a file's
+    content: by a redirection or, if it `uses_xet`, by Xet.
 
     A model that is not published yet is published from the folder that `folder_of` returns for its name.
     """
@@ -39,6 +41,7 @@ class Hub(ThreadingHTTPServer):
         self.faults: dict[str, int | str | list[int | str]] = {}
         self.refusal_headers: dict[str, str] = {}
         self.mirror = False
+        self.storage, self.uses_xet = "", False
         self.publishing = Lock()
 
     def publish(self, name: str, folder: Path) -> str:
@@ -62,6 +65,8 @@ class Handler(BaseHTTPRequestHandler):
         if self.fault == SILENCE:
             self.rfile.read()  # until the client gives up
             return None
+        if path == XET_TOKEN:
+            return self.give_xet_token()
         asked = REQUEST.fullmatch(path)
         if self.fault == GATE:
             return self.refuse(403, "GatedRepo")
@@ -80,17 +85,32 @@ class Handler(BaseHTTPRequestHandler):
         if action == "revision":
             about = {"id": name, "sha": commit, "siblings": [{"rfilename": file} for file in files]}
             return self.answer(json.dumps(about).encode(), commit)
+        if file in files and hub.storage:
+            return self.redirect(files[file], commit)
         return self.answer(files[file], commit) if file in files else self.refuse(404, "EntryNotFound")
 
     do_HEAD = do_GET  # noqa: N815
 
     def refuse(self, status: int, code: str = "") -> None:
+        error_code = {"X-Error-Code": code} if code and not self.server.mirror else {}
+        self.send_headers(status, error_code | self.server.refusal_headers)
+
+    def redirect(self, content: bytes, commit: str) -> None:
+        hub, checksum = self.server, hashlib.sha256(content).hexdigest()
+        headers = {"Location": f"{hub.storage}/{checksum}?signature=s3cret", "X-Repo-Commit": commit}
+        headers |= {"X-Linked-Etag": f'"{checksum}"', "X-Linked-Size": str(len(content))}
+        if hub.uses_xet:
+            headers |= {"X-Xet-Hash": checksum, "X-Xet-Refresh-Route": hub.address + XET_TOKEN}
+        self.send_headers(302, headers)
+
+    def give_xet_token(self) -> None:
+        headers = {"X-Xet-Cas-Url": self.server.storage, "X-Xet-Access-Token": "token"}
+        self.send_headers(200, headers | {"X-Xet-Token-Expiration": str(2**32)})
+
+    def send_headers(self, status: int, headers: dict[str, str]) -> None:
         self.send_response(status)
-        if code and not self.server.mirror:
-            self.send_header("X-Error-Code", code)
-        for name, value in self.server.refusal_headers.items():
+        for name, value in (headers | {"Content-Length": "0"}).items():
             self.send_header(name, value)
-        self.send_header("Content-Length", "0")
         self.end_headers()
 
     def answer(self, content: bytes, commit: str) -> None:
