@@ -15,7 +15,7 @@ from contextlib import contextmanager, nullcontext
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
-from pdmd.libraries.installed import is_before
+from pdmd.libraries.installed import install_command, is_before, version_of
 
 if TYPE_CHECKING:
     import torch
@@ -237,3 +237,17 @@ def wandb_upload_limit(settings: Any, seconds: float) -> dict[str, Any]:
     if not hasattr(settings, "finish_timeout_raises"):
         return {}
     return {"finish_timeout": settings.finish_timeout or seconds, "finish_timeout_raises": True}
+
+
+def old_wandb_warning() -> str:
+    """Return the warning for a wandb before 0.28.2, or "" for a newer one.
+
+    Its `wandb sync` writes each offline job of a run from the first row on. Before 0.27, it also has no limit for its
+    last uploads.
+    """
+    if not is_before("wandb", "0.28.2"):
+        return ""
+    faults = "`wandb sync` writes a resumed offline job over the earlier updates"
+    if is_before("wandb", "0.27"):
+        faults += ", and the command never ends while W&B's server is down"
+    return f"with wandb {version_of('wandb')}, {faults}; run: {install_command({'wandb': '0.28.2'})}"

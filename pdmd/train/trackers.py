@@ -18,7 +18,15 @@ from typing import TYPE_CHECKING, Any
 
 from pdmd.errors import Interrupted, Stopped, first_line, warn
 from pdmd.io.files import as_json, parse_json, write_text
-from pdmd.train.tracker_clients import CLIENTS, NO_STEP, UPLOAD_SECONDS, Client, Outcome
+from pdmd.train.tracker_clients import (
+    CLIENTS,
+    NO_STEP,
+    UPLOAD_SECONDS,
+    Client,
+    Outcome,
+    TrackerDisabledError,
+    is_of_disabled_run,
+)
 
 if TYPE_CHECKING:
     from pdmd.config import Config
@@ -33,12 +41,25 @@ def record_path(folder: Path, name: str) -> Path:
     return folder / f"tracker-{name}.json"
 
 
+def read_record(path: Path) -> dict[str, Any]:
+    """Return the record in this file, which is empty if no tracker has the run. Raises ValueError if it is damaged."""
+    if not path.exists():
+        return {}
+    try:
+        record = dict(parse_json(path.read_bytes()))
+    except (ValueError, TypeError) as error:
+        raise ValueError(f"{path} is damaged, so delete it to start a new run in the tracker") from error
+    return {} if is_of_disabled_run(record) else record
+
+
 def load_clients(names: Sequence[str]) -> dict[str, Client]:
-    """Return the trackers' clients by name. A client that cannot start is left out, with a warning."""
+    """Return the trackers' clients by name. A client that is disabled or cannot start is left out, with a warning."""
     clients = {}
     for name in names:
         try:
             clients[name] = CLIENTS[name]()
+        except TrackerDisabledError as reason:
+            warn(f"--report-to {name} sends nothing, since {reason}; --resume --report-to {name} can send it all later")
         except Exception as error:
             _warn_of_failure(name, first_line(error))
     return clients
@@ -124,12 +145,16 @@ class Tracker:
 
     def _open(self) -> None:
         path = record_path(self.run.folder, self.name)
-        if path.exists():
-            try:
-                self.record = dict(parse_json(path.read_bytes()))
-            except (ValueError, TypeError) as error:
-                raise ValueError(f"{path} is damaged, so delete it to start a new run in the tracker") from error
-        self.last_sent_step = self.client.open(self.run.folder.resolve().name, self.settings, self.record)
+        self.record = read_record(path)
+        try:
+            self.last_sent_step = self.client.open(self.run.folder.resolve().name, self.settings, self.record)
+        except Exception as error:
+            if not path.exists():
+                raise
+            # An older client of W&B reports a deleted run only as a timeout.
+            remedy = f"if the tracker no longer has this run, delete {path}"
+            raise RuntimeError(f"{first_line(error).rstrip('.')} ({remedy})") from error
+        self.active_at = time.monotonic()  # W&B may have taken its whole timeout to refuse a deleted run
         self._write_record()
 
     def _write_record(self) -> None:
@@ -139,10 +164,13 @@ class Tracker:
         for row in self._new_rows():
             step = row.pop("step")
             metrics = self._metrics_of(row)
+            preview_file = self.run.folder / "previews" / f"step-{step:06d}.png"
+            preview = preview_file if preview_file.is_file() else None
             if step <= self.last_sent_step:
+                if preview:
+                    self.client.catch_up_on(preview)
                 continue
-            preview = self.run.folder / "previews" / f"step-{step:06d}.png"
-            self.client.log(step, metrics, preview if preview.is_file() else None)
+            self.client.log(step, metrics, preview)
             self.last_sent_step, self.active_at = step, time.monotonic()
             self._write_record()
 

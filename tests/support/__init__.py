@@ -13,7 +13,7 @@ Damaged samples      viewer_students (a student's artefacts), engine_faults (an 
 Results and reports  result_folders, measured, overviews, paired_names, added_metrics, html_pages, browser
 Metrics' networks    published_networks (random weights), stand_in_network, optional_networks, tiny_judge, fingerprints,
                      trained_weights
-Services             hub, github_action, trackers
+Services             hub, github_action, trackers, wandb_server
 Devices              simulation/ (GPUs), moves, without_float64
 Failures             interruptions, forks, hostile_inputs, hostile_formats, sandbox
 Messages             wording (the phrases that tests may pin), scrambled

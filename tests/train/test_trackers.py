@@ -1,4 +1,5 @@
-"""`pdmd train --report-to`, with the real clients: W&B in its offline mode, and MLflow with a local store."""
+"""`pdmd train --report-to`, with the real clients: W&B offline or with a stand-in for its server, and MLflow with a
+local store."""
 
 import json
 import os
@@ -7,21 +8,25 @@ import signal
 import sys
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from contextlib import closing
 from pathlib import Path
 
 import pytest
+from PIL import Image
 
 from pdmd.commands.job import run_job
 from pdmd.commands.training.request import Job
+from pdmd.config import Config
 from pdmd.distributed import processes
 from pdmd.domains.pans import Pans
-from pdmd.libraries import requirements
-from pdmd.train import trackers
+from pdmd.libraries import differences, installed, requirements
+from pdmd.train import tracker_clients, trackers
 from pdmd.train.run import Run
 from pdmd.train.tracker_clients import MlflowClient
 from tests.support.forks import DONE, KILLED, Process, train_together
 from tests.support.trackers import LOCAL_TRACKERS, mlflow_curve, mlflow_runs, wandb_records, wandb_values
+from tests.support.wandb_server import ENTITY, WandbServer, serving_wandb
 
 SHORT = "generator_steps=6 batch=16 pool=32 fits=1 checkpoint_every=2 keep=9 probe_every=0".split()
 TRAIN = ["train", "--teacher=mixture", "--out=run", *(f"--set={setting}" for setting in SHORT)]
@@ -39,8 +44,54 @@ def local_stores(tmp_path, monkeypatch) -> Iterator[None]:
     for name in "WANDB_DIR", "WANDB_CACHE_DIR", "WANDB_CONFIG_DIR", "WANDB_DATA_DIR":
         monkeypatch.setenv(name, str(tmp_path))
     yield
+    end_wandb()
+
+
+def end_wandb() -> None:
+    """End W&B's service, and make it forget the variables, as at the end of a process."""
     if "wandb" in sys.modules:
-        sys.modules["wandb"].teardown()  # ends its service, and forgets the variables
+        sys.modules["wandb"].teardown()
+
+
+@pytest.fixture
+def server(local_stores) -> Iterator[WandbServer]:
+    """W&B is online, with a stand-in for its server."""
+    with serving_wandb() as served:
+        yield served
+        end_wandb()
+
+
+@pytest.fixture
+def job(tmp_path) -> Callable[..., Path]:
+    """A function that plays one job of a run without the training. It logs `steps`, each with the metrics `stage` and
+    `gradient` = step + seed, reports to the tracker `name`, and returns the file of the record."""
+
+    def play(name: str, steps: range = range(0), folder: str = "run", seed: int = 0) -> Path:
+        config = Config(teacher="mixture", seed=seed)
+        (tmp_path / folder).mkdir(exist_ok=True)
+        with closing(Run(tmp_path / folder, config)) as run:
+            with run.metrics.open("a") as log:
+                for step in steps:
+                    print(json.dumps({"step": step, "stage": 0, "gradient": step + seed}), file=log)
+            with trackers.reporting(run, config, trackers.load_clients([name])):
+                pass
+        end_wandb()
+        return trackers.record_path(run.folder, name)
+
+    return play
+
+
+def curve(first: int, last: int, seed: int = 0) -> list[tuple[int, int]]:
+    """Return the gradient that `job` logs from the first step to the last."""
+    return [(step, step + seed) for step in range(first, last + 1)]
+
+
+def write_previews(folder: Path, *steps: int) -> list[Path]:
+    (folder / "run/previews").mkdir(parents=True)
+    previews = [folder / f"run/previews/step-{step:06d}.png" for step in steps]
+    for preview in previews:
+        Image.new("RGB", (4, 4)).save(preview)
+    return previews
 
 
 def logged_curve(folder: Path, name: str) -> list[tuple[int, float]]:
@@ -60,7 +111,9 @@ def go_back_to_step_2(folder: Path) -> None:
 
 
 def warnings_in(capfd) -> list[str]:
-    return [line for line in capfd.readouterr().err.splitlines() if line.startswith("warning: ")]
+    """Return pdmd's warnings, except for that of an old wandb, which `nox -s lowest` installs."""
+    warnings = [line for line in capfd.readouterr().err.splitlines() if line.startswith("warning: ")]
+    return [line for line in warnings if line != f"warning: {differences.old_wandb_warning()}"]
 
 
 @pytest.mark.integration
@@ -242,3 +295,201 @@ def test_two_processes_are_killed_and_resumed_and_mlflow_has_each_update_once(tm
     assert mlflow_curve(run, "gradient") == logged_curve(tmp_path, "gradient")
     for name in run.data.metrics:
         assert [step for step, _ in mlflow_curve(run, name)] == [1, 2, 3, 4, 5, 6], name
+
+
+# Resuming in W&B
+
+
+def test_an_online_resume_sends_each_update_once(server, job, capfd):
+    job("wandb", range(1, 4))
+    job("wandb")  # a job with nothing to send must leave no empty row, which would take the place of update 4
+    job("wandb", range(4, 7))
+    (run,) = server.runs.values()
+    assert run.curve("gradient") == curve(1, 6)
+    assert len(run.rows) == 6
+    assert "Tried to log" not in capfd.readouterr().err  # W&B's warning of a row that it ignores
+
+
+def test_an_online_resume_asks_the_server_and_not_the_record(server, job, capfd):
+    """A killed job has recorded updates that its client had not uploaded yet, and its summary is older still."""
+    job("wandb", range(1, 7))
+    (run,) = server.runs.values()
+    run.rows, run.summary = run.rows[:4], run.rows[0]
+    job("wandb", range(7, 9))
+    assert run.curve("gradient") == curve(1, 8)
+    assert capfd.readouterr().err.count("Tried to log") <= 1
+
+
+def test_a_run_that_was_deleted_in_wandb_begins_again(server, job, capfd):
+    job("wandb", range(1, 4))
+    (deleted_id,) = server.runs
+    server.delete(deleted_id)
+    job("wandb", range(4, 6))
+    job("wandb", range(6, 7))
+    (warning,) = warnings_in(capfd)
+    assert deleted_id in warning
+    (run,) = server.runs.values()
+    assert (run.name, run.curve("gradient")) == ("run", curve(1, 6))
+
+
+def test_a_run_that_wandb_refuses_for_another_reason_keeps_its_record_and_names_it(server, job, capfd):
+    record = job("wandb", range(1, 4))
+    before = record.read_bytes()
+    server.refusals = dict.fromkeys(server.runs, "the project is archived")
+    job("wandb", range(4, 6))
+    (warning,) = warnings_in(capfd)
+    assert "archived" in warning
+    assert str(record) in warning
+    assert record.read_bytes() == before
+
+
+# An id from the user
+
+
+def test_a_second_training_with_one_wandb_id_gets_its_own_run(server, job, monkeypatch, capfd):
+    monkeypatch.setenv("WANDB_RUN_ID", "mine")
+    job("wandb", range(1, 4), folder="first", seed=10)
+    job("wandb", range(1, 3), folder="second", seed=20)
+    job("wandb", range(3, 6), folder="second", seed=20)
+    (warning,) = warnings_in(capfd)
+    assert "mine in WANDB_RUN_ID" in warning
+    first, second = server.runs.values()
+    assert (first.id, first.name, first.config["seed"]["value"]) == ("mine", "first", 10)
+    assert (second.name, second.config["seed"]["value"]) == ("second", 20)
+    assert (first.curve("gradient"), second.curve("gradient")) == (curve(1, 3, seed=10), curve(1, 5, seed=20))
+
+    job("wandb", range(1, 6), folder="third", seed=30)  # the second training's look has left the first run as it was
+    assert [run.curve("gradient") for run in server.runs.values()][::2] == [curve(1, 3, seed=10), curve(1, 5, seed=30)]
+
+
+def test_a_second_offline_training_with_one_wandb_id_gets_its_own_run(job, tmp_path, monkeypatch, capfd):
+    monkeypatch.setenv("WANDB_RUN_ID", "mine")
+    records = [job("wandb", range(1, 3), folder=folder) for folder in ("first", "second")]
+    (warning,) = warnings_in(capfd)
+    assert "mine in WANDB_RUN_ID" in warning
+    first_id, second_id = (trackers.read_record(record)["id"] for record in records)
+    assert first_id == "mine" != second_id
+    assert wandb_curve(tmp_path, "gradient") == curve(1, 2) * 2
+
+
+def test_a_second_training_with_one_mlflow_id_gets_its_own_run(job, monkeypatch, capfd):
+    client = MlflowClient().client
+    launchers_run = client.create_run(client.create_experiment("jobs")).info
+    monkeypatch.setenv("MLFLOW_RUN_ID", launchers_run.run_id)
+    job("mlflow", range(1, 4), folder="first", seed=10)
+    job("mlflow", range(1, 3), folder="second", seed=20)
+    job("mlflow", range(3, 6), folder="second", seed=20)
+    (warning,) = warnings_in(capfd)
+    assert f"{launchers_run.run_id} in MLFLOW_RUN_ID" in warning
+    first, second = sorted(mlflow_runs(), key=lambda run: run.data.params["seed"])
+    assert (first.info.run_id, second.info.experiment_id) == (launchers_run.run_id, launchers_run.experiment_id)
+    assert "changed.seed" not in first.data.tags
+    assert mlflow_curve(first, "gradient") == curve(1, 3, seed=10)
+    assert mlflow_curve(second, "gradient") == curve(1, 5, seed=20)
+
+
+# A disabled W&B, and the records of 0.15.0
+
+
+def test_a_disabled_job_says_so_and_leaves_its_updates_for_a_later_job(job, tmp_path, monkeypatch, capfd):
+    for mode, steps in ("disabled", range(1, 3)), ("offline", range(3, 4)), ("disabled", range(4, 6)):
+        monkeypatch.setenv("WANDB_MODE", mode)
+        job("wandb", steps)
+    monkeypatch.setenv("WANDB_MODE", "offline")
+    job("wandb")
+    assert ["disabled" in warning for warning in warnings_in(capfd)] == [True, True]
+    assert wandb_curve(tmp_path, "gradient") == curve(1, 5)
+
+
+def write_record_of_0_15(folder: Path, entity: str | None, run_id: str = "old") -> None:
+    (folder / "run").mkdir(exist_ok=True)
+    record = {"id": run_id, "entity": entity, "project": "pdmd", "step": 2}
+    (folder / "run/tracker-wandb.json").write_text(json.dumps(record))
+
+
+@pytest.mark.parametrize("entity", ["dummy", ENTITY])
+def test_a_disabled_run_of_0_15_is_sent_whole(server, job, tmp_path, entity, capfd):
+    write_record_of_0_15(tmp_path, entity)
+    job("wandb", range(1, 4))
+    (run,) = server.runs.values()
+    assert run.curve("gradient") == curve(1, 3)
+    assert warnings_in(capfd) == []
+
+
+@pytest.mark.parametrize(("entity", "first_step", "warns"), [("dummy", 1, False), (None, 3, False), (ENTITY, 3, True)])
+def test_a_record_of_0_15_loses_no_update_in_silence_offline(job, tmp_path, entity, first_step, warns, capfd):
+    """Without an entity, the run was offline. With the user's entity, it may have been disabled."""
+    write_record_of_0_15(tmp_path, entity)
+    job("wandb", range(1, 4))
+    assert wandb_curve(tmp_path, "gradient") == curve(first_step, 3)
+    assert ["tracker-wandb.json" in warning for warning in warnings_in(capfd)] == [True] * warns
+
+
+def test_an_offline_run_of_0_15_continues_without_a_warning(job, tmp_path, capfd):
+    record = job("wandb", range(1, 3))
+    write_record_of_0_15(tmp_path, ENTITY, trackers.read_record(record)["id"])
+    job("wandb", range(3, 5))
+    assert wandb_curve(tmp_path, "gradient") == curve(1, 4)
+    assert warnings_in(capfd) == []
+
+
+@pytest.mark.parametrize(("version", "warns"), [("0.22.0", True), ("0.28.1", True), ("0.28.2", False)])
+@pytest.mark.parametrize("options", [[], ["--dry-run"]])
+def test_an_old_wandb_is_accepted_with_one_warning(cli, monkeypatch, capfd, version, warns, options):
+    version_of = installed.version_of
+    for module in installed, differences:
+        monkeypatch.setattr(module, "version_of", lambda name: version if name == "wandb" else version_of(name))
+    monkeypatch.setitem(tracker_clients.CLIENTS, "wandb", object)
+    monkeypatch.setattr("pdmd.commands.job._load", lambda *_: sys.exit(0))
+    monkeypatch.setattr("pdmd.commands.train._dry_run_of_a_new_run", lambda *_: None)
+    assert cli(*TRAIN, WANDB, WANDB, *options) == 0
+    warnings = [line for line in capfd.readouterr().err.splitlines() if "wandb" in line]
+    assert [version in line and "pip install 'wandb>=0.28.2'" in line for line in warnings] == [True] * warns
+
+
+# Previews
+
+
+def test_damaged_previews_cost_wandb_no_metric(job, tmp_path, capfd):
+    *damaged, _ = write_previews(tmp_path, 1, 2, 3)
+    for preview in damaged:
+        preview.write_bytes(b"no image")
+    job("wandb", range(1, 5))
+    (warning,) = warnings_in(capfd)
+    assert damaged[0].name in warning
+    assert wandb_curve(tmp_path, "gradient") == curve(1, 4)
+    assert len(list(tmp_path.glob("wandb/offline-run-*/files/media/images/preview_3_*"))) == 1
+
+
+def test_previews_that_mlflow_cannot_store_cost_no_metric_and_are_sent_later(job, tmp_path, capfd):
+    previews = write_previews(tmp_path, 1, 3)
+    blocked = tmp_path / "blocked"
+    blocked.touch()  # not even root can make a folder inside a file
+    MlflowClient().client.create_experiment("pdmd", artifact_location=(blocked / "artifacts").as_uri())
+    job("mlflow", range(1, 5))
+    (warning,) = warnings_in(capfd)
+    assert "previews" in warning
+    (run,) = mlflow_runs()
+    assert (run.info.status, mlflow_curve(run, "gradient")) == ("FINISHED", curve(1, 4))
+
+    blocked.unlink()
+    job("mlflow")
+    stored = sorted(blocked.rglob("*.png"))
+    assert [file.name for file in stored] == [preview.name for preview in previews]
+    stored[0].write_bytes(b"not sent again")
+    job("mlflow")
+    assert stored[0].read_bytes() == b"not sent again"
+    assert (warnings_in(capfd), mlflow_curve(run, "gradient")) == ([], curve(1, 4))
+
+
+def test_a_preview_that_hangs_costs_mlflow_no_metric(job, tmp_path, monkeypatch, capfd):
+    write_previews(tmp_path, 1)
+    answer = threading.Event()
+    monkeypatch.setattr("mlflow.MlflowClient.log_artifact", lambda *_: answer.wait(60))
+    monkeypatch.setattr(tracker_clients, "UPLOAD_SECONDS", 0)
+    job("mlflow", range(1, 4))
+    answer.set()
+    (warning,) = warnings_in(capfd)
+    assert "previews" in warning
+    (run,) = mlflow_runs()
+    assert (run.info.status, mlflow_curve(run, "gradient")) == ("FINISHED", curve(1, 3))

@@ -3,15 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from pathlib import Path
 from typing import TYPE_CHECKING
 
 from pdmd.commands.training.request import Job, warn_on_rank_0
 from pdmd.errors import UserError, check_known
-from pdmd.io.files import parse_json
+from pdmd.libraries.differences import old_wandb_warning
 from pdmd.libraries.requirements import problem_of, require
 from pdmd.train.tracker_clients import CLIENTS, NO_STEP, Client
-from pdmd.train.trackers import load_clients, record_path
+from pdmd.train.trackers import load_clients, read_record, record_path
 
 if TYPE_CHECKING:
     from pdmd.config import Config
@@ -33,6 +32,8 @@ def checked_trackers(names: Sequence[str], dry_run: bool) -> tuple[str, ...]:
             require(name)
         elif problem := problem_of(name):
             warn_on_rank_0(f"--report-to {name} {problem}")
+        else:
+            _warn_of_old_client(name)
     return names
 
 
@@ -40,7 +41,17 @@ def clients_on_rank_0(job: Job) -> dict[str, Client]:
     """Return the clients of the job's trackers. The other ranks get none."""
     from pdmd.distributed import processes
 
-    return load_clients(job.report_to) if processes.rank() == 0 else {}
+    if processes.rank() != 0:
+        return {}
+    for name in job.report_to:
+        _warn_of_old_client(name)
+    return load_clients(job.report_to)
+
+
+def _warn_of_old_client(name: str) -> None:
+    warning = old_wandb_warning() if name == "wandb" else ""
+    if warning:
+        warn_on_rank_0(warning)
 
 
 def warn_of_resumed_trackers(job: Job, old: Config, new: Config, checkpoint_step: int) -> None:
@@ -51,9 +62,13 @@ def warn_of_resumed_trackers(job: Job, old: Config, new: Config, checkpoint_step
     changed = [key for key in RECORDED_CHANGES if getattr(new, key) != getattr(old, key)]
     for name in CLIENTS:
         path = record_path(job.out, name)
-        if not path.exists():
+        try:
+            record = read_record(path)
+            sent_step = int(record.get("step", NO_STEP))
+        except (OSError, ValueError, TypeError):  # the tracker itself reports a damaged record
             continue
-        sent_step = _sent_step(path)
+        if not record:
+            continue
         if name not in job.report_to:
             warn_on_rank_0(f"{job.out} has reported to {name} so far; to continue its curves, add --report-to {name}")
         elif changed and sent_step > checkpoint_step:
@@ -62,10 +77,3 @@ def warn_of_resumed_trackers(job: Job, old: Config, new: Config, checkpoint_step
                 f"{', '.join(changed)}; for a new run there with the corrected log, delete {path} after the training, "
                 f"and repeat this command"
             )
-
-
-def _sent_step(record_file: Path) -> int:
-    try:
-        return int(parse_json(record_file.read_bytes())["step"])
-    except (OSError, ValueError, KeyError, TypeError):  # the tracker itself reports a damaged record
-        return NO_STEP
