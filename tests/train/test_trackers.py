@@ -301,7 +301,8 @@ def test_two_processes_are_killed_and_resumed_and_mlflow_has_each_update_once(tm
 
 
 def test_an_online_resume_sends_each_update_once(server, job, capfd):
-    job("wandb", range(1, 4))
+    job("wandb", range(1, 3))
+    job("wandb", range(3, 4))
     job("wandb")  # a job with nothing to send must leave no empty row, which would take the place of update 4
     job("wandb", range(4, 7))
     (run,) = server.runs.values()
