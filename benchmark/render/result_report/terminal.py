@@ -22,6 +22,7 @@ from rich.text import Text
 from pdmd.errors import visible
 from pdmd.io.terminal import print_for_people, show, width_for_tables
 
+from ...judging.base import is_teacher_of
 from ...metrics.table import title
 from ...results.saved import with_rows
 from ...results.schema import NOT_AVERAGED, Result, load
@@ -83,7 +84,9 @@ def show_results(paths: Sequence[Path], overview: Overview | None, out: Path, ad
     """
     results = [load(path) for path in paths]
     if overview:
-        show_overview(overview, hints=[advice] if advice else [], report=out / "report.html")
+        # The advice says how to compare with the teacher. A stored result of the teacher may be the base already.
+        needs_advice = advice and not is_teacher_of(overview.base.saved.result, results[0])
+        show_overview(overview, hints=[advice] if needs_advice else [], report=out / "report.html")
         return
     show_answers([f"{result.model}: {summary(result)}" for result in results])
     for result, path in zip(results, paths, strict=True):

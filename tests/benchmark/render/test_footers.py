@@ -14,7 +14,7 @@ import pdmd
 from pdmd.benchmark.judge import judge_all
 from pdmd.benchmark.judging.base import with_base_first
 from pdmd.benchmark.judging.gate_files import read_gates
-from pdmd.benchmark.render.result_report.terminal import TIMES_LEFT_OUT
+from pdmd.benchmark.render.result_report.terminal import TIMES_LEFT_OUT, show_results
 from pdmd.benchmark.render.verdict.next_step import STAYS_GREEN
 from pdmd.benchmark.report import overview_of as overview_from_verdicts
 from pdmd.benchmark.samples.speed import Speed
@@ -121,6 +121,13 @@ def test_a_pass_has_one_footer_however_many_models_pass() -> None:
     assert not any(line.startswith("- ") for line in lines)
     assert says(Path("report/report.md").read_text(), wording.UNRELIABLE_TIME)
     assert " ".join(screen(overview_of(Path("wan"), *students, undistilled), width=300)).count("RAFT") == 1
+
+
+@pytest.mark.parametrize("base", [WAN, STUDENT])
+def test_a_student_that_is_judged_against_its_stored_teacher_is_not_told_to_add_it(base: dict, capsys) -> None:
+    baseline, student = result("baseline", base, 80), result("fast", STUDENT, motion=0.95)
+    show_results([student / "result.json"], overview_of(baseline, student), Path("report"), "add --with-teacher")
+    assert ("add --with-teacher" in capsys.readouterr().out) == (base is STUDENT)
 
 
 @pytest.mark.parametrize("speed_gate", ["", "min_speedup = 2"])
