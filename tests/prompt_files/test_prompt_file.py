@@ -9,6 +9,7 @@ import os
 import re
 from pathlib import Path
 
+import pandas as pd
 import pytest
 
 from pdmd.benchmark.judging.gate_files import read_gates
@@ -416,3 +417,13 @@ def test_the_columns_that_no_command_reads_are_named(tmp_path, name: str, conten
     read_rows(tmp_path / name, warnings.append)
     lists = [warning.partition("not used")[0] for warning in warnings if "not used" in warning]
     assert re.findall(r"'(\w+)'", "".join(lists)) == unused
+
+
+def test_the_unread_columns_of_parquet_are_named(tmp_path) -> None:
+    pytest.importorskip("pyarrow")
+    table = pd.DataFrame({"Prompt": ["a cat"], "seed": [1], "image": ["1.png"], "image_url": ["x"]}, index=["row"])
+    table.to_parquet(tmp_path / "list.parquet")
+    warnings: list[str] = []
+    read_rows(tmp_path / "list.parquet", warnings.append)
+    (warning,) = warnings
+    assert re.findall(r"'(\w+)'", warning) == ["image_url", "seed"]
