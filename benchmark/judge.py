@@ -26,7 +26,7 @@ from .judging.distance import distance_to_base
 from .judging.first_baseline import gates_for_first_baseline, with_first, without_first
 from .judging.gate_caveats import failures_by_default, other_gates_than_benchmark, turned_off_gates, unapplied_gates
 from .judging.gate_files import NON_INFERIOR, NOT_WORSE, Gate, Gates, for_small_frames
-from .judging.gate_fit import check_gates, gates_for, unjudged_gates, with_user_gates
+from .judging.gate_fit import check_gates, gates_for, unjudged_gates, with_user_gates, without_idle_subject_gates
 from .judging.gates import (
     Outcome,
     decide_speed,
@@ -150,12 +150,13 @@ def apply_rules(aligned: Aligned, gates: Gates) -> Comparison:
     """Apply all rules, and return the comparison with their checks. The worst check is the comparison's `verdict`."""
     results = aligned.results
     check_gates(gates, results)
+    gates = without_idle_subject_gates(gates, aligned)
     damage = judge_pairs(results, gates)  # looks for damage in each sample, against the base's sample for its prompt
 
     # The gates on the metrics and on speed.
     by_metric = {values.metric: values for values in aligned.values}
     gates_for_size = for_small_frames(gates) if results.has_small_frames else gates
-    outcomes = decide(gates_for_size, by_metric, unjudged_gates(gates, results))
+    outcomes = decide(gates_for_size, by_metric, unjudged_gates(gates, aligned))
     outcomes = tuple(_judged_both_ways(outcome, gates_for_size, aligned) for outcome in outcomes)
     changes, inflated = mark_inflated(changes_of(aligned, outcomes, gates.level), results)
     timing = speedup(results.base.result.speed, results.student.result.speed)

@@ -110,7 +110,7 @@ UNTRAINED_SOLVERS = (*SOLVERS, UNGUIDED)
 MOTION = Suite(
     name="motion",
     prompt_files=shipped_prompt_files("motion.jsonl"),
-    metrics=("fidelity", "optical_flow", "dynamic_degree", "steadiness", "frechet_sprites"),
+    metrics=("fidelity", "optical_flow", "dynamic_degree", "steadiness", "subject_motion", "frechet_sprites"),
 )
 DIVERSITY = Suite(
     name="diversity",
@@ -151,7 +151,7 @@ SUITES = {
             MOTION,
             name="camera",
             prompt_files=shipped_prompt_files("camera.jsonl"),
-            metrics=("camera_followed", *MOTION.metrics),
+            metrics=("camera_followed", "fidelity", "optical_flow", "dynamic_degree", "steadiness", "frechet_sprites"),
         ),
     )
 }

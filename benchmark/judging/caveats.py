@@ -33,6 +33,7 @@ from .align.aligned_results import AlignedResults
 from .align.comparable_metrics import can_compare, lost_embeddings, why_other_code
 from .align.estimators import alternative_in, networks_behind
 from .align.paired_values import CONTRAST
+from .align.subjects import NO_SUBJECT, is_subject_motion_of_both
 from .align.values import Aligned
 from .base import compare_command, is_teacher_of
 from .checks import NOT_MEASURED, PASSED, UNDECIDED
@@ -242,6 +243,8 @@ def why_skipped(gate: Gate, results: AlignedResults) -> str:
     cause = why_one_sided(results, metric) or failures.get(stored_name)
     if cause:
         return cause
+    if is_subject_motion_of_both(results, metric):
+        return NO_SUBJECT
     # The CONTENT metrics are computed from both sides' embeddings. If these exist, only too few samples can prevent it.
     has_embeddings = metric in CONTENT and can_compare(results.base, metric)
     if has_embeddings:
@@ -297,6 +300,8 @@ def _prompts_without_values(aligned: Aligned, judged: Sequence[str]) -> Iterator
     titles: list[str] = []
     causes: list[str] = []
     for values in aligned.values:
+        if is_subject_motion_of_both(results, values.metric):  # it is meant to skip the prompts without a subject
+            continue
         without_value = paired - set(values.ids)
         if not without_value or values.metric not in judged or values.problem:
             continue

@@ -16,7 +16,15 @@ from dataclasses import replace
 
 from pdmd.errors import UserError, suggest
 
-from ..metrics.table import CONTENT, DIS, MISSING_REASON_FROM, PROMPT_FIDELITY_METRICS, spec
+from ..metrics.table import (
+    CONTENT,
+    DIS,
+    MISSING_REASON_FROM,
+    PROMPT_FIDELITY_METRICS,
+    SUBJECT_MOTION,
+    for_each_estimator,
+    spec,
+)
 from ..results.causes import causes_of, reasons_of
 from ..results.judging import is_custom, judging_of
 from ..results.saved import SavedResult
@@ -24,6 +32,8 @@ from ..results.schema import Result
 from ..results.stored_user_metrics import MetricCode, advice_to_measure_again, code_difference, user_metrics_of
 from .align.aligned_results import AlignedResults
 from .align.comparable_metrics import can_compare, why_incomparable
+from .align.subjects import NO_SUBJECT, is_subject_motion_of_both
+from .align.values import Aligned
 from .caveats import why_one_sided
 from .extended_gates import extended
 from .gate_files import Gate, Gates, check_margin, default_gates
@@ -66,6 +76,20 @@ def with_user_gates(gates: Gates, results: AlignedResults) -> Gates:
     return replace(gates, gates=(*gates.gates, *added))
 
 
+def without_idle_subject_gates(gates: Gates, aligned: Aligned) -> Gates:
+    """Return the gates without the default gates on the subject's motion, if the base has no such motion to lose.
+
+    That is so if the base was measured without the metric, or if nothing but its camera moves. Nobody has asked for
+    these gates by name, so the comparison need not mention them.
+    """
+    names, results = for_each_estimator(SUBJECT_MOTION), aligned.results
+    is_compared = any(values.metric in names for values in aligned.values)
+    only_student_lacks_it = any(can_compare(results.base, n) and not can_compare(results.student, n) for n in names)
+    if is_compared or only_student_lacks_it or any(name in gates.tables for name in names):
+        return gates
+    return replace(gates, gates=tuple(gate for gate in gates.gates if gate.metric not in names))
+
+
 def check_gates(gates: Gates, results: AlignedResults) -> None:
     """Raise UserError if the gates do not fit the results.
 
@@ -103,9 +127,17 @@ def _failed_measurements(result: Result) -> dict[str, str]:
     return reasons_of(result, [*causes.failed_network, *causes.without, *user_metrics])
 
 
-def unjudged_gates(gates: Gates, results: AlignedResults) -> dict[str, str]:
+def unjudged_gates(gates: Gates, aligned: Aligned) -> dict[str, str]:
     """Return the reason, by metric, for each gate that fails because it has no comparable values."""
-    reasons = {gate.metric: _why_unjudged(gate, results) for gate in gates.gates}
+    reasons = {gate.metric: _why_unjudged(gate, aligned.results) for gate in gates.gates}
+    compared = {values.metric for values in aligned.values}
+    for gate in gates.gates:
+        if (
+            not gate.optional
+            and gate.metric not in compared
+            and is_subject_motion_of_both(aligned.results, gate.metric)
+        ):
+            reasons[gate.metric] = NO_SUBJECT
     return {metric: reason for metric, reason in reasons.items() if reason}
 
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from . import dinov3_similarity, dynamic_degree, lpips, optical_flow
 from .common.spec import MetricSpec
 from .diversity import pictures_alike, prompts_alike, seeds_alike
-from .motion import camera_followed, steadiness
+from .motion import camera_followed, steadiness, subject_motion
 from .quality import content, dinov3_likeness, imaging_quality, prompt_match, sharpness, words_right
 from .sets import coverage, frechet_distance, kernel_distance, modes, precision
 from .world import factor_diversity, fidelity, frechet_sprites, sprites_distance, sprites_similarity
@@ -23,6 +23,7 @@ METRICS = {
     # Others for any prompts
     "words_right": words_right.SPEC,
     "steadiness": steadiness.SPEC,
+    "subject_motion": subject_motion.SPEC,
     "prompt_match": prompt_match.SPEC,
     "imaging_quality": imaging_quality.SPEC,
     "sharpness": sharpness.SPEC,
@@ -53,7 +54,7 @@ BUILT_IN = dict(METRICS)
 UNKNOWN_METRIC = MetricSpec("", "higher")
 
 PICTURES_ALIKE = "pictures_alike"  # comes from the images of all prompts together
-FLOW, SHARPNESS = "optical_flow", "sharpness"
+FLOW, SUBJECT_MOTION, SHARPNESS = "optical_flow", "subject_motion", "sharpness"
 DIS = "_dis"  # ends the name of a metric that OpenCV's DIS has measured instead of RAFT
 #: Whether samples show their prompts: `fidelity` is for the built-in world, `prompt_match` for all others.
 PROMPT_FIDELITY_METRICS = "fidelity", "prompt_match"

@@ -13,7 +13,7 @@ from typing import Any, Literal
 from pdmd.io.strict import read
 
 from ..metrics.common.spec import MetricSpec
-from ..metrics.table import BUILT_IN, DIS, SHARPNESS, spec
+from ..metrics.table import BUILT_IN, DIS, SHARPNESS, SUBJECT_MOTION, spec
 from .schema import Metric, Result
 
 #: The key in a result's provenance. Results up to version 0.6.0 lack it.
@@ -74,6 +74,7 @@ def is_custom(result: Result, metric: str) -> bool:
     stated = result.metric(metric)
     if stated is None:
         return False
-    if metric == SHARPNESS:  # users' programs had a metric of this name before pdmd did, so the unit tells them apart
-        return stated.unit != BUILT_IN[SHARPNESS].unit
-    return metric.removesuffix(DIS) not in BUILT_IN  # the suffix marks a built-in metric measured with OpenCV's DIS
+    name = metric.removesuffix(DIS)  # the suffix marks a metric that was measured with OpenCV's DIS
+    if metric == SHARPNESS or name == SUBJECT_MOTION:  # users had such metrics before pdmd, and the unit tells which
+        return stated.unit != BUILT_IN[name].unit
+    return name not in BUILT_IN

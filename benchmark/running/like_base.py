@@ -22,7 +22,7 @@ from ..features.weights import alternative_option, fetch_command, find, missing_
 from ..features.weights_sources import SOURCES
 from ..judging.align.estimators import RAFT, alternative_in, flow_of, networks_behind, networks_to_match, weights_of
 from ..judging.gate_files import Gate, Gates
-from ..metrics.table import DIS, spec, title
+from ..metrics.table import DIS, SUBJECT_MOTION, for_each_estimator, spec, title
 from ..render.result_report.paper import STAND_INS
 from ..results.saved import SavedResult, read_saved
 from ..samples.sample_folder import SampleFolder
@@ -190,6 +190,12 @@ def _check_alternatives(base: SavedResult, networks: Mapping[str, Any], lacking:
 def _how_to_get(names: Sequence[str]) -> str:
     own_files = " ".join(f"--weights {name}=PATH" for name in names)
     return f"add --fetch or {own_files}, or run: {' && '.join(map(fetch_command, names))}"
+
+
+def base_lacks_subject_motion(request: Request) -> bool:
+    """Return whether the run has a stored base, and that base was measured without the subject's motion."""
+    base = stored_base_of(request)
+    return base is not None and not any(map(base.result.metric, for_each_estimator(SUBJECT_MOTION)))
 
 
 def stored_base_of(request: Request) -> SavedResult | None:

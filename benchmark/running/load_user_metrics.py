@@ -34,7 +34,7 @@ from ..artefacts.faults import names_of_counts
 from ..features.weights_sources import SOURCES
 from ..judging.gate_files import check_margin
 from ..metrics.common.spec import DefaultVersion, MetricSpec
-from ..metrics.table import DIS, METRICS
+from ..metrics.table import DIS, METRICS, SUBJECT_MOTION
 from ..results.judging import recorded_judging
 from ..results.saved import SavedResult
 from ..results.stored_user_metrics import USER_CODE, MetricCode, code_difference, record_of, user_metrics_of
@@ -266,7 +266,8 @@ def _taken_names() -> set[str]:
     for _ in statistics:  # it measures each frame as it yields it
         pass
     columns = {*statistics.values(), *(field.name for field in fields(Item)), "image"}
-    return {*METRICS, *names_of_counts(), *columns, *PROVENANCE_KEYS.split(), USER_CODE}
+    metrics = METRICS.keys() - {SUBJECT_MOTION}  # a user's metric may have had that name before pdmd's own did
+    return {*metrics, *names_of_counts(), *columns, *PROVENANCE_KEYS.split(), USER_CODE}
 
 
 def check_measured(saved: SavedResult, metrics: Sequence[UserMetric]) -> None:

@@ -40,9 +40,10 @@ from ..samples.rounds import Round, ids_in
 from ..samples.sample_folder import SampleFolder, read_media
 from ..samples.speed import Speed
 from ..scoring.input_images import with_inputs
+from ..scoring.passes import reusing_cached_flow
 from ..scoring.raft_time import flops_of_folder, raft_time
 from ..scoring.scorer import Scorer
-from .like_base import with_chosen_flow
+from .like_base import base_lacks_subject_motion, with_chosen_flow
 from .networks import (
     has_free_room,
     lasting_failures,
@@ -252,6 +253,8 @@ class Session:
         lock = lock_folder(request.out / folder.name, log) if needs_lock else nullcontext()
         with lock, working_on(folder.path if is_media else folder.name), during("measuring"), ordinary_modes():
             scorer = make_scorer(request, self.networks, folder.domain)
+            if base_lacks_subject_motion(request):
+                scorer = reusing_cached_flow(folder, scorer)
             if shard.count > 1:
                 scorer = score_on_all_ranks(folder, scorer, shard, bar)
                 bar = no_progress

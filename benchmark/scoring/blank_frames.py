@@ -16,6 +16,7 @@ from functools import lru_cache
 import cv2
 import numpy as np
 
+from ..features.dis import halved
 from ..features.estimators import MIN_SIDE, FlowEstimator, pixel_grid, warp
 from ..metrics.common.arithmetic import MAD, magnitude
 from ..metrics.common.inputs import PairFlow
@@ -164,9 +165,22 @@ def guesses_on_blank_frames(estimator: FlowEstimator) -> bool:
 def flow_pairs(frames: Iterable[np.ndarray], estimator: FlowEstimator, interval: int) -> Iterator[PairFlow]:
     """Yield the estimator's flow between neighbouring frames, and between every `interval`-th frame.
 
-    If the estimator guesses on blank frames, each pair's `blank` says whether its flow is such a guess. Raises
-    ValueError if the estimator fails on the clip.
+    If the estimator guesses on blank frames, each pair's `blank` says whether its flow is such a guess. A pair of
+    neighbouring frames also has their `pictures`. Raises ValueError if the estimator fails on the clip.
     """
+    pictures: deque[np.ndarray] = deque()  # of the frames whose pairs are still to come
+
+    def watched_frames() -> Iterator[np.ndarray]:
+        for frame in frames:
+            pictures.append(halved(cv2.cvtColor(frame, cv2.COLOR_RGB2GRAY)))
+            yield frame
+
+    for pair in marked_pairs(watched_frames(), estimator, interval):
+        yield replace(pair, pictures=(pictures.popleft(), pictures[0])) if pair.stride == 1 else pair
+
+
+def marked_pairs(frames: Iterable[np.ndarray], estimator: FlowEstimator, interval: int) -> Iterator[PairFlow]:
+    """Yield the pairs of `flow_pairs`, without their pictures."""
     if not guesses_on_blank_frames(estimator):
         yield from estimator.pairs(frames, interval)
         return

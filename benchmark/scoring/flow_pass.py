@@ -13,8 +13,11 @@ import numpy as np
 from pdmd.media import Frames
 
 from ..features.estimators import FlowEstimator, with_size
+from ..metrics.common.inputs import ClipView
 from ..metrics.dynamic_degree import Dynamic, kept_interval, needed_pairs, pair_score, still_threshold
+from ..metrics.motion.subject_motion import SubjectMotion
 from ..metrics.optical_flow import clip_magnitude, mean_magnitude
+from .blank_frames import flow_pairs
 
 if TYPE_CHECKING:
     from ..features.raft import Raft
@@ -23,6 +26,15 @@ if TYPE_CHECKING:
 def mean_flow(frames: Iterable[np.ndarray], estimator: FlowEstimator) -> float:
     """Return a clip's `optical_flow`, in pixels a frame. Raises ValueError for a single frame."""
     return clip_magnitude([mean_magnitude(pair.flow) for pair in estimator.pairs(frames)])
+
+
+def subject_motion(frames: Frames, estimator: FlowEstimator) -> float:
+    """Return a clip's `subject_motion`, in pixels a frame. Raises ValueError for a single frame."""
+    height, width, stream = with_size(frames)
+    meter = SubjectMotion(ClipView(len(frames), height, width, fps=None))
+    for pair in flow_pairs(stream, estimator, interval=1):
+        meter.add(pair)
+    return meter.value()
 
 
 def dynamic_verdict(frames: Frames, fps: Fraction | None, raft: Raft, stop_early: bool = False) -> Dynamic:

@@ -6,13 +6,15 @@ A pass takes every group of samples through that function once, for a given list
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 
 from pdmd.errors import out_of_memory
 from pdmd.io.progress import Update, no_progress
 
+from ..metrics.table import SUBJECT_MOTION
 from ..samples.manifest import Sample
 from ..samples.sample_folder import SampleFolder
-from .cache import ScoreCache
+from .cache import ScoreCache, read
 from .call_user_metrics import MetricError
 from .items import Item, PromptScore
 from .scorer import ActiveMetric, Scorer
@@ -46,6 +48,27 @@ def cached_scores(
     for score, user_score in zip(scores, user_scores, strict=True):
         _merge(score, user_score)
     return scores
+
+
+def reusing_cached_flow(folder: SampleFolder, scorer: Scorer) -> Scorer:
+    """Return a scorer without the subject's motion if some of the folder's clips are cached only without it.
+
+    Version 0.15.0 and earlier cached clips in that way. Their flow, which can take hours, should not be computed again
+    for a comparison that cannot use the metric.
+    """
+    names = tuple(name for name in scorer.suite.metrics if name != SUBJECT_MOTION)
+    without_subject = replace(scorer, suite=replace(scorer.suite, metrics=names))
+    caches = []
+    for candidate in scorer, without_subject:
+        built_in = [metric for metric in candidate.metrics_for(folder) if not metric.user]
+        caches.append(_cache_for(folder, candidate, built_in))
+    cache, earlier_cache = caches
+    if cache.basis == earlier_cache.basis:  # the folder does not get the metric anyway
+        return scorer
+    for samples in scorer.groups(folder):
+        if read(earlier_cache.place(folder, samples)) and not read(cache.place(folder, samples)):
+            return without_subject
+    return scorer
 
 
 def _built_in_pass(

@@ -180,7 +180,7 @@ def test_the_flow_with_added_noise_is_that_of_an_empty_cache(tmp_path, monkeypat
         measured, estimators = [], [Network(weights) for _ in range(3)]
         for cache, estimator in zip(["cache", "cache", f"empty-{number}"], estimators, strict=True):
             monkeypatch.setenv("PDMD_CACHE", str(tmp_path / cache))
-            measured.append(equal_noise._flow(tmp_path / "clip.mkv", size, noise, estimator))
+            measured.append(equal_noise._with_noise("optical_flow", tmp_path / "clip.mkv", size, noise, estimator))
         assert (measured, estimators[1].calls) == ([measured[2]] * 3, 0)
         flows.add(measured[2])
     assert len(flows) == len(inputs)

@@ -8,7 +8,7 @@ Short trainings      short_settings, mixture_runs, trainers, round_trip (train, 
                      thread_ranks
 The paper            paper_algorithm (an independent transcription), against_paper
 Made-up samples      moving_squares, two_folders, panning_clips, moving_photographs, film_clips, real_motion, true_flow,
-                     blank_clips, exact_clips, embeddings, random_tensors
+                     moving_subjects, blank_clips, exact_clips, embeddings, random_tensors
 Damaged samples      viewer_students (a student's artefacts), engine_faults (an engine's bugs)
 Results and reports  result_folders, measured, overviews, paired_names, added_metrics, html_pages, browser
 Metrics' networks    published_networks (random weights), stand_in_network, optional_networks, tiny_judge, fingerprints,

@@ -12,5 +12,6 @@ stored_values.py       pairs one metric's values from the CSV files
 missing_values.py      decides whether gaps in those values fail a gate
 embedding_values.py    computes the metrics that need both results' embeddings
 comparable_metrics.py  says whether both results have what one metric needs
+subjects.py            chooses the prompts in which the subject's motion is compared
 equal_noise.py         measures optical flow again where a clip is noisier than the clip that it is paired with
 """

@@ -24,11 +24,12 @@ from pdmd.media import Frames, Size, read_through
 from ...artefacts.detectors import ItemRow, newly_pure_noise
 from ...features.dis import VERSIONS, halved
 from ...features.estimators import FlowEstimator
+from ...metrics.table import FLOW, SUBJECT_MOTION, spec
 from ...results.saved import key_of
 from ...results.values import without_blank_frames
 from ...samples.frame_format import size_of
 from ...scoring import cache
-from ...scoring.flow_pass import mean_flow
+from ...scoring.flow_pass import mean_flow, subject_motion
 from ...scoring.workers import TaskProgress, in_parallel
 from ..paired_tests import PairedValues
 from .aligned_results import AlignedResults
@@ -117,7 +118,7 @@ def under_equal_noise(paired: PairedValues, results: AlignedResults) -> tuple[Pa
         change_flow(clip.side, clip.row["id"], -_compared_flow(clip.row, paired.metric))
 
     left_out: set[str] = set()
-    remeasured = in_parallel(noisier, partial(_flow_of_partner, results))
+    remeasured = in_parallel(noisier, partial(_value_of_partner, results, FLOW))
     for clip, partner_with_noise in zip(noisier, remeasured, strict=True):
         flow, partner_flow = float(clip.row[paired.metric]), float(clip.partner[paired.metric])
         noise_cannot_explain_difference = flow < partner_flow
@@ -134,6 +135,31 @@ def under_equal_noise(paired: PairedValues, results: AlignedResults) -> tuple[Pa
     ids = tuple(compress(paired.ids, is_kept))
     notes = [_note(noisier, left_out)] if noisier else []
     return replace(paired, ids=ids, base=base, student=student), notes
+
+
+def subjects_under_equal_noise(paired: PairedValues, results: AlignedResults) -> PairedValues:
+    """Return the paired motion of the subjects as it would be at equal noise levels.
+
+    Noise hides more of a subject's motion than it adds. So a partner is measured again only if the noisier clip has
+    the lower value. The partner's value then shrinks by the share that the noise has hidden, but never below that of
+    the noisier clip. If the partner cannot be measured again, both values stay as they are.
+    """
+    metric, clips = paired.metric, list(_paired_clips(paired, results))
+    noisier = [clip for clip in clips if clip.extra_noise and float(clip.row[metric]) < float(clip.partner[metric])]
+    if not noisier:
+        return paired
+    clip_counts = Counter((clip.side, clip.row["id"]) for clip in clips)
+    stated = paired.base, paired.student
+    motions = paired.base.copy(), paired.student.copy()
+    remeasured = in_parallel(noisier, partial(_value_of_partner, results, SUBJECT_MOTION))
+    for clip, partner_with_noise in zip(noisier, remeasured, strict=True):
+        if partner_with_noise is not None:
+            hidden_share = max(0.0, 1 - partner_with_noise / float(clip.partner[metric]))
+            side, prompt = clip.partner_side, clip.row["id"]
+            index = paired.ids.index(prompt)
+            motions[side][index] -= hidden_share * stated[side][index] / clip_counts[side, prompt]
+    base, student = np.maximum(motions, np.minimum(*stated))
+    return replace(paired, base=base, student=student)
 
 
 def _compared_flow(row: ItemRow, metric: str) -> float:
@@ -190,8 +216,8 @@ def _paired_clips(paired: PairedValues, results: AlignedResults) -> Iterator[Pai
             yield PairedClip(side, partner_side, row, partner, is_pure_noise, extra_noise)
 
 
-def _flow_of_partner(results: AlignedResults, clip: PairedClip, progress: TaskProgress) -> float | None:
-    """Return the flow of a clip's partner with the extra noise added, or None if it cannot be measured."""
+def _value_of_partner(results: AlignedResults, metric: str, clip: PairedClip, progress: TaskProgress) -> float | None:
+    """Return FLOW or SUBJECT_MOTION of a clip's partner with the extra noise, or None if it cannot be measured."""
     progress.advance(0)  # only to raise if the work has been stopped, as by Ctrl-C
     estimator = VERSIONS.get(results.base.result.provenance.get("flow", {}).get("name", ""))
     if not estimator:  # only DIS can be run here
@@ -199,7 +225,7 @@ def _flow_of_partner(results: AlignedResults, clip: PairedClip, progress: TaskPr
     try:
         saved = results.base if clip.partner_side == BASE else results.student
         path = saved.file_of(clip.partner)
-        return _flow(path, size_of(clip.partner), clip.extra_noise, estimator())
+        return _with_noise(metric, path, size_of(clip.partner), clip.extra_noise, estimator())
     except (OSError, UserError):
         return None
 
@@ -213,13 +239,15 @@ def _mostly_blank(row: ItemRow, metric: str) -> bool:
     return corrected is not None and corrected < float(row[metric]) / 2
 
 
-def _flow(path: Path, size: Size, noise: float, estimator: FlowEstimator) -> float:
-    """Return the mean flow of a clip with added `noise`, from the cache of scores if possible. Raises OSError or
-    UserError if the flow cannot be measured."""
-    scores = cache.ScoreCache({"flow": estimator.provenance(), "noise": noise})
+def _with_noise(metric: str, path: Path, size: Size, noise: float, estimator: FlowEstimator) -> float:
+    """Return FLOW or SUBJECT_MOTION of a clip with added `noise`, from the cache of scores if possible. Raises OSError
+    or UserError if the flow cannot be measured."""
+    measure = mean_flow if metric == FLOW else subject_motion
+    versions = {} if metric == FLOW else {metric: spec(metric).version}
+    scores = cache.ScoreCache({"flow": estimator.provenance(), "noise": noise}, versions)
     cache_file = scores.named([digest(path), size], {path: file_state(path)})
     if row := cache.read(cache_file):
         return float(row["flow"])
-    flow = read_through(path, lambda clip: mean_flow(NoisyFrames(clip, noise), estimator), moving=True, size=size)
+    flow = read_through(path, lambda clip: measure(NoisyFrames(clip, noise), estimator), moving=True, size=size)
     cache.write(cache_file, {"flow": flow})
     return flow

@@ -108,11 +108,12 @@ class ClipView:
 class PairFlow:
     """The optical flow from one frame to a later frame, float32, in pixels of the original frames.
 
-    flow    the flow (H', W', 2) that covers the frame
-    padded  the same flow (H'', W'', 2) with the estimator's padding, which VBench scores too
-    stride  the distance between the two frames: 1 for consecutive frames
-    blank   whether the frames hold nothing to follow. RAFT reports motion even in such frames, so metrics need to know.
-            It is None for an estimator without that flaw
+    flow      the flow (H', W', 2) that covers the frame
+    padded    the same flow (H'', W'', 2) with the estimator's padding, which VBench scores too
+    stride    the distance between the two frames: 1 for consecutive frames
+    blank     whether the frames hold nothing to follow. RAFT reports motion even in such frames, so metrics need to
+              know. It is None for an estimator without that flaw
+    pictures  small grey copies of the two frames, uint8 (h, w), if they are consecutive
 
     If the estimator has resized the frames, both arrays have more or fewer vectors than a frame has pixels.
     """
@@ -121,6 +122,7 @@ class PairFlow:
     padded: np.ndarray
     stride: int = 1
     blank: bool | None = None
+    pictures: tuple[np.ndarray, np.ndarray] | None = None
 
 
 class FlowMeter(Protocol):

@@ -21,7 +21,7 @@ from ...judging.artefact_counts import ArtefactCount
 from ...judging.checks import UNDECIDED, Check, word
 from ...judging.comparison import Change, Comparison
 from ...judging.paired_tests import Ratio
-from ...metrics.table import TOPICS, title
+from ...metrics.table import SUBJECT_MOTION, TOPICS, for_each_estimator, title
 from ...results.stored_user_metrics import gate_spec_in, spec_in
 from ..formats.embedded_media import load_sample
 from ..formats.flow_plot import flow_plot
@@ -78,6 +78,7 @@ def _label(side: str, model: str) -> str:
 def is_motion_at_fault(comparison: Comparison) -> bool:
     """Return whether a metric or an artefact of motion has failed, or else leaves the verdict undecided."""
     about_motion = *TOPICS["motion"], *TOPICS["dynamic degree"], *TOPICS["camera"], *MOTION_ARTEFACTS
+    about_motion += for_each_estimator(SUBJECT_MOTION)
     return any(check.name in about_motion and check.status == comparison.verdict for check in open_checks(comparison))
 
 

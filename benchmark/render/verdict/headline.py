@@ -34,7 +34,7 @@ from .causes import (
 )
 from .key_numbers import Concern, Estimate, estimate_of, failure_words, kept_words, plain_title
 from .next_step import advised_seeds
-from .suite_answer import SuiteAnswer, suite_answer
+from .suite_answer import SuiteAnswer, subjects_clause, suite_answer
 from .words import with_and
 
 MAX_WORDS = 35
@@ -136,7 +136,7 @@ def _failed(comparison: Comparison) -> Headline:
     after, since = _after_round(comparison), since_words(cause)
     failure = _describe_failure(cause, comparison) + since
     if isinstance(cause.evidence, Outcome):
-        addition = _missing_clause(comparison, "and")
+        addition = _missing_clause(comparison, "and") or subjects_clause(comparison, cause.name)
     else:
         addition = _second_artefact(others[0]) if others else ""
     reason = _fullest(

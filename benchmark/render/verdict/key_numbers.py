@@ -18,11 +18,13 @@ from ...judging.checks import PASSED
 from ...judging.comparison import Change, ChangeRow, Comparison
 from ...judging.gates import AT_EQUAL_CONTRAST, TYPICAL, Outcome
 from ...judging.paired_tests import Ratio
-from ...metrics.table import DIS, PICTURES_ALIKE, SHARPNESS, SIMILARITY, TABLE_NOUNS, TOPICS, title
+from ...metrics.table import DIS, PICTURES_ALIKE, SHARPNESS, SIMILARITY, SUBJECT_MOTION, TABLE_NOUNS, TOPICS, title
 from . import words
 from .number_format import DIGITS, amount
 from .shares_kept import by_noun, share_kept, share_words
 from .words import LARGE_CHANGE, ROW_WORDS
+
+SUBJECTS = "subjects' motion"  # the `topic_noun` of the metric `subject_motion`
 
 
 class Concern(IntEnum):
@@ -89,6 +91,8 @@ def failure_words(change: Change, outcome: Outcome, comparison: Comparison) -> s
     """
     change = words.with_leading_row(change)  # quotes the plain row, unless the other row is worse or undecided
     noun, kept = topic_noun(change), share_kept(change)
+    if noun == SUBJECTS and kept:
+        return f"its subjects keep only {kept.percent} of their motion ({kept.interval()})"
     if noun and kept:
         as_measured = _as_measured(change)
         figures = f"{kept.interval()}; {as_measured}" if as_measured else kept.interval()
@@ -232,6 +236,8 @@ def topic_noun(change: Change) -> str:
     """Return the word for what a student keeps of this metric, such as "motion", or "" if the metric has no share."""
     if change.direction != "higher":
         return ""
+    if change.metric.removesuffix(DIS) == SUBJECT_MOTION:
+        return SUBJECTS
     return next((noun for topic, noun in TABLE_NOUNS.items() if change.metric in TOPICS[topic]), "")
 
 

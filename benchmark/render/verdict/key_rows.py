@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from ...judging.checks import Check
 from ...judging.comparison import Comparison
-from ...metrics.table import TABLE_NOUNS
+from ...metrics.table import SUBJECT_MOTION, TABLE_NOUNS, TOPICS, for_each_estimator
 from .causes import is_main_metric
 from .shares_kept import by_noun
 
@@ -28,4 +28,6 @@ def key_metrics(comparison: Comparison) -> set[str]:
     for change in by_noun(comparison, TABLE_NOUNS).values():
         if is_main_metric(change.metric, comparison.suite):
             metrics.add(change.metric)
+    if any(name in comparison.failed for name in TOPICS["motion"]):  # was it the camera's motion or the subject's?
+        metrics.update(for_each_estimator(SUBJECT_MOTION))
     return metrics

@@ -12,15 +12,35 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 
 from ...artefacts.faults import BLANK, INFLATED, MISSING, NOISY, STATIC
+from ...judging.align.paired_values import statistic_by_prompt
 from ...judging.artefact_counts import ArtefactCount
 from ...judging.checks import FAILED, PASSED, UNDECIDED
 from ...judging.comparison import Change, Comparison
 from ...judging.gates import TYPICAL, exceeds_sound_rises
-from ...metrics.table import PICTURES_ALIKE, TABLE_NOUNS, TOPIC_NOUNS, compares_seeds, gate_spec
+from ...metrics.motion.subject_motion import CAMERA
+from ...metrics.table import (
+    DIS,
+    FLOW,
+    PICTURES_ALIKE,
+    SUBJECT_MOTION,
+    TABLE_NOUNS,
+    TOPIC_NOUNS,
+    compares_seeds,
+    gate_spec,
+)
 from ...suites import DIVERSITY, FIRST_FRAMES, MOTION
 from ..result_report.overview import RAISED_BY_ARTEFACTS
 from . import words
-from .key_numbers import Concern, estimate_of, estimated_share, failure_words, is_similarity, plain_title, topic_noun
+from .key_numbers import (
+    SUBJECTS,
+    Concern,
+    estimate_of,
+    estimated_share,
+    failure_words,
+    is_similarity,
+    plain_title,
+    topic_noun,
+)
 from .number_format import DIGITS, amount
 from .shares_kept import by_noun, in_words, share_kept, share_words
 from .words import ARTEFACT_CAVEAT, LARGE_CHANGE
@@ -31,6 +51,8 @@ ASKED_TOPICS = {MOTION.name: ("motion",), FIRST_FRAMES: ("motion",), DIVERSITY.n
 MIMICKING_ARTEFACTS = BLANK, STATIC, NOISY, "flicker", "unsteady", "cut"
 #: A share above this reads as a gain, which a student that fails on quality must not be credited with.
 GAIN = 1.1
+#: A headline speaks of the camera only if that causes this share of the base's flow.
+CAMERA_SHARE = 0.3
 
 
 @dataclass(frozen=True)
@@ -88,10 +110,23 @@ def suite_answer(comparison: Comparison, check_name: str = "") -> SuiteAnswer:
 
     suite_noun = TABLE_NOUNS[topics[0]]
     answer = _loss(change, comparison) or _no_loss(change, comparison, suite_noun)
+    if check_name.removesuffix(DIS) == SUBJECT_MOTION and answer.has_figure and not answer.is_bad:
+        return _beside_subjects(answer, comparison)
     # Two metrics of diversity may disagree, so the headline then names both.
     if answer.has_figure and topic_noun(change) == "diversity" and _measures_diversity(check_name):
         return replace(answer, words=f"by {plain_title(change.metric)} {answer.words}")
     return answer
+
+
+def subjects_clause(comparison: Comparison, check_name: str) -> str:
+    """Return a clause such as "; its subjects keep 53 % (41 to 68)" for a headline about the whole flow, or else ""."""
+    if check_name.removesuffix(DIS) != FLOW:
+        return ""
+    for change in comparison.changes:
+        kept = share_kept(change) if topic_noun(change) == SUBJECTS and not change.problem else None
+        if kept:
+            return f"; its subjects keep {kept.percent} of theirs ({kept.interval()})"
+    return ""
 
 
 def gained_and_kept(comparison: Comparison) -> str:
@@ -125,6 +160,15 @@ def gained_and_kept(comparison: Comparison) -> str:
         return sentence
     separator = "; " if answer.noun_spoilt_by_artefacts else ", but "
     return sentence + separator + " and ".join(caveats)
+
+
+def _beside_subjects(answer: SuiteAnswer, comparison: Comparison) -> SuiteAnswer:
+    """Return the answer for a headline about the subjects, which explains why the whole flow shows no such loss."""
+    base, student = (sum(means.values()) for means in statistic_by_prompt(comparison.results, CAMERA))
+    whole_flow = sum(statistic_by_prompt(comparison.results, FLOW)[0].values())
+    if base > CAMERA_SHARE * whole_flow and student * GAIN > base:
+        return SuiteAnswer(f"the camera moves {'more' if student > GAIN * base else 'as much'}", has_passed=True)
+    return replace(answer, words=f"over the whole frame {answer.words}")
 
 
 def _loss(change: Change, comparison: Comparison) -> SuiteAnswer | None:

@@ -1,0 +1,145 @@
+"""The subject's motion on clips with known speeds, and its gate in a comparison."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+from unittest import mock
+
+import numpy as np
+import pytest
+
+import pdmd
+from pdmd.benchmark import score
+from pdmd.benchmark.features.dis import Dis
+from pdmd.benchmark.judging.align.subjects import NO_SUBJECT
+from pdmd.benchmark.judging.comparison import Comparison
+from pdmd.benchmark.render.comparison_report.comparison_page import opening_evidence
+from pdmd.benchmark.scoring.flow_pass import subject_motion
+from pdmd.benchmark.suites import MOTION, SUITES
+from tests.support.moving_subjects import CAMERAS, Shot
+from tests.support.trained_weights import NETWORKS, file_or_skip
+
+METRIC = "subject_motion_dis"
+PAN = Shot(pan=0.03)
+PURE_PAN = replace(PAN, radius=0)
+SLOW = replace(PAN, speed=0.4)
+
+
+def measured(shot: Shot, estimator=None, scenes: int = 4) -> float:
+    return float(np.mean([subject_motion(shot.clip(scene), estimator or Dis()) for scene in range(scenes)]))
+
+
+@pytest.mark.parametrize("camera", CAMERAS)
+def test_the_share_that_is_kept_is_true_whatever_the_camera_does(camera: str) -> None:
+    shot = Shot(**CAMERAS[camera])
+    base = measured(shot)
+    assert measured(replace(shot, speed=0.5)) / base == pytest.approx(0.5, abs=0.1)
+    assert measured(Shot()) / base == pytest.approx(1, abs=0.15)  # the camera stops, and the subject goes on
+    assert measured(replace(shot, radius=0)) / base < 0.05
+
+
+def test_raft_finds_the_true_share() -> None:
+    from pdmd.benchmark.features.raft import Raft
+
+    raft, shot = Raft(file_or_skip(NETWORKS["raft"]), "cpu"), replace(PAN, frames=4)
+    kept = measured(replace(shot, speed=0.5), raft, scenes=1) / measured(shot, raft, scenes=1)
+    assert kept == pytest.approx(0.5, abs=0.1)
+
+
+@pytest.mark.parametrize("damage", [{"grain": 10}, {"boil": 1}, {"flicker": 0.15}], ids=str)
+def test_artefacts_do_not_pass_for_a_lively_subject(damage: dict[str, float]) -> None:
+    assert measured(replace(SLOW, **damage), scenes=8) / measured(PAN, scenes=8) < 0.55
+
+
+def test_short_and_tiny_clips_have_a_value() -> None:
+    assert measured(replace(PAN, frames=2)) == pytest.approx(measured(PAN), rel=0.25)
+    assert subject_motion(np.zeros((5, 2, 3, 3), np.uint8), Dis()) == 0
+    with pytest.raises(ValueError, match="one frame"):
+        measured(replace(PAN, frames=1))
+
+
+def compared(folder: Path, base: Shot, student: Shot, gates: str = "") -> Comparison:
+    base.write(folder / "base", scenes=8), student.write(folder / "student", scenes=8)
+    return compare(folder, "base", "student", gates)
+
+
+def compare(folder: Path, base: str, student: str, gates: str = "", out: str = "out") -> Comparison:
+    (folder / "gates.toml").write_text(gates)
+    file = folder / "gates.toml" if gates else None
+    comparison = pdmd.compare(folder / base, folder / student, file, out=folder / out, flow="dis-2", quiet=True)
+    assert isinstance(comparison, Comparison)
+    return comparison
+
+
+def kept(comparison: Comparison) -> float:
+    return next(1 + change.change for change in comparison.changes if change.metric == METRIC)
+
+
+@pytest.mark.parametrize(
+    "shot",
+    [PAN, replace(PAN, followed=True, heading=1), replace(PAN, heading=0)],
+    ids=["any direction", "followed by the camera", "along with the camera"],
+)
+def test_slow_motion_behind_a_pan_fails(tmp_path: Path, shot: Shot) -> None:
+    comparison = compared(tmp_path, shot, replace(shot, speed=0.4))
+    assert list(comparison.failed) == [METRIC]
+    assert kept(comparison) == pytest.approx(0.4, abs=0.1)
+    assert f"its subjects keep only {100 * kept(comparison):.0f} % of their motion" in comparison.summary[0]
+    assert "the camera moves as much" in comparison.summary[0]
+    assert list(opening_evidence(comparison).values()) == ["Greatest loss of subject motion (DIS)"]
+
+
+def test_a_slower_camera_fails_the_flow_and_the_headline_clears_the_subjects(tmp_path: Path) -> None:
+    comparison = compared(tmp_path, PAN, replace(PAN, pan=0.01))
+    assert "optical_flow_dis" in comparison.failed
+    assert kept(comparison) == pytest.approx(1, abs=0.1)
+    assert f"its subjects keep {100 * kept(comparison):.0f} %" in comparison.summary[0]
+
+
+def test_grain_that_hides_the_subject_is_no_loss_of_motion(tmp_path: Path) -> None:
+    assert kept(compared(tmp_path, PAN, replace(PAN, grain=5))) > 0.85
+
+
+def test_pure_pans_get_no_row_and_a_gate_that_was_asked_for_says_why(tmp_path: Path) -> None:
+    comparison = compared(tmp_path, PURE_PAN, replace(PURE_PAN, blur=0.5))
+    assert "subject" not in str(comparison)
+    assert METRIC not in comparison.statuses
+
+    required = compare(tmp_path, "base", "student", f'suite = "motion"\n[gate.{METRIC}]\nmargin = 0.1')
+    assert [outcome.reason for outcome in required.outcomes if outcome.status == "failed"] == [NO_SUBJECT]
+    optional = compare(tmp_path, "base", "student", 'extends = "default"\n[gate.subject_motion]\nmargin = 0.1')
+    assert any(NO_SUBJECT in caveat for caveat in optional.caveats)
+
+
+def test_a_gates_file_that_does_not_extend_the_defaults_keeps_its_verdict(tmp_path: Path) -> None:
+    comparison = compared(tmp_path, PAN, SLOW, 'suite = "motion"\n[gate.optical_flow_dis]\nmargin = 0.2')
+    assert comparison.passed
+    assert any("subject motion" in caveat for caveat in comparison.caveats)
+
+
+def test_a_stored_base_without_the_metric_is_compared_as_before(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setenv("PDMD_CACHE", str(tmp_path / "cache"))
+    earlier_suite = replace(MOTION, metrics=tuple(name for name in MOTION.metrics if name != "subject_motion"))
+    with mock.patch.dict(SUITES, motion=earlier_suite):
+        before = compared(tmp_path, PAN, SLOW)
+
+    with mock.patch.object(score, "score_clip", side_effect=AssertionError("the cached flow was not used")):
+        from_cache = compare(tmp_path, "out/base", "student", out="from-cache")
+    monkeypatch.setenv("PDMD_CACHE", str(tmp_path / "empty-cache"))
+    anew = compare(tmp_path, "out/base", "student", out="anew")
+
+    assert anew.results.student.result.metric(METRIC)  # so the student has the gate once it is accepted as the baseline
+    for comparison in from_cache, anew:
+        assert (comparison.outcomes, comparison.summary) == (before.outcomes, before.summary)
+        assert "subject" not in str(comparison).replace(str(tmp_path), "")
+
+
+def test_a_users_metric_of_the_same_name_keeps_working(tmp_path: Path) -> None:
+    def subject_motion(sample) -> float:
+        return float(np.mean(next(iter(sample.frames))))
+
+    base, student = PAN.write(tmp_path / "base", 4), SLOW.write(tmp_path / "student", 4)
+    comparison = pdmd.compare(base, student, out=tmp_path / "out", flow="dis-2", quiet=True, metrics=[subject_motion])
+    assert comparison.scales["subject_motion"] == "difference"
+    assert "subject_motion" not in comparison.statuses  # the default margin was not chosen for it
