@@ -1,6 +1,7 @@
 """pdmd's tests. Most folders mirror pdmd/ and benchmark/. The others:
 
 method/      the core, against closed forms
+options/     every option of the main commands, by its effect
 caches/      every cache, against an empty cache
 acceptance/  the manual's commands, typed into a terminal
 released/    what earlier releases offered and stored

@@ -9,16 +9,21 @@ from __future__ import annotations
 import json
 import math
 import re
+import shutil
 import tomllib
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from importlib.resources import files
 
 import pytest
+import torch
+from diffusers import UNet2DModel
 
 from tests.support.foreign_models import tiny_wan, write_settings
 from tests.support.moving_squares import NAMES, clips
+from tests.support.random_students import write_student
 from tests.support.short_settings import TINY_OPTIONS
+from tests.support.tiny_pipelines import unconditional
 
 GB, HOUR = 1e9, 3600
 GPUS = tomllib.loads(files("pdmd.memory").joinpath("gpus.toml").read_text(encoding="utf-8"))
@@ -415,6 +420,35 @@ def test_a_small_teacher_is_promised_no_time(words: list[str], where: str, dry_r
     )
 
 
+def test_every_figure_of_a_timed_training(dry_run, tmp_path, monkeypatch) -> None:
+    """An unconditional U-Net is timed. On this clock an image takes a second, and two more for a backward pass."""
+    clock, forward = [0.0], UNet2DModel.forward
+
+    def timed(net: UNet2DModel, x: torch.Tensor, *args: object, **kwargs: object) -> object:
+        clock[0] += len(x) * (3 if torch.is_grad_enabled() else 1)
+        return forward(net, x, *args, **kwargs)
+
+    parameters = UNet2DModel.from_pretrained(unconditional(tmp_path / "ddpm") / "unet").num_parameters()
+    monkeypatch.setattr(UNet2DModel, "forward", timed)
+    monkeypatch.setattr("time.perf_counter", lambda: clock[0])
+    settings = "generator_steps=30 batch=6 fits=2 pool=10 keep=3 ema=0.5 probe_every=0 dtype=float32 warm_start=0"
+    settings += " steps=4 boundary=2 phase_steps=[15] sgts=true reuse_sample=false pool_refresh=0"
+    options = [f"--set={setting}" for setting in settings.split()]
+    screen = dry_run("train", "--teacher=ddpm", "--method=phased", *options, "--json=needs.json")
+    needs = json.loads((tmp_path / "needs.json").read_text())
+
+    # Three rollouts of 1.5 steps, the teacher and three passes of the critic; three backward passes.
+    step = 6 * (3 * 1.5 + 1 + 3 + 2 * 3)
+    calls = 30 * step + 10 * 2
+    checkpoint = (2 * 4 + 8 + 4 + 12) * parameters + 10 * 4 * 3 * 8 * 8
+    expected = {"step_seconds": step, "seconds": calls, "network_calls": calls}
+    expected["disk_bytes"] = (3 + 2) * checkpoint + 2 * 4 * parameters
+    assert {key: needs[key] for key in expected} == pytest.approx(expected)
+    assert 0.9 * GB + checkpoint + (4 + 16 + 4 + 16) * parameters < needs["memory_bytes"] < GB
+    assert shows(cells_of(screen, "costs:")[0], calls)
+    assert shows(cells_of(screen, "takes:  about")[0], calls)
+
+
 # pdmd bench
 
 
@@ -555,6 +589,27 @@ def test_samples_that_exist_cost_nothing(cli, dry_run, tmp_path, monkeypatch) ->
     assert all(map(shows, cells_of(screen, "wan"), [6, 8, 2, seconds, seconds / 10]))
     assert all(map(shows, cells_of(screen, "slow"), [seconds, seconds / 10]))
     assert "together, at least" in screen  # the function's cost is not known
+
+
+def test_only_samples_that_the_run_would_reuse_count_as_existing(cli, dry_run, tmp_path) -> None:
+    write_student(tiny_wan(tmp_path / "wan", steps=3), 1, tmp_path / "student")
+    command = "bench", "--model=student", "--with-teacher", "--limit=2", "--batch-size=2"
+    assert cli(*command) == 0
+
+    def existing(*options: str) -> list[str]:
+        screen = dry_run(*command, *options)
+        return [cells_of(screen, name)[2] for name in ("wan", "student")]
+
+    screen = dry_run(*command)
+    assert [cells_of(screen, name) for name in ("wan", "student")] == [["6", "2", "2"], ["4", "2", "2"]]
+    for option in "--steps=2", "--guidance=2":
+        assert existing(option) == ["0", "2"], option
+    for option in "--height=16", "--dtype=bfloat16":
+        assert existing(option) == ["0", "0"], option
+    shutil.rmtree(tmp_path / "student")
+    write_student(tmp_path / "wan", 1, tmp_path / "student", change=0.2)
+    next(tmp_path.glob("bench/motion/wan/media/*")).unlink()
+    assert existing() == ["1", "0"]
 
 
 def test_a_small_model_is_promised_no_time(dry_run) -> None:

@@ -82,6 +82,18 @@ def test_only_an_alpha_that_changes_the_scale_changes_the_identity():
             assert identity_of([str(FILE)], 1.0).keys() == keys
 
 
+def test_a_headers_alpha_scales_each_layer_by_its_own_rank():
+    """It counts although it equals the rank of one layer."""
+    rank_1 = {"other.lora_A.weight": torch.ones(1, 3), "other.lora_B.weight": torch.ones(3, 1)}
+    save_file(factors() | rank_1, FILE, {"alpha": "1"})
+    net = nn.ModuleDict({"layer": nn.Linear(3, 3), "other": nn.Linear(3, 3)})
+    for layer in net.values():
+        nn.init.zeros_(layer.weight)
+    merge_file(net, FILE, 1.0)
+    assert [layer.weight.unique().tolist() for layer in net.values()] == [[0.25], [1]]
+    assert "header_alphas" in identity_of([str(FILE)], 1.0)
+
+
 @pytest.mark.parametrize("alpha", [9999999999, 4, 0])
 def test_a_lokr_of_whole_matrices_ignores_its_alpha(capsys, alpha):
     """ai-toolkit's default alpha is infinite in its default float16."""
