@@ -4,6 +4,7 @@ To check a change:
     training_checksums, sampling_checksums   print the same before and after, if training and sampling are unchanged
     mutants                                  plants mistakes, and says whether the tests catch them
     fuzz                                     feeds changed files to every reader
+    folder_differences                       lists generated folders that an earlier commit reads differently
 
 To generate a page or a file:
     commands_page, settings_page, reference_tables, card_peaks   pages and tables of the manual
