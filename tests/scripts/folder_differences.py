@@ -22,12 +22,15 @@ import sys
 import tarfile
 import tempfile
 from collections import defaultdict
+from dataclasses import replace
+from functools import cache
 from pathlib import Path
 from typing import Any
 from unittest.mock import patch
 
 import pdmd
 from pdmd.errors import UserError
+from pdmd.prompt_files.prompt_set import PromptSet, parse_prompts
 
 ROOT = Path(__file__).parents[2]
 COMMANDS = {
@@ -124,12 +127,20 @@ def group_differences(
 def answer_all(file: Path) -> None:
     answers = []
     with (
+        patch("pdmd.benchmark.suites.parse_prompts", first_prompts),
         patch("pdmd.benchmark.run.make_results", stop_before_measuring),
         patch("pdmd.benchmark.compare.same_seed.check_all", stop_before_checking),
     ):
         for case in json.loads(Path("cases.json").read_text()):
             answers.append({name: answer(command, case["folders"]) for name, command in COMMANDS.items()})
     file.write_text(json.dumps(answers))
+
+
+@cache
+def first_prompts(*arguments: Any) -> PromptSet:
+    """Cut a suite to a few more prompts than a case uses. Reading all of them would take most of the time."""
+    prompts = parse_prompts(*arguments)
+    return replace(prompts, prompts=prompts.prompts[:8])
 
 
 def answer(command: Any, folders: list[str]) -> dict[str, Any]:
