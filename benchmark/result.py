@@ -21,7 +21,7 @@ from pdmd.io.files import write_text
 from .results import embeddings, provenance, signatures
 from .results.causes import causes_record
 from .results.judging import judging_record
-from .results.schema import SCHEMA_VERSION, Result, save
+from .results.schema import LEFT_OUT, SCHEMA_VERSION, Result, save
 from .results.schema import load as load  # the manual offers it here
 from .results.stale import delete_reports
 from .results.stored_user_metrics import USER_CODE, USER_METRICS, record_of
@@ -62,7 +62,7 @@ def make_result(folder: SampleFolder, scorer: Scorer, scored: Scored, out: Path,
         expected=folder.prompts,
         metrics=scored.metrics,
         missing=scored.missing,
-        problems=scored.problems | {name: {"left out": reason} for name, reason in left_out.items()},
+        problems=scored.problems | {name: {LEFT_OUT: reason} for name, reason in left_out.items()},
     )
 
 

@@ -35,7 +35,6 @@ from .running.request import Request
 from .running.session import started
 from .running.until_decided import rounds_until_decided
 from .samples.sample_folder import SampleFolder
-from .samples.unread_videos import warn_of_unread_videos
 from .score import score
 
 
@@ -44,7 +43,9 @@ def run_benchmark(request: Request) -> tuple[list[Path], Overview | None]:
     table of all models. The table is None unless there are several results that can be compared."""
     same_seed = same_seed_rule(request)  # how --same-seed compares pairs of samples; None without that option
     gates = read_gates(request.gates) if request.gates else None
-    files = make_results(request, request.match_media(), gates)
+    folders = request.match_media()
+    request.announce(folders, with_matching=request.reports)
+    files = make_results(request, folders, gates)
     files_to_compare = request.table_rows(files)
     if len(files_to_compare) < 2:
         return files, None
@@ -73,9 +74,6 @@ def make_results(request: Request, folders: Sequence[SampleFolder], gates: Gates
     gates may also choose the estimators, such as that of optical flow.
     """
     with started(request, folders, gates) as session:
-        if request.shard.rank == 0:
-            for media in folders:
-                warn_of_unread_videos(media, request.suite, request.media, request.limit)
         rounds = rounds_until_decided(session, gates) if request.until_decided else [session.all_work]
         for work in rounds:
             with session.progress_bars() as bars:

@@ -163,6 +163,7 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Meas
     if teacher_module and teacher_module.condition and not options.prompts:
         requests = [_with_module_prompts(teacher_module, request) for request in requests]
     requests = [_with_base(request, sources, options.dry_run) for request in requests]
+    requests = _with_folders(requests)
     warn_for_requests(options, call.request, requests, sources)
     warn_of_single_images(requests, sources)
     if options.dry_run:
@@ -189,12 +190,7 @@ def _with_length_and_batch_size(
     """Return the requests with a length of samples and a batch size that suit the models.
 
     A module makes samples of only one length. If those are clips, the diversity suite compares clips and not images.
-    It does the same if there are only folders of --media, and their images are previews of their videos.
     """
-    from ..samples.unread_videos import suite_for_folders
-
-    if not models:
-        requests = [replace(request, suite=suite_for_folders(request.suite, request.media)) for request in requests]
     has_module = any(source.module for source in sources)
     if has_module and all(model.frames > 1 for model in models):
         requests = [replace(request, suite=for_clips_only(request.suite)) for request in requests]
@@ -252,6 +248,25 @@ def _with_base(request: Request, sources: Sequence[ModelSource], is_dry_run: boo
     from .bench_base import with_base  # slow to import
 
     return with_base(request, {Path(source.name): table_name(source) for source in sources}, is_dry_run)
+
+
+def _with_folders(requests: list[Request]) -> list[Request]:
+    """Return the requests with the folders of --media, which are read once for all suites, and like the base.
+
+    If there are only such folders, and their images are previews of their videos, the diversity suite compares clips.
+    """
+    from ..results.saved import read_saved
+    from ..samples.folder import read_folders, suite_for_folders
+
+    first = requests[0]
+    if not first.media:
+        return requests
+    stored = read_saved(first.base_file) if first.base_file and first.base not in first.names else None
+    bases = [path for path, name in zip(first.media, first.media_names, strict=True) if name == first.base]
+    folders = read_folders([*bases, *first.media], stored.sample_files if stored else (), first.images)
+    if not first.models and (stored is None or stored.has_clips):  # a base of images needs images
+        requests = [replace(request, suite=suite_for_folders(request.suite, folders.values())) for request in requests]
+    return [replace(request, folders=folders) for request in requests]
 
 
 def _requests(options: Options, suites: Sequence[Suite], command: str, call: Call) -> list[Request]:

@@ -33,7 +33,6 @@ def print_cost(options: Options, requests: Sequence[Request], models: Sequence[L
     from ..judging.gate_files import read_gates
     from ..running.like_base import with_chosen_flow
     from ..running.without import check_without
-    from ..samples.unread_videos import warn_of_unread_videos
     from .dry_run.cost import dry_run
 
     planned = [model.load() for model in models]  # in a dry run this returns a PlannedModel, and reads no weights
@@ -43,7 +42,6 @@ def print_cost(options: Options, requests: Sequence[Request], models: Sequence[L
         check_without(request, gates)
         folders = request.match_media()
         planned_requests.append(with_chosen_flow(replace(request, models=planned), folders, gates))
-        for media in folders:
-            warn_of_unread_videos(media, request.suite, request.media, request.limit)
+        request.announce(folders)
     for line in dry_run(planned_requests, options.device, options.dtype or "bfloat16"):
         print_for_people(Text(visible(line)))

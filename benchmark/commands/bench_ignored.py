@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from ..running.request import Request
 
 ONLY_MEDIA = Case("the samples of --media are already there")
+NO_MEDIA = Case("there is no folder of --media")
 ONLY_IMAGES = Case("this suite stores images, which are always lossless")
 ONE_AT_A_TIME = Case("these models make one sample at a time")
 ALREADY_LOADED = Case("these models are loaded already")
@@ -50,6 +51,7 @@ IGNORED: Table = {
     # Which samples there are
     "suite": (PREPARE,),
     "clips": _NO_PROMPTS,
+    "images": (NO_MEDIA, PREPARE, *_NO_PROMPTS),
     **dict.fromkeys(("names", "name_patterns"), (MANIFESTS,)),
     "limit": (MIXTURE,),
     "domain": _NO_PROMPTS,
@@ -92,7 +94,6 @@ def warn_for_requests(
 
 def _cases_of(requests: Sequence[Request], sources: Sequence[ModelSource]) -> list[Case]:
     from ..running.unloaded import takes_no_batches
-    from ..samples.unread_videos import has_manifest
 
     first = requests[0]
     has_one_row = len(first.names) == 1 and not first.stored_base and first.base in (None, *first.names)
@@ -102,7 +103,8 @@ def _cases_of(requests: Sequence[Request], sources: Sequence[ModelSource]) -> li
         ONE_AT_A_TIME: all(map(takes_no_batches, first.models)),
         ALREADY_LOADED: _are_loaded(sources),
         NO_FLOW: not any(measures_flow(request.suite) for request in requests),
-        MANIFESTS: all(map(has_manifest, first.media)),
+        MANIFESTS: all(folder.has_manifest for folder in first.folders.values()),
+        NO_MEDIA: not first.media,
         NO_BASE: has_one_row,
     }
     return [case for case, is_true in applies.items() if is_true]

@@ -193,6 +193,10 @@ class Options:
             help="Make the suite diversity compare clips. Use it for a video model that was not trained on images.",
         ),
     ] = False
+    images: Annotated[
+        bool,
+        typer.Option("--images", help="Measure the images of --media, even if videos beside them have the same names."),
+    ] = False
     same_seed: Annotated[
         bool,
         typer.Option(

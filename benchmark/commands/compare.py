@@ -109,6 +109,9 @@ def compare(
     clips: Annotated[
         bool, typer.Option("--clips", help="Tell the suite diversity that the folders hold clips instead of images.")
     ] = False,
+    images: Annotated[
+        bool, typer.Option("--images", help="Compare the images, even if videos beside them have the same names.")
+    ] = False,
     downscale: Annotated[
         bool,
         typer.Option(
@@ -247,6 +250,7 @@ def compare(
         settings: dict[str, Any] = {
             "suite": suite,
             "clips": clips,
+            "images": images,
             "prompts": prompts,
             "out": out,
             "device": device,

@@ -42,7 +42,7 @@ from ..results.saved import (
     locate,
     read_saved,
 )
-from ..samples.folder_files import has_images, has_videos
+from ..samples.folder import Folder
 from .pair.sides import check_not_above_results
 from .steps import checked_metrics, with_flow_of_base
 
@@ -127,7 +127,8 @@ def _check_not_samples(new: Path) -> None:
     if not new.is_dir() or is_result(new):
         return
     check_not_above_results(new)
-    if has_videos(new) or has_images(new):
+    folder = Folder(new)
+    if folder.has_clips or folder.has_images:
         raise UserError(HAS_SAMPLES.format(new))
 
 

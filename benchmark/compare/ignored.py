@@ -26,7 +26,6 @@ from ..running.ignored_options import (
     warn_of_ignored,
     warn_of_ignored_weights,
 )
-from ..samples.unread_videos import has_manifest
 from ..suites import DIVERSITY, SUITES
 from .pair.sides import Sides
 
@@ -53,6 +52,7 @@ IGNORED: Table = {
     # How folders are read and measured
     "suite": _UNPAIRED,
     "clips": _UNPAIRED,
+    "images": (RESULTS, SAME_SEED_RESULTS, ACCEPT),
     "prompts": _UNPAIRED,
     "name_patterns": (SAME_SEED_RESULTS, MANIFESTS),
     "weights": (RESULTS, ACCEPT),
@@ -98,6 +98,7 @@ def without_satisfied(settings: Mapping[str, Any], results: Sequence[SavedResult
     is_satisfied = {
         "suite": all(saved.result.suite == settings.get("suite") for saved in results),
         "clips": all(saved.has_clips for saved in results),
+        "images": not any(saved.has_clips for saved in results),
         "flow": all(flow_of(saved) == settings.get("flow") for saved in results),
         "without": not any(_has_any(saved, settings.get("without", ())) for saved in results),
     }
@@ -117,7 +118,7 @@ def warn_for_sides(sides: Sides, settings: Mapping[str, Any]) -> None:
     warn_of_settings(settings, FOLDERS)
     if not measures_flow(sides.request.suite):
         warn_of_settings(settings, NO_FLOW)
-    if all(map(has_manifest, sides.request.media)):
+    if all(folder.has_manifest for folder in sides.request.folders.values()):
         warn_of_settings(settings, MANIFESTS)
     if sides.request.weights:
         from ..running.networks import networks_of_metrics  # slow to import

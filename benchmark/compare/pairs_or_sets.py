@@ -9,7 +9,7 @@ There are three kinds of comparison:
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -26,7 +26,7 @@ from ..results.saved import is_result
 from ..running.ignored_options import warn_of_ignored_weights
 from ..same_seed.check import Rule
 from ..same_seed.result import SameSeedComparison
-from ..samples.folder_files import has_videos, media_files
+from ..samples.folder import Folder, read_folders
 from ..suites import DIVERSITY
 from ..unpaired.archives import is_archive
 from .ignored import SETS, warn_of_settings
@@ -96,7 +96,7 @@ def choose_kind_and_compare(
     if as_sets or has_archive:
         if needs_pairs:
             raise UserError(_sets_have_no_pairs(has_archive, as_sets))
-        return _as_sets(sides, None, same_noise, settings)
+        return _as_sets(sides, read_folders(sides, (), bool(settings.get("images"))), None, same_noise, settings)
     return _as_pairs_or_else_sets(sides, gates, same_noise, ballots, needs_pairs, settings)
 
 
@@ -112,18 +112,22 @@ def _as_pairs_or_else_sets(
     base, student = sides
     # The suite DIVERSITY reads images, unless it is told to read clips.
     asks_for_images = settings.get("suite") == DIVERSITY.name and not settings.get("clips")
-    image_count = 0 if needs_pairs else _fewest_images(sides, beside_videos=asks_for_images)
+    are_folders = all(side.is_dir() and not is_result(side) for side in sides)
+    folders = read_folders(sides, keeps_previews=bool(settings.get("images"))) if are_folders else {}
+    image_count = 0 if needs_pairs else _fewest_images(folders, beside_videos=asks_for_images)
     could_be_sets = image_count >= MIN_IMAGES
     try:
         # If sets are an alternative, a few names that agree by accident do not count as pairs.
-        return compare_sides(base, student, gates, same_noise, ballots, most_must_pair=could_be_sets, **settings)
+        return compare_sides(
+            base, student, gates, same_noise, ballots, folders, most_must_pair=could_be_sets, **settings
+        )
     except OtherFormatError as refusal:  # the files pair up, but no pair has the same size and frame rate
         if could_be_sets:
             raise UserError(f"{refusal}, or add --as sets") from refusal
         raise
     except NoPairsError as refusal:
         if could_be_sets:
-            return _as_sets(sides, refusal, same_noise, settings)
+            return _as_sets(sides, folders, refusal, same_noise, settings)
         if image_count:
             too_few = f"as sets, each folder needs {MIN_IMAGES} images, and the smaller has {image_count}"
             raise UserError(f"{refusal}; {too_few}") from refusal
@@ -158,19 +162,22 @@ def _sets_have_no_pairs(has_archive: bool, as_sets: bool) -> str:
     return f"sets have no pairs, which {options} need; {', and '.join(remedies)}"
 
 
-def _fewest_images(sides: list[Path], beside_videos: bool = False) -> int:
+def _fewest_images(folders: Mapping[Path, Folder], beside_videos: bool = False) -> int:
     """Return the number of images on the smaller side, or 0 unless both sides are folders of images.
 
     A folder that also has videos counts as a folder of images only with `beside_videos`.
     """
-    for side in sides:
-        if is_result(side) or not side.is_dir() or (has_videos(side) and not beside_videos):
-            return 0
-    return min(len(media_files(side, images=True, others=sides).files) for side in sides)
+    if not folders or (not beside_videos and any(folder.has_clips for folder in folders.values())):
+        return 0
+    return min(len(folder.images.samples) for folder in folders.values())
 
 
 def _as_sets(
-    sides: list[Path], refusal: NoPairsError | None, same_noise: bool, settings: dict[str, Any]
+    sides: list[Path],
+    folders: Mapping[Path, Folder],
+    refusal: NoPairsError | None,
+    same_noise: bool,
+    settings: dict[str, Any],
 ) -> SetComparison:
     """Compare two folders or archives as sets of images, by their DINOv2 embeddings.
 
@@ -196,4 +203,6 @@ def _as_sets(
         why_sets = OTHER_SIZES
     else:
         why_sets = OTHER_NAMES
-    return compare_folders(sides, distinct_names(sides), encoder, settings.get("quiet", False), why_sets)
+    return compare_folders(
+        [folders[side] for side in sides], distinct_names(sides), encoder, settings.get("quiet", False), why_sets
+    )

@@ -5,6 +5,7 @@ The steps are: pair the files of both sides, score each side that has no usable 
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
@@ -29,6 +30,7 @@ from ..results.saved import SavedResult, is_result, locate, read_saved
 from ..results.schema import load, save
 from ..results.stale import STALE, why_stale
 from ..results.stored_user_metrics import user_metrics_of
+from ..samples.folder import Folder
 from .ignored import warn_for_sides
 from .pair.sides import Sides, pair
 
@@ -39,19 +41,20 @@ def compare_sides(
     gates: Gates | None = None,
     same_noise: bool = True,
     ballots: Ballots | None = None,
+    folders: Mapping[Path, Folder] | None = None,
     **settings: Any,
 ) -> Comparison:
     """Compare two folders of media or saved results, and return the comparison with its summary in words.
 
     Without `gates`, the suite's default gates are used. `same_noise` demands that paired samples have the same seeds,
-    and `ballots` are the votes of people. `settings` say how folders are measured: `suite`, `out`, `clips`, and the
-    fields of a benchmark Request.
+    and `ballots` are the votes of people. `folders` are the two sides, if the caller has read them already. `settings`
+    say how folders are measured: `suite`, `out`, `clips`, and the fields of a benchmark Request.
 
     Raises NoPairsError if no prompt or name is on both sides, and UserError for other bad input.
     """
     user_metrics = checked_metrics(settings["metrics"], student) if settings.get("metrics") else ()
     settings["metrics"] = user_metrics
-    sides = pair([base, student], gates, same_noise, **settings)
+    sides = pair([base, student], gates, same_noise, folders=folders, **settings)
     if sides.request and is_result(base):  # if the base is measured again, it must not lose a metric either
         from ..running.without import check_keeps_gates_of  # slow to import
 

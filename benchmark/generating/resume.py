@@ -33,15 +33,13 @@ from pdmd.prompt_files.prompt_set import Prompt
 from pdmd.teachers.interface import CONFIGURATION
 from pdmd.teachers.sources.model_source import FUNCTION
 
-from ..samples.manifest import Sample, grouped, is_file, manifest_line, read_manifest
+from ..samples.manifest import OTHER_SAMPLES, RANK_MANIFESTS, Sample, grouped, is_file, manifest_line, read_manifest
 from .earlier import RECORD, make_room, record_in, recorded_schedule, warn_of_other_libraries
 from .generation import Generation, write_record
 from .shard import Shard
 
 #: The mean difference in grey levels that `look_alike` allows, because another kernel rounds differently.
 MAX_REDRAW_DIFFERENCE = 4
-RANK_MANIFESTS = "manifest-[0-9]*.jsonl"
-OTHER_SAMPLES = "others.jsonl"
 
 
 def resume_on_all_ranks(

@@ -29,6 +29,8 @@ SCHEMA_VERSION = 1
 #: A special key in `Result.problems[sample]`, whose other keys are metrics. It marks a sample that is left out of all
 #: means, and its text says why. The sample's values are still in items.csv.
 NOT_AVERAGED = "not averaged"
+#: Another such key. It marks a file that is no sample at all, or the entry "prompts" for the prompts without a sample.
+LEFT_OUT = "left out"
 STALE = "stale.txt"  # the file beside a result that a later benchmark failed to replace (stale.py)
 STOPPED = "stopped"  # the key in the provenance that says why --until-decided has stopped the model
 HOW_TO_COMPLETE = "repeat its benchmark without --until-decided, which reuses the samples"

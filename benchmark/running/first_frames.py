@@ -47,7 +47,8 @@ from ..generate import generate
 from ..generating.calls import needs_clips_message
 from ..generating.generation import Generation
 from ..generating.shard import ALONE, Shard
-from ..samples.folder_files import media_files
+from ..samples.clips_and_images import all_images
+from ..samples.folder import Folder
 from ..samples.manifest import Sample, read_manifest
 from ..samples.matching.prompts import Match, match_names
 from ..samples.sample_folder import SampleFolder
@@ -259,7 +260,8 @@ def attach(prompts: PromptSet, folder: Path, command: str = "") -> PromptSet:
     if has_manifest:
         matched = Match(read_manifest(folder / "manifest.jsonl"), prompts.domain, "by manifest")
     else:
-        files = media_files(folder, images=True).files
+        images = Folder(folder)
+        files = images.with_any_sample(all_images(images.listing)).files
         matched = match_names(files, replace(prompts, prompts=tuple(frame_prompts.values())))
 
     frames = {sample.id: sample for sample in matched.samples}
@@ -279,7 +281,7 @@ def attach(prompts: PromptSet, folder: Path, command: str = "") -> PromptSet:
 
 def _missing_frame(folder: Path, prompt: Prompt, matched: Match, command: str) -> str:
     """Return the error for a prompt that has no first frame in a folder. It lists the files that were left out."""
-    left_out = [f"{file} {reason}" for file, reason in matched.left_out.items()]
+    left_out = [f"{entry.file} {entry.why}" for entry in matched.unmatched]
     unused = f" ({listed(left_out, '; ')})" if left_out else ""
     advice = f"make it with: {command}" if command else f"add it as {prompt.id}.png"
     return f"{folder} has no first frame of prompt {prompt.id}{unused}; {advice}"

@@ -20,7 +20,6 @@ import numpy as np
 from pdmd.domains import domain_of
 from pdmd.errors import UserError, first_line, out_of_memory, suggest, warn, without_logged_warnings
 from pdmd.io.modes import ordinary_modes
-from pdmd.io.terminal import log
 
 from ..features import load, load_shipped
 from ..features.dis import dis_version
@@ -40,7 +39,6 @@ from ..metrics.common.spec import MetricSpec
 from ..metrics.table import spec
 from ..same_seed.check import Rule
 from ..same_seed.steps import with_metrics
-from ..samples.matching.prompts import how_matched
 from ..samples.sample_folder import SampleFolder
 from ..scoring.scorer import GPU_BYTES, Scorer
 from .request import Request
@@ -301,13 +299,11 @@ def _planned_folder(request: Request, model: Model) -> SampleFolder:
     )
 
 
-def log_matching(request: Request, folders: Sequence[SampleFolder]) -> None:
-    """Log how each folder's files were matched to prompts, and warn if the suite finds no seeds to compare in it."""
+def warn_of_single_samples(request: Request, folders: Sequence[SampleFolder]) -> None:
+    """Warn of each folder in which the suite finds no seeds to compare."""
     if not request.reports:  # the request is part of a comparison, which reports the matching itself
         return
     for media in folders:
-        if not request.quiet:
-            log(f"{media.name}: {how_matched(media)}")
         if request.suite.compares_seeds and not media.has_seeds:
             advice = 'use --names, as in "{prompt}_sample{seed}", or "{prompt}/*" with a subfolder for each prompt'
             warn(f"{media.name}: no two files are known to share a prompt, so no seeds are compared; {advice}")

@@ -18,10 +18,10 @@ from .networks import (
     check_gated_metrics,
     check_sizes,
     lasting_failures,
-    log_matching,
     networks_for_trial,
     shares_gpu,
     try_networks,
+    warn_of_single_samples,
 )
 from .request import Request
 from .unloaded import give_back_memory
@@ -47,7 +47,7 @@ def prepare_run(
         if request.models:
             networks |= try_networks(request, networks)
         check_gated_metrics(request, networks, folders)
-        log_matching(request, folders)
+        warn_of_single_samples(request, folders)
         _warn_of_unused_files(request)
     if shares_gpu(request):
         networks = lasting_failures(networks)

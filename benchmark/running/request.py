@@ -9,8 +9,9 @@ from itertools import cycle
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from pdmd.errors import UserError, check_known, check_number
+from pdmd.errors import UserError, check_known, check_number, warn
 from pdmd.io.files import check_place, readable_name
+from pdmd.io.terminal import log
 from pdmd.media import CODEC, Codec
 from pdmd.teachers.interface import check_device
 
@@ -21,8 +22,9 @@ from ..generating.generation import BATCH_SIZE
 from ..generating.shard import ALONE, Shard
 from ..results import provenance, schema
 from ..results.stale import working_on
+from ..samples.folder import Folder, read_folders
 from ..samples.matching.name_pattern import parse_pattern
-from ..samples.matching.prompts import match
+from ..samples.matching.prompts import how_matched, match
 from ..samples.sample_folder import SampleFolder
 from ..suites import FIRST_FRAMES, Suite
 from .first_frames import FOLDER as FIRST_FRAMES_FOLDER
@@ -79,6 +81,9 @@ class Request:
     flow_chooser: str = "option"
     prefers_earlier_batch_size: bool = False  # whether a model with existing samples keeps their batch size
     without: Sequence[str] = ()  # the metrics whose networks are neither downloaded nor run
+    images: bool = False  # whether the images in `media` are samples even if videos have their names
+    # The folders of `media` that the command has read already, by path. If there are none, `match_media` reads them.
+    folders: Mapping[Path, Folder] = field(default_factory=dict, repr=False, compare=False)
 
     def __post_init__(self) -> None:
         for name, value in converted(vars(self)).items():  # a caller in Python may pass a str for a Path, for example
@@ -109,6 +114,8 @@ class Request:
             raise UserError("--names says how the files of folders are named: give it once, or once for each folder")
         if self.domain and not self.media:
             raise UserError("--domain describes the prompts of --media; add --media, or leave out --domain")
+        if self.images and self.suite.frames != 1:
+            raise UserError("--images is for a suite that reads images; give --suite diversity, without --clips")
         if self.first_frames and not self.suite.first_frames and (self.models or self.media):
             raise UserError(f"--first-frames is for suite {FIRST_FRAMES}, and for the diversity of a model that edits")
         for model in self.models:
@@ -167,13 +174,36 @@ class Request:
         """Return the folders of `media`, with their files matched to prompts. `alone` is false if the folders are going
         to be paired with each other. Raises UserError if a folder's files cannot be matched."""
         patterns = [parse_pattern(text) if text else None for text in self.name_patterns] or [None]
+        folders = self.folders or read_folders(self.media, keeps_previews=self.images)
+        others = [folders[path] for path in self.media]
         matched = []
-        for folder, pattern in zip(self.media, cycle(patterns)):  # a single pattern serves all folders
-            with working_on(folder):
-                matched.append(
-                    match(folder, self.suite, self.prompts, self.limit, self.domain, alone, self.media, pattern)
-                )
+        for path, pattern in zip(self.media, cycle(patterns)):  # a single pattern serves all folders
+            with working_on(path):
+                media = match(folders[path], self.suite, self.prompts, self.limit, self.domain, alone, others, pattern)
+            matched.append(media)
         return matched
+
+    def announce(self, folders: Sequence[SampleFolder], with_matching: bool = False) -> None:
+        """Say in one line what was read in each folder of `media`, as in "base: 24 clips; left out 24 previews".
+
+        If every file is a sample, nothing is printed, unless `with_matching` asks for how they were matched to prompts.
+        The line is a warning if the user may have meant other files.
+        """
+        if self.shard.rank > 0:
+            return
+        for name, folder in zip(self.media_names, folders, strict=True):
+            inventory = folder.inventory
+            assert inventory, "the folders are those of match_media"
+            for warning in inventory.warnings:
+                warn(warning)
+            line = f"{name}: {inventory.summary()}"
+            if with_matching:
+                line += f"; {how_matched(folder)}"
+            has_news = with_matching or not inventory.is_plain
+            if inventory.frozen or inventory.has_severity("warning"):
+                warn(line)
+            elif inventory.has_severity("notable") or (has_news and not self.quiet):
+                log(line)
 
 
 def suite_in(folder: Path) -> str | None:

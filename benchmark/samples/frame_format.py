@@ -14,7 +14,8 @@ from dataclasses import dataclass, field, replace
 from itertools import chain
 from pathlib import Path
 
-from pdmd.media import Size
+from pdmd.errors import UserError
+from pdmd.media import Clip, Size, path_inside, read_through
 from pdmd.media.kinds import IMAGES, VIDEOS
 
 RATE_TOLERANCE = 0.01  # relative; video containers round the frame rate
@@ -239,6 +240,23 @@ def frame_format(width: object, height: object, fps: str, file: str = "", frames
     """
     rate = None if str(frames) == "1" else _number(fps)
     return FrameFormat(f"{width}x{height}", rate, file.lower().endswith(".gif"), _number(str(frames)), file)
+
+
+def format_in(folder: Path, moving: bool, file: str) -> FrameFormat | None:
+    """Return the size and frame rate of a file that is not measured yet, or None if it cannot be read.
+
+    Set `moving` if the file will be measured as a clip. A WebP of one frame then counts as a clip that stands still.
+    """
+
+    def read_format(clip: Clip) -> FrameFormat:
+        height, width, _ = next(iter(clip)).shape
+        rate = "" if clip.still else str(clip.fps or "")
+        return frame_format(width, height, rate, file, len(clip))
+
+    try:
+        return read_through(path_inside(folder, file), read_format, moving)
+    except UserError:
+        return None
 
 
 def format_of(row: Mapping[str, str]) -> FrameFormat | None:

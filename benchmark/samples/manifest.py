@@ -27,6 +27,10 @@ from pdmd.media import path_inside
 T = TypeVar("T")
 K = TypeVar("K", bound=Hashable)
 
+MANIFEST_FILE = "manifest.jsonl"
+#: The further manifests in a folder that pdmd has written, which recorded.py explains.
+RANK_MANIFESTS, OTHER_SAMPLES = "manifest-[0-9]*.jsonl", "others.jsonl"
+
 SHA256 = re.compile("[0-9a-f]{64}")
 
 #: The values of `Sample.why`, which says how a file was matched to its prompt. A file that is named after a known

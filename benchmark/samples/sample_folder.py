@@ -1,6 +1,6 @@
 """Defines SampleFolder, the input of scoring: a folder of images or clips that are matched to their prompts.
 
-`read_media` opens a folder that pdmd has generated. For another tool's folder, see matching/prompts.py.
+`read_media` opens a folder that pdmd has just generated. A folder that the user names goes through matching/prompts.py.
 """
 
 from __future__ import annotations
@@ -21,7 +21,8 @@ from pdmd.media import Clip, Size, path_inside, read_through
 
 from ..suites import NO_PROMPTS
 from .frame_format import size_in_words
-from .manifest import Sample, read_manifest
+from .inventory import Inventory
+from .manifest import MANIFEST_FILE, Sample, read_manifest
 from .speed import Speed
 
 T = TypeVar("T")
@@ -67,11 +68,12 @@ class SampleFolder:
     clips     whether the diversity suite gets clips instead of images
     record    how the samples were made. It becomes the result's `generation`
     refused   files that are among the `samples`, but must not be measured and so count as missing: name -> reason
-    left_out  files that are not among the `samples` at all: name -> reason
+    left_out  the files that are not among the `samples`, as the result lists them: name -> reason
     lacking   says in words which prompts have no sample; empty if all have one
     speed     the model's speed, if it was timed while it generated the samples
     sizes     the size at which to measure a file, by file name, if that differs from the file's size
     inputs    the image that the model was given, by prompt id
+    inventory what each file in the folder is; None for samples that pdmd has just made or measured before
     """
 
     path: Path
@@ -89,6 +91,7 @@ class SampleFolder:
     speed: Speed | None = None
     sizes: Mapping[str, Size] = field(default_factory=dict)
     inputs: Mapping[str, Path] = field(default_factory=dict)
+    inventory: Inventory | None = None
 
     @property
     def reader(self) -> Reader | None:
@@ -168,7 +171,7 @@ def read_media(folder: Path, suite: str) -> SampleFolder:
 
     Raises UserError for a folder without a manifest, and for damaged files.
     """
-    samples = read_manifest(folder / "manifest.jsonl")
+    samples = read_manifest(folder / MANIFEST_FILE)
     record = read_record(folder) or {"model": {"name": folder.name, "kind": "media", "path": str(folder)}}
     return SampleFolder(
         path=folder,

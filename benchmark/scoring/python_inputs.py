@@ -17,7 +17,8 @@ from pdmd.errors import warn
 from pdmd.media import Frames, frame_files, read_through, read_video
 from pdmd.media.pixels import as_pixels, samples_of
 
-from ..samples.folder_files import is_folder_of_frames
+from ..samples.clips_and_images import videos_come_first
+from ..samples.listing import list_folder
 
 T = TypeVar("T")
 
@@ -30,7 +31,7 @@ def measure_clip(clip: Any, measure: Callable[[Frames, Fraction | None], T], mov
     clip or image.
     """
     if is_file(clip):
-        if frame_files(Path(clip)) and not is_folder_of_frames(Path(clip)):
+        if frame_files(Path(clip)) and videos_come_first(list_folder(Path(clip))):
             warn(f"{clip} has videos, but its numbered images are measured as one clip; name the file of a video")
         return read_through(Path(clip), lambda video: measure(video, video.fps), moving)
     return measure(_pixels(clip, "the clip"), None)

@@ -23,9 +23,8 @@ from ..artefacts.faults import FAULTS, MISSING
 from ..features.dino import Dinov2
 from ..judging.checks import FAILED, Check
 from ..metrics.sets.pairs import MAX_IMAGES, MIN_IMAGES
-from ..samples.folder_files import has_videos
+from ..samples.folder import Folder
 from ..samples.manifest import MAX_DAMAGED_SHARE
-from ..samples.not_samples import sample_files
 from .archives import Batch, Zipped, is_archive, open_archive
 from .artefacts import artefacts_of_nearly_all
 from .images import ImageSet, ReadSet, read_set
@@ -56,7 +55,7 @@ class _Remarks:
 
 
 def compare_folders(
-    folders: Sequence[Path], names: Sequence[str], encoder: Dinov2, quiet: bool, why_sets: str = ""
+    folders: Sequence[Folder], names: Sequence[str], encoder: Dinov2, quiet: bool, why_sets: str = ""
 ) -> SetComparison:
     """Compare the images of the second folder or archive with those of the first, and return the comparison.
 
@@ -70,13 +69,13 @@ def compare_folders(
     sets = []
     with progress_bars(quiet) as bars:
         for folder, name in zip(folders, names, strict=True):
-            with _opened(folder, folders) as side:
+            with _opened(folder) as side:
                 if side.count > MAX_IMAGES:
                     note = f"{name} has {side.count:,} images; {MAX_IMAGES:,} of them were drawn at random."
                     remarks.notes.append(note)
                 shuffled = rng.permutation(side.count)[:MAX_IMAGES].tolist()  # folders are often sorted by subject
                 read = read_set(side.read, shuffled, name, encoder, add_bar(bars, name))
-            _add_remarks_on_set(folder, read, side.left_out, len(shuffled), remarks)
+            _add_remarks_on_set(folder.path, read, side.left_out, len(shuffled), remarks)
             sets.append(read)
     base_read, student_read = sets
     base, student = base_read.images, student_read.images
@@ -135,24 +134,24 @@ def _add_remarks_on_set(folder: Path, read: ReadSet, skipped: list[str], drawn: 
         )
 
 
-class Folder:
+class FolderImages:
     """The images in a folder, with the same interface as the archives in archives.py. `left_out` describes the files
-    that do not count. The folders in `others` may lie inside this folder, and their images do not count either."""
+    that do not count."""
 
-    def __init__(self, path: Path, others: Sequence[Path]) -> None:
-        files = sample_files(path, images=True, others=others)
-        self.path, self.files, self.count = path, files.files, len(files.files)
-        self.left_out = [f"{file} {reason}" for file, reason in files.left_out.items()]
-        if has_videos(path):
+    def __init__(self, folder: Folder) -> None:
+        inventory = folder.with_any_sample(folder.images)
+        self.path, self.files, self.count = folder.path, inventory.files, len(inventory.files)
+        self.left_out = [f"{file} {reason}" for file, reason in inventory.stored_reasons().items()]
+        if folder.has_clips:
             self.left_out.append("its videos")
 
     def read(self, index: int) -> np.ndarray:
         """Return an image as uint8 (H, W, 3). Raises UserError if it cannot be read."""
-        return read_video(path_inside(self.path, str(self.files[index]))).frames[0]
+        return read_video(path_inside(self.path, self.files[index])).frames[0]
 
 
-def _opened(side: Path, sides: Sequence[Path]) -> AbstractContextManager[Folder | Batch | Zipped]:
-    return open_archive(side) if is_archive(side) else nullcontext(Folder(side, sides))
+def _opened(side: Folder) -> AbstractContextManager[FolderImages | Batch | Zipped]:
+    return open_archive(side.path) if is_archive(side.path) else nullcontext(FolderImages(side))
 
 
 def _lines_on_copies(base: ReadSet, student: ReadSet) -> list[str]:

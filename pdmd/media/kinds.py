@@ -5,7 +5,7 @@ from __future__ import annotations
 import codecs
 import os
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 from pdmd.errors import UserError
@@ -103,9 +103,12 @@ def frame_files(folder: Path) -> list[Path]:
     out, but at least two images, and at least half of all, must have a number. The list is empty if the path is not
     such a folder.
     """
-    if not os.path.isdir(folder):
-        return []
-    images = [file for file in folder.iterdir() if file.suffix.lower() in IMAGES and file.name[0] != "."]
+    return frames_among(folder.iterdir()) if os.path.isdir(folder) else []
+
+
+def frames_among(files: Iterable[Path]) -> list[Path]:
+    """Return what `frame_files` does, for a folder whose files are listed already."""
+    images = [file for file in files if file.suffix.lower() in IMAGES and file.name[0] != "."]
     numbered = [file for file in images if NUMBERS.search(file.stem)]
     if len(numbered) < max(2, len(images) / 2):
         return []

@@ -23,7 +23,6 @@ from pdmd.benchmark.commands.report import report_on
 from pdmd.benchmark.compare import compare
 from pdmd.benchmark.features import weights_file
 from pdmd.benchmark.run import Request, run_suite
-from pdmd.benchmark.samples.matching.prompts import match
 from pdmd.benchmark.suites import get_suite
 from pdmd.config import Config, make_config
 from pdmd.errors import UserError
@@ -45,6 +44,7 @@ from tests.support.hostile_inputs import (
     image_file,
     twisted_lines,
 )
+from tests.support.read_folders import match
 from tests.support.sandbox import refused_or_read
 from tests.support.systems import needs_linux
 

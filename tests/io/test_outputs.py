@@ -6,10 +6,10 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from pdmd.benchmark.samples.folder_files import media_files
 from pdmd.io.markers import COMPARISON, SAMPLE, ownership_of
 from pdmd.io.outputs import keeping_earlier, remove_output, write_output
 from pdmd.media import read_video, write_png, write_video
+from tests.support.read_folders import images_in
 
 WRITERS = {
     ".png": lambda file, level: write_png(file, np.full((16, 16, 3), level, np.uint8)),
@@ -86,4 +86,4 @@ def test_what_has_moved_aside_is_no_sample(tmp_path) -> None:
     for name in "cat.png", "cat.png.earlier", "cat.png.earlier-2", "earlier/dog.png", "run/earlier/files/owl.png":
         WRITERS[".png"](tmp_path / name, 9)
     (tmp_path / "run/items.csv").touch()
-    assert list(map(str, media_files(tmp_path, images=True).files)) == ["cat.png", "earlier/dog.png"]
+    assert images_in(tmp_path).files == ["cat.png", "earlier/dog.png"]

@@ -14,7 +14,6 @@ from pdmd.benchmark.judging.gate_files import read_gates
 from pdmd.benchmark.results import embeddings
 from pdmd.benchmark.results.saved import read_saved
 from pdmd.benchmark.samples.manifest import Sample, manifest_line, read_manifest
-from pdmd.benchmark.samples.matching.prompts import match
 from pdmd.benchmark.samples.sample_folder import read_record
 from pdmd.benchmark.suites import get_suite
 from pdmd.config import Config, make_config
@@ -24,6 +23,7 @@ from pdmd.teachers.sources.model_files import read_overrides, read_student
 from pdmd.train.prompt_images import image_files
 from pdmd.train.run import Run
 from tests.support.hostile_inputs import image_file, weight_files
+from tests.support.read_folders import match
 
 FOLDER = Path(tempfile.mkdtemp())
 

@@ -161,7 +161,7 @@ ONLY_AT_SIZE = "only at --height {height} --width {width}"
 TOO_FEW_SEEDS = "from {least}"
 
 # What a benchmark logs
-FILES_MATCHED_BY_ID = "{count} of {total} files matched by prompt id"
+FILES_MATCHED_BY_ID = "matched by prompt id"
 REUSING_SAMPLES = "reusing {count} samples"
 SAMPLES_CHANGED = "samples that {model} no longer makes"
 

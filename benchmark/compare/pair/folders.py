@@ -20,8 +20,8 @@ from pdmd.media import Size
 
 from ...judging.align import pair_checks
 from ...results.saved import SavedResult
-from ...samples.folder_files import format_in
-from ...samples.frame_format import Formats, FrameFormat, size_in_words
+from ...samples.frame_format import Formats, FrameFormat, format_in, size_in_words
+from ...samples.inventory import UNMATCHED
 from ...samples.matching.pairing import JointTable, joint_table
 from ...samples.sample_folder import SampleFolder
 from ...suites import NO_PROMPTS
@@ -64,8 +64,8 @@ def pair_and_check(
         pair_checks.check_more_than_counters(table, sample_folders, formats)
 
     names = _names_of(paths)
-    left_out = sum(len(folder.left_out) for folder in folders)
-    remarks = [f"{_counted(left_out, 'file')} left out"] if left_out else []
+    request.announce(folders)
+    remarks = []
     if downscale:
         # For each side: the new size of each file that is larger than its partner.
         sizes_by_side = [smaller_sizes(table, side, formats) for side in (0, 1)]
@@ -133,7 +133,8 @@ def pair_folders(
     folders = request.match_media(alone=False)
     table = _table_of(paths, saved, folders)
     # A folder's `domain` names the set of prompts that its files were matched to.
-    prompts_fit_badly = any(folder.left_out for folder in folders) or len({folder.domain for folder in folders}) > 1
+    has_unmatched = any(folder.inventory and folder.inventory.leaves_out(UNMATCHED) for folder in folders)
+    prompts_fit_badly = has_unmatched or len({folder.domain for folder in folders}) > 1
     user_chose_prompts = request.prompts or request.limit or request.domain
     if prompts_fit_badly and not user_chose_prompts:
         folders_without_prompts = replace(request, domain=NO_PROMPTS).match_media(alone=False)
@@ -142,12 +143,7 @@ def pair_folders(
             table, folders = table_by_name, folders_without_prompts
 
     samples_at = dict(zip((path.resolve() for path in paths), table.sides, strict=True))
-    folders = [folder.with_samples(samples_at[folder.path.resolve()], table.readings) for folder in folders]
-    left_out_notes = []
-    for folder in folders:
-        if reasons := [f"{file}: {reason}" for file, reason in folder.left_out.items()]:
-            left_out_notes.append(f"left out of {folder.name}: {listed(reasons, '; ')}")
-    return replace(table, readings=[*left_out_notes, *table.readings]), folders
+    return table, [folder.with_samples(samples_at[folder.path.resolve()], table.readings) for folder in folders]
 
 
 def _table_of(paths: Sequence[Path], saved: Mapping[Path, SavedResult], folders: Sequence[SampleFolder]) -> JointTable:
@@ -160,9 +156,9 @@ def _table_of(paths: Sequence[Path], saved: Mapping[Path, SavedResult], folders:
 def summary(table: JointTable, names: Sequence[str], remarks: Sequence[str] = ()) -> list[str]:
     """Return at most two lines for the log, so that a user can stop a wrong comparison before it is measured.
 
-    The first line counts the pairs and adds the `remarks`, as in "8 pairs of base and student; 1 file left out". The
-    second line has the detail that most deserves a look, and the comparison's notes have the rest. Without pairs, there
-    are no lines.
+    The first line counts the pairs and adds the `remarks`, as in "8 pairs of base and student; 1 file without a
+    partner". The second line has the detail that most deserves a look, and the comparison's notes have the rest.
+    Without pairs, there are no lines.
     """
     if not table.pairs:
         return []

@@ -29,9 +29,8 @@ from ...metrics.table import DIS, MISSING_REASON_FROM, PROMPT_FIDELITY_METRICS
 from ...results import schema
 from ...results.saved import SavedResult, is_result, locate, read_saved, saved_in
 from ...results.stored_user_metrics import user_metrics_of
-from ...samples.folder_files import has_numbered_folders, has_videos
+from ...samples.folder import Folder, read_folders, suite_for_folders
 from ...samples.sample_folder import SampleFolder, read_record
-from ...samples.unread_videos import suite_for_folders
 from ...suites import DIVERSITY, MIXTURE, UNCONDITIONAL, Suite, get_suite
 from .folders import pair_and_check
 
@@ -91,6 +90,7 @@ def pair(
     most_must_pair: bool = False,
     downscale: bool = False,
     flow: str | None = None,
+    folders: Mapping[Path, Folder] | None = None,
     **settings: Any,
 ) -> Sides:
     """Pair the files of a base and a student, and return what has to be measured.
@@ -105,6 +105,7 @@ def pair(
     most_must_pair  refuse pairs that may be accidents: a few among many files, or numbered files of different sizes
     downscale       measure the larger sample of a pair at its partner's size, even if it has a result already
     flow            a version of DIS, OpenCV's estimator of flow. A result with another estimator is measured again
+    folders         the two sides, if both are folders that the caller has read already
     settings        other fields of a benchmark Request
 
     Raises UserError if a path is neither a result nor a folder of media, if no files belong together or have the same
@@ -118,7 +119,10 @@ def pair(
         return Sides(paths)
 
     # Decide how to measure. From here on, the samples of an outdated result stand for that result.
-    chosen_suite = _choose_suite(paths, inputs, suite, clips, downscale)
+    stored_files = [file for side in inputs.saved.values() for file in side.sample_files]
+    media = list(inputs.unmeasured.values())
+    folders = folders or read_folders(media, stored_files, keeps_previews=bool(settings.get("images")))
+    chosen_suite = _choose_suite(paths, inputs, folders, suite, clips, downscale)
     if gates:
         gates = extended(gates, chosen_suite.name, chosen_suite.metrics)
     paths, saved = _without_outdated(paths, inputs)
@@ -129,7 +133,8 @@ def pair(
         suite=chosen_suite,
         models=(),
         out=_results_folder(out, chosen_suite, inputs),
-        media=list(inputs.unmeasured.values()),
+        media=media,
+        folders=folders,
         name_patterns=_patterns_of_unmeasured(name_patterns, paths, inputs),
         reports=False,
         needed=_metrics_that_must_all_be_measured(gates, saved),
@@ -147,6 +152,7 @@ def pair(
         to_measure = pair_and_check(paths, saved, request, same_noise, most_must_pair, downscale)
     else:
         to_measure = dict(zip(inputs.unmeasured, request.match_media(), strict=True))
+        request.announce(list(to_measure.values()))
     if not to_measure:  # --downscale has found nothing to downscale
         return Sides(paths)
     only_student_is_saved = bool(saved) and paths[0] not in saved
@@ -164,8 +170,8 @@ def _sides_to_measure(
     # If anything else than `inputs.unmeasured` is to be measured, --downscale has added a side that has a result.
     downscales_usable_result = to_measure.keys() != inputs.unmeasured.keys()
     if downscales_usable_result:  # the new results go into a subfolder, so that they do not overwrite that result
-        folders = [media.path for media in to_measure.values()]
-        request = replace(request, media=folders, name_patterns=(), out=request.out / "downscaled")
+        paths_of_media = [media.path for media in to_measure.values()]
+        request = replace(request, media=paths_of_media, name_patterns=(), out=request.out / "downscaled")
     for folder, outdated in inputs.replaced.items():  # the new result keeps the old result's sampling speed
         to_measure[folder] = replace(to_measure[folder], speed=outdated.result.speed)
         log(f"{outdated.path.parent} has to be measured again, so that both sides have the same estimators")
@@ -279,36 +285,45 @@ def _without_outdated(paths: Sequence[Path], inputs: _Inputs) -> tuple[Sequence[
 # How to measure.
 
 
-def suite_of(paths: Sequence[Path]) -> str:
+def suite_of(paths: Sequence[Path], folders: Mapping[Path, Folder] | None = None) -> str:
     """Return the name of the suite that the first result or generation.json among the paths records.
 
-    Falls back to motion if there is a video, and to diversity otherwise. Raises UserError for a path that is neither a
-    result nor a folder.
+    Falls back to motion if there is a video, and to diversity otherwise. `folders` are those that have been read
+    already. Raises UserError for a path that is neither a result nor a folder.
     """
+    folders = {**read_folders(paths), **(folders or {})}
     for path in paths:
         if is_result(path):
             return schema.load(locate(path)).suite
         if not path.is_dir():
             raise UserError(f"{path}: there is no such {'result' if path.suffix == '.json' else 'folder'}")
-        generation = read_record(path) or {}
+        generation = folders[path].record or {}
         if name := generation.get("suite", {}).get("name"):
             return str(name)
-    return "motion" if any(map(has_videos, paths)) else "diversity"
+    return "motion" if any(folders[path].has_clips for path in paths) else "diversity"
 
 
-def _choose_suite(paths: Sequence[Path], inputs: _Inputs, requested: str | None, clips: bool, downscale: bool) -> Suite:
+def _choose_suite(
+    paths: Sequence[Path],
+    inputs: _Inputs,
+    folders: Mapping[Path, Folder],
+    requested: str | None,
+    clips: bool,
+    downscale: bool,
+) -> Suite:
     """Return the `requested` suite, or else the suite of the paths. Raises UserError for a suite without prompts."""
-    name = requested or suite_of(paths)
+    name = requested or suite_of(paths, folders)
     if name in (UNCONDITIONAL, MIXTURE):
         if downscale:
             raise UserError("--downscale needs pairs, which a result without prompts lacks; leave it out")
-        folder, *_ = inputs.unmeasured.values()
-        raise UserError(f"{folder} is not a result; a result without prompts needs another from pdmd bench --model")
+        path, *_ = inputs.unmeasured.values()
+        raise UserError(f"{path} is not a result; a result without prompts needs another from pdmd bench --model")
     had_clips = any(side.has_clips for side in inputs.replaced.values())
     suite = get_suite(name, clips or (had_clips and name == DIVERSITY.name))
+    new_folders = [folder for folder in folders.values() if folder.path.resolve() in inputs.folders]
     if all(side.has_clips for side in inputs.saved.values()):  # a result of images can only be compared with images
-        suite = suite_for_folders(suite, inputs.folders)
-    if not requested and suite.frames == 1 and any(map(has_numbered_folders, inputs.folders)):
+        suite = suite_for_folders(suite, new_folders)
+    if not requested and suite.frames == 1 and any(folder.frame_folders for folder in new_folders):
         log("numbered images count as single ones; if each folder has the frames of a clip, add --suite motion")
     return suite
 

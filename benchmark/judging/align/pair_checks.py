@@ -15,8 +15,7 @@ from pdmd.errors import UserError, visible
 from ...results.saved import SavedResult
 from ...samples.frame_format import FormatPairs, Formats, format_of, how_to_match
 from ...samples.manifest import Sample
-from ...samples.matching.pairing import UNCOUNTABLE, JointTable, without_common_seed
-from ...samples.matching.units import Unit
+from ...samples.matching.pairing import UNCOUNTABLE, JointTable, PromptGroup, without_common_seed
 
 #: The share of the files that must have a partner, if two folders could also be compared as sets.
 MIN_PAIRED_FILES = 0.2
@@ -134,8 +133,8 @@ def check_formats(pairs: FormatPairs, folders: Sequence[Path]) -> str:
     return f"{len(differing)} of {len(pairs)} pairs will be left out for another size or frame rate: {remedy}"
 
 
-def _first_ids(units: Sequence[Unit]) -> str:
-    return visible(" and ".join(unit.id for unit in units[:2])) or "nothing"
+def _first_ids(groups: Sequence[PromptGroup]) -> str:
+    return visible(" and ".join(group.id for group in groups[:2])) or "nothing"
 
 
 def _seeds_of(prompt: str, samples: Sequence[Sample]) -> list[int]:

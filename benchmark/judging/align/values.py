@@ -13,7 +13,7 @@ from ...metrics.table import DIS, FLOW
 from ...results.saved import FIRST_BASELINE, SavedResult, locate, read_saved
 from ...results.values import corrected_for_blank
 from ...samples.black import is_black_image
-from ...samples.matching.unit_pairs import IN_ORDER
+from ...samples.matching.pairing import IN_ORDER
 from ...suites import NO_PROMPTS
 from ..paired_tests import PairedValues
 from .aligned_results import AlignedResults

@@ -25,7 +25,7 @@ from pdmd.io.terminal import print_for_people, show, width_for_tables
 from ...judging.base import is_teacher_of
 from ...metrics.table import title
 from ...results.saved import with_rows
-from ...results.schema import NOT_AVERAGED, Result, load
+from ...results.schema import LEFT_OUT, NOT_AVERAGED, Result, load
 from ..formats.charts import figure
 from ..formats.findings import bullets, with_commands
 from .fitted_table import FittedTable, fitted_table
@@ -228,8 +228,7 @@ def left_out(result: Result, path: Path) -> Iterator[str]:
     for sample, problems in result.problems.items():
         if NOT_AVERAGED in problems:
             other_format_count += 1
-        elif problems and sample != "prompts":
-            # The entry "prompts" is skipped. It is about the prompts without a sample, which the table already counts.
+        elif problems and LEFT_OUT not in problems:  # files that are no samples were named when the folder was read
             reasons[sample] = next(iter(problems.values()))
 
     for sample, reason in list(reasons.items())[:MAX_NAMED_SAMPLES]:

@@ -7,9 +7,14 @@ from __future__ import annotations
 
 import re
 import unicodedata
-from collections.abc import Iterable, Iterator, Sequence
+from bisect import bisect_right
+from collections.abc import Hashable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
+from functools import cached_property
 from pathlib import PurePosixPath
+from typing import Generic, TypeVar
+
+T = TypeVar("T", bound=Hashable)
 
 #: How Wan's own script names a clip: TASK_SIZE_GPUS_PROMPT_TIME. Wan2.1 states two numbers of GPUs, and Wan2.2 one.
 WAN = re.compile(
@@ -37,6 +42,11 @@ MIN_TIMES, MIN_SECONDS_PER_FILE, MAX_SECONDS_PER_RUN = 3, 2, 90 * 24 * 3600
 COUNTED = re.compile(r"(?:.*[-_ ])?(?:\d{5,}_|0\d{4,})", re.DOTALL)
 #: A longer run of digits is not read as a number.
 MAX_DIGITS = 20
+#: A key needs this many letters and digits to count as the beginning of a prompt that was cut.
+CUT_LENGTH = 20
+#: A text keeps at most this many items, and a lookup tries at most this many texts. Callers only need to know that
+#: there are several matches.
+MAX_MATCHES = 8
 
 
 class _Letters(dict[int, str]):
@@ -251,3 +261,37 @@ def prompt_in(stem: str) -> str:
 def in_file_name(text: str) -> str:
     """Return a text as tools write it into a file name, with underscores for spaces and slashes."""
     return text.replace(" ", "_").replace("/", "_")
+
+
+class TextIndex(Generic[T]):
+    """Looks items up by a text, or by its beginning, since tools cut long prompts to fit them into a file name.
+
+    The entries are pairs of a text and an item. Several items may have the same text. Empty texts are skipped.
+    """
+
+    def __init__(self, entries: Iterable[tuple[str, T]]) -> None:
+        self._items: dict[str, list[T]] = {}
+        for text, item in entries:
+            if not text:
+                continue
+            items = self._items.setdefault(text, [])
+            if len(items) < MAX_MATCHES and item not in items:
+                items.append(item)
+
+    @cached_property
+    def _sorted_texts(self) -> list[str]:
+        return sorted(self._items)
+
+    def equal_to(self, key: str) -> list[T]:
+        return self._items.get(key, [])
+
+    def starting_with(self, key: str) -> list[T]:
+        """Return the items whose text starts with the key and is longer than the key. A short key finds nothing."""
+        if len(key) < CUT_LENGTH:
+            return []
+        first = bisect_right(self._sorted_texts, key)
+        items: list[T] = []
+        for text in self._sorted_texts[first : first + MAX_MATCHES]:
+            if text.startswith(key):
+                items += self._items[text]
+        return list(dict.fromkeys(items))

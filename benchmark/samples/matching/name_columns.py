@@ -1,4 +1,14 @@
-"""Finds the columns in the file names of one folder, and computes the names' keys."""
+"""Reads the file names of one folder as a table, for name_rule.py to decide what each number in them means.
+
+    rank0_a_red_fox-0.png        rank0 | a red fox | 0
+    rank1_two_dogs-1.png         rank1 | two dogs  | 1
+
+A column is a position at which most names have a number, here the first and the last. Any word with a digit counts as
+a number. A marked seed is a number that the name itself calls a seed, as in cat_seed42.png.
+
+A file's key is what is left of its name without the marked seed and without the columns that are ignored, such as
+"aredfox". Files with equal keys show the same prompt.
+"""
 
 from __future__ import annotations
 
@@ -24,6 +34,8 @@ TAG = re.compile(r"[^\W\d]+\d+")
 RANDOM_ID = re.compile(r"[0-9a-f]{6,}|[0-9a-z]{8,}")
 #: A name needs this many words to read like a prompt. "output" and "IMG" do not.
 PROMPT_WORDS = 3
+#: How many enclosing folders count as part of a file's name: all of them, the nearest one, or none.
+DEPTHS = (None, 1, 0)
 
 
 @dataclass(frozen=True, eq=False)

@@ -15,21 +15,48 @@ A number identifies the prompt, unless one of these rules makes pdmd ignore it. 
 
 There is one special case. If the names do nothing but count the files, and the two folders count differently, rules 3
 to 5 are skipped and the files are paired by their order.
+
+The outcome is a label for each file, with its prompt and its seed, and a line that tells the user what was assumed.
+name_columns.py defines the terms column and key.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Sequence
-from dataclasses import dataclass
-from itertools import chain
+from collections.abc import Collection, Mapping, Sequence, Set
+from dataclasses import dataclass, field
+from itertools import chain, combinations, product
 
 from .file_names import Name, compact, is_number, name_of, names_of, words
-from .name_columns import PROMPT_WORDS, FolderNames, NameColumn
-from .name_disagreement import ignore_disagreeing
-from .name_groups import ignore_incidental, ignore_sample_numbers
-from .name_labels import Label, labels_of, log_line
-from .name_sides import Side
+from .name_columns import DEPTHS, INCIDENTAL, PROMPT_WORDS, FolderNames, NameColumn
+
+#: Some numbers agree by chance. So one interpretation only beats another if it pairs more than CLEAR_FACTOR times as
+#: many names, and more than CHANCE_MATCHES additional names. 26 pairs beat 20, but 25 do not, and 4 do not beat 2.
+CLEAR_FACTOR, CHANCE_MATCHES = 1.25, 2
+#: At most this many of a folder's columns are tried in all combinations.
+MAX_TRIED_COLUMNS = 5
+#: A few groups that each have more files than this are categories of prompts, and not samples of one prompt.
+MAX_SAMPLES = 16
+TELLS_PROMPT = "tells the prompt"
+
+
+@dataclass(frozen=True)
+class Label:
+    """What a file's name says about its prompt and seed.
+
+    prompt      the name as it is written, without its seed and ignored numbers: "A_Fox" for A_Fox-0.png. Files with the
+                same text are samples of one prompt, and the text becomes the prompt's id. It is empty if nothing was
+                left out, or if nothing remains
+    seed        None if the name states no seed
+    keys        the same text without case and punctuation, for matching. There is a key for each of DEPTHS: with all
+                folders, the nearest one, and none. pets/wild/A_Fox-0.png has "petswildafox", "wildafox" and "afox"
+    short_keys  the same keys without the words that only one side adds to all its names, such as "student"
+    """
+
+    prompt: str
+    seed: int | None
+    keys: Sequence[str]
+    short_keys: Sequence[str]
 
 
 @dataclass(frozen=True)
@@ -75,19 +102,83 @@ def read_names(
         _ignore_constants(base, student)  # rule 2
         by_order = _counted_in_different_ranges(base, student) or _counted_from_0_and_1(base, student)
         if not by_order:
-            doubt = ignore_disagreeing(base, student)  # rule 3
+            doubt = _ignore_disagreeing(base, student)  # rule 3
     if not by_order:
-        ignore_incidental(sides)  # rule 4
-        ignore_sample_numbers(sides, grouped)  # rule 5
+        _ignore_incidental(sides)  # rule 4
+        _ignore_sample_numbers(sides, grouped)  # rule 5
 
     has_sample_groups = any(side.has_sample_groups for side in sides)
-    labels = [labels_of(side, has_sample_groups) for side in sides]
+    labels = [_labels_of(side, has_sample_groups) for side in sides]
     short_texts = {}
     for side in sides:
         for text in side.known_texts:
             short_texts[text] = side.short_key(text)
-    line = log_line(sides, folders, has_sample_groups, doubt)
+    line = _log_line(sides, folders, has_sample_groups, doubt)
     return NameLabels(labels, line, by_order, short_texts, is_unclear=bool(doubt))
+
+
+@dataclass
+class Side:
+    """The file names of the base or of the student, and what the rules have decided about them so far.
+
+    folder       the names, as a table of columns
+    known_texts  the ids and texts of the folder's prompts, where a manifest or a suite states them
+    ignored      the columns that do not identify the prompt
+
+    Most methods take further columns, `without`, so that a rule can see what ignoring them would do before it decides.
+    """
+
+    folder: FolderNames
+    known_texts: Collection[str]
+    ignored: set[NameColumn] = field(default_factory=set)
+    _cached_key_sets: dict[tuple[frozenset[NameColumn], bool], list[set[str]]] = field(default_factory=dict)
+
+    @property
+    def prompt_columns(self) -> list[NameColumn]:
+        """Return the columns that are not ignored, and so still identify the prompt."""
+        return [column for column in self.folder.columns if column not in self.ignored]
+
+    def short_key(self, text: str) -> str:
+        """Return the key of one of the `known_texts`. Like a file's key, it leaves out the words that this folder adds
+        to all its names, such as "student"."""
+        return compact(word for word in words(text) if word not in self.folder.added_words)
+
+    def key_sets(self, without: Set[NameColumn] = frozenset(), with_seeds: bool = False) -> list[set[str]]:
+        """Return a set of keys for each of DEPTHS: the `file_keys` at that depth, and the keys of the `known_texts`."""
+        cache_key = frozenset(self.ignored | without), with_seeds
+        if cache_key not in self._cached_key_sets:
+            known_keys = {self.short_key(text) for text in self.known_texts}
+            key_sets = [known_keys | set(self.file_keys(without, depth, with_seeds)) for depth in DEPTHS]
+            self._cached_key_sets[cache_key] = key_sets
+        return self._cached_key_sets[cache_key]
+
+    def file_keys(self, without: Set[NameColumn], depth: int | None = None, with_seeds: bool = False) -> list[str]:
+        """Return the key of each file, if the columns `without` are ignored too.
+
+        With `with_seeds`, a key ends in the seed that its name marks, as cat_seed42.png does. The key then identifies a
+        sample instead of a prompt.
+        """
+        keys = self.folder.keys(self.ignored | without, depth)
+        seeds = self.folder.seeds
+        if with_seeds and seeds:
+            return [f"{key} {seed}" for key, seed in zip(keys, seeds.values, strict=True)]
+        return keys
+
+    def groups(self, without: Set[NameColumn] = frozenset()) -> Counter[str]:
+        """Return the number of files that have each key, if the columns `without` are ignored too."""
+        return Counter(self.folder.keys(self.ignored | without, keep_added=True))
+
+    @property
+    def has_sample_groups(self) -> bool:
+        """Return whether some prompt has several samples, which differ in a marked seed or an ignored number.
+
+        That is so if there are fewer keys than distinct names. Names that differ only in case or punctuation count as
+        one name here, since no number makes them samples of one prompt.
+        """
+        full_keys = self.folder.keys(ignored=(), keep_added=True)
+        seeds = self.folder.seeds
+        distinct_names = set(zip(full_keys, seeds.values, strict=True)) if seeds else set(full_keys)
+        return len(self.groups()) < len(distinct_names)
 
 
 def _signs_matter(files: Sequence[str]) -> bool:
@@ -223,3 +314,492 @@ def _counted_from_0_and_1(base: Side, student: Side) -> bool:
             return False
         starts.add(min(map(int, varying[0].values)))
     return starts == {0, 1} and len(base.folder.names) == len(student.folder.names)
+
+
+# Rule 3: numbers on which the folders disagree
+
+
+@dataclass(frozen=True)
+class _Choice:
+    """A choice of columns to ignore in each folder, and how well the folders then agree.
+
+    in_base, in_student  the columns to ignore
+    common_keys          the number of keys that both folders then have
+    suspects             the number of "suspect" columns: those that are not ignored, and only follow the order in
+                         which the files were written. Pairs that rely on such a column may be accidents
+    """
+
+    in_base: frozenset[NameColumn]
+    in_student: frozenset[NameColumn]
+    common_keys: int
+    suspects: int
+
+
+def _ignore_disagreeing(base: Side, student: Side) -> str:
+    """Apply rule 3: ignore the columns without which the most names have a partner in the other folder.
+
+    Each plausible choice of columns is tried. Several choices may pair about equally many names, and then the choice
+    with the fewest suspect columns wins. Returns a warning for the user if the choice is unclear, and otherwise an
+    empty string.
+    """
+    choices = _plausible_choices(base, student)
+    most_common_keys = max(choice.common_keys for choice in choices)
+    close_choices = [choice for choice in choices if _is_close(choice.common_keys, most_common_keys)]
+    best = min(close_choices, key=lambda choice: (choice.suspects, -choice.common_keys))
+
+    # The choice is unclear if a serious rival pairs the files differently. A rival is serious if it is about as good.
+    # If the best choice relies on a suspect column, every rival is serious.
+    doubt = ""
+    for rival in choices:
+        is_as_good = rival in close_choices and rival.suspects == 0
+        is_serious = best.suspects > 0 or is_as_good
+        if rival is not best and is_serious:
+            doubt = _doubt_about_pairs(base, student, best, rival)
+            if doubt:
+                break
+    base.ignored |= best.in_base
+    student.ignored |= best.in_student
+    return doubt or _doubt_about_ignored(base, best.in_base) or _doubt_about_ignored(student, best.in_student)
+
+
+def _doubt_about_ignored(side: Side, ignored: Set[NameColumn]) -> str:
+    """Return a warning if rule 3 has ignored a column that may matter; otherwise an empty string.
+
+    For example, if clip_1_17 is paired with clip_1_93, the first number has decided the pair, although the second might
+    be the one that identifies the prompt. So this doubt only arises if at least two columns vary. Times, ids, processes
+    and counters cause no doubt, since they are expected to differ between folders.
+    """
+    varying = [column for column in side.folder.columns if not column.constant and column.kind not in INCIDENTAL]
+    if len(varying) < 2:
+        return ""
+    for column in varying:
+        if column in ignored and not column.follows_order and column.kind != "counter":
+            row = next(row for row, indices in enumerate(column.indices) if indices)
+            number = side.folder.names[row].spelling(column.indices[row][0])
+            return f"unclear: the folders differ in numbers like {number}; if these matter, say so with --names"
+    return ""
+
+
+def _is_close(count: int, best_count: int) -> bool:
+    """Return whether a number of paired names is so near the best number that chance may explain the difference."""
+    return CLEAR_FACTOR * count >= best_count or count + CHANCE_MATCHES >= best_count
+
+
+def _plausible_choices(base: Side, student: Side) -> list[_Choice]:
+    """Return the choices of columns to ignore that are worth considering. The first choice ignores nothing.
+
+    The other choices are tried in turn, and a choice is kept if all of these hold:
+
+    - It pairs more than half of the smaller folder's prompts.
+    - It pairs at least half as many prompts as the best choice so far.
+    - It does not put the files of different prompts into one group.
+    """
+    nothing = frozenset[NameColumn]()
+    choices = [_try_ignoring(base, student, nothing, nothing)]
+    if choices[0].common_keys == len(base.folder.names) == len(student.folder.names):
+        return choices  # every file has a partner already
+    base_columns, student_columns = _candidate_columns(base, student), _candidate_columns(student, base)
+    if [column.place for column in base_columns] == [column.place for column in student_columns]:
+        # The folders are named alike, so both ignore the same places.
+        subsets = list(zip(_subsets(base_columns), _subsets(student_columns), strict=True))
+    else:
+        subsets = list(product(_subsets(base_columns), _subsets(student_columns)))
+    for in_base, in_student in subsets[1:]:
+        choice = _try_ignoring(base, student, in_base, in_student)
+        prompt_count = min(len(base.groups(in_base)), len(student.groups(in_student)))
+        pairs_most = 2 * choice.common_keys > prompt_count
+        keeps_up = 2 * choice.common_keys >= max(earlier.common_keys for earlier in choices)
+        if pairs_most and keeps_up and _may_ignore(base, in_base) and _may_ignore(student, in_student):
+            choices.append(choice)
+    return choices
+
+
+def _try_ignoring(
+    base: Side, student: Side, in_base: frozenset[NameColumn], in_student: frozenset[NameColumn]
+) -> _Choice:
+    """Return how well the folders would agree if these columns were ignored. The sides are not changed."""
+    # If the folders have marked seeds in common, the keys include the seed, so that single samples are matched. That is
+    # impossible with known texts, whose keys have no seed.
+    base_seeds, student_seeds = base.folder.seeds, student.folder.seeds
+    share_seeds = bool(base_seeds and student_seeds and base_seeds.distinct & student_seeds.distinct)
+    with_seeds = share_seeds and not (base.known_texts or student.known_texts)
+    common_keys = 0
+    base_sets, student_sets = base.key_sets(in_base, with_seeds), student.key_sets(in_student, with_seeds)
+    # The names of subfolders may or may not belong to the prompt. So each side has three sets of keys: run/cats/fox.png
+    # is read as "run cats fox", as "cats fox" and as "fox". All combinations are tried, the longest keys first. A later
+    # combination only wins if it pairs clearly more files.
+    for base_keys, student_keys in product(base_sets, student_sets):
+        count = len((base_keys & student_keys) - {""})
+        if count > CLEAR_FACTOR * common_keys:
+            common_keys = count
+    remaining = {*base.prompt_columns, *student.prompt_columns} - in_base - in_student
+    suspects = [column for column in remaining if column.follows_order]
+    return _Choice(in_base, in_student, common_keys, len(suspects))
+
+
+def _candidate_columns(side: Side, other: Side) -> list[NameColumn]:
+    """Return the columns on which the folders may disagree, the varying columns first.
+
+    A number that both folders have in all their names is not among them.
+    """
+    constants = [column.distinct for column in other.folder.columns if column.constant]
+    columns = [column for column in side.prompt_columns if column.distinct not in constants]
+    return sorted(columns, key=lambda column: column.constant)[:MAX_TRIED_COLUMNS]
+
+
+def _subsets(columns: Sequence[NameColumn]) -> list[frozenset[NameColumn]]:
+    subsets: list[frozenset[NameColumn]] = []
+    for size in range(len(columns) + 1):
+        subsets += [frozenset(subset) for subset in combinations(columns, size)]
+    return subsets
+
+
+def _may_ignore(side: Side, columns: Set[NameColumn]) -> bool:
+    """Return whether these columns can be ignored without putting the files of different prompts into one group."""
+    same_groups = len(side.groups(columns)) == len(side.groups())
+    return same_groups or _is_not_needed(side, columns) or _look_like_samples(side, columns)
+
+
+def _doubt_about_pairs(base: Side, student: Side, best: _Choice, rival: _Choice) -> str:
+    """Return a warning that names a file to which the `rival` choice gives another partner; empty if there is none."""
+    best_partners, rival_partners = _partners(base, student, best), _partners(base, student, rival)
+    for row, partners in best_partners.items():
+        if row in rival_partners and rival_partners[row].isdisjoint(partners):
+            name = base.folder.names[row].written
+            chosen = student.folder.names[min(partners)].written
+            alternative = student.folder.names[min(rival_partners[row])].written
+            return f"unclear: {name} is paired with {chosen}, but {alternative} fits too; choose with --names"
+    return ""
+
+
+def _partners(base: Side, student: Side, choice: _Choice) -> dict[int, set[int]]:
+    """Return, by the index of each base file that has a partner, the indices of the student's files with its key."""
+    student_rows: dict[str, set[int]] = {}
+    for row, key in enumerate(student.file_keys(choice.in_student, with_seeds=True)):
+        student_rows.setdefault(key, set()).add(row)
+    base_keys = base.file_keys(choice.in_base, with_seeds=True)
+    return {row: student_rows[key] for row, key in enumerate(base_keys) if key in student_rows}
+
+
+# Rules 4 and 5: numbers that are not needed, or that count the samples of one prompt
+
+
+def _ignore_incidental(sides: Sequence[Side]) -> None:
+    """Apply rule 4: ignore processes, times, ids and counters, if the names differ without them.
+
+    A counter that is the names' last number is left to rule 5.
+    """
+    for side in sides:
+        candidates = [column for column in side.prompt_columns if column.kind in INCIDENTAL]
+        candidates += [column for column in side.prompt_columns if column.counts_files and not column.is_last]
+        for column in candidates:
+            columns = _with_counterpart(sides, side, column)
+            # An earlier turn of this loop may have ignored the column already.
+            if column in side.prompt_columns and _needed_by_no_side(sides, columns):
+                _ignore_unless_pairs_are_lost(sides, columns)
+
+
+def _needed_by_no_side(sides: Sequence[Side], columns: Sequence[Set[NameColumn]]) -> bool:
+    return all(_is_not_needed(side, side_columns) for side, side_columns in zip(sides, columns, strict=True))
+
+
+def _is_not_needed(side: Side, columns: Set[NameColumn]) -> bool:
+    """Return whether the files can still be told apart without these columns.
+
+    Usually their keys do that: rank0_fox and rank1_dog do not need the rank. Marked seeds may do it too, as in
+    rank0_fox_seed1 and rank1_fox_seed2.
+    """
+    groups = side.groups(without=columns)
+    if "" in groups:  # nothing would be left of a name
+        return False
+    if len(groups) == len(side.groups()):
+        return True
+    seeds = side.folder.seeds
+    if seeds is None:
+        return False
+    keys = side.folder.keys(side.ignored | columns, keep_added=True)
+    seeds_tell_apart = len(set(zip(keys, seeds.values, strict=True))) == len(keys)
+    incidental = all(column.kind in INCIDENTAL for column in columns)
+    # Seeds that never repeat tell any files apart, even clip_1_seed71 and clip_2_seed72, whose 1 and 2 may be prompts.
+    # Such seeds only suffice if the columns are incidental, or if the names spell out their prompts anyway.
+    return seeds_tell_apart and (incidental or side.folder.reads_like_prompts or not seeds.unique)
+
+
+def _ignore_sample_numbers(sides: Sequence[Side], grouped: bool) -> None:
+    """Apply rule 5: ignore the last varying column if it numbers the samples of each prompt, as in cat_0 and cat_1.
+
+    The column is also ignored if all names still differ without it, as cat_0 and dog_1 do.
+    """
+    for side in sides:
+        varying = [column for column in side.prompt_columns if not column.constant]
+        if not varying or not _may_number_samples(side, varying[-1]):
+            continue
+        last_column = varying[-1]
+        columns = _with_counterpart(sides, side, last_column)
+        merges_files = len(side.groups(without={last_column})) < len(side.groups())
+        are_samples = merges_files and (grouped or _look_like_samples(side, {last_column}))
+        if are_samples or _needed_by_no_side(sides, columns):
+            _ignore_unless_pairs_are_lost(sides, columns)
+
+
+def _may_number_samples(side: Side, column: NameColumn) -> bool:
+    """Return whether a column is of a kind, and in a place, where tools number the samples of a prompt."""
+    if side.has_sample_groups:
+        return False  # other numbers do that already
+    if column.kind in ("time", "id"):
+        return True
+    if column.kind == "plain" and side.folder.seeds:
+        return False  # the marked seeds tell the samples apart
+    in_name = column.place.startswith("name")  # in the file's own name, and not in a folder's
+    return column.kind in ("plain", "counter") and in_name and (column.is_last or side.folder.reads_like_prompts)
+
+
+def _look_like_samples(side: Side, columns: Set[NameColumn]) -> bool:
+    """Return whether the files that differ only in these columns look like samples of one prompt.
+
+    They do in cat_0, cat_1, dog_0 and dog_1. In these three cases, the numbers more likely identify prompts:
+
+    - All files fall into one group, as clip_1, clip_2 and clip_3 do.
+    - The files fall into a few large categories, such as animal_1 to animal_50 and food_1 to food_50.
+    - The names are bare numbers that never start again, as in cats/1, cats/2, dogs/3 and dogs/4.
+
+    If the columns hold only times, these cases do not apply. The files are then samples, unless they all fall into one
+    group whose name does not read like a prompt, such as "output".
+    """
+    processes = {column for column in side.prompt_columns if column.kind == "process"}
+    groups = side.groups(without=columns | processes)
+    if "" in groups:
+        return False
+    only_times_vary = all(column.kind == "time" for column in columns if not column.constant)
+    if only_times_vary:
+        return len(groups) > 1 or side.folder.reads_like_prompts
+    if len(groups) == 1:
+        return False
+    are_categories = min(groups.values()) > max(MAX_SAMPLES, len(groups))
+    if are_categories:
+        return False
+    numbers_never_restart = any(column.kind == "id" or (column.is_last and column.counts_files) for column in columns)
+    return not (side.folder.only_numbers and numbers_never_restart)
+
+
+def _with_counterpart(sides: Sequence[Side], side: Side, column: NameColumn) -> list[set[NameColumn]]:
+    """Return a set of columns to ignore for each side. `side` gets `column`, and the other side its counterpart."""
+    return [{column} if other is side else _counterpart(other, column) for other in sides]
+
+
+def _counterpart(side: Side, column: NameColumn) -> set[NameColumn]:
+    """Return the column of `side` that best matches the other folder's `column`, as a set that may be empty.
+
+    A counterpart shares some values with the column. The same place counts most, then the number of shared values.
+    """
+    shared_values = {candidate: len(candidate.distinct & column.distinct) for candidate in side.prompt_columns}
+    fitting = [candidate for candidate in shared_values if shared_values[candidate]]
+    fitting.sort(key=lambda candidate: (candidate.place == column.place, shared_values[candidate], candidate.is_last))
+    return set(fitting[-1:])
+
+
+def _ignore_unless_pairs_are_lost(sides: Sequence[Side], columns: Sequence[Set[NameColumn]]) -> None:
+    """Make each side ignore its set of `columns`, unless fewer files would then have a partner."""
+    if len(sides) == 1 or _files_with_partner(sides, columns) >= _files_with_partner(sides, [set(), set()]):
+        for side, side_columns in zip(sides, columns, strict=True):
+            side.ignored |= side_columns
+
+
+def _files_with_partner(sides: Sequence[Side], columns: Sequence[Set[NameColumn]]) -> int:
+    """Count the files of both sides that share a key with the other side, if each side ignores its `columns`.
+
+    A file has a key for each of DEPTHS, with more or fewer names of enclosing folders. Any of these keys may match.
+    """
+    count = 0
+    for this, other in (0, 1), (1, 0):
+        other_keys = set[str]().union(*sides[other].key_sets(columns[other])) - {""}
+        keys_by_depth = [sides[this].file_keys(columns[this], depth) for depth in DEPTHS]
+        for keys_of_file in zip(*keys_by_depth, strict=True):
+            if not other_keys.isdisjoint(keys_of_file):
+                count += 1
+    return count
+
+
+# The label of each file
+
+
+def _labels_of(side: Side, has_sample_groups: bool) -> list[Label]:
+    """Return a label for each file of a folder, in the order of the files.
+
+    Files with one key usually get the same `prompt`, spelled as in the first of them: A_Fox-0.png and a_fox-1.png both
+    get "A_Fox". But A_Fox-0.png and a_fox-0.png have the same seed, so they must show two prompts. Their key is
+    ambiguous, and each keeps its own spelling.
+    """
+    folder = side.folder
+    seeds = _seed_column(side, has_sample_groups)
+    keys_by_depth = [folder.keys(side.ignored, depth, keep_added=True) for depth in DEPTHS]
+    short_keys_by_depth = [folder.keys(side.ignored, depth) for depth in DEPTHS]
+    ambiguous_keys = _keys_of_several_prompts(side, seeds)
+    first_spelling: dict[str, str] = {}  # by key, so that all samples of a prompt get the same text
+    labels = []
+    for row, name in enumerate(folder.names):
+        seed = int(seeds.values[row]) if seeds and is_number(seeds.values[row]) else None
+        keys = [keys_at_depth[row] for keys_at_depth in keys_by_depth]
+        short_keys = [keys_at_depth[row] for keys_at_depth in short_keys_by_depth]
+        whole_key = keys[0]
+        left_out = folder.word_indices(row, side.ignored)
+        prompt = ""
+        if not whole_key and seed is not None:  # the name is nothing but a seed, so the seed identifies the prompt
+            keys = short_keys = [f"seed{seed}"] * len(DEPTHS)
+        elif left_out:
+            prompt = name.without(left_out)
+            if whole_key not in ambiguous_keys:
+                prompt = first_spelling.setdefault(whole_key, prompt)
+        labels.append(Label(prompt, seed, keys, short_keys))
+    return labels
+
+
+def _seed_column(side: Side, has_sample_groups: bool) -> NameColumn | None:
+    """Return the column that holds the seeds, or None if no column tells all samples of a prompt apart."""
+    if side.folder.seeds:
+        candidates = [side.folder.seeds]
+    elif has_sample_groups:
+        candidates = _possible_seed_columns(side)
+    else:
+        candidates = []
+    if not candidates:
+        return None
+    keys = side.folder.keys(side.ignored, keep_added=True)
+    spellings = _spellings(side)
+    for column in candidates:
+        # Two prompts that differ only in case or punctuation share a key, and their spellings tell them apart.
+        distinct_samples = set(zip(keys, spellings, column.values, strict=True))
+        if len(distinct_samples) == len(keys):
+            return column
+    return None
+
+
+def _possible_seed_columns(side: Side) -> list[NameColumn]:
+    """Return the ignored columns that may be seeds, the most likely first.
+
+    Only "plain" numbers may be seeds, unlike a time, or a number with letters such as rank0. The further right a column
+    is, the more likely it is. Least likely is a counter that runs through the whole folder, as in cat_0, cat_1, dog_2,
+    dog_3. Such a counter is listed only if it is the names' last number.
+    """
+    plain = [column for column in reversed(side.folder.columns) if column in side.ignored and column.kind == "plain"]
+    likely = [column for column in plain if not column.counts_files]
+    counters = [column for column in plain if column.counts_files and column.is_last]
+    return likely + counters
+
+
+def _spellings(side: Side) -> list[str]:
+    """Return each name as it is written, without its marked seed and its ignored numbers."""
+    return [name.without(side.folder.word_indices(row, side.ignored)) for row, name in enumerate(side.folder.names)]
+
+
+def _keys_of_several_prompts(side: Side, seeds: NameColumn | None) -> set[str]:
+    """Return the keys under which a seed occurs twice.
+
+    Such a key stands for prompts that differ only in case or punctuation, as two of VBench's prompts do.
+    """
+    if seeds is None:
+        return set()
+    counts = Counter(zip(side.folder.keys(side.ignored, keep_added=True), seeds.values, strict=True))
+    return {key for (key, _), count in counts.items() if count > 1}
+
+
+# The line for the log
+
+
+def _log_line(sides: Sequence[Side], folders: Sequence[Sequence[str]], has_sample_groups: bool, doubt: str) -> str:
+    """Return a line that shows, by an example, how the numbers in the names were interpreted. For example:
+
+        names: in a_red_fox-0.png, 0 is the seed; if it tells the prompt, add --names "{prompt}"
+
+    `folders` has the file names of each side. `doubt` is rule 3's warning that the files may be paired wrongly,
+    and may be empty. It takes the place of the advice. If nothing had to be assumed, the line is just the `doubt`.
+    """
+    examples: dict[tuple[str, ...], str] = {}  # by their roles, so that two folders named alike give one example
+    for side, files in zip(sides, folders, strict=True):
+        roles = _roles(side, has_sample_groups)
+        non_prompt_roles = {column: role for column, role in roles.items() if role != TELLS_PROMPT}
+        if not non_prompt_roles and not _could_be_seeds(side):  # every number clearly identifies the prompt
+            continue
+        row = _fullest_row(roles, len(files))
+        if has_sample_groups and non_prompt_roles:  # the rest of the name tells the prompt, which needs no saying
+            roles = non_prompt_roles
+        examples.setdefault(tuple(roles.values()), f"in {files[row]}, {_describe_numbers(side, row, roles)}")
+    if not examples:
+        return doubt
+    parts = list(examples.values())
+    advice = _advice(sides, has_sample_groups)
+    if doubt or advice:
+        parts.append(doubt or advice)
+    return "names: " + "; ".join(parts)
+
+
+def _roles(side: Side, has_sample_groups: bool) -> dict[NameColumn, str]:
+    """Return how each column whose numbers vary was interpreted, as a phrase such as "is the seed"."""
+    seeds = _seed_column(side, has_sample_groups)
+    roles = {}
+    for column in [*side.folder.columns, side.folder.seeds]:
+        if column is None or column.constant:
+            continue
+        if column is seeds:
+            roles[column] = "is the seed"
+        elif column in side.prompt_columns:
+            roles[column] = TELLS_PROMPT
+        elif has_sample_groups and not seeds:
+            roles[column] = "only numbers the samples"
+        else:
+            roles[column] = "does not count"
+    return roles
+
+
+def _fullest_row(roles: Mapping[NameColumn, str], file_count: int) -> int:
+    """Return the first file that has a number in the most of these columns. It makes the best example."""
+
+    def numbers_in(row: int) -> int:
+        return len([column for column in roles if column.indices[row]])
+
+    return max(range(file_count), key=numbers_in)
+
+
+def _describe_numbers(side: Side, row: int, roles: Mapping[NameColumn, str]) -> str:
+    """Return the numbers of one file name with their roles, such as "rank0 does not count, 3 is the seed"."""
+    name = side.folder.names[row]
+    phrases = []
+    for column, role in roles.items():
+        if column.indices[row]:
+            phrases.append(f"{name.spelling(column.indices[row][-1])} {role}")
+    return ", ".join(phrases)
+
+
+def _advice(sides: Sequence[Side], has_sample_groups: bool) -> str:
+    """Return the --names option that would give the other reading of a number; empty if no number is in doubt."""
+    all_mark_seeds = all(side.folder.seeds for side in sides if side.folder.names)
+    if has_sample_groups and not all_mark_seeds:
+        return 'if it tells the prompt, add --names "{prompt}"'
+    for side in sides:
+        if _could_be_seeds(side):
+            return f'if it is a seed, add --names "{_pattern_with_seed_last(side)}"'
+    return ""
+
+
+def _could_be_seeds(side: Side) -> bool:
+    """Return whether a last number that was taken to identify the prompt could be a seed instead.
+
+    That is so if some files differ only in that number and have words before it, as clip_1.png and clip_2.png do.
+    """
+    last_columns = [column for column in side.prompt_columns if column.is_last and column.kind in ("plain", "counter")]
+    shortened_keys = side.groups(without=set(last_columns))  # the distinct keys if the last number is left out too
+    all_keep_words = "" not in shortened_keys
+    some_differ_only_in_it = len(shortened_keys) < len(side.groups())
+    return side.folder.seeds is None and all_keep_words and some_differ_only_in_it
+
+
+def _pattern_with_seed_last(side: Side) -> str:
+    """Return the pattern for --names that makes the names' last number the seed, such as "{prompt}_{seed}"."""
+    column = [column for column in side.prompt_columns if column.is_last][-1]
+    row = next(row for row, indices in enumerate(column.indices) if indices)
+    name = side.folder.names[row]
+    start, end = name.words[column.indices[row][-1]].span
+    character_before = name.written[:start][-1:]
+    separator = character_before if character_before in "-_ ./" else "*"
+    ending = "*" if end < len(name.written) else ""
+    return "{prompt}" + separator + "{seed}" + ending

@@ -27,9 +27,8 @@ from pdmd.prompt_files.foreign_prompts import MEDIA
 from pdmd.prompt_files.prompt_set import Prompt
 
 from ..manifest import grouped
-from .file_names import Name, compact, in_file_name, is_number, name_of, names_of, words
+from .file_names import Name, TextIndex, compact, in_file_name, is_number, name_of, names_of, words
 from .name_rule import shared_words
-from .text_index import TextIndex
 
 MAX_STATED_DEPTH = 3  # parts of a path that may be needed to tell files apart
 

@@ -1,14 +1,15 @@
-"""Matches a folder's images or videos to the prompts of a suite, whichever tool made them. The folder is only read.
+"""Finds the prompt and the seed of each sample in a folder's inventory, whichever tool made the folder.
 
-Five ways of matching are tried, in this order:
+Six ways of matching are tried, in this order:
 
-1. The folder has a manifest.jsonl and a generation.json, as `pdmd bench` writes them. These files say everything.
-2. The folder has a manifest.jsonl with the id, seed and file of each sample, and optionally its prompt. A row belongs
-   to the suite if the suite has a prompt with that id, and with the same text if the row states one. If no row belongs
-   to the suite, the manifest has its own prompts.
+1. The folder has a manifest.jsonl and a generation.json, as pdmd writes them. These files say everything.
+2. The folder has a user's manifest.jsonl, with the id, seed and file of each sample, and optionally its prompt. A row
+   belongs to the suite if the suite has a prompt with that id, and with the same text if the row states one. If no row
+   belongs to the suite, the manifest has its own prompts.
 3. The user gives a pattern with --names (name_pattern.py). Its {prompt} may be the id or the text of a suite's prompt.
-4. The files are named after prompts (named_prompts.py). A name without a seed gets the suite's seed.
-5. No prompt is known. Each file then counts as a separate prompt, unless the names show that several files are seeds of
+4. The folder is the media/ of a folder that pdmd wrote, and the manifests there list its samples.
+5. The files are named after prompts (named_prompts.py). A name without a seed gets the suite's seed.
+6. No prompt is known. Each file then counts as a separate prompt, unless the names show that several files are seeds of
    one prompt (pairing.py).
 
 A suite has a set of prompts for each domain. Unless the user names the domain, all these sets are tried.
@@ -28,9 +29,11 @@ from pdmd.io.files import readable_name
 from pdmd.prompt_files.prompt_set import Prompt, PromptSet, first_frames_record, prompts_record
 
 from ...suites import NO_PROMPTS, ONLY_SAMPLES, Suite, load_prompts
-from ..manifest import NAME, NO_SEED, Sample, grouped, is_foreign, read_manifest, with_relative_paths
-from ..not_samples import sample_files
-from ..sample_folder import SampleFolder, read_record
+from ..folder import Folder
+from ..inventory import BEYOND_LIMIT, BEYOND_LIMIT_OF_OWN_PROMPTS, SAME_PROMPT_AND_SEED, UNMATCHED, Inventory, LeftOut
+from ..manifest import NO_SEED, Sample, grouped
+from ..recorded import Manifests, with_recorded_prompts
+from ..sample_folder import SampleFolder
 from .file_names import names_of
 from .name_pattern import NamePattern, ambiguity_warning, samples_by_pattern
 from .named_prompts import named_after, prompts_by_line, prompts_named, states_ids
@@ -41,195 +44,142 @@ LAST_NUMBER = re.compile(r"\d+(?=\D*$)")
 
 @dataclass(frozen=True)
 class Match:
-    """The outcome of one way of matching a folder's files to prompts.
+    """The outcome of one way of matching a folder's samples to prompts.
 
-    domain    the domain of the prompts; NO_PROMPTS if no prompt is known
-    how       the way in words, such as "by manifest"
-    prompts   the prompt set that the samples belong to; None if they were not matched to a prompt set
-    left_out  why a file is not a sample, by file name
-    record    the content of the folder's generation.json; empty if there is none
+    domain     the domain of the prompts; NO_PROMPTS if no prompt is known
+    how        the way in words, such as "by manifest"
+    prompts    the prompt set that the samples belong to; None if they were not matched to a prompt set
+    unmatched  the files that turn out to be no samples of these prompts
+    record     the content of the folder's generation.json; empty if there is none
     """
 
     samples: Sequence[Sample]
     domain: str
     how: str
     prompts: PromptSet | None = None
-    left_out: Mapping[str, str] = field(default_factory=dict)
+    unmatched: Sequence[LeftOut] = ()
     record: Mapping[str, Any] = field(default_factory=dict)
 
 
+@dataclass(frozen=True)
+class _Wanted:
+    """The prompts that a folder is matched to: the arguments of `match`, and the `prompt_sets` that they leave."""
+
+    suite: Suite
+    prompt_file: Path | None
+    limit: int | None
+    domain: str | None
+    prompt_sets: Sequence[PromptSet]
+
+
 def match(
-    folder: Path,
+    folder: Folder,
     suite: Suite,
     file: Path | None = None,
     limit: int | None = None,
     domain: str | None = None,
     alone: bool = True,
-    others: Sequence[Path] = (),
+    others: Sequence[Folder] = (),
     pattern: NamePattern | None = None,
 ) -> SampleFolder:
-    """Match a folder's files to the prompts of a suite, and return the folder ready for scoring.
+    """Match a folder's samples to the prompts of a suite, and return the folder ready for scoring.
 
     file     the user's prompt file, which replaces the suite's prompts
     limit    only this many prompts count, from the first on
     domain   whose prompts to use. The default is the domain that most files belong to, and "open" in a tie
     alone    whether the folder is measured without being compared with another folder. Only then may a small folder
              without prompts, such as cat_0 and cat_1, count as the seeds of one prompt
-    others   the folders that are measured too. If one lies inside this folder, its files are skipped
+    others   the folders that are measured too. Their names help to tell Unix times from seeds
     pattern  how the files are named, from --names
-
-    The result names two kinds of files that are not measured. A file is `left_out` if it is no sample of these prompts.
-    It is `refused` if another file has the same prompt and seed, and that sample then counts as missing.
 
     Raises UserError for a folder without media, a damaged manifest, an unknown domain, and a folder whose record names
     other prompts.
     """
-    if not folder.is_dir():
-        raise UserError(f"{folder}: there is no such folder")
-    matched = _match_folder(folder, suite, file, limit, domain, alone, others, pattern)
-    samples, refused = _once_each(matched.samples)
-    if not matched.prompts:  # a match with a prompt set has applied the limit already
-        ids = list(dict.fromkeys(sample.id for sample in samples))
-        first_ids = set(ids[:limit])
-        samples = [sample for sample in samples if sample.id in first_ids]
-    present = {sample.id for sample in samples}
-    expected_ids = _expected_ids(matched.prompts, present) if matched.prompts else []
-    if expected_ids:
-        prompt_count = len(expected_ids)
-    else:
-        recorded_count = matched.record.get("prompts", {}).get("n", 0)
-        prompt_count = max(len(present), recorded_count)
-    lacking = [prompt_id for prompt_id in expected_ids if prompt_id not in present]
-    record = _record(folder, suite, matched)
-    return SampleFolder(
-        path=folder,
-        suite=suite.name,
-        name=record["model"]["name"],
-        domain=matched.domain,
-        samples=samples,
-        prompts=prompt_count,
-        seeds=len(matched.record.get("suite", {}).get("seeds", [])),
-        clips=suite.frames is None,
-        record=record,
-        refused=refused,
-        left_out=matched.left_out,
-        lacking=f"{len(lacking)} of {prompt_count} have no sample: {listed(lacking)}" if lacking else "",
-    )
+    inventory = folder.inventory("image" if suite.frames == 1 else "clip")
+    domains = [domain] if domain else sorted(suite.prompt_files, key=lambda name: name != "open")  # "open" first
+    prompt_sets = [load_prompts(suite, name, file) for name in domains if name != NO_PROMPTS]
+    wanted = _Wanted(suite, file, limit, domain, prompt_sets)
 
-
-def _expected_ids(prompts: PromptSet, present: Set[str]) -> list[str]:
-    """Return the ids of the prompts that should have a sample. `present` are the ids that have one.
-
-    Usually these are all prompts. But a list may repeat a text, or have several captions for one clip. Once one of
-    these duplicates has a sample, the others are not expected.
-    """
-    covered = {prompt.file or prompt.text for prompt in prompts.prompts if prompt.id in present}
-    return [p.id for p in prompts.prompts if p.id in present or (p.file or p.text) not in covered]
+    matched = None
+    if folder.manifests:
+        matched = _match_manifest(folder.manifests, wanted)
+    elif pattern:
+        matched = _match_pattern(folder.path, inventory.files, pattern, wanted)
+    elif folder.manifests_above:
+        inventory, matched = _match_manifests_above(inventory, folder.manifests_above, wanted)
+    if matched is None:
+        other_files = [file.path.name for other in others if other is not folder for file in other.listing.files]
+        matched = _match_by_names(folder.path, inventory, wanted, alone, other_files)
+    return _ready_for_scoring(folder.path, inventory, matched, wanted)
 
 
 def how_matched(media: SampleFolder) -> str:
-    """Return a line for the log that says how many files belong to how many prompts, and how they were matched."""
-    files = len(media.samples)
+    """Return how a folder's samples were matched to prompts, and which prompts have no sample."""
     if media.domain == NO_PROMPTS:
-        together = f"grouped by name into {media.prompts}" if media.prompts < files else "each is measured by itself"
-        noun = "file" if files == 1 else "files"
-        return f"{files} {noun}, no prompt known: {together}"
+        is_grouped = media.prompts < len(media.samples)
+        together = f"grouped by name into {media.prompts}" if is_grouped else "each is measured by itself"
+        return f"no prompt known: {together}"
     lacking = f"; of the prompts, {media.lacking}" if media.lacking else ""
-    return f"{files} of {files + len(media.left_out)} files matched {media.record['model']['matched']}{lacking}"
+    return f"matched {media.record['model']['matched']}{lacking}"
 
 
-def _match_folder(
-    folder: Path,
-    suite: Suite,
-    prompt_file: Path | None,
-    limit: int | None,
-    domain: str | None,
-    alone: bool,
-    others: Sequence[Path],
-    pattern: NamePattern | None,
-) -> Match:
-    """Try the five ways of the module's docstring in order. The arguments are those of `match`."""
-    domains = [domain] if domain else sorted(suite.prompt_files, key=lambda name: name != "open")  # "open" first
-    prompt_sets = [load_prompts(suite, name, prompt_file) for name in domains if name != NO_PROMPTS]
-
-    # Ways 1 and 2: a manifest
-    manifest = folder / "manifest.jsonl"
-    if manifest.is_file() and not is_foreign(manifest):  # another tool's log may have the same name
-        rows = read_manifest(manifest)
-        record = read_record(folder)
-        if record is not None:
-            _check_record(folder, record, suite, prompt_file, domain)
-            return _match_record(rows, record, limit)
-        # A manifest with its own prompts needs a real domain, even if the user has said that there are no prompts.
-        fallback_domain = (domain or "open").replace(NO_PROMPTS, "open")
-        return _match_rows(with_relative_paths(folder, rows), prompt_sets, limit, fallback_domain)
-
-    # Way 3: the user's pattern
-    media = sample_files(folder, images=suite.frames == 1, others=others)
-    if pattern:
-        by_pattern = _match_pattern(
-            folder, media.files, pattern, prompt_sets, limit, is_users_list=prompt_file is not None
-        )
-        if prompt_file and not by_pattern.prompts:
-            unknown = by_pattern.samples[0].id
-            raise UserError(f"--prompts {prompt_file}: it has no prompt {unknown}, which --names finds in {folder}")
-        return replace(by_pattern, left_out={**media.left_out, **by_pattern.left_out})
-
-    # Way 4: files that are named after prompts
-    other_files = _files_of_other_folders(folder, others)
-    by_names = _best_within_limit([match_names(media.files, prompts, other_files) for prompts in prompt_sets], limit)
-    if by_names:
-        samples = list(_with_seeds(by_names, suite))
-        return replace(by_names, samples=samples, left_out={**media.left_out, **by_names.left_out})
-    if prompt_file:
-        raise _unmatched_list_error(folder, media.files, prompt_file, prompt_sets[0])
-
-    # Way 5: no prompts
-    samples = [Sample(str(path), "", 0, str(path), why=NAME) for path in media.files]  # the path is the id for now
-    samples = table_from_names(samples, max_samples=len(suite.seeds) if alone else 1, other_files=other_files)
-    return Match(samples, NO_PROMPTS, "no prompts: each file is an item of its own", left_out=media.left_out)
+# Ways 1, 2 and 4: by a manifest
 
 
-def _match_record(rows: Sequence[Sample], record: dict[str, Any], limit: int | None) -> Match:
-    """Return the match of a folder that pdmd wrote.
-
-    This also lowers the number of prompts in `record` to `limit`, so that the later prompts do not count as missing.
-    """
+def _match_manifest(manifests: Manifests, wanted: _Wanted) -> Match:
+    rows, record = manifests.samples, manifests.record
+    if record is None:
+        in_sets = [_rows_in_set(rows, prompts) for prompts in wanted.prompt_sets]
+        return _best_within_limit(in_sets, wanted.limit) or _with_own_prompts(rows, wanted.domain, "open")
+    _check_record(manifests.folder, record, wanted.suite, wanted.prompt_file, wanted.domain)
     stated_prompts = record.get("prompts")
-    if limit and stated_prompts:
-        record["prompts"] = stated_prompts | {"n": min(stated_prompts.get("n", 0), limit)}
+    if wanted.limit and stated_prompts:  # so that the later prompts do not count as missing
+        record = record | {"prompts": stated_prompts | {"n": min(stated_prompts.get("n", 0), wanted.limit)}}
     return Match(rows, _domain(record), "by its own record", record=record)
 
 
-def _unmatched_list_error(
-    folder: Path, files: Sequence[PurePosixPath], prompt_file: Path, prompts: PromptSet
-) -> UserError:
-    """Return the error for a user's prompt file that no file is named after. It suggests a pattern for --names."""
-    problem = f"no file in {folder} is named after one of them, such as {prompts.prompts[0].id}.mp4"
-    # Suggest the first file's name, with {prompt} for its last number: clip_007 gives clip_{prompt}.
-    numbered = LAST_NUMBER.sub("{prompt}", PurePosixPath(files[0]).stem) if files else ""
-    quoted = shlex.quote(numbered if "{prompt}" in numbered else "{prompt}")
-    advice = f"if the files are numbered by line, add --names {quoted}, with {{prompt+1}} if they count from 0"
-    return UserError(f"--prompts {prompt_file}: {problem}; {advice}")
+def _match_manifests_above(inventory: Inventory, above: Manifests, wanted: _Wanted) -> tuple[Inventory, Match | None]:
+    """Return the inventory of a folder media/ with its recorded prompts, and its match.
+
+    If the manifests do not fit the files or the user's prompts, there is no match, and the inventory gets a warning.
+    """
+    assert above.record
+    problem = "does not list all of them"
+    if recorded := with_recorded_prompts(inventory, above):
+        in_sets = [_rows_in_set(recorded.samples, prompts) for prompts in wanted.prompt_sets]
+        in_one_set = _best_within_limit([match for match in in_sets if not match.unmatched], wanted.limit)
+        if in_one_set or not wanted.prompt_file:
+            return recorded, in_one_set or _with_own_prompts(recorded.samples, wanted.domain, _domain(above.record))
+        problem = f"has other prompts than {wanted.prompt_file}"
+    warning = (
+        f"the files in {above.folder / 'media'} are matched by their names alone, since the manifest in the folder "
+        f"above {problem}; to use that manifest, name {above.folder}"
+    )
+    return replace(inventory, warnings=[warning]), None
 
 
-def _files_of_other_folders(folder: Path, others: Sequence[Path]) -> list[str]:
-    """Return the names of the files in the other folders. Files that are inside this folder too are left out."""
-    this_folder = folder.resolve()
-    other_folders = {other.resolve() for other in others}
-    other_folders.discard(this_folder)
-    names = []
-    for other in other_folders:
-        names += [file.name for file in other.rglob("*") if this_folder not in file.parents]
-    return names
+def _with_own_prompts(rows: Sequence[Sample], domain: str | None, default_domain: str) -> Match:
+    """Return the match of rows that belong to no prompt set, and keep the prompts that they state."""
+    if not any(row.prompt for row in rows):
+        return Match(rows, NO_PROMPTS, "by manifest, without prompts")
+    # These prompts need a real domain, even if the user has said that there are no prompts.
+    real_domain = domain if domain and domain != NO_PROMPTS else default_domain
+    return Match(rows, real_domain, "by manifest, with prompts of its own")
 
 
-def _domain(record: Mapping[str, Any]) -> str:
-    return str(record["model"].get("domain", "open"))
-
-
-def _prompts_sha256(record: Mapping[str, Any]) -> Any:
-    return record.get("prompts", {}).get("sha256")
+def _rows_in_set(rows: Sequence[Sample], prompts: PromptSet) -> Match:
+    """Match a manifest's rows to one prompt set, by their ids. A row that states another text is left out."""
+    texts = {prompt.id: prompt.text for prompt in prompts.prompts}
+    samples = []
+    why_unmatched = {}
+    for row in rows:
+        if row.id not in texts:
+            why_unmatched[row.file] = f"{prompts.file} has no prompt {row.id}"
+        elif row.prompt and row.prompt.split() != texts[row.id].split():
+            why_unmatched[row.file] = f"its prompt differs from the text of {row.id} in {prompts.file}"
+        else:
+            samples.append(replace(row, prompt=texts[row.id]))
+    return Match(samples, prompts.domain, "by manifest", prompts, _unmatched(why_unmatched))
 
 
 def _check_record(
@@ -250,105 +200,49 @@ def _check_record(
         raise UserError(f"--prompts {prompt_file}: the generation.json in {folder} names other prompts")
 
 
-def _record(folder: Path, suite: Suite, matched: Match) -> dict[str, Any]:
-    """Return what a result stores about the origin of the samples.
-
-    That is the folder's generation.json if it has one, and otherwise the suite and its prompts. In both cases the entry
-    "model" describes the folder.
-    """
-    name = readable_name(folder.resolve().name)
-    path = readable_name(str(folder.resolve()))
-    model = {"name": name, "kind": "media", "path": path, "domain": matched.domain, "matched": matched.how}
-    if matched.record:
-        record = {**matched.record, "model": model | {"made_by": matched.record["model"]}}
-        if record.get(ONLY_SAMPLES):
-            record["suite"] = record.get("suite", {}) | {"name": suite.name, "version": suite.version}
-        return record
-    record = {"suite": {"name": suite.name, "version": suite.version}, "model": model, "prompts": {}}
-    if matched.prompts:
-        record |= {"prompts": prompts_record(matched.prompts)} | first_frames_record(matched.prompts)
-    return record
+def _domain(record: Mapping[str, Any]) -> str:
+    return str(record["model"].get("domain", "open"))
 
 
-def _once_each(samples: Sequence[Sample]) -> tuple[list[Sample], dict[str, str]]:
-    """Return one sample for each id and seed, and the reasons for refusing some of these samples, by file name.
-
-    If several files have the same id and seed, there is no way to know which of them counts. The first file then stays
-    in the list, but is refused, which means that its sample counts as missing.
-    """
-    files = grouped(samples, lambda sample: (sample.id, sample.seed))
-    refused = {}
-    for (_, seed), same in files.items():
-        if len(same) > 1:
-            names = ", ".join(sample.file for sample in same)
-            refused[same[0].file] = f"seed {seed} comes {len(same)} times ({names}); keep one of them"
-    return [same[0] for same in files.values()], refused
+def _prompts_sha256(record: Mapping[str, Any]) -> Any:
+    return record.get("prompts", {}).get("sha256")
 
 
-def _match_rows(rows: Sequence[Sample], prompt_sets: Sequence[PromptSet], limit: int | None, domain: str) -> Match:
-    """Match a manifest's rows to the prompt set that most of them belong to.
-
-    If no row belongs to any set, the rows keep the prompts that they state, and these count as prompts of `domain`.
-    """
-    best = _best_within_limit([_rows_in_set(rows, prompts) for prompts in prompt_sets], limit)
-    if best:
-        return best
-    if any(row.prompt for row in rows):
-        return Match(rows, domain, "by manifest, with prompts of its own")
-    return Match(rows, NO_PROMPTS, "by manifest, without prompts")
+# Way 3: by the user's pattern
 
 
-def _rows_in_set(rows: Sequence[Sample], prompts: PromptSet) -> Match:
-    """Match a manifest's rows to one prompt set, by their ids. A row that states another text is left out."""
-    texts = {prompt.id: prompt.text for prompt in prompts.prompts}
-    samples = []
-    left_out = {}
-    for row in rows:
-        if row.id not in texts:
-            left_out[row.file] = f"{prompts.file} has no prompt {row.id}"
-        elif row.prompt and row.prompt.split() != texts[row.id].split():
-            left_out[row.file] = f"its prompt differs from the text of {row.id} in {prompts.file}"
-        else:
-            samples.append(replace(row, prompt=texts[row.id]))
-    return Match(samples, prompts.domain, "by manifest", prompts, left_out)
-
-
-def _match_pattern(
-    folder: Path,
-    files: Sequence[PurePosixPath],
-    pattern: NamePattern,
-    prompt_sets: Sequence[PromptSet],
-    limit: int | None,
-    is_users_list: bool,
-) -> Match:
+def _match_pattern(folder: Path, files: Sequence[str], pattern: NamePattern, wanted: _Wanted) -> Match:
     """Read the files by the user's pattern, and match them to the prompt set that most of them name.
 
-    If there is no such set, the samples have no known prompts. Raises UserError unless most files fit the pattern.
+    If there is no such set, the samples have no known prompts. Raises UserError unless most files fit the pattern, and
+    if they do not name the prompts of the user's own file.
     """
-    readings = {str(file): pattern.read(str(file)) for file in files}
+    readings = {file: pattern.read(file) for file in files}
     fitting = {file: reading for file, reading in readings.items() if reading}
     unfitting = [file for file in readings if file not in fitting]
     if len(unfitting) >= len(fitting):
         counted = f"{len(unfitting)} of the {len(files)} files in {folder}, such as {unfitting[0]}"
         advice = "; if these are another model's, give each model its own folder" if fitting else ""
         raise UserError(f"--names {pattern.written} does not fit {counted}{advice}")
-    left_out = dict.fromkeys(unfitting, "does not fit --names")
+    why_unmatched = dict.fromkeys(unfitting, "does not fit --names")
 
     samples = samples_by_pattern(fitting)
     texts = {sample.id: fitting[sample.file].prompt for sample in samples}
     matches = []
-    for prompts in prompt_sets:
-        known, how = _look_up_texts(texts, prompts, is_users_list)
+    for prompts in wanted.prompt_sets:
+        known, how = _look_up_texts(texts, prompts, is_users_list=wanted.prompt_file is not None)
         rows = [replace(row, id=known[row.id].id, prompt=known[row.id].text) for row in samples if row.id in known]
         unknown = {row.file: f"{prompts.file} has no prompt {row.id}" for row in samples if row.id not in known}
         if len(rows) > len(unknown):  # most files name a prompt of this set
-            matches.append(Match(rows, prompts.domain, how, prompts, left_out | unknown))
-    best = _best_within_limit(matches, limit)
-    if best:
+            matches.append(Match(rows, prompts.domain, how, prompts, _unmatched(why_unmatched | unknown)))
+    if best := _best_within_limit(matches, wanted.limit):
         return best
     if warning := ambiguity_warning(pattern, fitting):
         warn(warning)
-    return Match(samples, NO_PROMPTS, "by --names, without prompts", left_out=left_out)
+    if wanted.prompt_file:
+        problem = f"it has no prompt {samples[0].id}, which --names finds in {folder}"
+        raise UserError(f"--prompts {wanted.prompt_file}: {problem}")
+    return Match(samples, NO_PROMPTS, "by --names, without prompts", unmatched=_unmatched(why_unmatched))
 
 
 def _look_up_texts(texts: Mapping[str, str], prompts: PromptSet, is_users_list: bool) -> tuple[dict[str, Prompt], str]:
@@ -367,40 +261,37 @@ def _look_up_texts(texts: Mapping[str, str], prompts: PromptSet, is_users_list: 
     return by_name, "by --names"
 
 
-def _best_within_limit(matches: Sequence[Match], limit: int | None) -> Match | None:
-    """Choose among the matches of one folder to several prompt sets, and apply --limit.
-
-    Each match is cut to the first `limit` prompts of its set, and the match with the most samples left is returned.
-    The earlier match wins a tie. The result is None if no match has any samples left.
-    """
-    limited = []
-    for match in matches:
-        assert match.prompts
-        prompts = replace(match.prompts, prompts=match.prompts.prompts[:limit])
-        first_ids = {prompt.id for prompt in prompts.prompts}
-        samples = [sample for sample in match.samples if sample.id in first_ids]
-        later_files = [sample.file for sample in match.samples if sample.id not in first_ids]
-        left_out = {**match.left_out, **dict.fromkeys(later_files, f"its prompt is not one of the first {limit}")}
-        if samples:
-            limited.append(replace(match, samples=samples, prompts=prompts, left_out=left_out))
-    return max(limited, key=lambda match: len(match.samples), default=None)
+# Ways 5 and 6: by the names alone
 
 
-def match_names(files: Sequence[PurePosixPath], prompts: PromptSet, other_files: Sequence[str] = ()) -> Match:
+def _match_by_names(
+    folder: Path, inventory: Inventory, wanted: _Wanted, alone: bool, other_files: Sequence[str]
+) -> Match:
+    in_sets = [match_names(inventory.files, prompts, other_files) for prompts in wanted.prompt_sets]
+    if best := _best_within_limit(in_sets, wanted.limit):
+        return replace(best, samples=list(_with_seeds(best, wanted.suite)))
+    if wanted.prompt_file:
+        raise _unmatched_list_error(folder, inventory.files, wanted.prompt_file, wanted.prompt_sets[0])
+    max_samples = len(wanted.suite.seeds) if alone else 1
+    samples = table_from_names(inventory.samples, max_samples, other_files)
+    return Match(samples, NO_PROMPTS, "no prompts: each file is an item of its own")
+
+
+def match_names(files: Sequence[str], prompts: PromptSet, other_files: Sequence[str] = ()) -> Match:
     """Match files to the prompts that they are named after. The match may have no samples.
 
     `other_files` are those of the folder to compare with. A name that states no seed gets the seed 0 for now.
     """
-    named = named_after([str(file) for file in files], prompts.prompts, other_files)
+    named = named_after(files, prompts.prompts, other_files)
     samples = []
-    left_out = {}
+    why_unmatched = {}
     all_have_ids = True
-    for file in map(str, files):
+    for file in files:
         if file not in named:
-            left_out[file] = f"not named after a prompt of {prompts.file}"
+            why_unmatched[file] = f"not named after a prompt of {prompts.file}"
         elif len({prompt.text for prompt in named[file].prompts}) > 1:
             several = ", ".join(prompt.id for prompt in named[file].prompts)
-            left_out[file] = f"fits several prompts ({several}); name the files after their ids"
+            why_unmatched[file] = f"fits several prompts ({several}); name the files after their ids"
         else:
             prompt, seed = named[file].prompts[0], named[file].seed
             # Whether the name has the prompt's id or its text only decides the words in `why` and `how`. In a list of
@@ -411,7 +302,8 @@ def match_names(files: Sequence[PurePosixPath], prompts: PromptSet, other_files:
             if seed is None:
                 why += NO_SEED
             samples.append(Sample(prompt.id, prompt.text, seed or 0, file, why=why))
-    return Match(samples, prompts.domain, f"by prompt {'id' if all_have_ids else 'text'}", prompts, left_out)
+    how = f"by prompt {'id' if all_have_ids else 'text'}"
+    return Match(samples, prompts.domain, how, prompts, _unmatched(why_unmatched))
 
 
 def _with_seeds(matched: Match, suite: Suite) -> Iterator[Sample]:
@@ -430,3 +322,116 @@ def _with_seeds(matched: Match, suite: Suite) -> Iterator[Sample]:
         yield replace(sample, seed=next_seed[sample.id])
         if any(word.kind in ("time", "id") for word in name.words):
             next_seed[sample.id] += 1
+
+
+def _unmatched_list_error(folder: Path, files: Sequence[str], prompt_file: Path, prompts: PromptSet) -> UserError:
+    """Return the error for a user's prompt file that no file is named after. It suggests a pattern for --names."""
+    problem = f"no file in {folder} is named after one of them, such as {prompts.prompts[0].id}.mp4"
+    # Suggest the first file's name, with {prompt} for its last number: clip_007 gives clip_{prompt}.
+    numbered = LAST_NUMBER.sub("{prompt}", PurePosixPath(files[0]).stem) if files else ""
+    quoted = shlex.quote(numbered if "{prompt}" in numbered else "{prompt}")
+    advice = f"if the files are numbered by line, add --names {quoted}, with {{prompt+1}} if they count from 0"
+    return UserError(f"--prompts {prompt_file}: {problem}; {advice}")
+
+
+# What all ways share
+
+
+def _unmatched(why_by_file: Mapping[str, str]) -> list[LeftOut]:
+    return [LeftOut(file, UNMATCHED, why) for file, why in why_by_file.items()]
+
+
+def _best_within_limit(matches: Sequence[Match], limit: int | None) -> Match | None:
+    """Choose among the matches of one folder to several prompt sets, and apply --limit.
+
+    Each match is cut to the first `limit` prompts of its set, and the match with the most samples left is returned.
+    The earlier match wins a tie. The result is None if no match has any samples left.
+    """
+    limited = []
+    for match in matches:
+        assert match.prompts
+        prompts = replace(match.prompts, prompts=match.prompts.prompts[:limit])
+        limited.append(_cut_to(replace(match, prompts=prompts), [prompt.id for prompt in prompts.prompts], limit))
+    best = max(limited, key=lambda match: len(match.samples), default=None)
+    return best if best and best.samples else None
+
+
+def _cut_to(matched: Match, ids: Sequence[str], limit: int | None) -> Match:
+    """Return the match with only the samples of the first `limit` of these prompts."""
+    first_ids = set(ids[:limit])
+    why = f"its prompt is not one of the first {limit}"
+    reason = BEYOND_LIMIT if matched.prompts else BEYOND_LIMIT_OF_OWN_PROMPTS
+    later = [LeftOut(sample.file, reason, why) for sample in matched.samples if sample.id not in first_ids]
+    samples = [sample for sample in matched.samples if sample.id in first_ids]
+    return replace(matched, samples=samples, unmatched=[*matched.unmatched, *later])
+
+
+def _ready_for_scoring(folder: Path, inventory: Inventory, matched: Match, wanted: _Wanted) -> SampleFolder:
+    if not matched.prompts:  # a match with a prompt set has applied the limit already
+        matched = _cut_to(matched, list(dict.fromkeys(sample.id for sample in matched.samples)), wanted.limit)
+
+    # If several files have the same prompt and seed, there is no way to know which of them counts. The first stays a
+    # sample, but is refused, which means that it counts as missing.
+    samples = []
+    refused = {}
+    second_files = []
+    for (_, seed), same in grouped(matched.samples, lambda sample: (sample.id, sample.seed)).items():
+        first, *rest = same
+        samples.append(first)
+        if rest:
+            names = ", ".join(sample.file for sample in same)
+            refused[first.file] = f"seed {seed} comes {len(same)} times ({names}); keep one of them"
+            why = f"has the same prompt and seed as {first.file}"
+            second_files += [LeftOut(sample.file, SAME_PROMPT_AND_SEED, why) for sample in rest]
+    inventory = inventory.with_samples(samples, [*matched.unmatched, *second_files])
+
+    present = {sample.id for sample in samples}
+    expected_ids = _expected_ids(matched.prompts, present) if matched.prompts else []
+    prompt_count = len(expected_ids) or max(len(present), matched.record.get("prompts", {}).get("n", 0))
+    lacking = [prompt_id for prompt_id in expected_ids if prompt_id not in present]
+    record = _record(folder, wanted.suite, matched)
+    return SampleFolder(
+        path=folder,
+        suite=wanted.suite.name,
+        name=record["model"]["name"],
+        domain=matched.domain,
+        samples=samples,
+        prompts=prompt_count,
+        seeds=len(matched.record.get("suite", {}).get("seeds", [])),
+        clips=wanted.suite.frames is None,
+        record=record,
+        refused=refused,
+        left_out=inventory.stored_reasons(),
+        lacking=f"{len(lacking)} of {prompt_count} have no sample: {listed(lacking)}" if lacking else "",
+        inventory=inventory,
+    )
+
+
+def _expected_ids(prompts: PromptSet, present: Set[str]) -> list[str]:
+    """Return the ids of the prompts that should have a sample. `present` are the ids that have one.
+
+    Usually these are all prompts. But a list may repeat a text, or have several captions for one clip. Once one of
+    these duplicates has a sample, the others are not expected.
+    """
+    covered = {prompt.file or prompt.text for prompt in prompts.prompts if prompt.id in present}
+    return [p.id for p in prompts.prompts if p.id in present or (p.file or p.text) not in covered]
+
+
+def _record(folder: Path, suite: Suite, matched: Match) -> dict[str, Any]:
+    """Return what a result stores about the origin of the samples.
+
+    That is the folder's generation.json if it has one, and otherwise the suite and its prompts. In both cases the entry
+    "model" describes the folder.
+    """
+    name = readable_name(folder.resolve().name)
+    path = readable_name(str(folder.resolve()))
+    model = {"name": name, "kind": "media", "path": path, "domain": matched.domain, "matched": matched.how}
+    if matched.record:
+        record = {**matched.record, "model": model | {"made_by": matched.record["model"]}}
+        if record.get(ONLY_SAMPLES):
+            record["suite"] = record.get("suite", {}) | {"name": suite.name, "version": suite.version}
+        return record
+    record = {"suite": {"name": suite.name, "version": suite.version}, "model": model, "prompts": {}}
+    if matched.prompts:
+        record |= {"prompts": prompts_record(matched.prompts)} | first_frames_record(matched.prompts)
+    return record

@@ -8,10 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from pdmd.benchmark.samples.matching.prompts import how_matched, match
+from pdmd.benchmark.samples.matching.prompts import how_matched
 from pdmd.benchmark.suites import SUITES, get_suite, load_prompts
 from pdmd.prompt_files.prompt_file import read_rows
 from tests.support import tiny_pipelines, wording
+from tests.support.read_folders import match
 
 DOCS = Path(__file__).resolve().parents[3] / "docs" / "measure.md"
 
@@ -46,4 +47,4 @@ def test_the_diffusers_example_makes_a_folder_that_is_understood(cli, tmp_path) 
         code = code.replace(old, new)
     exec(code, {})
     found = match(tmp_path / "clips", get_suite("motion"), limit=2)
-    assert how_matched(found) == wording.FILES_MATCHED_BY_ID.format(count=2, total=2)
+    assert how_matched(found) == wording.FILES_MATCHED_BY_ID

@@ -23,12 +23,12 @@ from pdmd.benchmark.results.saved import read_saved
 from pdmd.benchmark.results.schema import load
 from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.running.request import distinct_names
-from pdmd.benchmark.samples.matching.prompts import match
 from pdmd.benchmark.suites import SUITES, get_suite, load_prompts
 from pdmd.errors import UserError
 from pdmd.media import write_png, write_video
 from tests.support.added_metrics import without_added
 from tests.support.moving_squares import NAMES, clips, moving
+from tests.support.read_folders import match
 from tests.support.systems import needs_linux
 
 

@@ -26,9 +26,9 @@ from pdmd.benchmark.render.verdict import table_notes
 from pdmd.benchmark.render.verdict.next_step import advised_seeds, next_step
 from pdmd.benchmark.results import embeddings
 from pdmd.benchmark.results.schema import Result
-from pdmd.benchmark.samples.not_samples import sample_files
 from pdmd.media import read_video, write_png
 from tests.support import wording
+from tests.support.read_folders import images_in
 from tests.support.wording import says
 
 ANIMALS = "cat", "dog", "cow", "hen", "pig", "ant"
@@ -251,14 +251,14 @@ def test_grids_and_copies_are_named_and_left_out() -> None:
     write_png(Path("base", "a power grid.png"), picture(7, 0))
     write_png(Path("base", "dog_seed0_small.png"), picture(8, 0, 24))
     write_png(Path("base", "dog_seed3.png"), picture(1, 3, 96))
-    assert sample_files(Path("base"), images=True).left_out.keys() == extras.keys()
+    assert images_in(Path("base")).stored_reasons().keys() == extras.keys()
 
 
 def test_originals_are_not_taken_for_copies_of_their_thumbnails() -> None:
     images("both/samples")
     for file in Path("both/samples").iterdir():
         write_png(Path("both/web", file.name), cv2.resize(read_video(file).frames[0], (32, 32)))
-    assert not any(file.startswith("samples") for file in sample_files(Path("both"), images=True).left_out)
+    assert not any(file.startswith("samples") for file in images_in(Path("both")).stored_reasons())
 
 
 def test_black_images_are_named_and_change_no_mean() -> None:

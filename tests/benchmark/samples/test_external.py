@@ -7,7 +7,7 @@ import re
 import shutil
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict
-from pathlib import Path, PurePosixPath
+from pathlib import Path
 from typing import Any
 
 import av
@@ -27,7 +27,7 @@ from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.samples.frame_format import frame_format, usual_format
 from pdmd.benchmark.samples.manifest import read_manifest
 from pdmd.benchmark.samples.matching.file_names import in_file_name
-from pdmd.benchmark.samples.matching.prompts import Match, how_matched, match, match_names
+from pdmd.benchmark.samples.matching.prompts import Match, how_matched, match_names
 from pdmd.benchmark.scoring.items import Item
 from pdmd.benchmark.scoring.prompts import odd_formats
 from pdmd.benchmark.scoring.scorer import Scorer
@@ -36,6 +36,7 @@ from pdmd.errors import UserError
 from pdmd.prompt_files.prompt_set import Prompt, PromptSet
 from pdmd.sprites import grammar, world
 from tests.support.measured import measure
+from tests.support.read_folders import match
 
 MOTION, DIVERSITY = get_suite("motion"), get_suite("diversity")
 PROMPTS = load_prompts(MOTION, "sprites").prompts
@@ -93,21 +94,23 @@ def test_what_a_file_name_states(name: str, expected: tuple[str, int | None] | N
 
 def named_after(names: Sequence[str], prompts: Sequence[tuple[str, str]]) -> Match:
     rows = tuple(Prompt(key, text, (), number) for number, (key, text) in enumerate(prompts))
-    return match_names([PurePosixPath(name) for name in names], PromptSet("own.csv", "open", 0, "", rows))
+    return match_names(names, PromptSet("own.csv", "open", 0, "", rows))
 
 
 @pytest.mark.parametrize("suite", [MOTION, DIVERSITY, get_suite("motion-i2v")], ids=lambda suite: suite.name)
 def test_wan_s_names_tell_all_prompts_of_a_suite_apart(suite) -> None:
     prompts = load_prompts(suite, "open")
     cut = [in_file_name(prompt.text)[:50] for prompt in prompts.prompts]
-    files = [PurePosixPath(f"t2v-A14B_832*480_1_{start}_20261201_120304.mp4") for start in cut]
+    files = [f"t2v-A14B_832*480_1_{start}_20261201_120304.mp4" for start in cut]
     assert [sample.id for sample in match_names(files, prompts).samples] == [prompt.id for prompt in prompts.prompts]
 
 
 def test_prompts_that_begin_alike_are_refused() -> None:
     name = f"t2v-A14B_832*480_1_{in_file_name(LONG)[:50]}_20261201_120304.mp4"
     found = named_after([name], [("a", LONG), ("b", LONG + " Again.")])
-    assert found.left_out == {name: "fits several prompts (a, b); name the files after their ids"}
+    assert [(entry.file, entry.why) for entry in found.unmatched] == [
+        (name, "fits several prompts (a, b); name the files after their ids")
+    ]
 
 
 @pytest.mark.parametrize(
@@ -146,13 +149,13 @@ def test_folders_by_wan_s_generate_py(tmp_path) -> None:
         media.write_video(tmp_path / "known" / name, clip(PROMPTS[0]), 8)
     known = match(tmp_path / "known", MOTION)
     assert [(s.id, s.seed) for s in known.samples] == [("m007", 7)]
-    assert how_matched(known).startswith("1 of 2 files matched by prompt text; of the prompts, 219 of 220 have no")
+    assert how_matched(known).startswith("matched by prompt text; of the prompts, 219 of 220 have no")
     for folder, task in (("base", "t2v-14B_832*480_1_1"), ("student", "t2v-A14B_832x480_8")):
         for time in (1, 2):
             media.write_video(tmp_path / folder / f"{task}_2_dogs_[x]_20261201_12030{time}.mp4", clip(PROMPTS[0]), 8)
         unknown = match(tmp_path / folder, MOTION)
         assert [(s.id, s.seed) for s in unknown.samples] == [("2_dogs_[x]", 0), ("2_dogs_[x]", 1)]
-        assert how_matched(unknown) == "2 files, no prompt known: grouped by name into 1"
+        assert how_matched(unknown) == "no prompt known: grouped by name into 1"
 
 
 def test_wan_s_images_of_a_prompt_count_as_its_seeds(tmp_path) -> None:

@@ -12,11 +12,11 @@ import pytest
 from PIL import Image
 
 from pdmd.benchmark.compare.pair.sides import suite_of
-from pdmd.benchmark.samples.folder_files import media_files
 from pdmd.benchmark.samples.manifest import Sample, with_relative_paths
 from pdmd.benchmark.suites import get_suite
 from pdmd.errors import UserError
 from pdmd.media import frame_files, path_inside, read_through, read_video, write_png, write_video
+from tests.support.read_folders import clips_in, images_in
 from tests.support.systems import needs_linux, needs_posix
 
 MOTION = get_suite("motion")
@@ -32,7 +32,7 @@ def touch(folder: Path, *names: str | bytes, content: bytes = b"x") -> Path:
 
 
 def names(folder: Path) -> list[str]:
-    return [str(file) for file in media_files(folder, images=False).files]
+    return clips_in(folder).files
 
 
 def test_links_to_files_and_folders_are_followed(tmp_path) -> None:
@@ -54,9 +54,9 @@ def test_what_only_looks_like_a_clip_is_named_and_never_opened(tmp_path) -> None
     os.mkfifo(tmp_path / "e.mp4")
     (tmp_path / "f.mp4").symlink_to("nowhere")
     (tmp_path / "g").symlink_to("g")
-    listed = media_files(tmp_path, images=False)
-    assert [str(file) for file in listed.files] == ["a.mp4", "b-audio.mp4"]
-    assert {name: reason.split(";")[0] for name, reason in listed.left_out.items()} == {
+    listed = clips_in(tmp_path)
+    assert listed.files == ["a.mp4", "b-audio.mp4"]
+    assert {name: reason.split(";")[0] for name, reason in listed.stored_reasons().items()} == {
         "a-audio.mp4": "is a.mp4 with sound",
         "a.gif": "is a.mp4 as a GIF",
         "d.mp4": "is only a Git LFS pointer",
@@ -73,7 +73,7 @@ def test_a_folder_without_a_clip_says_what_it_has(tmp_path) -> None:
     touch(tmp_path / "hidden", ".a.mp4")
     for folder, says in (("lfs", "a.mp4 is only a Git LFS pointer; get the files with"), ("hidden", "hidden files")):
         with pytest.raises(UserError, match=says):
-            media_files(tmp_path / folder, images=False)
+            clips_in(tmp_path / folder)
 
 
 @needs_linux
@@ -115,8 +115,8 @@ def test_animated_images_are_clips(tmp_path) -> None:
         frames[0].save(tmp_path / f"still.{ending}")
     frames[0].save(tmp_path / "a.jpg")
     assert names(tmp_path) == ["moves.png", "moves.webp", "still.webp"]
-    assert media_files(tmp_path, images=False).left_out == {"still.png": "is a single image"}
-    assert len(media_files(tmp_path, images=True).files) == 3
+    assert clips_in(tmp_path).stored_reasons() == {"still.png": "is a single image"}
+    assert images_in(tmp_path).files == ["a.jpg", "still.png"]  # still.webp is a copy
     assert suite_of([tmp_path]) == "motion"
     assert read_through(tmp_path / "still.webp", lambda clip: (clip.still, len(clip)), moving=True) == (True, 16)
 
@@ -148,9 +148,9 @@ def test_files_of_unusual_extensions_are_recognised_by_their_content(tmp_path, m
     list_folder = os.scandir
     monkeypatch.setattr(os, "scandir", scandir)
     assert names(tmp_path) == ["a.flv", "a.mp4", "a.mts", "a.wmv"]
-    images = media_files(tmp_path, images=True)
-    assert [str(file) for file in images.files] == ["b.avif", "b.jfif"]
-    assert images.left_out == {
+    images = images_in(tmp_path)
+    assert images.files == ["b.avif", "b.jfif"]
+    assert images.stored_reasons() == {
         "closed": "cannot be read: Permission denied",
         "latents.npy": "is neither an image nor a video that can be read",
     }
@@ -176,11 +176,11 @@ def test_a_folder_of_frames_is_a_clip(tmp_path, cli, capsys) -> None:
     assert suite_of([tmp_path / "images"]) == "diversity"
     assert cli("compare", "images", "images") == 2
     assert "if each folder has the frames of a clip, add --suite motion" in "".join(capsys.readouterr())
-    assert len(media_files(tmp_path / "images", images=True).files) == 4
+    assert len(images_in(tmp_path / "images").files) == 4
     assert names(tmp_path / "images") == ["d07", "d08"]  # asked for clips
     write_video(tmp_path / "base" / "a.mp4", pixels, 8)
     assert names(tmp_path / "base") == ["a.mp4"]
-    assert media_files(tmp_path / "base", images=False).left_out.keys() == {"a", "b"}
+    assert clips_in(tmp_path / "base").stored_reasons().keys() == {"a", "b"}
 
 
 @pytest.mark.parametrize(

@@ -11,11 +11,11 @@ import pytest
 import pdmd
 from pdmd.benchmark.samples.matching.name_pattern import parse_pattern, samples_by_pattern
 from pdmd.benchmark.samples.matching.pairing import joint_table
-from pdmd.benchmark.samples.matching.prompts import match
 from pdmd.benchmark.suites import MOTION
 from pdmd.errors import UserError
 from tests.support.moving_squares import clips
 from tests.support.paired_names import files, paired
+from tests.support.read_folders import match
 
 
 def read(pattern: str, *names: str) -> list[tuple[str, int]]:

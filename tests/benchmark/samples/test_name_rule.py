@@ -10,10 +10,10 @@ import pytest
 
 from pdmd.benchmark.samples.matching.file_names import names_of
 from pdmd.benchmark.samples.matching.pairing import JointTable, joint_table
-from pdmd.benchmark.samples.matching.prompts import match
 from pdmd.benchmark.suites import DIVERSITY
 from pdmd.media import write_png
 from tests.support.paired_names import paired, samples
+from tests.support.read_folders import match
 
 NOUNS = "cat dog cow hen pig ant fox owl elk bee yak emu".split()
 VERBS = "runs sits jumps sleeps eats waits".split()

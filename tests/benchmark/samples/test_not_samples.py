@@ -8,8 +8,8 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from pdmd.benchmark.samples.not_samples import sample_files
 from pdmd.media import image_grid
+from tests.support.read_folders import images_in
 
 ANIMALS = ("cat", "dog", "fox")
 
@@ -23,7 +23,7 @@ def left_out(folder: Path, images: dict[str, Image.Image]) -> set[str]:
     for name, image in images.items():
         (folder / name).parent.mkdir(exist_ok=True)
         image.save(folder / name)
-    return set(sample_files(folder, images=True).left_out)
+    return set(images_in(folder).stored_reasons())
 
 
 @pytest.mark.parametrize(

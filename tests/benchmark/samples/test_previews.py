@@ -11,12 +11,11 @@ import pytest
 from PIL import Image
 
 import pdmd
-from pdmd.benchmark.samples.folder_files import has_videos, media_files
-from pdmd.benchmark.samples.matching.prompts import match
-from pdmd.benchmark.samples.not_samples import sample_files
-from pdmd.benchmark.samples.unread_videos import suite_for_folders, warn_of_unread_videos
+from pdmd.benchmark.running.request import Request
+from pdmd.benchmark.samples.folder import Folder, suite_for_folders
 from pdmd.benchmark.suites import DIVERSITY, MOTION
 from pdmd.media import write_png, write_video
+from tests.support.read_folders import clips_in, images_in
 
 PIXELS = np.random.default_rng(0).integers(0, 256, (4, 32, 32, 3), np.uint8)
 FRAMES = [f"fox/{number}.png" for number in range(5)]
@@ -49,8 +48,8 @@ def save(folder: Path, *names: str) -> Path:
 )
 def test_numbered_images_hide_no_clips(tmp_path, clips, others) -> None:
     save(tmp_path, *clips, *others)
-    assert [str(file) for file in media_files(tmp_path, images=False).files] == clips
-    assert has_videos(tmp_path)
+    assert clips_in(tmp_path).files == clips
+    assert Folder(tmp_path).has_clips
 
 
 @pytest.mark.parametrize("moving", [[], ["boat/ComfyUI_00001_.webp"]])
@@ -63,7 +62,7 @@ def test_frozen_animations_are_not_the_frames_of_one_clip(tmp_path, subfolder, m
     for name, frame in zip(frozen, PIXELS, strict=False):
         image = Image.fromarray(frame)
         image.save(tmp_path / name, save_all=True, append_images=[image] * 3, duration=100)
-    assert {str(file) for file in media_files(tmp_path, images=False).files} == {*frozen, *moving}
+    assert set(clips_in(tmp_path).files) == {*frozen, *moving}
 
 
 @pytest.mark.parametrize(("name", "frames"), [("ComfyUI_{:05}_.webp", 16), ("frame_{:05}_.webp", 3), ("{}.webp", 3)])
@@ -71,7 +70,7 @@ def test_frames_may_be_webp_files(tmp_path, name, frames) -> None:
     (tmp_path / "fox").mkdir()
     for number in range(frames):
         Image.fromarray(PIXELS[0]).save(tmp_path / "fox" / name.format(number))
-    assert [str(file) for file in media_files(tmp_path, images=False).files] == ["fox"]
+    assert clips_in(tmp_path).files == ["fox"]
 
 
 @pytest.mark.parametrize("are_frames", [True, False])
@@ -81,17 +80,17 @@ def test_a_few_webp_files_are_one_clip_if_they_change_gradually(tmp_path, are_fr
     for number in range(9):
         scene = Image.fromarray(scenes[0 if are_frames else number]).resize((96, 64))
         scene.crop((number, 0, number + 64, 64)).save(tmp_path / "fox" / f"ComfyUI_{number:05}_.webp")
-    assert len(media_files(tmp_path, images=False).files) == (1 if are_frames else 9)
+    assert len(clips_in(tmp_path).files) == (1 if are_frames else 9)
 
 
 def test_previews_are_no_samples(tmp_path) -> None:
     save(tmp_path, "a.png", "a-audio.mp4", "b.mp4.png", "b.mp4", "c.png", "d.png")
-    listing = sample_files(tmp_path, images=True)
-    assert [str(file) for file in listing.files] == ["c.png", "d.png"]
-    assert listing.left_out.keys() == {"a.png", "b.mp4.png"}
-    assert suite_for_folders(DIVERSITY, [tmp_path]) == DIVERSITY
+    listing = images_in(tmp_path)
+    assert listing.files == ["c.png", "d.png"]
+    assert listing.stored_reasons().keys() == {"a.png", "b.mp4.png"}
+    assert suite_for_folders(DIVERSITY, [Folder(tmp_path)]) == DIVERSITY
     (tmp_path / "d.png").unlink()
-    assert suite_for_folders(DIVERSITY, [tmp_path]).frames is None
+    assert suite_for_folders(DIVERSITY, [Folder(tmp_path)]).frames is None
 
 
 @pytest.mark.parametrize(
@@ -103,14 +102,16 @@ def test_previews_are_no_samples(tmp_path) -> None:
     ],
 )
 def test_a_video_that_is_not_measured_is_named(tmp_path, capsys, suite, files, manifest, cause) -> None:
-    save(tmp_path, *files)
+    folder = save(tmp_path / "samples", *files)
+    request = Request(suite, (), tmp_path / "bench", [folder])
     if manifest:
-        (tmp_path / "manifest.jsonl").write_text(json.dumps({"id": "a", "seed": 0, "file": "a.mp4"}) + "\n")
-    warn_of_unread_videos(match(tmp_path, suite), suite, [], None)
+        (folder / "manifest.jsonl").write_text(json.dumps({"id": "a", "seed": 0, "file": "a.mp4"}) + "\n")
+    request.announce(request.match_media())
     assert not capsys.readouterr().err
-    save(tmp_path, "fox/out.mp4")
-    warn_of_unread_videos(match(tmp_path, suite), suite, [], None)
+    save(folder, "fox/out.mp4")
+    request.announce(request.match_media())
     (line,) = capsys.readouterr().err.splitlines()
+    assert line.startswith("warning: ")
     assert "fox/out.mp4" in line
     assert cause in line
 

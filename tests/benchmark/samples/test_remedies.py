@@ -7,10 +7,10 @@ import numpy as np
 import pytest
 
 from pdmd.benchmark.samples.matching.name_pattern import parse_pattern
-from pdmd.benchmark.samples.matching.prompts import match
 from pdmd.benchmark.suites import get_suite
 from pdmd.errors import UserError
 from pdmd.media import write_png
+from tests.support.read_folders import match
 
 DIVERSITY = get_suite("diversity")
 

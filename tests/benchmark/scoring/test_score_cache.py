@@ -27,7 +27,6 @@ from pdmd.benchmark.results import provenance
 from pdmd.benchmark.results.saved import read_saved
 from pdmd.benchmark.results.values import values
 from pdmd.benchmark.samples.manifest import Sample
-from pdmd.benchmark.samples.matching.prompts import match
 from pdmd.benchmark.samples.sample_folder import SampleFolder
 from pdmd.benchmark.score import score
 from pdmd.benchmark.scoring import cache, passes
@@ -39,6 +38,7 @@ from pdmd.errors import UserError
 from pdmd.io import checksums
 from pdmd.io.progress import no_progress
 from tests.support.measured import measure
+from tests.support.read_folders import match
 
 ROW = {"values": {"optical_flow_dis": 0.1234567890123}, "frames": 6}
 

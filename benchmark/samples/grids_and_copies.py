@@ -1,4 +1,4 @@
-"""Finds images that tools save beside their samples: grids of samples, copies in another size or format, and previews.
+"""Finds images that tools save beside their samples: grids of samples, and copies in another size or format.
 
 Such images would distort the metrics.
 
@@ -16,7 +16,7 @@ import math
 import re
 from bisect import bisect
 from collections import Counter
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import lru_cache
 from pathlib import Path, PurePosixPath
@@ -25,11 +25,11 @@ import cv2
 import numpy as np
 
 from pdmd.errors import UserError
-from pdmd.media import Size, path_inside, read_video
+from pdmd.media import Size, read_video
 from pdmd.media.image_file import image_size
 
-from .folder_files import FolderFiles, media_files, previews_among, video_files
-from .manifest import NotASample
+from .inventory import COPY, GRID, LeftOut
+from .listing import File
 
 GRID_WORD = re.compile(r"(?<![a-z])((xyz?_)?grids?|montage|collage|mosaic|contact.?sheet)(?![a-z])", re.IGNORECASE)
 GRID_FOLDER = re.compile(r"(\w+[-_])?grids", re.IGNORECASE)
@@ -57,63 +57,48 @@ MAX_DIFFERENCE = 0.15
 #: That share is larger for an image that is named like a copy, since an upscaler may repaint details.
 MAX_NAMED_DIFFERENCE = 0.3
 MIN_CONTRAST = 1  # grey levels; an image with less is blank
+A_GRID = "a grid"
 
-File = PurePosixPath
+Name = PurePosixPath  # an image's path within its folder
 
 
-def sample_files(folder: Path, images: bool, others: Collection[Path] = ()) -> FolderFiles:
-    """List a folder's images or videos as `media_files` does, but leave out grids, copies and videos' previews."""
-    listing = media_files(folder, images, others)
-    if not images:
-        return listing
-    listing = _without_previews(folder, listing, others)
+def grids_and_copies(images: Sequence[File]) -> list[LeftOut]:
+    """Return those of a folder's images that are grids of the others, or copies of them."""
     sizes = {}
-    for file in listing.files:
+    for image in images:
         with suppress(UserError):  # an unreadable file stays a sample, so that it is reported
-            sizes[file] = image_size(path_inside(folder, str(file)))
-    pictures = _Pictures(folder, sizes)
-    extras = _named_copies(pictures)  # what each file is instead of a sample, such as "a grid"
+            sizes[Name(image.name)] = image_size(image.path)
+    pictures = _Pictures({Name(image.name): image.path for image in images}, sizes)
+    extras = _named_copies(pictures)  # what each file is instead of a sample, such as "a copy of cat.png"
     extras |= _grids_and_unnamed_copies(pictures, [file for file in sizes if file not in extras])
-    reasons: dict[str, str] = {str(file): NotASample(f"is not a sample but {what}") for file, what in extras.items()}
-    return FolderFiles([file for file in listing.files if file not in extras], listing.left_out | reasons)
-
-
-def _without_previews(folder: Path, listing: FolderFiles, others: Collection[Path]) -> FolderFiles:
-    """Leave out the images that are previews of videos. If there are no other images, the previews stay, since the user
-    has asked for images."""
-    previews = previews_among([folder / file for file in listing.files], video_files(folder, others))
-    samples = [file for file in listing.files if folder / file not in previews]
-    if not samples:
-        return listing
-    left_out = dict(listing.left_out)
-    for file in listing.files:
-        if video := previews.get(folder / file):
-            left_out[str(file)] = NotASample(f"is not a sample but the preview of {video.name}")
-    return FolderFiles(samples, left_out)
+    left_out = []
+    for file, what in extras.items():
+        left_out.append(LeftOut(str(file), GRID if what == A_GRID else COPY, f"is not a sample but {what}"))
+    return left_out
 
 
 class _Pictures:
     """Compares the pixels of a folder's readable images. `sizes` has the (width, height) of each image."""
 
-    def __init__(self, folder: Path, sizes: Mapping[File, Size]) -> None:
+    def __init__(self, paths: Mapping[Name, Path], sizes: Mapping[Name, Size]) -> None:
         self.sizes = sizes
-        self._pixels = lru_cache(maxsize=2)(lambda file: read_video(path_inside(folder, str(file))).frames[0])
+        self._pixels = lru_cache(maxsize=2)(lambda file: read_video(paths[file]).frames[0])
         self._cached_shrunk = lru_cache(maxsize=8 * NEIGHBOURS)(self._shrunk)
 
-    def area(self, file: File) -> int:
+    def area(self, file: Name) -> int:
         return math.prod(self.sizes[file])
 
-    def is_copy(self, file: File, original: File, is_named_like_copy: bool = False) -> bool:
+    def is_copy(self, file: Name, original: Name, is_named_like_copy: bool = False) -> bool:
         """Return whether an image shows the whole `original`."""
         return self._shows(file, self.sizes[original], original, is_named_like_copy)
 
-    def is_grid(self, file: File, samples: Sequence[File]) -> bool:
+    def is_grid(self, file: Name, samples: Sequence[Name]) -> bool:
         """Return whether an image shows at least two of the `samples`, without having resized them."""
         fitting = [sample for sample in samples if 2 <= self.area(file) / self.area(sample) <= MAX_TILES]
         shown = [sample for sample in fitting if self._shows(file, self.sizes[file], sample)]
         return len(shown) >= 2
 
-    def is_resized_grid(self, file: File, samples: Sequence[File], has_grid_word: bool) -> bool:
+    def is_resized_grid(self, file: Name, samples: Sequence[Name], has_grid_word: bool) -> bool:
         """Return whether an image shows at least two of the `samples`, all resized alike.
 
         The factor of the resizing is unknown. So for each guess at how many samples would fill the image, the image is
@@ -138,11 +123,11 @@ class _Pictures:
                 return True
         return False
 
-    def _shows(self, file: File, size: Size, sample: File, is_named_like_copy: bool = False) -> bool:
+    def _shows(self, file: Name, size: Size, sample: Name, is_named_like_copy: bool = False) -> bool:
         return len(self._places(file, size, sample, is_named_like_copy)) > 0
 
     def _places(
-        self, file: File, size: Size, sample: File, is_named_like_copy: bool = False, side: int = TILE_SIDE
+        self, file: Name, size: Size, sample: Name, is_named_like_copy: bool = False, side: int = TILE_SIDE
     ) -> np.ndarray:
         """Return where an image, if resized to `size`, shows a sample: (n, 2) rows and columns, in units of a tile.
 
@@ -165,7 +150,7 @@ class _Pictures:
         squared_errors = cv2.matchTemplate(image, tile, cv2.TM_SQDIFF) / tile.size
         return np.argwhere(squared_errors < limit**2) / tile.shape[:2]
 
-    def _shrunk(self, file: File, size: Size, scale: float) -> np.ndarray:
+    def _shrunk(self, file: Name, size: Size, scale: float) -> np.ndarray:
         """Return an image at `scale` times this `size`, blurred: float32 (h, w, 3). It is empty for a damaged file."""
         try:
             pixels = self._pixels(file)
@@ -175,7 +160,7 @@ class _Pictures:
         return cv2.GaussianBlur(small.astype(np.float32), (0, 0), TILE_BLUR)
 
 
-def _named_copies(pictures: _Pictures) -> dict[File, str]:
+def _named_copies(pictures: _Pictures) -> dict[Name, str]:
     """Return the copies that their names give away, each with a phrase such as "a copy of cat.png".
 
     A copy shows the same image as its original. The original either has the same stem, as cat.png has for cat.jpg, or
@@ -209,10 +194,10 @@ def _named_copies(pictures: _Pictures) -> dict[File, str]:
     return copies
 
 
-def _originals_by_stem(pictures: _Pictures) -> dict[tuple[File, str], File]:
+def _originals_by_stem(pictures: _Pictures) -> dict[tuple[Name, str], Name]:
     """Return the original among the files with each (folder, stem): the largest image, and a lossless file in a tie."""
     best_first = sorted(pictures.sizes, key=lambda file: (-pictures.area(file), file.suffix.lower() not in LOSSLESS))
-    originals: dict[tuple[File, str], File] = {}
+    originals: dict[tuple[Name, str], Name] = {}
     for file in best_first:
         originals.setdefault((file.parent, file.stem), file)
     return originals
@@ -222,7 +207,7 @@ def _words(stem: str) -> str:
     return " ".join(WORD.findall(stem))
 
 
-def _shorter_names(file: File) -> Iterator[tuple[File, str]]:
+def _shorter_names(file: Name) -> Iterator[tuple[Name, str]]:
     """Yield the names that a copy's original may have, each as its folder and its `_words`.
 
     The original's name may lack a few consecutive words of the copy's name, or its whole ending. If the copy is in a
@@ -249,7 +234,7 @@ def _with_words_cut_out(words: list[str]) -> list[str]:
     return names
 
 
-def _grids_and_unnamed_copies(pictures: _Pictures, files: Sequence[File]) -> dict[File, str]:
+def _grids_and_unnamed_copies(pictures: _Pictures, files: Sequence[Name]) -> dict[Name, str]:
     """Return the grids, and the copies whose names give no hint, each with a phrase that says what it is."""
     # If two sizes are equally common, the size that is counted first wins. The shortest name comes first, since it is
     # more likely a sample's than a copy's.
@@ -263,14 +248,14 @@ def _grids_and_unnamed_copies(pictures: _Pictures, files: Sequence[File]) -> dic
         if original := search.original_of(suspect):
             extras[suspect] = f"a copy of {original}"
         elif search.is_grid(suspect):
-            extras[suspect] = "a grid"
+            extras[suspect] = A_GRID
     return extras
 
 
 class _SuspectSearch:
     """Chooses the suspects among the sorted `files`, and the samples with which each is compared."""
 
-    def __init__(self, pictures: _Pictures, files: Sequence[File], size_counts: Counter[Size]) -> None:
+    def __init__(self, pictures: _Pictures, files: Sequence[Name], size_counts: Counter[Size]) -> None:
         self.pictures = pictures
         self.sizes = pictures.sizes
         self.files = files
@@ -282,10 +267,10 @@ class _SuspectSearch:
         self.likely_samples = [file for file in files if self._has_commonest_size(file) or not _has_grid_word(file)]
         self.fruitless_search_count = 0
 
-    def suspects(self) -> list[File]:
+    def suspects(self) -> list[Name]:
         return [file for file in self.files if self._has_unusual_size(file) or _has_grid_word(file)]
 
-    def original_of(self, suspect: File) -> File | None:
+    def original_of(self, suspect: Name) -> Name | None:
         # Suppose that a folder has a thumbnail of each sample. The thumbnails' size may then be the usual one, and the
         # real samples would pass for copies. So a copy's size must be under half as common as the usual.
         has_rare_size = 2 * self.size_counts[self.sizes[suspect]] < self.commonest_count
@@ -296,18 +281,18 @@ class _SuspectSearch:
                 return sample
         return None
 
-    def is_grid(self, suspect: File) -> bool:
+    def is_grid(self, suspect: Name) -> bool:
         return (
             self._is_obvious_grid(suspect)
             or self.pictures.is_grid(suspect, self._neighbours(suspect))
             or self._search_for_resized_samples(suspect)
         )
 
-    def _is_obvious_grid(self, suspect: File) -> bool:
+    def _is_obvious_grid(self, suspect: Name) -> bool:
         has_odd_size = self._has_unusual_size(suspect) or self.pictures.area(suspect) >= 2 * self.largest_area
         return _is_called_grid(suspect) and has_odd_size
 
-    def _search_for_resized_samples(self, suspect: File) -> bool:
+    def _search_for_resized_samples(self, suspect: Name) -> bool:
         if _has_grid_word(suspect):  # the name justifies the slow search, however often that has failed
             if self._has_commonest_size(suspect):
                 return False
@@ -320,34 +305,34 @@ class _SuspectSearch:
             self.fruitless_search_count += 1
         return is_found
 
-    def _neighbours(self, suspect: File) -> list[File]:
+    def _neighbours(self, suspect: Name) -> list[Name]:
         return _nearby(suspect, self.files if _has_grid_word(suspect) else self.of_commonest_size)
 
-    def _has_commonest_size(self, file: File) -> bool:
+    def _has_commonest_size(self, file: Name) -> bool:
         return self.sizes[file] == self.commonest_size
 
-    def _has_unusual_size(self, file: File) -> bool:
+    def _has_unusual_size(self, file: Name) -> bool:
         return self.some_size_is_usual and not self._has_commonest_size(file)
 
 
-def _has_grid_word(file: File) -> bool:
+def _has_grid_word(file: Name) -> bool:
     """Return whether the path has a word such as "grid", which even a sample may have: "a grid of streets.png"."""
     return bool(GRID_WORD.search(str(file)))
 
 
-def _is_called_grid(file: File) -> bool:
+def _is_called_grid(file: Name) -> bool:
     """Return whether a file's whole name, or its folder's, says that it is a grid: grid-0001.png or grids/cat.png."""
     return bool(GRID_WORD.fullmatch(file.stem.strip("0123456789-_ ")) or GRID_FOLDER.fullmatch(file.parent.name))
 
 
-def _nearby(file: File, samples: Sequence[File]) -> list[File]:
+def _nearby(file: Name, samples: Sequence[Name]) -> list[Name]:
     """Return the samples to compare a suspect with: the first of the sorted `samples`, and those around its name.
 
     The name counts both with and without a word such as "grid", so grid_cat.png is near cat_0.png.
     """
     parts = [GRID_WORD.sub("", part).lstrip("-_ ") for part in file.parts]
     nearby = list(samples[:NEIGHBOURS])
-    for name in file, File(*parts):
+    for name in file, Name(*parts):
         index = bisect(samples, name)
         nearby += samples[max(0, index - NEIGHBOURS) : index + NEIGHBOURS]
     return list(dict.fromkeys(nearby))

@@ -1,0 +1,329 @@
+"""Decides which files are samples, in a folder that has no manifest. A suite reads either clips or images.
+
+The clips of a folder are, in the order of preference:
+
+1. Its video files and animations. A clip's second copy, as a GIF or with sound, is left out.
+2. Its folders of frames: subfolders of numbered images, such as fox/frame_0001.png and fox/frame_0002.png. A video
+   inside such a folder is only another form of its frames, so it does not count under 1.
+
+An encoder saves an animation that does not move as a single image, so a still WebP file may be a frozen clip.
+
+The images of a folder are all its still images, except previews, grids and copies. A preview is an image with the name
+of a video, such as wan_00001.png beside wan_00001.mp4.
+
+Some files can be read in two ways. They are then read like the base's, whose samples are the `base_files`.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterable, Sequence
+from dataclasses import replace
+from itertools import pairwise
+from pathlib import PurePosixPath
+
+import cv2
+import numpy as np
+
+from pdmd.errors import UserError
+from pdmd.media import STILL_CLIPS, VIDEOS, is_named_as_frame
+from pdmd.media.image_file import image_frames
+
+from .grids_and_copies import grids_and_copies
+from .inventory import (
+    COPY,
+    FRAME_BESIDE_VIDEOS,
+    IMAGE_AMONG_CLIPS,
+    PREVIEW_AMONG_IMAGES,
+    PREVIEW_OF_CLIP,
+    STILL_AMONG_ANIMATIONS,
+    TEXT_OR_SOUND,
+    UNREAD_VIDEO,
+    UNUSABLE,
+    Inventory,
+    LeftOut,
+)
+from .listing import TOP, Directory, File
+from .manifest import NAME, Sample
+
+WITH_SOUND = "-audio"  # ComfyUI's VideoHelperSuite adds it to a clip's name for a second copy that has sound
+#: Numbered images beside videos are only frames if there are at least this many, and this many for each video. Fewer
+#: are rather the videos' inputs, or their first and last frames.
+MIN_FRAMES_BESIDE_VIDEOS, MIN_FRAMES_PER_VIDEO = 5, 3
+COMFYUI_ANIMATION = re.compile(r".*_\d{5}_\.webp")  # as the node SaveAnimatedWEBP names a clip, even a frozen one
+MIN_COMFYUI_FRAMES = 14  # other nodes give frames such names, but a clip has more frames than a prompt has seeds
+MIN_CHANGE_IN_STEPS = 1.5  # over a whole clip, the picture changes this many times as much as in one frame
+THUMBNAIL_SIZE = (12, 12)  # even a fast camera moves such a thumbnail by only about a pixel a frame
+
+
+def inventory_of_clips(top: Directory, base_files: Collection[str] = ()) -> Inventory:
+    """Return the inventory of a folder for a suite that reads clips."""
+    previews = previews_among(top.files, top.videos)
+    left_out: dict[File, LeftOut] = {}
+
+    # Folders of frames are clips only if there is no video file outside them.
+    frame_folders = [top] if _is_one_clip(top, base_files) else folders_of_frames(top, base_files)
+    folder_of = {file: folder for folder in frame_folders for file in folder.files}
+    usable = [file for file in top.files if not file.problem]
+    if any(file.kind == "video" and file not in folder_of for file in usable):
+        for file in usable:
+            if file in folder_of and file.kind == "image":
+                why = "holds frames, beside videos"
+                left_out[file] = LeftOut(file.name, FRAME_BESIDE_VIDEOS, why, folder_of[file].name)
+        frame_folders, folder_of = [], {}
+    candidates = [file for file in usable if file not in folder_of and file not in left_out]
+
+    # The other clips are the videos, and the still images that stand for frozen clips.
+    videos = [file for file in candidates if file.kind == "video"]
+    stills = [file for file in candidates if file.kind == "image" and file not in previews]
+    stills = _stills_in_place_of_clips(stills, videos)
+    left_out |= second_copies([*videos, *stills], candidates)
+    for file in stills:
+        if file not in left_out and file.path.suffix.lower() != STILL_CLIPS:  # only a WebP can be read as a clip
+            left_out[file] = LeftOut(file.name, STILL_AMONG_ANIMATIONS, "is a single image")
+    clip_files = {file for file in (*videos, *stills) if file not in left_out}
+
+    # Say what each remaining file is.
+    frames = {}
+    for folder in frame_folders:
+        frames |= {frame.name: folder.name for frame in folder.numbered_images}
+    for file in top.files:
+        if file not in clip_files and file not in left_out and file.name not in frames:
+            left_out[file] = _why_no_clip(file, previews)
+
+    names = [clip.name for clip in (*frame_folders, *clip_files)]
+    frozen = frozenset(file.name for file in stills if file in clip_files)
+    return Inventory("clip", _as_samples(names), frames, _in_order(left_out, top), frozen)
+
+
+def inventory_of_images(top: Directory, base_files: Collection[str] = (), keeps_previews: bool = False) -> Inventory:
+    """Return the inventory of a folder for a suite that reads images.
+
+    Previews stay samples with `keeps_previews`, if the base has them as samples, or if there are no other images.
+    """
+    inventory = all_images(top)
+    if not keeps_previews:
+        video_of = {image.name: video for image, video in previews_among(top.files, top.videos).items()}
+        previews = [name for name in inventory.files if name in video_of and name not in base_files]
+        if len(previews) < len(inventory.samples):
+            whys = {name: f"is not a sample but the preview of {video_of[name].path.name}" for name in previews}
+            inventory = _without(inventory, [LeftOut(name, PREVIEW_AMONG_IMAGES, why) for name, why in whys.items()])
+    names = set(inventory.files)
+    return _without(inventory, grids_and_copies([file for file in top.files if file.name in names]))
+
+
+def all_images(top: Directory) -> Inventory:
+    """Return the inventory in which previews, grids and resized copies are samples too."""
+    usable = [file for file in top.files if not file.problem]
+    left_out = second_copies([file for file in usable if file.kind == "image"], usable)
+    names = []
+    for file in top.files:
+        if file.problem or file.kind not in ("image", "video"):
+            left_out[file] = why_no_picture(file)
+        elif file.kind == "video":
+            why = "this suite reads images; for the videos, use --suite diversity --clips or --suite motion"
+            left_out[file] = LeftOut(file.name, UNREAD_VIDEO, why)
+        elif file not in left_out:
+            names.append(file.name)
+    return Inventory("image", _as_samples(names), left_out=_in_order(left_out, top))
+
+
+def _as_samples(names: Iterable[str]) -> list[Sample]:
+    return [Sample(name, "", 0, name, why=NAME) for name in sorted(names, key=lambda name: name.split("/"))]
+
+
+def _in_order(left_out: dict[File, LeftOut], top: Directory) -> list[LeftOut]:
+    return [left_out[file] for file in top.files if file in left_out]
+
+
+def _without(inventory: Inventory, dropped: Sequence[LeftOut]) -> Inventory:
+    names = {entry.file for entry in dropped}
+    samples = [sample for sample in inventory.samples if sample.file not in names]
+    return replace(inventory, samples=samples, left_out=[*inventory.left_out, *dropped])
+
+
+def why_no_picture(file: File) -> LeftOut:
+    """Return why a file is neither a usable image nor a usable video."""
+    if file.kind == "nothing":
+        return LeftOut(file.name, TEXT_OR_SOUND, "is text or sound")
+    return LeftOut(file.name, UNUSABLE, file.problem or "is neither an image nor a video that can be read")
+
+
+def _why_no_clip(file: File, previews: dict[File, File]) -> LeftOut:
+    if file.problem or file.kind not in ("image", "video"):
+        return why_no_picture(file)
+    if file.kind == "video":  # it lies in a folder of frames
+        why = "the numbered images beside it count as the clip's frames; to measure the videos, move these out"
+        return LeftOut(file.name, UNREAD_VIDEO, why)
+    if file in previews:
+        return LeftOut(file.name, PREVIEW_OF_CLIP, f"is the preview of {previews[file].path.name}")
+    return LeftOut(file.name, IMAGE_AMONG_CLIPS, "is an image, and this suite reads clips")
+
+
+# Previews and second copies
+
+
+def previews_among(files: Iterable[File], videos: Iterable[File]) -> dict[File, File]:
+    """Return the images that are previews, each with its video. The preview of cat.mp4 or cat-audio.mp4 lies beside it,
+    and has a name such as cat.png or cat.mp4.jpg."""
+    by_name = {}
+    for video in videos:
+        for name in video.name, _without_ending(video), _clip_name(video):
+            by_name[name] = video
+    previews = {}
+    for file in files if by_name else ():
+        if _without_ending(file) in by_name and file.kind == "image":
+            previews[file] = by_name[_without_ending(file)]
+    return previews
+
+
+def second_copies(files: Iterable[File], originals: Iterable[File]) -> dict[File, LeftOut]:
+    """Return the files that repeat one of the `originals`. Many tools write a clip twice, the second time as a GIF or
+    with sound."""
+    names = {original.name for original in originals}
+    copies = {}
+    for file in files:
+        forms = {_clip_name(file) + file.path.suffix: "with sound"}
+        if file.path.suffix.lower() == ".gif":
+            forms |= {_without_ending(file) + ending: "as a GIF" for ending in sorted(VIDEOS - {".gif"})}
+        for original, form in forms.items():
+            if original != file.name and original in names:
+                copies[file] = LeftOut(file.name, COPY, f"is {PurePosixPath(original).name} {form}")
+                break
+    return copies
+
+
+def _without_ending(file: File) -> str:
+    return file.name.removesuffix(file.path.suffix)
+
+
+def _clip_name(video: File) -> str:
+    """Return the name that all copies of a clip share, with and without sound and in any format."""
+    return _without_ending(video).removesuffix(WITH_SOUND)
+
+
+def count_clips(videos: Iterable[File]) -> int:
+    return len({_clip_name(video) for video in videos})
+
+
+# Folders of frames
+
+
+def folders_of_frames(directory: Directory, base_files: Collection[str] = ()) -> list[Directory]:
+    """Return the subfolders, at any depth, whose numbered images are the frames of one clip."""
+    folders = []
+    for subfolder in directory.subfolders:
+        if _holds_frames(subfolder, base_files):
+            folders.append(subfolder)
+        else:
+            folders += folders_of_frames(subfolder, base_files)
+    return folders
+
+
+def _holds_frames(folder: Directory, base_files: Collection[str]) -> bool:
+    """Return whether a subfolder's numbered images are frames. They are, unless they belong to the videos beside them,
+    or are a prompt's frozen clips."""
+    images = folder.numbered_images
+    if not images or videos_come_first(folder, base_files):
+        return False
+    may_be_frozen_clips = len(images) < MIN_COMFYUI_FRAMES and all(map(_is_named_as_animation, images))
+    if may_be_frozen_clips:
+        return folder.name in base_files or _ends_differ_most(images) or _show_one_moving_scene(images)
+    return True
+
+
+def videos_come_first(folder: Directory, base_files: Collection[str] = ()) -> bool:
+    """Return whether a folder's videos are its clips, although it has numbered images too."""
+    images, videos = folder.numbered_images, folder.videos
+    if not videos:
+        return False
+    are_animations = any(image.kind == "video" for image in images)  # as ComfyUI's numbered WebP files are
+    if are_animations or previews_among(images, videos):
+        return True
+    clip_count = count_clips(videos)
+    if clip_count == 1 and len(images) >= MIN_FRAMES_BESIDE_VIDEOS:  # the frames, and the same clip as a video
+        return False
+    if folder.name in base_files:
+        return False
+    too_few_frames = len(images) < max(MIN_FRAMES_BESIDE_VIDEOS, MIN_FRAMES_PER_VIDEO * clip_count)
+    return too_few_frames or any(video.name in base_files for video in videos)
+
+
+def _is_one_clip(top: Directory, base_files: Collection[str]) -> bool:
+    """Return whether the whole folder holds the frames of one clip, as after `ffmpeg ... frame_%04d.png`.
+
+    Here numbered images are usually separate samples, so it takes the word "frame" in their names. ComfyUI's WebP files
+    would otherwise count as frozen clips, so their pixels may show it too.
+    """
+    images = top.numbered_images
+    if not images or top.videos or folders_of_frames(top, base_files):
+        return False
+    if all(map(_is_named_as_animation, images)):
+        return TOP in base_files or _show_one_moving_scene(images)
+    return is_named_as_frame(images[0].path)
+
+
+# Frozen clips
+
+
+def _stills_in_place_of_clips(stills: Sequence[File], videos: Sequence[File]) -> list[File]:
+    """Return the still images that are probably frozen clips.
+
+    If a.webp is an animation and b.webp is a still image, b.webp is probably a clip too, but a still c.png is not. If
+    every clip is frozen, only ComfyUI's names show that they are clips.
+    """
+    if not videos:
+        return [file for file in stills if _is_named_as_animation(file)]
+    animated_endings = {video.path.suffix.lower() for video in videos} - VIDEOS  # such as .webp and .png
+    return [file for file in stills if file.path.suffix.lower() in animated_endings]
+
+
+def _is_named_as_animation(image: File) -> bool:
+    return bool(COMFYUI_ANIMATION.fullmatch(image.path.name)) and not is_named_as_frame(image.path)
+
+
+def _ends_differ_most(images: Sequence[File]) -> bool:
+    """Return whether the first and the last image differ clearly more from each other than from their neighbours. The
+    frames of a moving clip do, whereas the samples of a prompt have no order."""
+    if len(images) < 4:
+        return False
+    try:
+        first, second, before_last, last = (_pixels(images[i]) for i in (0, 1, -2, -1))
+    except UserError:
+        return False
+    if not first.shape == second.shape == before_last.shape == last.shape:
+        return False
+    one_step = max(_difference(first, second), _difference(before_last, last))
+    return _difference(first, last) > MIN_CHANGE_IN_STEPS * one_step
+
+
+def _show_one_moving_scene(images: Sequence[File]) -> bool:
+    """Return whether each image is like the next, and the picture changes clearly more over all of them than in any
+    step. Samples of different prompts fail the first test, and samples that start from one image fail the second."""
+    if len(images) < 3:
+        return False
+    thumbnails = (cv2.resize(_pixels(image), THUMBNAIL_SIZE, interpolation=cv2.INTER_AREA) for image in images)
+    first = None
+    largest_step = largest_change = 0.0
+    try:
+        for before, after in pairwise(thumbnails):
+            first = before if first is None else first
+            contrast = _difference(before, before.mean(axis=(0, 1)))
+            largest_step = max(largest_step, _difference(before, after))
+            largest_change = max(largest_change, _difference(first, after))
+            if _difference(before, after) > contrast:  # a cut, so the other images need not be read
+                return False
+    except UserError:
+        return False
+    return largest_change > MIN_CHANGE_IN_STEPS * largest_step
+
+
+def _pixels(image: File) -> np.ndarray:
+    """Return an image as float32 (H, W, 3). Raises UserError if it cannot be read."""
+    if image.problem:
+        raise UserError(f"{image.path} {image.problem}")
+    return next(image_frames(image.path)).astype(np.float32)
+
+
+def _difference(first: np.ndarray, second: np.ndarray) -> float:
+    return float(abs(first - second).mean())

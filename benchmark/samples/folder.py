@@ -1,0 +1,200 @@
+"""Reads a folder of samples once for a whole command, and answers every question about what it holds.
+
+A command calls `read_folders` first, and hands the Folders on. The choice of a suite and the matching of prompts then
+work from the same inventory:
+
+    folders = read_folders([base, student])
+    folders[base].has_clips                    # so the suite is motion
+    folders[base].inventory("clip").summary()  # "24 clips; left out 24 previews"
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from pathlib import Path
+from typing import Any
+
+from pdmd.errors import UserError
+from pdmd.io.terminal import log
+from pdmd.media import is_named_as_frame
+from pdmd.teachers.sources.run_layout import names_checkpoint
+
+from ..suites import DIVERSITY, Suite, for_clips_only
+from .clips_and_images import count_clips, folders_of_frames, inventory_of_clips, inventory_of_images, previews_among
+from .inventory import Inventory, SampleKind
+from .listing import TOP, Directory, list_folder
+from .manifest import MANIFEST_FILE, is_foreign
+from .recorded import Manifests, inventory_by_manifest, manifests_above, read_manifests
+from .sample_folder import read_record
+
+MODEL_FILES = ("model_index.json", "student.json", "metrics.jsonl")  # files that show a pipeline, a student or a run
+
+
+def read_folders(
+    paths: Sequence[Path], stored_files: Collection[str] = (), keeps_previews: bool = False
+) -> dict[Path, Folder]:
+    """Return a Folder for each path. A folder that is named twice is read once.
+
+    Files that can be read in two ways are read like the base's. The base is a stored result with the `stored_files` as
+    its samples, or else the first path. `keeps_previews` is the option --images.
+    """
+    folders: dict[Path, Folder] = {}  # by resolved path
+    for path in paths:
+        base = None if stored_files else next(iter(folders.values()), None)
+        folders.setdefault(path.resolve(), Folder(path, paths, base, frozenset(stored_files), keeps_previews))
+    return {path: folders[path.resolve()] for path in paths}
+
+
+@dataclass(frozen=True, eq=False)
+class Folder:
+    """A folder of samples. It is read when it is first asked something, and never again.
+
+    others          the folders that are measured too. If one lies inside this folder, its files are skipped
+    base            the base, if that is a folder too
+    stored_files    the files of the base's samples, if the base is a stored result
+    keeps_previews  whether an image is a sample even if a video has its name
+    """
+
+    path: Path
+    others: Collection[Path] = ()
+    base: Folder | None = None
+    stored_files: frozenset[str] = frozenset()
+    keeps_previews: bool = False
+
+    def inventory(self, kind: SampleKind) -> Inventory:
+        """Return what each file is, for a suite that reads this kind of samples. The folder's manifest decides that,
+        and without a manifest the files themselves do.
+
+        Raises UserError if there is no such folder or no such sample, and for a damaged manifest.
+        """
+        if not self.path.is_dir():
+            raise UserError(f"{self.path}: there is no such folder")
+        if self.manifests:
+            return inventory_by_manifest(self.listing, self.manifests, kind)
+        return self.with_any_sample(self.clips if kind == "clip" else self.images)
+
+    @cached_property
+    def listing(self) -> Directory:
+        return list_folder(self.path, self.others)
+
+    @cached_property
+    def clips(self) -> Inventory:
+        """Return the inventory of the clips by the files alone, whatever a manifest says. It may have no samples."""
+        return inventory_of_clips(self.listing, self._base_files("clip"))
+
+    @cached_property
+    def images(self) -> Inventory:
+        """Return the inventory of the images, as `clips` does for the clips."""
+        base_files = self._base_files("image") if self.listing.videos else ()  # only previews are in doubt
+        return inventory_of_images(self.listing, base_files, self.keeps_previews)
+
+    def _base_files(self, kind: SampleKind) -> frozenset[str]:
+        if self.base is None:
+            return self.stored_files
+        return frozenset((self.base.clips if kind == "clip" else self.base.images).files)
+
+    # What is recorded
+
+    @cached_property
+    def has_manifest(self) -> bool:
+        """Return whether the folder lists its samples. Another tool's log may have the same name as a manifest."""
+        manifest = self.path / MANIFEST_FILE
+        return manifest.is_file() and not is_foreign(manifest)
+
+    @cached_property
+    def manifests(self) -> Manifests | None:
+        return read_manifests(self.path) if self.has_manifest else None
+
+    @cached_property
+    def manifests_above(self) -> Manifests | None:
+        return manifests_above(self.path)
+
+    @cached_property
+    def record(self) -> dict[str, Any] | None:
+        """Return the content of the folder's generation.json, if pdmd has made its samples."""
+        return read_record(self.path)
+
+    # What the choice of a suite asks
+
+    @cached_property
+    def has_clips(self) -> bool:
+        """Return whether the folder clearly holds clips.
+
+        Numbered images may also be separate samples. So a folder of frames only counts here if its images have "frame"
+        in their names, or if it has several videos too.
+        """
+        top = self.listing
+        files_in_frame_folders = set()
+        for folder in self.frame_folders:
+            if is_named_as_frame(folder.numbered_images[0].path) or count_clips(folder.videos) > 1:
+                return True
+            files_in_frame_folders.update(folder.files)
+        if any(video not in files_in_frame_folders for video in top.videos):
+            return True
+        return self.clips.files == [TOP] and is_named_as_frame(top.numbered_images[0].path)
+
+    @cached_property
+    def frame_folders(self) -> list[Directory]:
+        """Return the subfolders whose numbered images would be the frames of a clip, for a suite that reads clips."""
+        return folders_of_frames(self.listing, self._base_files("clip"))
+
+    @property
+    def has_images(self) -> bool:
+        return any(file.kind == "image" for file in self.listing.files)
+
+    @cached_property
+    def previews(self) -> set[str]:
+        """Return the images that have the name of a video."""
+        return {image.name for image in previews_among(self.listing.files, self.listing.videos)}
+
+    @property
+    def has_mostly_previews(self) -> bool:
+        image_count = sum(file.kind == "image" for file in self.listing.files)
+        return 2 * len(self.previews) > image_count
+
+    # A folder without samples
+
+    def with_any_sample(self, inventory: Inventory) -> Inventory:
+        """Return the inventory as it is. If it has no sample, raise a UserError that says what the folder holds."""
+        if inventory.samples:
+            return inventory
+        wanted, other_kind = ("image", "video") if inventory.kind == "image" else ("video", "image")
+        names = [file.name for file in self.listing.files]
+        if not set(MODEL_FILES).isdisjoint(names) or names_checkpoint(str(self.path)):
+            raise UserError(f"{self.path} is a model, and has no {wanted}; measure it with pdmd bench --model")
+        if results := [name.partition("/")[0] for name in names if name.partition("/")[2] == "result.json"]:
+            advice = "name the folder of the samples"
+            raise UserError(f"{self.path} has no {wanted}, only results such as {results[0]}; {advice}")
+        why = ""
+        if any(file.kind == other_kind and not file.problem for file in self.listing.files):
+            remedy = "--suite motion, or --clips" if other_kind == "video" else "--suite diversity"
+            why = f", only {other_kind}s: use {remedy}"
+        elif any(self.path.glob(".*")):
+            why = "; hidden files do not count"
+        if reasons := inventory.stored_reasons():
+            name, reason = next(iter(reasons.items()))
+            rest = f", and {len(reasons) - 1} more are of no use either" if len(reasons) > 1 else ""
+            why += f"; {name} {reason}{rest}"
+        raise UserError(f"{self.path} has no {wanted}{why}")
+
+
+def suite_for_folders(suite: Suite, folders: Collection[Folder]) -> Suite:
+    """Return the diversity suite for clips if all folders have videos, and the images of some folder are mostly their
+    previews. In any other case, return `suite`.
+
+    Previews say nothing about diversity: all those of an image-to-video model show the input image. But the images may
+    also be the samples, which a later step has animated, and the user can say so with --images.
+    """
+    if suite.name != DIVERSITY.name or suite.frames != 1:
+        return suite
+    in_doubt = [folder for folder in folders if not (folder.has_manifest or folder.keeps_previews)]
+    with_previews = [folder for folder in in_doubt if folder.has_mostly_previews]
+    if not with_previews or not all(folder.has_clips for folder in folders):
+        return suite
+    log(
+        f"the images in {with_previews[0].path} are previews of its videos, so the videos are measured, as with "
+        "--clips; to measure the images, add --images"
+    )
+    return for_clips_only(suite)

@@ -1,0 +1,177 @@
+"""Takes the inventory of a folder whose samples a manifest lists. What is recorded comes before any guess.
+
+A user may write a manifest.jsonl for another tool's samples. pdmd itself writes these files:
+
+    generation.json     the record: which model, suite and prompts made the samples
+    manifest.jsonl      the samples that the last command asked for
+    manifest-K.jsonl    while that command is unfinished, the samples that its rank K has made so far
+    others.jsonl        the samples of earlier commands, such as those of other seeds
+    media/              the files of all these samples
+
+A user who names that whole folder gets the samples of the last command. A user who names media/ gets every sample in
+it, with the prompt and the seed that the manifests one folder up give it.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path, PurePosixPath
+from typing import Any
+
+from pdmd.errors import UserError
+
+from ..suites import ONLY_SAMPLES
+from .clips_and_images import previews_among, second_copies, why_no_picture
+from .inventory import (
+    EARLIER_SAMPLE,
+    PREVIEW_OF_CLIP,
+    TEXT_OR_SOUND,
+    UNLISTED_IMAGE,
+    UNREAD_VIDEO,
+    Inventory,
+    LeftOut,
+    SampleKind,
+)
+from .listing import Directory, File
+from .manifest import MANIFEST_FILE, OTHER_SAMPLES, RANK_MANIFESTS, Sample, read_manifest, with_relative_paths
+from .sample_folder import read_record
+
+MEDIA = "media"
+REPORT_PICTURES = ("clips.png", "seeds.png")  # a benchmark writes them beside its record
+
+
+@dataclass(frozen=True)
+class Manifests:
+    """What is recorded about the samples in a `folder`.
+
+    samples      those of the last command, or the rows of a user's manifest
+    record       the content of generation.json; None if a user wrote the manifest
+    earlier      the samples of earlier commands
+    unfinished   a warning if the last command has not made all its samples; otherwise empty
+    """
+
+    folder: Path
+    samples: Sequence[Sample]
+    record: dict[str, Any] | None = None
+    earlier: Sequence[Sample] = ()
+    unfinished: str = ""
+
+
+def read_manifests(folder: Path) -> Manifests:
+    """Read the manifest.jsonl in a folder, and the other lists that pdmd keeps beside it.
+
+    Raises UserError if one of these files is damaged.
+    """
+    samples = read_manifest(folder / MANIFEST_FILE)
+    record = read_record(folder)
+    if record is None:
+        return Manifests(folder, with_relative_paths(folder, samples))
+
+    parts = sorted(folder.glob(RANK_MANIFESTS))
+    for part in parts:
+        new_samples = read_manifest(part, torn_tail=True)
+        new_files = {sample.file for sample in new_samples}
+        samples = [sample for sample in samples if sample.file not in new_files] + new_samples
+    others = folder / OTHER_SAMPLES
+    earlier = read_manifest(others, torn_tail=True) if others.is_file() else []
+
+    # A benchmark may stop early on purpose, with --until-decided, but `pdmd sample` always makes all its samples.
+    planned = record.get("prompts", {}).get("n", 0) * len(record.get("suite", {}).get("seeds", []))
+    unfinished = ""
+    if len(samples) < planned and (parts or not samples or record.get(ONLY_SAMPLES)):
+        unfinished = (
+            f"the sampling in {folder} is unfinished, with {len(samples)} of {planned} samples; "
+            "repeat its command to continue"
+        )
+    return Manifests(folder, samples, record, earlier, unfinished)
+
+
+def inventory_by_manifest(top: Directory, manifests: Manifests, kind: SampleKind) -> Inventory:
+    """Return the inventory of the folder that has these manifests. Raises UserError if it has no sample yet."""
+    if manifests.unfinished and not manifests.samples:
+        raise UserError(manifests.unfinished)
+    sample_files = {_normalised(sample.file): sample.file for sample in manifests.samples}
+    frames = _frames_of(top, sample_files)
+    earlier_files = {sample.file for sample in manifests.earlier}
+
+    listed_files = [file for file in top.files if file.name in sample_files]
+    other_files = [file for file in top.files if file.name not in sample_files and file.name not in frames]
+    previews = previews_among(other_files, listed_files) if other_files and kind == "clip" else {}
+    copies = second_copies(other_files, listed_files)
+    left_out = []
+    for file in other_files:
+        if file.name in earlier_files:
+            why = f"the last command asked for other seeds or prompts; to measure all, name {top.path / MEDIA}"
+            left_out.append(LeftOut(file.name, EARLIER_SAMPLE, why))
+        elif file in previews:
+            left_out.append(LeftOut(file.name, PREVIEW_OF_CLIP, f"is the preview of {previews[file].path.name}"))
+        elif manifests.record and file.name in REPORT_PICTURES:
+            left_out.append(LeftOut(file.name, TEXT_OR_SOUND, "belongs to the report"))
+        else:
+            left_out.append(copies.get(file) or _why_unlisted(file))
+    warnings = [manifests.unfinished] if manifests.unfinished else []
+    return Inventory(kind, manifests.samples, frames, left_out, warnings=warnings)
+
+
+def _normalised(file: str) -> str:
+    """Return a path as a listing spells it. A manifest may have "./fox.mp4" or "fox/"."""
+    is_usual = "./" not in file and "//" not in file and not file.endswith("/")
+    return file if is_usual else str(PurePosixPath(file))
+
+
+def _frames_of(directory: Directory, sample_files: dict[str, str]) -> dict[str, str]:
+    """Return the frames of the samples that are folders, each with its sample's file."""
+    frames = {}
+    if directory.name in sample_files:
+        frames = {frame.name: sample_files[directory.name] for frame in directory.numbered_images}
+    for subfolder in directory.subfolders:
+        frames |= _frames_of(subfolder, sample_files)
+    return frames
+
+
+def _why_unlisted(file: File) -> LeftOut:
+    why = f"{MANIFEST_FILE} does not list it; add it there, or move it out"
+    if file.kind == "video":
+        return LeftOut(file.name, UNREAD_VIDEO, why)
+    if file.kind == "image":
+        return LeftOut(file.name, UNLISTED_IMAGE, why)
+    return replace(why_no_picture(file), reason=TEXT_OR_SOUND)  # nobody has asked for it, so it is no problem
+
+
+# The manifests one folder up
+
+
+def manifests_above(folder: Path) -> Manifests | None:
+    """Return the manifests that pdmd has written one folder up, if this folder is their media/."""
+    for path in Path(os.path.abspath(folder)), folder.resolve():  # either may be a link
+        if path.name == MEDIA and (path.parent / MANIFEST_FILE).is_file():
+            above = folder.parent if folder.name == MEDIA else path.parent  # as the user would type it
+            try:
+                return read_manifests(above) if read_record(above) else None
+            except UserError:  # the user has not named that folder, so its damage must not stop the command
+                return None
+    return None
+
+
+def with_recorded_prompts(inventory: Inventory, manifests: Manifests) -> Inventory | None:
+    """Give the samples in media/ the prompts and seeds that the `manifests` above them record.
+
+    Returns None unless they list every sample, since somebody has then added files from elsewhere. Checksums are
+    dropped, because the user has named the files as they are now.
+    """
+    recorded = {sample.file: sample for sample in (*manifests.earlier, *manifests.samples)}
+    latest_text = {sample.id: sample.prompt for sample in recorded.values()}
+    samples = []
+    dropped = []
+    for file in inventory.files:
+        sample = recorded.get(f"{MEDIA}/{file}")
+        if sample is None:
+            return None
+        if sample.prompt == latest_text[sample.id]:
+            samples.append(Sample(sample.id, sample.prompt, sample.seed, file))
+        else:
+            dropped.append(LeftOut(file, EARLIER_SAMPLE, f"shows an earlier text of the prompt {sample.id}"))
+    warnings = [manifests.unfinished] if manifests.unfinished else []
+    return replace(inventory.with_samples(samples, dropped), warnings=warnings)
