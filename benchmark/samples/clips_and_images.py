@@ -84,14 +84,14 @@ def inventory_of_clips(top: Directory, base_files: Collection[str] = ()) -> Inve
     clip_files = {file for file in (*videos, *stills) if file not in left_out}
 
     # Say what each remaining file is.
-    frames = {}
+    frames: dict[str, str] = {}
     for folder in frame_folders:
         frames |= {frame.name: folder.name for frame in folder.numbered_images}
     for file in top.files:
         if file not in clip_files and file not in left_out and file.name not in frames:
             left_out[file] = _why_no_clip(file, previews)
 
-    names = [clip.name for clip in (*frame_folders, *clip_files)]
+    names = [folder.name for folder in frame_folders] + [file.name for file in clip_files]
     frozen = frozenset(file.name for file in stills if file in clip_files)
     return Inventory("clip", _as_samples(names), frames, _in_order(left_out, top), frozen)
 

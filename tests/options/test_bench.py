@@ -352,6 +352,15 @@ def test_clips(bench) -> None:
     assert [len(pixels_of(file)) for file in Path("out/student/media").iterdir()] == [5, 5]
 
 
+@pytest.mark.parametrize(("options", "ending"), [([], ".mp4"), (["--images"], ".png")])
+def test_images(options: list[str], ending: str, bench) -> None:
+    clips(Path("both"), 4, ["fox_seed0", "fox_seed1"])
+    for clip in list(Path("both").iterdir()):
+        write_png(clip.with_suffix(".png"), pixels_of(clip)[0])
+    bench("--media=both", "--suite=diversity", *options)
+    assert f"fox_seed1{ending}" in Path("out/both/items.csv").read_text(encoding="utf-8")
+
+
 @pytest.mark.parametrize("options", [[], ["--lossless"]])
 def test_lossless(options: list[str], bench) -> None:
     bench(FAST, "--limit=1", *options)

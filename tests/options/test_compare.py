@@ -124,6 +124,16 @@ def test_clips(compare, refusal) -> None:
     assert change_of(compare(*words, "--clips"), "pictures_alike")["n"] == 1
 
 
+def test_images(compare) -> None:
+    for folder in "base", "copy":
+        for name in NAMES[:2]:
+            write_png(Path(f"both-{folder}/{name}.png"), pixels_of(f"{folder}/{name}.mp4")[0])
+            write_video(Path(f"both-{folder}/{name}.mp4"), pixels_of(f"{folder}/{name}.mp4"), 8)
+    for options, ending in ([], ".mp4"), (["--images"], ".png"):
+        result = compare("both-base", "both-copy", "--suite=diversity", "--names={prompt} {seed}", *options)["new"]
+        assert f"{NAMES[0]}{ending}" in Path(result["path"]).with_name("items.csv").read_text(encoding="utf-8")
+
+
 def test_downscale(compare, refusal) -> None:
     clips(Path("small"), 4, NAMES[:2])
     for name in NAMES[:2]:
