@@ -19,7 +19,10 @@ import pytest
 import torch
 from diffusers import UNet2DModel
 
+from pdmd.teachers import load_teacher
+from pdmd.train.validation_set import PROMPTS, SEEDS
 from tests.support.foreign_models import tiny_wan, write_settings
+from tests.support.hub import serving
 from tests.support.moving_squares import NAMES, clips
 from tests.support.random_students import write_student
 from tests.support.short_settings import TINY_OPTIONS
@@ -391,6 +394,32 @@ def test_several_sizes_cost_their_mean_and_need_the_memory_of_the_largest(dry_ru
     assert needs["memory_bytes"] == pytest.approx(max(moments(large).values()) + small.pool_bytes)
 
 
+@pytest.mark.parametrize(
+    ("text_to_video", "image_to_video", "first_frame", "level_bytes"),
+    [
+        ("wan2.2-t2v-a14b", "wan2.2-i2v-a14b", 20 * 21 * 60 * 104, 0),  # 20 more channels of the whole latent
+        (
+            "wan2.2-ti2v-5b",
+            "wan2.2-ti2v-5b-i2v",
+            48 * 30 * 52,
+            68 * 3072 * 21 * 15 * 26,
+        ),  # a noise level for each token
+    ],
+)
+def test_what_a_first_frame_adds(
+    text_to_video: str, image_to_video: str, first_frame: int, level_bytes: int, dry_run
+) -> None:
+    """`first_frame` counts the numbers of an encoded first frame. The two models have nearly the same parameters."""
+    runs = [Training(replace(WAN_2_2, name=name)) for name in (text_to_video, image_to_video)]
+    without, needs = (json.loads(dry_run(*run.words, "--json=-")) for run in runs)
+    run = runs[0]
+    assert needs["embedding_bytes"] - without["embedding_bytes"] == 4 * first_frame * run.prompt_count
+    added = 4 * first_frame * (run.batch + 3 * run.micro_batch) + run.micro_batch * level_bytes
+    step, step_without = (figures["moments"]["a training step"] for figures in (needs, without))
+    assert step - step_without == pytest.approx(added, rel=0.01)
+    assert needs["moments"].keys() - without["moments"].keys() == {"encoding first frames"}
+
+
 def test_a_resumed_run_is_priced_with_its_own_settings(cli, dry_run, wan_folder, tmp_path) -> None:
     new_run = "train", f"--teacher={wan_folder}", *TINY_OPTIONS
     assert cli(*new_run, "--out=run") == 0
@@ -431,7 +460,7 @@ def test_every_figure_of_a_timed_training(dry_run, tmp_path, monkeypatch) -> Non
     parameters = UNet2DModel.from_pretrained(unconditional(tmp_path / "ddpm") / "unet").num_parameters()
     monkeypatch.setattr(UNet2DModel, "forward", timed)
     monkeypatch.setattr("time.perf_counter", lambda: clock[0])
-    settings = "generator_steps=30 batch=6 fits=2 pool=10 keep=3 ema=0.5 probe_every=0 dtype=float32 warm_start=0"
+    settings = "generator_steps=30 batch=6 fits=2 pool=10 keep=3 ema=0.5 probe_every=10 dtype=float32 warm_start=0"
     settings += " steps=4 boundary=2 phase_steps=[15] sgts=true reuse_sample=false pool_refresh=0"
     options = [f"--set={setting}" for setting in settings.split()]
     screen = dry_run("train", "--teacher=ddpm", "--method=phased", *options, "--json=needs.json")
@@ -441,12 +470,14 @@ def test_every_figure_of_a_timed_training(dry_run, tmp_path, monkeypatch) -> Non
     step = 6 * (3 * 1.5 + 1 + 3 + 2 * 3)
     calls = 30 * step + 10 * 2
     checkpoint = (2 * 4 + 8 + 4 + 12) * parameters + 10 * 4 * 3 * 8 * 8
-    expected = {"step_seconds": step, "seconds": calls, "network_calls": calls}
-    expected["disk_bytes"] = (3 + 2) * checkpoint + 2 * 4 * parameters
+    # Validation samples the teacher once, and the student four times. It adds the best student to the disk.
+    seconds = calls + PROMPTS * SEEDS * (load_teacher(str(tmp_path / "ddpm")).steps + 4 * 4)
+    expected = {"step_seconds": step, "seconds": seconds, "network_calls": calls}
+    expected["disk_bytes"] = (3 + 2) * checkpoint + 2 * (2 * 4 * parameters)
     assert {key: needs[key] for key in expected} == pytest.approx(expected)
     assert 0.9 * GB + checkpoint + (4 + 16 + 4 + 16) * parameters < needs["memory_bytes"] < GB
     assert shows(cells_of(screen, "costs:")[0], calls)
-    assert shows(cells_of(screen, "takes:  about")[0], calls)
+    assert shows(cells_of(screen, "takes:  about")[0], seconds)
 
 
 # pdmd bench
@@ -542,6 +573,16 @@ def test_the_downloads_are_the_missing_networks_each_once(words: str, megabytes:
     assert len(networks) == len(megabytes)
     assert all(name in screen for name in megabytes)
     assert shows(cells_of(screen, "the downloads:")[0], WAN_1_3B.download + 1e6 * sum(megabytes.values()))
+
+
+def test_a_lora_student_needs_its_teachers_download(dry_run, wan_folder, tmp_path) -> None:
+    record = write_student(wan_folder, 1, tmp_path / "student") / "student.json"
+    record.write_text(record.read_text().replace(json.dumps(str(wan_folder)), '"owner/wan"'))
+    with serving(tmp_path / "hub", lambda _: wan_folder) as hub:
+        screen = dry_run("bench", "--model=student")
+    assert not [request for request in hub.requests if request.endswith(".safetensors") and "GET" in request]
+    stored = sum(file.stat().st_size for file in wan_folder.glob("*/*.safetensors"))
+    assert float(re.search(r"owner/wan \((\S+) GB", screen)[1]) * GB == pytest.approx(stored, rel=0.1)
 
 
 def raft_flops(frame_pairs: int, pixels: int) -> float:
