@@ -7,6 +7,7 @@ A user may write a manifest.jsonl for another tool's samples. pdmd itself writes
     manifest-K.jsonl    while that command is unfinished, the samples that its rank K has made so far
     others.jsonl        the samples of earlier commands, such as those of other seeds
     media/              the files of all these samples
+    earlier/NAME/       the same again, for what pdmd has set aside because it seemed to be another model's
 
 A user who names that whole folder gets the samples of the last command. A user who names media/ gets every sample in
 it, with the prompt and the seed that the manifests one folder up give it.
@@ -16,11 +17,13 @@ from __future__ import annotations
 
 import os
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path, PurePosixPath
 from typing import Any
 
 from pdmd.errors import UserError
+from pdmd.io.outputs import EARLIER
 
 from ..suites import ONLY_SAMPLES
 from .clips_and_images import previews_among, second_copies, why_no_picture
@@ -111,8 +114,28 @@ def inventory_by_manifest(top: Directory, manifests: Manifests, kind: SampleKind
             left_out.append(LeftOut(file.name, TEXT_OR_SOUND, "belongs to the report"))
         else:
             left_out.append(copies.get(file) or _why_unlisted(file))
+    left_out += _other_seeds_set_aside(manifests)
     warnings = [manifests.unfinished] if manifests.unfinished else []
     return Inventory(kind, manifests.samples, frames, left_out, warnings=warnings)
+
+
+def _other_seeds_set_aside(manifests: Manifests) -> list[LeftOut]:
+    """Return the samples in earlier/ that show the same prompts from other seeds.
+
+    pdmd knows a user's function by its first sample, so after a change of the seeds it seems to be another model.
+    """
+    if not (manifests.record and manifests.record.get(ONLY_SAMPLES)):
+        return []
+    prompts = {sample.prompt for sample in manifests.samples}
+    seeds = {sample.seed for sample in manifests.samples}
+    why = "pdmd sample has set it aside for other seeds; to measure all, give that command every --seed at once"
+    left_out = []
+    for manifest in sorted(manifests.folder.glob(f"{EARLIER}/*/{MANIFEST_FILE}")):
+        with suppress(UserError):  # nobody has asked for these samples, so their damage does not matter
+            for sample in read_manifest(manifest, torn_tail=True):
+                if sample.prompt in prompts and sample.seed not in seeds:
+                    left_out.append(LeftOut(f"{EARLIER}/{manifest.parent.name}/{sample.file}", EARLIER_SAMPLE, why))
+    return left_out
 
 
 def _normalised(file: str) -> str:

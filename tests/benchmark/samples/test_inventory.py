@@ -208,6 +208,13 @@ def test_the_samples_of_other_seeds_are_named_and_media_has_them_all(tmp_path, s
     assert {(row.prompt, row.seed) for row in everything} == {(text, seed) for text in PROMPTS for seed in (0, 1)}
 
 
+def test_the_seeds_that_were_set_aside_for_a_function_are_named(tmp_path, sample) -> None:
+    assert sample("out", "--seed", "0") == sample("out", "--seed", "1") == 0
+    assert "left out 3 samples of earlier commands (earlier/" in match(tmp_path / "out", MOTION).inventory.summary()
+    assert sample("out", "--seed", "0", "--seed", "1") == 0
+    assert match(tmp_path / "out", MOTION).inventory.summary() == "6 clips"
+
+
 def test_media_folders_of_two_lists_are_not_compared(sample, cli, capsys) -> None:
     assert sample("base") == sample("student", prompts=["a tram stops", "a swan glides", "a leaf falls"]) == 0
     assert cli("compare", "base/media", "student/media") == 2
