@@ -8,7 +8,7 @@ from __future__ import annotations
 from pdmd.errors import print_message, warn
 from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.sources.model_files import StudentFile
-from pdmd.teachers.students.comfyui_base import base_files, published_files
+from pdmd.teachers.students.comfyui import base_files, published_files
 from pdmd.teachers.students.model_card import holds_all_experts, loses_lora_in_bfloat16, stated_name
 from pdmd.teachers.students.other_programs import (
     NO_LIGHTX2V,

@@ -16,12 +16,12 @@ from pdmd.errors import OptionError, UserError
 from pdmd.io.checksums import cached_sha256
 from pdmd.io.once import log_once_per_command, warn_once_per_command
 from pdmd.plan import expert_at
+from pdmd.teachers.adapters.student_header import TRANSFORMERS, by_transformer, read_header
 from pdmd.teachers.sources.model_files import TEACHER_BOUNDS
 from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.public_students import is_named_as_few_step_lora
 from pdmd.teachers.sources.recorded_loras import RecordedLoras
 from pdmd.teachers.sources.sampling import Loras, Origin, local_lora_file, short_name
-from pdmd.teachers.sources.student_header import TRANSFORMERS, by_transformer, read_header
 from pdmd.train.origin import origin_of
 
 
@@ -76,7 +76,7 @@ def _report_pairs(source: ModelSource, loras: Loras) -> None:
 
 def _is_meant_as_pair(first: str, second: str) -> bool:
     """Return whether two LoRAs are one file twice, or name their experts, or are the experts of a pdmd student."""
-    from pdmd.teachers.fine_tune import experts_in_name  # loads diffusers
+    from pdmd.teachers.adapters.fine_tune import experts_in_name  # loads diffusers
 
     if Path(first) == Path(second):
         return True
@@ -166,7 +166,7 @@ def _bounds_of_base(source: ModelSource) -> Sequence[float]:
 
 
 def _warn_if_half_of_pair(model: ModelSource, file: str) -> None:
-    from pdmd.teachers.fine_tune import experts_in_name  # loads diffusers
+    from pdmd.teachers.adapters.fine_tune import experts_in_name  # loads diffusers
 
     if len(experts_in_name(Path(file))) == 1 and _transformers_of(model):
         warn_once_per_command(f"{file} goes to every expert; if it is half of a pair, give both files, as HIGH, LOW")

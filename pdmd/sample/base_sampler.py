@@ -18,13 +18,13 @@ from pdmd.io.modes import ordinary_modes, sampling_modes
 from pdmd.io.progress import Update
 from pdmd.sample.model import OFFLOADED, check_finite, warn_of_shape
 from pdmd.sample.schedule import Schedule
+from pdmd.sample.settings_in_words import in_brief, in_words
 from pdmd.sample.stopwatch import DECODER, DENOISING, TEXT_ENCODER, Stopwatch
 from pdmd.teachers import MODULE, PIPELINE, Cond, Pictured, Teacher
 from pdmd.teachers.interface import Images, TokenLimit
 from pdmd.teachers.solvers import noise
 from pdmd.teachers.sources.built_in import BUILT_IN
 from pdmd.teachers.sources.sampling_settings import SamplingSettings
-from pdmd.teachers.sources.settings_in_words import in_brief, in_words
 
 
 @ordinary_modes()

@@ -10,10 +10,10 @@ from dataclasses import dataclass
 from typing import Any
 
 from pdmd.errors import warn
+from pdmd.teachers.adapters.student_header import Header, by_transformer, read_header
 from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.sampling import AS_STUDENT, EULER, Layer, local_lora_file, lora_file
 from pdmd.teachers.sources.sampling_settings import uses_guidance
-from pdmd.teachers.sources.student_header import Header, by_transformer, read_header
 
 
 @dataclass(frozen=True)
@@ -118,7 +118,7 @@ def _can_copy_denoiser(source: ModelSource, headers: Sequence[Header]) -> bool:
     The model must have a single denoiser, and must not be a student itself. The headers must be those of one
     student, whose experts must leave the text encoders alone.
     """
-    from pdmd.teachers.fine_tune import changes_encoders  # loads diffusers
+    from pdmd.teachers.adapters.fine_tune import changes_encoders  # loads diffusers
 
     has_one_denoiser = not source.without_alias.student and "transformer_2" not in source.pipeline.files.parts
     are_one_student = len(headers) == len(headers[0].boundaries) + 1

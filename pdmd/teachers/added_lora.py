@@ -8,11 +8,11 @@ from __future__ import annotations
 
 from typing import Any
 
+from pdmd.teachers.adapters.fine_tune import identity_of, merge
+from pdmd.teachers.adapters.student_header import by_transformer
 from pdmd.teachers.families.pipeline import PipelineTeacher
-from pdmd.teachers.fine_tune import identity_of, merge
 from pdmd.teachers.runtime.fused_lora import is_merge_rounded_away
 from pdmd.teachers.sources.sampling import Loras, lora_file
-from pdmd.teachers.sources.student_header import by_transformer
 
 
 def add_loras(teacher: PipelineTeacher, loras: Loras) -> None:

@@ -99,7 +99,7 @@ def check_without_weights(source: ModelSource, config: Config, has_begun: bool, 
 
     If the run `has_begun`, its prompts and its `start_from` were accepted then, and are not checked again.
     """
-    from pdmd.teachers.fine_tune import check_fit, report_planned  # both imports load diffusers
+    from pdmd.teachers.adapters.fine_tune import check_fit, report_planned  # both imports load diffusers
     from pdmd.teachers.load_planned import planned_teacher
 
     check_sampling_keys(source)

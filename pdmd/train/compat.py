@@ -22,9 +22,9 @@ from pdmd.errors import UserError
 from pdmd.io.checksums import sha256
 from pdmd.plan import by_expert, expert_at
 from pdmd.teachers import PIPELINE
+from pdmd.teachers.adapters.student_header import by_transformer
 from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.published import CLIP
-from pdmd.teachers.sources.student_header import by_transformer
 from pdmd.train.run import Run
 from pdmd.trainees import Trainee
 
@@ -132,7 +132,7 @@ def correction_warnings(run: Run, teacher: ModelSource | None = None) -> list[st
 
     merged_only_linear_layers = "started_in" not in run.content
     if config.lora_files and merged_only_linear_layers:
-        from pdmd.teachers.fine_tune import is_plain  # loads diffusers
+        from pdmd.teachers.adapters.fine_tune import is_plain  # loads diffusers
 
         for file in config.lora_files:
             if not is_plain(Path(file)):

@@ -26,7 +26,7 @@ from pdmd.media import CODEC, Codec, write_png
 from pdmd.prompt_files.prompt_set import FirstFrame, Prompt, PromptSet
 from pdmd.sample import load_model
 from pdmd.teachers import Compute, Prompts
-from pdmd.teachers.fine_tune import identity_of
+from pdmd.teachers.adapters.fine_tune import identity_of
 from pdmd.teachers.interface import CONFIGURATION
 from pdmd.teachers.load import load_teacher
 from pdmd.train.batches import Batches

@@ -7,7 +7,7 @@ import torch
 from diffusers import FluxPipeline, StableDiffusionPipeline, StableDiffusionXLPipeline
 from torch import Tensor
 
-from pdmd.teachers.original_names import original_name
+from pdmd.teachers.adapters.original_names import original_name
 
 CLASSES = {"sd15": StableDiffusionPipeline, "sdxl": StableDiffusionXLPipeline, "flux1": FluxPipeline}
 

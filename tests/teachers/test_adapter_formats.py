@@ -9,7 +9,7 @@ import torch
 from safetensors.numpy import save_file
 from torch import nn
 
-from pdmd.teachers.fine_tune import merge_file
+from pdmd.teachers.adapters.fine_tune import merge_file
 from pdmd.teachers.runtime.lora import FineTune, change_encoder, padded, with_change
 
 ROWS, COLUMNS, STRENGTH = 6, 4, 0.7

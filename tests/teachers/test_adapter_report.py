@@ -11,9 +11,9 @@ from torch import nn
 from pdmd.errors import UserError
 from pdmd.io.once import one_command
 from pdmd.teachers import load_teacher
-from pdmd.teachers.adapter_files import WHOLE_FILE
-from pdmd.teachers.adapter_report import report
-from pdmd.teachers.fine_tune import identity_of, merge_file
+from pdmd.teachers.adapters.adapter_files import WHOLE_FILE
+from pdmd.teachers.adapters.adapter_report import report
+from pdmd.teachers.adapters.fine_tune import identity_of, merge_file
 
 FILE = Path("mine.safetensors")
 #: musubi-tuner's header. Its convert_lora.py keeps it, but multiplies the scale into the factors and renames them.

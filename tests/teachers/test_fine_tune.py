@@ -16,7 +16,7 @@ from pdmd.errors import UserError
 from pdmd.export.formats import export
 from pdmd.sample import load_model, noise
 from pdmd.teachers import Lora
-from pdmd.teachers.fine_tune import merge_file
+from pdmd.teachers.adapters.fine_tune import merge_file
 from pdmd.teachers.load import load_teacher, save_student
 from pdmd.teachers.sources.model_source import find_model
 from pdmd.teachers.sources.public_students import needs_few_steps

@@ -18,7 +18,7 @@ from torch import Tensor
 
 from pdmd.memory.sizes import build_encoder
 from pdmd.teachers import Lora
-from pdmd.teachers.fine_tune import merge_file
+from pdmd.teachers.adapters.fine_tune import merge_file
 from pdmd.teachers.load import load_teacher, save_student
 from pdmd.teachers.sources.published import PUBLISHED
 from tests.support import real_size_pipelines

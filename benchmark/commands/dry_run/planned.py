@@ -23,9 +23,9 @@ from pdmd.sample.foreign.function_model import DEFAULT_FPS
 from pdmd.sample.foreign.noise import noise_order
 from pdmd.sample.resolve import resolve
 from pdmd.teachers import MODULE, Compute
+from pdmd.teachers.adapters.fine_tune import report_planned
 from pdmd.teachers.families.stock import arguments
 from pdmd.teachers.families.stock.teacher import StockTeacher
-from pdmd.teachers.fine_tune import report_planned
 from pdmd.teachers.frame_rate import frame_rate_warning
 from pdmd.teachers.interface import AS_PIPELINE
 from pdmd.teachers.load_planned import planned_teacher

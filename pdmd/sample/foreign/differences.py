@@ -14,10 +14,10 @@ from pdmd.sample.schedule import (
     listed,
     missed_shift,
 )
+from pdmd.sample.settings_in_words import numbers_in_words
 from pdmd.teachers.families.stock.arguments import guidance_argument
 from pdmd.teachers.sources.sampling import EULER
 from pdmd.teachers.sources.sampling_settings import SamplingSettings, effective_shift, uses_guidance
-from pdmd.teachers.sources.settings_in_words import numbers_in_words
 
 #: Sampling may end at a sigma up to this. Stable Diffusion's lowest in training is 0.029.
 MAX_FINAL_SIGMA = 0.03

@@ -24,8 +24,8 @@ from pdmd.sample.foreign.noise import noise_order
 from pdmd.sample.foreign.pipeline_model import PipelineModel, denoisers
 from pdmd.sample.foreign.schedulers import chosen_scheduler, is_flow, scheduler_class
 from pdmd.teachers import Compute, check_device
+from pdmd.teachers.adapters.fine_tune import identity_of, merge
 from pdmd.teachers.families.stock import arguments
-from pdmd.teachers.fine_tune import identity_of, merge
 from pdmd.teachers.interface import CONFIGURATION
 from pdmd.teachers.load_pipeline import hide_bars
 from pdmd.teachers.sources.kinds import call_parameters, length_argument

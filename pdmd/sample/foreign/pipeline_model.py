@@ -31,6 +31,7 @@ from pdmd.sample.foreign.noise import starting_from
 from pdmd.sample.foreign.schedulers import is_flow
 from pdmd.sample.model import warn_of_shape
 from pdmd.sample.schedule import Schedule
+from pdmd.sample.settings_in_words import in_words
 from pdmd.sample.stopwatch import Stopwatch
 from pdmd.teachers import Compute, References
 from pdmd.teachers.families.pipeline import LONGEST_PROMPT
@@ -45,7 +46,6 @@ from pdmd.teachers.sources.sampling import LEVELS
 from pdmd.teachers.sources.sampling_settings import (
     SamplingSettings,
 )
-from pdmd.teachers.sources.settings_in_words import in_words
 
 #: The names of the parts that denoise.
 DENOISER = re.compile(r"(.+_)?(unet|transformer)(_\d)?")

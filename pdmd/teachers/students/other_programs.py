@@ -20,7 +20,7 @@ from pdmd.teachers.families.stock.teacher import StockTeacher
 from pdmd.teachers.sources.built_in import SHIPPED
 from pdmd.teachers.sources.kinds import call_parameters, length_argument
 from pdmd.teachers.sources.model_files import StudentFile
-from pdmd.teachers.students.comfyui_base import base_advice, base_files
+from pdmd.teachers.students.comfyui import base_advice, base_files
 from pdmd.teachers.students.model_card import (
     DIFFUSERS,
     as_arguments,

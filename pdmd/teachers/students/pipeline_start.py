@@ -13,11 +13,11 @@ import torch
 from torch import nn
 
 from pdmd.plan import expert_at
-from pdmd.teachers.adapter_files import WHOLE_FILE, Reading
-from pdmd.teachers.adapter_report import report
+from pdmd.teachers.adapters.adapter_files import WHOLE_FILE, Reading
+from pdmd.teachers.adapters.adapter_report import report
+from pdmd.teachers.adapters.fine_tune import changes_encoders, converter, merge_file, reading_of
 from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.family import copy_weights
-from pdmd.teachers.fine_tune import changes_encoders, converter, merge_file, reading_of
 from pdmd.teachers.interface import Teacher
 from pdmd.teachers.runtime.lora import Adapted, FineTune, base_of, product, round_merged_weight
 from pdmd.teachers.runtime.stored_weights import load_network, round_stochastically

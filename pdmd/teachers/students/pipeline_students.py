@@ -26,8 +26,8 @@ from torch import Tensor, nn
 from pdmd.errors import UserError, explained, warn_once
 from pdmd.flow import shift_of
 from pdmd.io.files import identity_without_path
+from pdmd.teachers.adapters.fine_tune import merge_file
 from pdmd.teachers.families.pipeline import PipelineTeacher
-from pdmd.teachers.fine_tune import merge_file
 from pdmd.teachers.interface import CONFIGURATION, Lora
 from pdmd.teachers.runtime.embeddings import load_encoder
 from pdmd.teachers.runtime.lora import Adapted, Factors, FineTune, adapt, change_encoder, padded, product

@@ -16,11 +16,11 @@ from pdmd.errors import UserError
 from pdmd.export.formats import export
 from pdmd.io.checksums import sha256
 from pdmd.sample import load_model
+from pdmd.teachers.adapters.fine_tune import merge
+from pdmd.teachers.adapters.layer_names import LayerNames
+from pdmd.teachers.adapters.original_names import original_layers
 from pdmd.teachers.families.stock.arguments import default_settings
-from pdmd.teachers.fine_tune import merge
-from pdmd.teachers.layer_names import LayerNames
 from pdmd.teachers.load import load_teacher
-from pdmd.teachers.original_names import original_layers
 from tests.support import stock_pipelines
 from tests.support.random_students import student_of
 from tests.support.round_trip import card_code, difference, run_card

@@ -13,8 +13,8 @@ from torch import nn
 
 from pdmd.config import make_config
 from pdmd.sample import load_model
+from pdmd.teachers.adapters.original_names import original_name
 from pdmd.teachers.load import load_teacher
-from pdmd.teachers.original_names import original_name
 from pdmd.teachers.sources import single_file
 from pdmd.teachers.sources.licence import stated_licence
 from tests.support.round_trip import difference, pdmd, round_trip, run_card, train

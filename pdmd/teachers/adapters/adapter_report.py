@@ -13,7 +13,15 @@ from typing import Any
 from safetensors import safe_open
 
 from pdmd.io.once import log_once_per_command, warn_once_per_command
-from pdmd.teachers.adapter_files import PEFT_CONFIG, LayerKeys, Reading, Scale, ScaleOrigin, keys_by_layer, scale_of
+from pdmd.teachers.adapters.adapter_files import (
+    PEFT_CONFIG,
+    LayerKeys,
+    Reading,
+    Scale,
+    ScaleOrigin,
+    keys_by_layer,
+    scale_of,
+)
 from pdmd.teachers.sources.headers import first_and_count, stated_training
 from pdmd.teachers.sources.model_files import SETTINGS_FILE
 

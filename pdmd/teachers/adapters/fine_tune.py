@@ -21,10 +21,9 @@ from pdmd.errors import OptionError, UserError, first_line, out_of_memory, warn
 from pdmd.io.checksums import sha256
 from pdmd.io.once import warn_once_per_command
 from pdmd.libraries.requirements import require
-from pdmd.teachers.adapter_files import WHOLE_FILE, ParameterChange, Reading, Scale, read_changes, scale_of
-from pdmd.teachers.adapter_report import report, warn_of_other_training
-from pdmd.teachers.families.pipeline import PipelineTeacher
-from pdmd.teachers.layer_names import (
+from pdmd.teachers.adapters.adapter_files import WHOLE_FILE, ParameterChange, Reading, Scale, read_changes, scale_of
+from pdmd.teachers.adapters.adapter_report import report, warn_of_other_training
+from pdmd.teachers.adapters.layer_names import (
     TEXT_ENCODER,
     Convert,
     EncoderNames,
@@ -32,11 +31,12 @@ from pdmd.teachers.layer_names import (
     Targets,
     image_layers_that_wan22_lacks,
 )
+from pdmd.teachers.adapters.student_header import by_steps
+from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.runtime.lora import FineTune, add_to_weight, change_encoder
 from pdmd.teachers.sources.model_files import Settings
 from pdmd.teachers.sources.recorded_loras import HEADER_ALPHAS, RecordedLoras
 from pdmd.teachers.sources.sampling import Loras, Strength, local_lora_file
-from pdmd.teachers.sources.student_header import by_steps
 
 #: How messages and file names refer to a model's two denoisers. The first file goes to the denoiser for high noise.
 EXPERTS = ("high", "low")
