@@ -66,7 +66,7 @@ def find_models(
     --with-teacher is given, but applies to none of the models.
     """
     from pdmd.train.run_names import warn_of_newer_runs
-    from pdmd.train.teacher_option import check_is_used
+    from pdmd.train.trained import check_is_used
 
     from ..results.stale import working_on
 

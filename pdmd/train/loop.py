@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
+import math
+import signal
+import threading
 import time
-from contextlib import closing, nullcontext, suppress
+from contextlib import ExitStack, closing, nullcontext, suppress
 from dataclasses import replace
 from pathlib import Path
+from types import FrameType
 
 from pdmd.distributed import processes
 from pdmd.errors import Interrupted, UserError, during
 from pdmd.io.modes import Modes
 from pdmd.io.progress import Bars
+from pdmd.io.warning_signals import warnings_as_sigterm
 from pdmd.plan import WARM_START
 from pdmd.train import advice, checkpoints, compat
 from pdmd.train.lost_checkpoints import keep_earlier_work
@@ -21,7 +26,6 @@ from pdmd.train.run import Run
 from pdmd.train.run_trainer import RunTrainer
 from pdmd.train.saving import Saver
 from pdmd.train.schedule import stage_name, stage_of
-from pdmd.train.signals import Signals
 from pdmd.train.spread import report_spread
 from pdmd.train.subclass_checks import check_stage_ended, checked_metrics
 from pdmd.train.subclass_watch import SubclassWatch
@@ -40,6 +44,7 @@ GRACE = 15.0
 #: its steps take longer than GRACE, a signal could therefore lose all steps since the last checkpoint. So each such
 #: step is followed by a spare checkpoint, provided that saving takes at most this share of the step's time.
 SAVING_SHARE = 0.05
+HANGUP = getattr(signal, "SIGHUP", None)  # Windows has none
 
 
 class Diverged(UserError):  # noqa: N818 - says what happened
@@ -270,3 +275,32 @@ def _resumed(run: Run, task: Task, saver: Saver) -> RunTrainer:
     elif extended:  # the end of the run swapped the EMA with the latest weights, so swap them back
         trainer.swap_ema()
     return trainer
+
+
+class Signals:
+    """Catches these signals while a run trains, so that the run can finish its step and save its state."""
+
+    first_signal_time = math.inf  # by time.monotonic; infinite until a signal comes
+
+    def __enter__(self) -> Signals:
+        numbers = [signal.SIGINT, signal.SIGTERM]
+        if HANGUP and signal.getsignal(HANGUP) != signal.SIG_IGN:  # under nohup the run is meant to continue
+            numbers.append(HANGUP)
+        if threading.current_thread() is not threading.main_thread():  # only that thread gets signals
+            numbers = []
+        self._restore = ExitStack()
+        for number in numbers:
+            earlier_handler = signal.signal(number, self._catch)
+            self._restore.callback(signal.signal, number, earlier_handler)
+        self._restore.enter_context(warnings_as_sigterm())
+        return self
+
+    def _catch(self, number: int, frame: FrameType | None) -> None:
+        self.first_signal_time = min(self.first_signal_time, time.monotonic())
+
+    def waiting(self, seconds: float = 0.0) -> bool:
+        """Return whether any rank got a signal at least this many seconds ago. All ranks must call this."""
+        return processes.any_rank(time.monotonic() - self.first_signal_time >= seconds)
+
+    def __exit__(self, *_: object) -> None:
+        self._restore.close()

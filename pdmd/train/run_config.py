@@ -26,7 +26,7 @@ from pdmd.teachers.sources.model_files import PIN, SettingChange, StudentFile, h
 from pdmd.teachers.sources.moved_files import earlier_places, path_from_here
 from pdmd.teachers.sources.run_layout import STUDENT, names_checkpoint
 from pdmd.teachers.sources.sampling import is_on_disk, lora_paths
-from pdmd.train.earlier_places import place_of_loras, place_of_teacher
+from pdmd.train.teacher_identity import place_of_loras, place_of_teacher
 from pdmd.version import is_newer
 
 #: The version of run folders; it rises when their layout or meaning changes.

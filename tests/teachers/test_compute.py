@@ -19,7 +19,7 @@ from pdmd.train.loop import train
 from pdmd.train.preparation import prepare
 from pdmd.train.reporter import Reporter
 from pdmd.train.run import Run
-from pdmd.train.step_expert import expert_range
+from pdmd.train.run_trainer import expert_range
 from tests.support import tiny_pipelines
 from tests.support.moves import recorded_moves
 from tests.support.simulation.card import card

@@ -14,7 +14,7 @@ from safetensors.torch import save_file
 from pdmd.sample import load_model
 from pdmd.teachers import load_teacher
 from pdmd.train.checkpoints import last_step
-from pdmd.train.guidance_progress import GuidanceProgress
+from pdmd.train.validation import GuidanceProgress
 from pdmd.train.validation_metrics import ValidationMetrics
 from pdmd.train.validation_set import ValidationSet
 from tests.support.folder_contents import weights

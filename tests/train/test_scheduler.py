@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from pdmd.train.checkpoints import last_step
-from pdmd.train.signals import Signals
+from pdmd.train.loop import Signals
 from tests.support.systems import needs_posix
 
 MANUAL = Path(__file__).parents[2] / "docs/teachers.md"

@@ -17,12 +17,12 @@ from pdmd.sample import guided_flow, load_model
 from pdmd.teachers import load_teacher
 from pdmd.teachers.solvers import noise
 from pdmd.teachers.sources.run_layout import PROBE_FILE
-from pdmd.train.guidance_progress import FIRST_CHECK, GuidanceProgress
 from pdmd.train.loop import train
 from pdmd.train.preparation import prepare
 from pdmd.train.reporter import Reporter
 from pdmd.train.run import Run
 from pdmd.train.run_trainer import RunTrainer
+from pdmd.train.validation import FIRST_CHECK, GuidanceProgress
 from pdmd.train.validation_metrics import (
     CLEAR_MOTION,
     FLICKER,
