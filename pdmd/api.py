@@ -124,7 +124,7 @@ def load_student(
     from pdmd.sample import Student, load_source
     from pdmd.teachers import compute_in
     from pdmd.teachers.sources.model_source import find_model
-    from pdmd.train.trained import check_is_used, find_trained, read_teacher_option
+    from pdmd.train.students.trained import check_is_used, find_trained, read_teacher_option
 
     name = as_name("run", run)
     device = optional(as_device, "device", device)

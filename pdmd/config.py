@@ -21,16 +21,16 @@ from pathlib import Path
 from typing import Any
 
 from pdmd.errors import UserError
-from pdmd.habits import hint_for_setting
 from pdmd.io.files import parse_toml
 from pdmd.io.strict import check, read
 from pdmd.plan import METHODS
 from pdmd.recipes import Recipe, find_recipe
+from pdmd.settings.habits import hint_for_setting
+from pdmd.settings.training_settings import Config
+from pdmd.settings.training_settings import Training as Training  # released under this module's name
 from pdmd.teachers.sources.model_source import ModelSource, find_planned
 from pdmd.teachers.sources.name_checks import full_name
 from pdmd.teachers.sources.sampling import is_on_disk
-from pdmd.training_settings import Config
-from pdmd.training_settings import Training as Training  # released under this module's name
 
 #: Settings that override a recipe: as KEY=VALUE, or as Python's values.
 Overrides = Sequence[str] | Mapping[str, Any]

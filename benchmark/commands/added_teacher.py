@@ -11,7 +11,7 @@ from pdmd.io.terminal import log
 from pdmd.teachers import MODULE, PIPELINE
 from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.sampling import EULER, SAMPLING_KEYS
-from pdmd.train.origin import origin_of, run_of
+from pdmd.train.students.origin import origin_of, run_of
 
 from ..running.unloaded import LazyModel
 from .named_rows import is_pipeline, name_with_loras

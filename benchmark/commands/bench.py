@@ -106,7 +106,7 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Meas
     """Find the models, run each suite on them, and return the results. A dry run and the action prepare-i2v stop
     earlier, and return no results."""
     from pdmd.io.terminal import show
-    from pdmd.train.trained import read_teacher_option, with_each_checkpoint
+    from pdmd.train.students.trained import read_teacher_option, with_each_checkpoint
 
     from ..results import provenance
     from ..running.networks import run_and_finish_downloads

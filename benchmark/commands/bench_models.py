@@ -66,7 +66,7 @@ def find_models(
     --with-teacher is given, but applies to none of the models.
     """
     from pdmd.train.run_names import warn_of_newer_runs
-    from pdmd.train.trained import check_is_used
+    from pdmd.train.students.trained import check_is_used
 
     from ..results.stale import working_on
 
@@ -103,7 +103,7 @@ def _find_model(
     With --teacher FILE.py:FUNCTION, the name may be that of a student of the module, or of an unrelated model. So it is
     first looked up as an ordinary model. If that fails, it is looked up as a student of the module.
     """
-    from pdmd.train.trained import find_trained
+    from pdmd.train.students.trained import find_trained
 
     if options.dry_run:
         from .dry_run.sources import find_without_weights  # loads torch
@@ -167,7 +167,7 @@ def newest_model(teacher_function: str | None) -> str:
     That is the newest finished run. Without a finished run it is the FILE.py:FUNCTION that --teacher names, or else the
     built-in teacher `sprites`.
     """
-    from pdmd.train.run import newest_finished
+    from pdmd.run import newest_finished
 
     from ..generating.shard import own_shard
 

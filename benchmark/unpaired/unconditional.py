@@ -29,7 +29,7 @@ from pdmd.sample import Guided, PredictorCorrector, Sampler, load_source
 from pdmd.teachers import Compute
 from pdmd.teachers.sources.model_files import pin_record
 from pdmd.teachers.sources.model_source import ModelSource
-from pdmd.train.origin import origin_of
+from pdmd.train.students.origin import origin_of
 
 from ..features.dino import Dinov2
 from ..results.stale import working_on

@@ -23,16 +23,16 @@ import torch
 from onnx import helper, numpy_helper
 
 from pdmd.export import onnx_graphs
+from pdmd.run import CHECKPOINTS
+from pdmd.run_record.run_config import read_config
 from pdmd.sample import Sampler, Student, expert_flow, load_model, noise
 from pdmd.sample.modes import SAMPLES, WRONG
 from pdmd.sprites import grammar, reader, world
 from pdmd.teachers.families.mixture import Mixture
-from pdmd.train import checkpoints
-from pdmd.train.batches import Batches
-from pdmd.train.run import CHECKPOINTS
-from pdmd.train.run_config import read_config
-from pdmd.train.run_trainer import RunTrainer
+from pdmd.train.data.batches import Batches
+from pdmd.train.saved_state import checkpoints
 from pdmd.train.task import Task
+from pdmd.train.trainers.run_trainer import RunTrainer
 
 PAGE = Path(__file__).parent
 ONNXRUNTIME = "onnxruntime-web@1.31.1"

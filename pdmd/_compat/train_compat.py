@@ -7,9 +7,9 @@ from pathlib import Path
 from pdmd._compat.earlier_names import also_accepts, earlier_keywords
 from pdmd.io.progress import Bars, no_bars
 from pdmd.prompt_files.prompt_file import Log
+from pdmd.run import Run
 from pdmd.train import loop, preparation
 from pdmd.train.reporter import OnStep, Reporter, ignore
-from pdmd.train.run import Run
 from pdmd.train.task import Task
 
 prepare = earlier_keywords(say="warn", begun="resumed_sha256", tune="tuning_log")(preparation.prepare)

@@ -63,7 +63,7 @@ def export(
     from pdmd.teachers import compute_in
     from pdmd.teachers.sources.model_source import find_model
     from pdmd.train.run_names import warn_of_newer_runs
-    from pdmd.train.trained import check_is_used, find_trained, read_teacher_option
+    from pdmd.train.students.trained import check_is_used, find_trained, read_teacher_option
 
     check(model, to, format)
     if format == "onnx" and (result or dtype != "float32"):

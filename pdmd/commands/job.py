@@ -33,7 +33,7 @@ from pdmd.train.trackers import reporting
 
 if TYPE_CHECKING:
     from pdmd.config import Config
-    from pdmd.train.run import Run
+    from pdmd.run import Run
     from pdmd.train.task import Task
     from pdmd.train.tracker_clients import Client
 
@@ -67,7 +67,7 @@ def _begin(job: Job) -> tuple[Run, Task]:
     # 2. Load the teacher and the prompts. This comes first, so that bad input leaves no folder.
     job.log(f"loading {choice.config.teacher}")
     from pdmd.distributed import processes
-    from pdmd.train.run import Run
+    from pdmd.run import Run
 
     if not job.out and processes.rank() == 0:
         announce_earlier_runs(choice.config, job.report_to, job.log, warn_on_rank_0)
@@ -89,10 +89,10 @@ def _resume(job: Job) -> tuple[Run, Task | None]:
     job.log(f"loading {folder}")
     from pdmd.commands.training.resume_notes import warn_of_single_process
     from pdmd.distributed import processes
-    from pdmd.train.checkpoints import last_step
-    from pdmd.train.compat import first_expert_warning
-    from pdmd.train.resume import with_changes
-    from pdmd.train.run import Run
+    from pdmd.run import Run
+    from pdmd.train.saved_state.checkpoints import last_step
+    from pdmd.train.saved_state.compat import first_expert_warning
+    from pdmd.train.saved_state.resume import with_changes
 
     with closing(Run.reopen(folder, changes.get("teacher", ""))) as run:
         # 1. Take the run's settings, with the user's changes.

@@ -14,9 +14,9 @@ from pdmd.io.files import write_text
 from pdmd.media import write_png
 from pdmd.teachers import UNCONDITIONAL
 from pdmd.teachers.input_images import only_image
-from pdmd.train.prompt_images import ImageFiles
+from pdmd.train.data.prompt_images import ImageFiles
+from pdmd.train.data.trigger_words import has_trigger, stated_triggers
 from pdmd.train.task import Task
-from pdmd.train.trigger_words import has_trigger, stated_triggers
 
 #: If the suggested benchmark uses the training prompts, it takes at most this many of them.
 OWN_PROMPTS = 64

@@ -1,5 +1,5 @@
 """Says what to type in place of an unknown command or option, such as `pdmd eval` or `pdmd train --output_dir`. Such a
-one-line hint is a "pointer". The tables of other tools' commands and options are in pdmd/habits.py."""
+one-line hint is a "pointer". The tables of other tools' commands and options are in pdmd/settings/habits.py."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from typing import Any
 
 from pdmd.errors import UserError, check_known
-from pdmd.habits import FIXED_SETTINGS, OTHER_COMMANDS, OTHER_OPTIONS, OTHER_TRAINERS_NAMES
+from pdmd.settings.habits import FIXED_SETTINGS, OTHER_COMMANDS, OTHER_OPTIONS, OTHER_TRAINERS_NAMES
 from pdmd.spelling import likely_meant
 
 #: Stands for the command if an option comes before any command, as in `pdmd --version`.

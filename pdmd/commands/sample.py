@@ -123,7 +123,7 @@ def sample(
     pdmd bench --media can read. docs/commands.md has the details of the options.
     """
     from pdmd.train.run_names import warn_of_newer_runs
-    from pdmd.train.trained import check_is_used, find_trained, read_teacher_option
+    from pdmd.train.students.trained import check_is_used, find_trained, read_teacher_option
 
     # 1. Check the options that do not depend on the model.
     strength = _lora_strength(lora_strength, files=len(lora or ())) if lora_strength else None

@@ -38,7 +38,7 @@ from pdmd.teachers.sources.run_layout import CHECKPOINTS, RUNS, STUDENT
 
 if TYPE_CHECKING:
     from pdmd.config import Config
-    from pdmd.train.run import Run
+    from pdmd.run import Run
     from pdmd.train.task import Task
 
 
@@ -251,7 +251,7 @@ def _dry_run(source: ModelSource, config: Config, gpus: int, resumed: bool = Fal
     `resumed` says that the run exists already, so that not all of its settings can change.
     """
     from pdmd.distributed import processes
-    from pdmd.train.sizes import size_settings
+    from pdmd.train.data.sizes import size_settings
 
     size_settings(config, source)  # only for its errors: bad sizes of samples, or a teacher that takes none
     if source.kind not in DRY_RUNS:
@@ -278,8 +278,8 @@ def _timed_dry_run(source: ModelSource, config: Config, gpus: int, resumed: bool
 def _computed_dry_run(source: ModelSource, config: Config, gpus: int, resumed: bool) -> dict[str, Any]:
     """Estimate the run of a pipeline from its architecture, without loading its weights."""
     from pdmd.memory import advice, gpu_dry_run, sizes
-    from pdmd.train.checks import check_without_weights
-    from pdmd.train.experts import experts_warning, on_teachers_experts
+    from pdmd.train.preparing.checks import check_without_weights
+    from pdmd.train.preparing.experts import experts_warning, on_teachers_experts
 
     check_without_weights(source, config, resumed, warn_on_rank_0)
     size = sizes.size_of_run(source, config)
@@ -301,9 +301,9 @@ def _dry_run_of_a_resumed_run(folder: Path, changes: Mapping[str, Any], gpus: in
     folder is only read."""
     from pdmd.commands.training.resume_notes import announce_changes, warn_of_single_process
     from pdmd.memory.sizes import size_of_run
-    from pdmd.train.checkpoints import last_step
-    from pdmd.train.resume import with_changes
-    from pdmd.train.run_config import read_config, teacher_pin
+    from pdmd.run_record.run_config import read_config, teacher_pin
+    from pdmd.train.saved_state.checkpoints import last_step
+    from pdmd.train.saved_state.resume import with_changes
 
     stored_config, content = read_config(folder, teacher=changes.get("teacher", ""))
     config = with_changes(folder, stored_config, changes)
@@ -351,8 +351,8 @@ def _process_group(out: Path | None, dry_run: bool) -> Iterator[None]:
 
 
 def _print_kept_checkpoints(run: Run) -> None:
-    from pdmd.train.checkpoints import list_checkpoints, step_of
-    from pdmd.train.retention import kept_in_words
+    from pdmd.train.saved_state.checkpoints import list_checkpoints, step_of
+    from pdmd.train.saved_state.retention import kept_in_words
 
     if steps := [step_of(checkpoint) for checkpoint in list_checkpoints(run.checkpoints)]:
         print(kept_in_words(run.config, steps), file=sys.stderr)

@@ -24,7 +24,7 @@ from pdmd.teachers.sources.name_checks import check_name
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder
 from pdmd.teachers.sources.run_layout import STUDENT
 from pdmd.teachers.sources.sampling import EULER
-from pdmd.train.trained import find_trained
+from pdmd.train.students.trained import find_trained
 
 if TYPE_CHECKING:
     from pdmd.export.stored import Export

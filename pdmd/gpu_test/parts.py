@@ -185,13 +185,13 @@ def student(device: str, tiny: bool, seconds: float, **_: object) -> Iterator[Me
     from pdmd.benchmark.running.request import Request
     from pdmd.benchmark.suites import get_suite
     from pdmd.config import make_config
+    from pdmd.run import Run
     from pdmd.sample import load_model
     from pdmd.teachers import Compute
     from pdmd.train import loop
     from pdmd.train.preparation import prepare
     from pdmd.train.reporter import Reporter
-    from pdmd.train.run import Run
-    from pdmd.train.run_trainer import RunTrainer
+    from pdmd.train.trainers.run_trainer import RunTrainer
 
     def metrics_row(what: str, path: Path) -> Measurement:
         return {"what": what} | {metric.name: metric.value for metric in schema.load(path).metrics}

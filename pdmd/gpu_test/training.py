@@ -28,19 +28,19 @@ from pdmd.memory.estimate import total as estimated_memory
 from pdmd.memory.machine import room as available_memory
 from pdmd.memory.sizes import build_encoder, find_size
 from pdmd.plan import METHODS
+from pdmd.run import Run
 from pdmd.sample import noise
 from pdmd.step import fresh_samples, update_critic, update_student
 from pdmd.teachers.runtime.embeddings import Embeddings
 from pdmd.teachers.sources.built_in import SHIPPED
 from pdmd.teachers.sources.model_source import find_planned
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder
-from pdmd.train.batches import Batches
+from pdmd.train.data.batches import Batches
 from pdmd.train.loop import train
 from pdmd.train.preparation import prepare
 from pdmd.train.reporter import Reporter
-from pdmd.train.run import Run
-from pdmd.train.run_trainer import RunTrainer
 from pdmd.train.task import Task
+from pdmd.train.trainers.run_trainer import RunTrainer
 from pdmd.trainees import Nets
 
 from .blank import blank_teacher

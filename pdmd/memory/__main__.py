@@ -15,7 +15,7 @@ from pdmd.io.command import run_command
 from pdmd.memory.estimate import GB, host_memory, step_memory
 from pdmd.memory.sizes import size_of_run
 from pdmd.teachers.sources.model_source import find_planned
-from pdmd.train.experts import on_teachers_experts
+from pdmd.train.preparing.experts import on_teachers_experts
 
 #: The name of a published model in version 0.1.0 -> its name today.
 RENAMED = {"wan2.2-a14b": "wan2.2-t2v-a14b"}

@@ -24,7 +24,7 @@ from pdmd.teachers.interface import DTYPES, TokenLimit
 from pdmd.teachers.runtime.embeddings import model_class
 from pdmd.teachers.sources.model_source import ModelSource, find_planned
 from pdmd.teachers.sources.published import Blueprint, build_part
-from pdmd.train.sizes import size_settings, size_shares
+from pdmd.train.data.sizes import size_settings, size_shares
 
 if TYPE_CHECKING:  # they load diffusers
     from pdmd.memory.counting import Counts

@@ -23,7 +23,7 @@ from pdmd.memory.passes import first_pools, network_calls, passes, updates_in_wo
 from pdmd.memory.sizes import Activations, Size, count_parameters
 from pdmd.teachers.families import ddpm
 from pdmd.teachers.sources.model_source import ModelSource
-from pdmd.train.validation_set import PROMPTS, SEEDS
+from pdmd.train.validating.validation_set import PROMPTS, SEEDS
 
 #: What Python, torch and diffusers take before any model is loaded, in bytes.
 LIBRARIES = 0.9 * GB

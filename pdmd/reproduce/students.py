@@ -22,16 +22,16 @@ from scipy.stats import zscore
 from pdmd.config import Config, from_dict, make_config
 from pdmd.errors import UserError
 from pdmd.io.files import lock_folder, parse_json
+from pdmd.run import Run
 from pdmd.sample import Guided
 from pdmd.teachers.families.mixture import Mixture, lattice
 from pdmd.teachers.load import load_teacher
 from pdmd.teachers.sources.model_files import has_student
 from pdmd.teachers.sources.run_layout import STUDENT
 from pdmd.train import loop
-from pdmd.train.batches import Batches
+from pdmd.train.data.batches import Batches
 from pdmd.train.preparation import prepare
 from pdmd.train.reporter import Reporter
-from pdmd.train.run import Run
 from pdmd.train.task import Task
 
 from .tables import Variant

@@ -22,7 +22,7 @@ from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.public_students import is_named_as_few_step_lora
 from pdmd.teachers.sources.recorded_loras import RecordedLoras
 from pdmd.teachers.sources.sampling import Loras, Origin, local_lora_file, short_name
-from pdmd.train.origin import origin_of
+from pdmd.train.students.origin import origin_of
 
 
 def added_loras(source: ModelSource, loras: Loras) -> Loras:

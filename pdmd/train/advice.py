@@ -11,10 +11,10 @@ from pdmd.config import Config, choose
 from pdmd.distributed import processes
 from pdmd.errors import OutOfMemory, UserError, out_of_memory
 from pdmd.plan import WARM_START
+from pdmd.run import Run
 from pdmd.teachers import MIXTURE, MODULE, PIPELINE
 from pdmd.teachers.sources.model_source import find_model
-from pdmd.train import checkpoints
-from pdmd.train.run import Run
+from pdmd.train.saved_state import checkpoints
 from pdmd.train.task import Task
 
 #: The advised factor for a learning rate if a run diverges.

@@ -17,22 +17,23 @@ from pdmd.io.modes import Modes
 from pdmd.io.progress import Bars
 from pdmd.io.warning_signals import warnings_as_sigterm
 from pdmd.plan import WARM_START
-from pdmd.train import advice, checkpoints, compat
-from pdmd.train.lost_checkpoints import keep_earlier_work
+from pdmd.run import Run
+from pdmd.train import advice
 from pdmd.train.reporter import Reporter
-from pdmd.train.retention import is_regular
-from pdmd.train.rounding import keep_small_updates
-from pdmd.train.run import Run
-from pdmd.train.run_trainer import RunTrainer
-from pdmd.train.saving import Saver
+from pdmd.train.saved_state import checkpoints, compat
+from pdmd.train.saved_state.lost_checkpoints import keep_earlier_work
+from pdmd.train.saved_state.retention import is_regular
+from pdmd.train.saved_state.saving import Saver
 from pdmd.train.schedule import stage_name, stage_of
-from pdmd.train.spread import report_spread
-from pdmd.train.subclass_checks import check_stage_ended, checked_metrics
-from pdmd.train.subclass_watch import SubclassWatch
 from pdmd.train.task import Task, write_student
-from pdmd.train.validation import StageMonitor, validate
-from pdmd.train.validation_metrics import MOTION_IN, ValidationMetrics
-from pdmd.train.validation_set import ValidationSet
+from pdmd.train.trainers.rounding import keep_small_updates
+from pdmd.train.trainers.run_trainer import RunTrainer
+from pdmd.train.trainers.subclass_checks import check_stage_ended, checked_metrics
+from pdmd.train.trainers.subclass_watch import SubclassWatch
+from pdmd.train.validating.spread import report_spread
+from pdmd.train.validating.validation import StageMonitor, validate
+from pdmd.train.validating.validation_metrics import MOTION_IN, ValidationMetrics
+from pdmd.train.validating.validation_set import ValidationSet
 from pdmd.trainees import NotFinite
 
 #: A checkpoint is written at least this often, however long a step takes.

@@ -24,7 +24,7 @@ from pdmd.teachers.sources.run_layout import CHECKPOINTS, RUNS, STUDENT, names_c
 
 if TYPE_CHECKING:
     from pdmd.config import Config
-    from pdmd.train.run import Run
+    from pdmd.run import Run
 
 
 def new_folder(config: Config) -> Path:
@@ -64,7 +64,7 @@ def announce_earlier_runs(
     If one of them is unfinished, the line has the command that resumes it. The line is a warning if that run has saved
     updates, since the new run would pay for them again.
     """
-    from pdmd.train.checkpoints import last_step
+    from pdmd.train.saved_state.checkpoints import last_step
 
     earlier = _folders_named(_default_name(config.teacher, config.method), RUNS)
     if not earlier:
@@ -92,7 +92,7 @@ def announce_earlier_runs(
 
 def _stopped_runs(folders: Iterable[Path]) -> list[Run]:
     """Return the runs that can be resumed: they are unfinished and readable, and no process is training them."""
-    from pdmd.train.run import Run
+    from pdmd.run import Run
 
     runs = []
     for folder in folders:

@@ -17,9 +17,9 @@ from pdmd.teachers.load import load_teacher, save_student
 from pdmd.teachers.sources.model_files import CARD, SettingChange
 from pdmd.teachers.sources.model_source import ModelSource, find_model
 from pdmd.teachers.sources.run_layout import PROBE_FILE
-from pdmd.train.batches import Batches
+from pdmd.train.data.batches import Batches
+from pdmd.train.data.sizes import size_settings
 from pdmd.train.networks import StateDict, first_experts
-from pdmd.train.sizes import size_settings
 from pdmd.trainer import Trainer
 
 

@@ -30,7 +30,7 @@ from pdmd.train.tracker_clients import (
 
 if TYPE_CHECKING:
     from pdmd.config import Config
-    from pdmd.train.run import Run
+    from pdmd.run import Run
 
 #: At the end of a run, pdmd gives up on a tracker that has taken nothing for this many seconds.
 PATIENCE_SECONDS = UPLOAD_SECONDS + 20

@@ -56,10 +56,10 @@ SHORT_TRAINING = "--set batch=2 --set accumulate=1 --set pool=4 --set prompt_cou
 UPDATES = 4
 #: What no option shortens. Validation would take most of a short training. README's first commands keep all of these.
 SHORT_VALIDATION = {
-    "pdmd.train.validation_set.PROMPTS": 2,
-    "pdmd.train.validation_set.SEEDS": 2,
-    "pdmd.train.validation_set.EXTRA_PROMPTS": 2,
-    "pdmd.train.validation_set.FINISH_STEPS": 2,
+    "pdmd.train.validating.validation_set.PROMPTS": 2,
+    "pdmd.train.validating.validation_set.SEEDS": 2,
+    "pdmd.train.validating.validation_set.EXTRA_PROMPTS": 2,
+    "pdmd.train.validating.validation_set.FINISH_STEPS": 2,
     "pdmd.domains.pans.Pans.validation_seeds": 2,
 }
 SHORT_CONSTANTS = SHORT_VALIDATION | {

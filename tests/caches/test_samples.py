@@ -29,8 +29,8 @@ from pdmd.teachers import Compute, Prompts
 from pdmd.teachers.adapters.fine_tune import identity_of
 from pdmd.teachers.interface import CONFIGURATION
 from pdmd.teachers.load import load_teacher
-from pdmd.train.batches import Batches
-from pdmd.train.training_prompts import checksum
+from pdmd.train.data.batches import Batches
+from pdmd.train.data.training_prompts import checksum
 from tests.support.edited_models import change_json, change_weights
 from tests.support.fingerprints import Network, fingerprint, picture
 from tests.support.random_students import write_student

@@ -16,11 +16,11 @@ from pdmd.config import make_config
 from pdmd.distributed import processes
 from pdmd.media import write_png
 from pdmd.prompt_files.prompt_summary import short_warning
+from pdmd.run import Run
 from pdmd.teachers import PIPELINE, UNCONDITIONAL
 from pdmd.train import loop
 from pdmd.train.advice import _setting_that_saves_memory
-from pdmd.train.run import Run
-from pdmd.train.validation_metrics import CriticMonitor
+from pdmd.train.validating.validation_metrics import CriticMonitor
 from tests.support import stock_pipelines, wording
 from tests.support.short_settings import FOUR_UPDATE_RUN, TINY_OPTIONS
 from tests.support.wording import says

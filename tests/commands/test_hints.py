@@ -4,7 +4,7 @@ import pytest
 
 from pdmd.config import Config, choose
 from pdmd.errors import UserError
-from pdmd.habits import FIXED_SETTINGS, OTHER_TRAINERS_NAMES, hint_for_setting
+from pdmd.settings.habits import FIXED_SETTINGS, OTHER_TRAINERS_NAMES, hint_for_setting
 from pdmd.spelling import likely_meant
 
 SETTINGS = list(Config.__dataclass_fields__)

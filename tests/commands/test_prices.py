@@ -20,7 +20,7 @@ import torch
 from diffusers import UNet2DModel
 
 from pdmd.teachers import load_teacher
-from pdmd.train.validation_set import PROMPTS, SEEDS
+from pdmd.train.validating.validation_set import PROMPTS, SEEDS
 from tests.support.foreign_models import tiny_wan, write_settings
 from tests.support.hub import serving
 from tests.support.moving_squares import NAMES, clips

@@ -13,10 +13,10 @@ from pdmd.config import make_config
 from pdmd.io.checksums import SUMS
 from pdmd.io.records import differences
 from pdmd.memory.sizes import Size
+from pdmd.run import Run
 from pdmd.teachers.sources.model_source import find_planned
 from pdmd.train.advice import LR_INCREASE
-from pdmd.train.retention import kept_in_words
-from pdmd.train.run import Run
+from pdmd.train.saved_state.retention import kept_in_words
 
 WAN = "wan2.1-1.3b"
 

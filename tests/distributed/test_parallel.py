@@ -24,16 +24,17 @@ from pdmd.distributed import processes, sharding
 from pdmd.errors import Interrupted, UserError
 from pdmd.io.checksums import SUMS, sha256
 from pdmd.media import write_png
+from pdmd.run import Run
 from pdmd.sample import load_model
 from pdmd.teachers.load import load_teacher
 from pdmd.teachers.runtime import embeddings
-from pdmd.train import checkpoints, validation_metrics
-from pdmd.train.checks import check_tokens
+from pdmd.train.data.training_prompts import EncodedPrompts
 from pdmd.train.preparation import prepare
-from pdmd.train.rounding import dither
-from pdmd.train.run import Run
-from pdmd.train.run_trainer import RunTrainer
-from pdmd.train.training_prompts import EncodedPrompts
+from pdmd.train.preparing.checks import check_tokens
+from pdmd.train.saved_state import checkpoints
+from pdmd.train.trainers.rounding import dither
+from pdmd.train.trainers.run_trainer import RunTrainer
+from pdmd.train.validating import validation_metrics
 from tests.support import tiny_pipelines
 from tests.support.forks import DONE, KILLED, Process, train_together
 from tests.support.hostile_inputs import flipped

@@ -15,11 +15,11 @@ from pdmd.distributed.processes import RowSplit
 from pdmd.errors import UserError
 from pdmd.sample import noise
 from pdmd.teachers.load import load_teacher
-from pdmd.train import subclass_state
-from pdmd.train.batches import Batches
-from pdmd.train.run_trainer import RunTrainer
+from pdmd.train.data.batches import Batches
 from pdmd.train.task import Task
-from pdmd.train.validation_metrics import critic_lag
+from pdmd.train.trainers import subclass_state
+from pdmd.train.trainers.run_trainer import RunTrainer
+from pdmd.train.validating.validation_metrics import critic_lag
 from pdmd.trainer import Trainer
 from tests.support.thread_ranks import on_ranks
 from tests.support.trainers import finish, trainer_at

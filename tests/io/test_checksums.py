@@ -14,9 +14,9 @@ from pdmd.errors import UserError
 from pdmd.io import checksums
 from pdmd.io.checksums import cached_sha256, sha256
 from pdmd.io.files import identity_without_path
+from pdmd.run import Run
 from pdmd.teachers import load_teacher
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder
-from pdmd.train.run import Run
 
 CONTENT = b"weights"
 DIGEST = hashlib.sha256(CONTENT).hexdigest()

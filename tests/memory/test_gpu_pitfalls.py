@@ -12,6 +12,7 @@ from peft.tuners.lora import LoraLayer
 
 from pdmd.config import make_config
 from pdmd.errors import UserError
+from pdmd.run import Run
 from pdmd.sample import noise
 from pdmd.teachers import Compute, Lora
 from pdmd.teachers.families import pipeline
@@ -20,7 +21,6 @@ from pdmd.teachers.load import load_teacher
 from pdmd.train import loop
 from pdmd.train.preparation import prepare
 from pdmd.train.reporter import Reporter
-from pdmd.train.run import Run
 
 SHORT = ("generator_steps=4", "batch=4", "fits=2", "pool=4", "prompt_count=4", "accumulate=2", "checkpoint_every=9")
 
@@ -62,7 +62,7 @@ def test_a_resumed_run_does_not_measure_the_teacher_again(tmp_path, monkeypatch)
             run_to_the_end(tmp_path / "run", "probe_every=4")
     measured = []
     monkeypatch.setattr(
-        "pdmd.train.validation_set.ValidationSet._teacher_metrics", lambda self, _: measured.append(self)
+        "pdmd.train.validating.validation_set.ValidationSet._teacher_metrics", lambda self, _: measured.append(self)
     )
     run_to_the_end(tmp_path / "run", resume=True)
     assert measured == []
@@ -77,8 +77,8 @@ def test_a_resumed_run_does_not_measure_the_teacher_again(tmp_path, monkeypatch)
             "encoding the prompts; the text encoder needs the GPU for itself",
         ),
         ("pdmd.train.loop.train_step", "a training step; continue with: .* --set accumulate=4"),
-        ("pdmd.train.validation._validate", "validation; continue with: .* --set probe_every=0"),
-        ("pdmd.train.checkpoints.save", "saving; free some host memory"),
+        ("pdmd.train.validating.validation._validate", "validation; continue with: .* --set probe_every=0"),
+        ("pdmd.train.saved_state.checkpoints.save", "saving; free some host memory"),
     ],
 )
 def test_memory_that_runs_out_is_one_line_with_the_moment(tmp_path, monkeypatch, place, moment):

@@ -10,7 +10,7 @@ from pdmd.memory import estimate, sizes
 from pdmd.teachers import load_teacher
 from pdmd.teachers.families.wan import Wan
 from pdmd.teachers.load_pipeline import FAMILIES
-from pdmd.train.checks import unchecked_family_warning
+from pdmd.train.preparing.checks import unchecked_family_warning
 from tests.support import real_size_pipelines, tiny_pipelines
 from tests.support.new_families import CogVideoX, documented_ltx
 

@@ -19,7 +19,7 @@ from pdmd.teachers.families.wan import Wan
 from pdmd.teachers.runtime.embeddings import Embeddings
 from pdmd.teachers.sources.model_source import find_planned
 from pdmd.teachers.sources.published import PUBLISHED, Blueprint
-from pdmd.train.batches import Batches
+from pdmd.train.data.batches import Batches
 from tests.support import tiny_pipelines
 from tests.support.simulation.gpu import fake_gpu
 from tests.support.simulation.meter import Meter

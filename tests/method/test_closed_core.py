@@ -11,7 +11,8 @@ import pytest
 import pdmd
 
 CORE = "trainer plan step rollout loss flow".split()
-CORE += "draw experts trainees protocol regression overrides loss_graph trainer_checks".split()
+CORE += "draw experts trainees protocol regression".split()
+CORE += "guards.__init__ guards.overrides guards.loss_graph guards.trainer_checks".split()
 CORE += "errors spelling wrapping".split()
 LIBRARIES = {"numpy", "torch", *sys.stdlib_module_names}
 
@@ -21,8 +22,8 @@ def imports(source: str) -> Iterator[str]:
     for node in ast.walk(ast.parse(source)):
         if isinstance(node, ast.Import):
             yield from (alias.name for alias in node.names)
-        elif isinstance(node, ast.ImportFrom) and node.module == "pdmd":
-            yield from (f"pdmd.{alias.name}" for alias in node.names)
+        elif isinstance(node, ast.ImportFrom) and node.module in ("pdmd", "pdmd.guards"):
+            yield from (f"{node.module}.{alias.name}" for alias in node.names)
         elif isinstance(node, ast.ImportFrom):
             yield "." * node.level + (node.module or "")
 
@@ -34,7 +35,8 @@ def outside_the_core(source: str) -> list[str]:
 
 @pytest.mark.parametrize("name", CORE)
 def test_the_core_imports_only_itself_numpy_and_torch(name):
-    assert outside_the_core(Path(pdmd.__file__).with_name(f"{name}.py").read_text(encoding="utf-8")) == []
+    file = Path(pdmd.__file__).parent.joinpath(*name.split(".")).with_suffix(".py")
+    assert outside_the_core(file.read_text(encoding="utf-8")) == []
 
 
 @pytest.mark.parametrize(

@@ -16,7 +16,7 @@ from pdmd.rollout import jumps, rollout, simulate
 from pdmd.step import fresh_samples, update_critic, update_student
 from pdmd.teachers.families.mixture import MLP, Mixture, Modes
 from pdmd.train.preparation import prepare
-from pdmd.train.run_trainer import RunTrainer
+from pdmd.train.trainers.run_trainer import RunTrainer
 from pdmd.trainees import Nets, Trainee
 from tests.support.random_tensors import rng
 

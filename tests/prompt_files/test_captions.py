@@ -15,8 +15,8 @@ from pdmd.domains.captions import compose, read_scenes
 from pdmd.domains.compat import earlier_captions
 from pdmd.prompt_files.prompt_summary import count_words, short_warning, summary
 from pdmd.teachers import PIPELINE, Prompts, load_teacher
-from pdmd.train.batches import Batches
-from pdmd.train.training_prompts import checksum, prompts_of
+from pdmd.train.data.batches import Batches
+from pdmd.train.data.training_prompts import checksum, prompts_of
 from tests.support import tiny_pipelines
 
 PARTS = {"main", "place", "light", "view", "move", "short", "together", "drawn"}

@@ -22,8 +22,8 @@ from pdmd.io.files import decode, parse_json, parse_toml
 from pdmd.prompt_files.compat import READINGS
 from pdmd.prompt_files.prompt_file import Row, parse_rows, prompt_content, read_rows
 from pdmd.teachers import Prompts, load_teacher
-from pdmd.train.batches import Batches
-from pdmd.train.training_prompts import checksum
+from pdmd.train.data.batches import Batches
+from pdmd.train.data.training_prompts import checksum
 
 TEXTS = ["A cat asleep, two dogs", "Ein Hund; müde", "two\u2028rings"]
 LINES = "".join(json.dumps({"text": text}) + "\n" for text in TEXTS)

@@ -18,7 +18,7 @@ from pdmd.sample import load_model, load_source, noise
 from pdmd.sample.resolve import resolve
 from pdmd.teachers import Compute, load_teacher
 from pdmd.teachers.sources.model_source import find_model
-from pdmd.train.origin import origin_of
+from pdmd.train.students.origin import origin_of
 from tests.support import tiny_pipelines
 from tests.support.foreign_models import write_lora, write_settings
 from tests.support.random_students import write_student

@@ -9,7 +9,7 @@ from PIL import Image
 from pdmd.media import write_png
 from pdmd.sample import load_model
 from pdmd.teachers import load_teacher
-from pdmd.train.prompt_images import column_warning
+from pdmd.train.data.prompt_images import column_warning
 from tests.support import tiny_pipelines
 from tests.support.foreign_models import write_settings
 

@@ -20,16 +20,17 @@ from unittest.mock import patch
 import pandas as pd
 
 from pdmd.domains.pans import Pans
+from pdmd.run_record.run_config import read_config
 from pdmd.teachers.sources.model_source import find_module
-from pdmd.train import checkpoints, validation_set
 from pdmd.train.preparation import prepare
-from pdmd.train.run_config import read_config
-from pdmd.train.run_trainer import RunTrainer
+from pdmd.train.saved_state import checkpoints
 from pdmd.train.schedule import stage_of
 from pdmd.train.task import Task
-from pdmd.train.validation import has_declined
-from pdmd.train.validation_metrics import CriticMonitor, ValidationMetrics
-from pdmd.train.validation_set import FIRST_SEED, PROMPTS, ValidationSet
+from pdmd.train.trainers.run_trainer import RunTrainer
+from pdmd.train.validating import validation_set
+from pdmd.train.validating.validation import has_declined
+from pdmd.train.validating.validation_metrics import CriticMonitor, ValidationMetrics
+from pdmd.train.validating.validation_set import FIRST_SEED, PROMPTS, ValidationSet
 from tests.scripts.verdicts import truth
 from tests.scripts.verdicts.models import TRAININGS, Model, Training, teacher_of
 

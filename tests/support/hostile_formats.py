@@ -19,9 +19,9 @@ from pdmd.benchmark.suites import get_suite
 from pdmd.config import Config, make_config
 from pdmd.prompt_files.prompt_file import read_rows
 from pdmd.prompt_files.prompt_set import parse_prompts
+from pdmd.run import Run
 from pdmd.teachers.sources.model_files import read_overrides, read_student
-from pdmd.train.prompt_images import image_files
-from pdmd.train.run import Run
+from pdmd.train.data.prompt_images import image_files
 from tests.support.hostile_inputs import image_file, weight_files
 from tests.support.read_folders import match
 

@@ -7,11 +7,11 @@ import pytest
 
 from pdmd.config import make_config
 from pdmd.errors import Interrupted
+from pdmd.run import Run
 from pdmd.train.loop import train
 from pdmd.train.preparation import prepare
 from pdmd.train.reporter import Reporter
-from pdmd.train.run import Run
-from pdmd.train.trained import find_trained
+from pdmd.train.students.trained import find_trained
 
 SHORT = ("generator_steps=12", "batch=16", "pool=32", "checkpoint_every=4", "probe_every=5", "keep=9", "prompt_count=8")
 CHECKPOINT_EACH_STEP = "batch=8 pool=16 fits=1 probe_every=0 ema=0.9 checkpoint_every=1 keep=99".split()

@@ -10,10 +10,10 @@ import pytest
 
 from pdmd.config import make_config
 from pdmd.distributed import processes
+from pdmd.run import Run
 from pdmd.train.loop import train
 from pdmd.train.preparation import prepare
 from pdmd.train.reporter import Reporter
-from pdmd.train.run import Run
 from tests.support.forks import Process, train_together
 
 SMALL = (

@@ -24,7 +24,7 @@ from pdmd.__main__ import main
 from pdmd.sample import Sampler, Student, load_model, load_source
 from pdmd.teachers.families.stock.noise_levels import SCHEDULERS
 from pdmd.teachers.sources.model_source import find_model
-from pdmd.train.origin import origin_of
+from pdmd.train.students.origin import origin_of
 from tests.support.stock_pipelines import PROMPTS, picture
 
 #: A run of two updates, which are large enough to change the samples. The rest is the teacher's own recipe.

@@ -6,10 +6,10 @@ from torch.nn.utils import parameters_to_vector
 
 from pdmd.config import Config
 from pdmd.teachers import Teacher
-from pdmd.train.batches import Batches
-from pdmd.train.run_trainer import RunTrainer
+from pdmd.train.data.batches import Batches
 from pdmd.train.schedule import stage_steps
 from pdmd.train.task import Task
+from pdmd.train.trainers.run_trainer import RunTrainer
 from pdmd.trainer import Trainer
 
 

@@ -11,6 +11,7 @@ from diffusers.models import attention_dispatch
 from pdmd import step
 from pdmd.config import Config, make_config
 from pdmd.errors import UserError
+from pdmd.run import Run
 from pdmd.sample import noise
 from pdmd.teachers import Compute, Lora
 from pdmd.teachers.load import load_teacher
@@ -18,8 +19,7 @@ from pdmd.teachers.runtime import runner
 from pdmd.train.loop import train
 from pdmd.train.preparation import prepare
 from pdmd.train.reporter import Reporter
-from pdmd.train.run import Run
-from pdmd.train.run_trainer import expert_range
+from pdmd.train.trainers.run_trainer import expert_range
 from tests.support import tiny_pipelines
 from tests.support.moves import recorded_moves
 from tests.support.simulation.card import card

@@ -23,6 +23,7 @@ from pdmd.errors import UserError
 from pdmd.export.formats import export
 from pdmd.flow import time_grid
 from pdmd.media import read_video
+from pdmd.run import Run
 from pdmd.sample import Guided, load_model, noise
 from pdmd.teachers import Compute
 from pdmd.teachers.load import load_teacher, save_student
@@ -31,7 +32,6 @@ from pdmd.teachers.sources.model_files import StudentFile
 from pdmd.train.loop import train
 from pdmd.train.preparation import prepare
 from pdmd.train.reporter import Reporter
-from pdmd.train.run import Run
 from pdmd.train.task import teacher_of
 from tests.support import tiny_pipelines
 from tests.support.new_families import documented_ltx

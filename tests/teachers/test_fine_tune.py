@@ -14,6 +14,7 @@ from safetensors.torch import load_file, save_file
 from pdmd.config import make_config
 from pdmd.errors import UserError
 from pdmd.export.formats import export
+from pdmd.run import Run
 from pdmd.sample import load_model, noise
 from pdmd.teachers import Lora
 from pdmd.teachers.adapters.fine_tune import merge_file
@@ -23,7 +24,6 @@ from pdmd.teachers.sources.public_students import needs_few_steps
 from pdmd.train.loop import train
 from pdmd.train.preparation import prepare
 from pdmd.train.reporter import Reporter
-from pdmd.train.run import Run
 from tests.support import tiny_pipelines
 from tests.support.random_students import write_fine_tune
 

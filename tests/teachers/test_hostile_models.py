@@ -17,13 +17,13 @@ from safetensors.torch import load_file, save_file
 from pdmd.config import make_config
 from pdmd.errors import UserError
 from pdmd.io.checksums import SUMS, sums
+from pdmd.run import Run
 from pdmd.sample import load_model
 from pdmd.teachers.load import load_teacher
 from pdmd.teachers.runtime.embeddings import encoder_class
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder
-from pdmd.train import checkpoints
-from pdmd.train.run import Run
-from pdmd.train.run_trainer import RunTrainer
+from pdmd.train.saved_state import checkpoints
+from pdmd.train.trainers.run_trainer import RunTrainer
 from tests.support.hostile_inputs import EXAMPLES, Payload, fuzz, mangled, twisted
 from tests.support.sandbox import refused_or_read
 from tests.support.systems import needs_linux

@@ -10,6 +10,7 @@ from pdmd import step
 from pdmd.benchmark.suites import get_suite, load_prompts
 from pdmd.config import make_config
 from pdmd.errors import UserError
+from pdmd.run import Run
 from pdmd.sample import load_model
 from pdmd.sprites import grammar, reader
 from pdmd.teachers import Lora
@@ -20,7 +21,6 @@ from pdmd.teachers.runtime.lora import adapt, copy_without_adapters
 from pdmd.train.loop import train
 from pdmd.train.preparation import prepare
 from pdmd.train.reporter import Reporter
-from pdmd.train.run import Run
 from tests.support import tiny_pipelines
 from tests.support.trainers import trainer_at
 

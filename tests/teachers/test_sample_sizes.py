@@ -18,9 +18,9 @@ from pdmd.teachers.load import load_teacher
 from pdmd.teachers.load_pipeline import FAMILIES
 from pdmd.teachers.sources.model_source import find_model
 from pdmd.teachers.sources.published import PUBLISHED, SHIFT_480P, SHIFT_720P, shift_for_size
-from pdmd.train.batches import Batches
-from pdmd.train.prompt_images import Cropped
-from pdmd.train.sizes import Bucket
+from pdmd.train.data.batches import Batches
+from pdmd.train.data.prompt_images import Cropped
+from pdmd.train.data.sizes import Bucket
 from pdmd.train.task import teacher_of
 from tests.support import tiny_pipelines
 from tests.support.fingerprints import picture

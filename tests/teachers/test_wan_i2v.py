@@ -13,16 +13,16 @@ from pdmd.config import make_config
 from pdmd.errors import UserError
 from pdmd.media import read_video, write_png
 from pdmd.memory import sizes
+from pdmd.run import Run
 from pdmd.sample import load_model, noise
 from pdmd.sprites import grammar, reader, world
 from pdmd.teachers import Pictured, load_teacher
-from pdmd.train.batches import Batches
+from pdmd.train.data.batches import Batches
+from pdmd.train.data.sizes import Bucket
+from pdmd.train.data.training_prompts import checksum, prompts_of
 from pdmd.train.loop import train
 from pdmd.train.preparation import prepare
 from pdmd.train.reporter import Reporter
-from pdmd.train.run import Run
-from pdmd.train.sizes import Bucket
-from pdmd.train.training_prompts import checksum, prompts_of
 from tests.support import tiny_pipelines
 from tests.support.hostile_formats import pictured_prompts
 

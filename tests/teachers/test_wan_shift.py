@@ -9,6 +9,7 @@ import pytest
 from pdmd.benchmark.render.verdict.sampler_notes import other_sampling
 from pdmd.benchmark.results.schema import Result
 from pdmd.config import make_config
+from pdmd.run import Run
 from pdmd.sample import load_source
 from pdmd.teachers.load import load_teacher
 from pdmd.teachers.load_planned import planned_teacher
@@ -16,7 +17,6 @@ from pdmd.teachers.sources.model_source import find_planned
 from pdmd.train import loop
 from pdmd.train.preparation import prepare
 from pdmd.train.reporter import Reporter
-from pdmd.train.run import Run
 from tests.support import tiny_pipelines
 from tests.support.short_settings import TINY
 

@@ -13,9 +13,9 @@ import pdmd
 from pdmd.config import make_config
 from pdmd.teachers.families.module import ModuleTeacher
 from pdmd.teachers.families.wan import Wan
-from pdmd.train.batches import Batches
+from pdmd.train.data.batches import Batches
 from pdmd.train.preparation import prepare
-from pdmd.train.run_trainer import RunTrainer
+from pdmd.train.trainers.run_trainer import RunTrainer
 from pdmd.trainer import Trainer
 from tests.support import paper_algorithm as paper
 from tests.support import tiny_pipelines

@@ -11,9 +11,9 @@ from safetensors.torch import load_file
 
 from pdmd.errors import UserError
 from pdmd.io.checksums import SUMS, sha256
+from pdmd.run import Run
 from pdmd.sample import load_model
-from pdmd.train import checkpoints
-from pdmd.train.run import Run
+from pdmd.train.saved_state import checkpoints
 from tests.support import stock_pipelines
 from tests.support.folder_contents import weights
 from tests.support.hostile_inputs import flipped

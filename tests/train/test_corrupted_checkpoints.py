@@ -14,12 +14,12 @@ from pdmd.config import make_config
 from pdmd.errors import UserError
 from pdmd.io.checksums import SUMS, check_sums, write_sums
 from pdmd.media import write_png
+from pdmd.run import Run
 from pdmd.sprites import frame_encoder
-from pdmd.train import checkpoints
 from pdmd.train.loop import train
 from pdmd.train.preparation import prepare
 from pdmd.train.reporter import Reporter
-from pdmd.train.run import Run
+from pdmd.train.saved_state import checkpoints
 from tests.support.hostile_inputs import flipped
 
 pytestmark = pytest.mark.fault("a byte changed")

@@ -12,12 +12,13 @@ import torch
 
 from pdmd.commands.job import Job, run_job
 from pdmd.errors import Interrupted, UserError
-from pdmd.train import checkpoints, loop
+from pdmd.run import Run
+from pdmd.train import loop
 from pdmd.train.preparation import prepare
 from pdmd.train.reporter import Reporter
-from pdmd.train.run import Run
-from pdmd.train.run_trainer import RunTrainer
-from pdmd.train.validation_set import ValidationSet
+from pdmd.train.saved_state import checkpoints
+from pdmd.train.trainers.run_trainer import RunTrainer
+from pdmd.train.validating.validation_set import ValidationSet
 from tests.support.mixture_runs import run_once, weights
 
 #: Two phases of three updates, validated after the updates 2, 3, 4 and 6.

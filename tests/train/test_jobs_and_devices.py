@@ -20,11 +20,11 @@ from pdmd.teachers import Compute
 from pdmd.teachers.load import load_teacher
 from pdmd.teachers.runtime import runner
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder
-from pdmd.train import tuner
 from pdmd.train.networks import start_weights
 from pdmd.train.preparation import prepare
-from pdmd.train.resume import with_changes
-from pdmd.train.run_trainer import RunTrainer
+from pdmd.train.preparing import tuner
+from pdmd.train.saved_state.resume import with_changes
+from pdmd.train.trainers.run_trainer import RunTrainer
 from tests.support import stock_pipelines, tiny_pipelines
 from tests.support.simulation.card import card
 from tests.support.without_float64 import WithoutFloat64

@@ -24,12 +24,12 @@ from pdmd.benchmark.suites import get_suite
 from pdmd.config import make_config
 from pdmd.media import write_png, write_video
 from pdmd.prompt_files.prompt_set import parse_prompts
+from pdmd.run import Run
 from pdmd.sample import load_model
 from pdmd.sprites import grammar, world
 from pdmd.train.loop import train
 from pdmd.train.preparation import prepare
 from pdmd.train.reporter import Reporter
-from pdmd.train.run import Run
 from tests.support.forks import DONE, Process
 from tests.support.systems import needs_linux
 

@@ -10,15 +10,15 @@ from safetensors.torch import load_file
 
 from pdmd.config import make_config
 from pdmd.errors import UserError
+from pdmd.run import Run
 from pdmd.sample import Guided
 from pdmd.teachers.families.mixture import Mixture
 from pdmd.teachers.load import load_teacher
-from pdmd.train import checkpoints
 from pdmd.train.loop import train
 from pdmd.train.preparation import prepare
 from pdmd.train.reporter import Reporter
-from pdmd.train.run import Run
-from pdmd.train.validation_metrics import LOSS_WINDOW, MAX_LOSS_GROWTH, CriticMonitor
+from pdmd.train.saved_state import checkpoints
+from pdmd.train.validating.validation_metrics import LOSS_WINDOW, MAX_LOSS_GROWTH, CriticMonitor
 from pdmd.trainees import NotFinite, Trainee
 
 pytestmark = pytest.mark.fault("a number that is not finite")

@@ -23,10 +23,10 @@ from pdmd.commands.training.request import Job
 from pdmd.errors import Interrupted, UserError
 from pdmd.flow import euler
 from pdmd.media import LOSSLESS
+from pdmd.run import Run
 from pdmd.sample import Student, load_model, noise
 from pdmd.teachers.load import load_teacher
 from pdmd.teachers.sources.model_source import of_module
-from pdmd.train.run import Run
 from tests.support import own_modules
 from tests.support.own_modules import CLASSES, SHAPE, Net, images, labels_of, seeded
 from tests.support.simulation.card import card

@@ -19,9 +19,9 @@ from pdmd.errors import UserError
 from pdmd.flow import renoise, x0_from_velocity
 from pdmd.plan import phased
 from pdmd.rollout import Rollout
+from pdmd.run import Run
 from pdmd.teachers import load_teacher
-from pdmd.train.own_trainer import code_sha256
-from pdmd.train.run import Run
+from pdmd.train.trainers.own_trainer import code_sha256
 from pdmd.trainer import Trainer
 from tests.support import own_modules
 from tests.support.exact_teachers import MIXTURE

@@ -13,8 +13,8 @@ from pdmd.media import write_png
 from pdmd.memory.gpu_dry_run import requirements
 from pdmd.memory.sizes import size_of_run
 from pdmd.recipes import FOLDER
-from pdmd.train.experts import experts_warning, on_teachers_experts
-from pdmd.train.sizes import parse_sizes
+from pdmd.train.data.sizes import parse_sizes
+from pdmd.train.preparing.experts import experts_warning, on_teachers_experts
 from tests.support import stock_pipelines, tiny_pipelines
 
 PAGE = Path(__file__).resolve().parents[2] / "docs" / "paper.md"

@@ -11,14 +11,14 @@ from safetensors.torch import save_file
 
 from pdmd.config import Config
 from pdmd.io.checksums import sha256
+from pdmd.run import Run
+from pdmd.run_record.recorded_teacher import is_same_teacher
+from pdmd.run_record.run_config import read_config
 from pdmd.sample.load import load_source
 from pdmd.teachers import load_teacher
 from pdmd.teachers.sources.model_source import find_model
 from pdmd.teachers.sources.recorded_loras import RecordedLoras
-from pdmd.train.origin import origin_of, with_loras_of_start
-from pdmd.train.run import Run
-from pdmd.train.run_config import read_config
-from pdmd.train.teacher_identity import is_same_teacher
+from pdmd.train.students.origin import origin_of, with_loras_of_start
 from tests.support.random_students import student_of
 
 

@@ -13,10 +13,10 @@ from safetensors.torch import save_file
 
 from pdmd.sample import load_model
 from pdmd.teachers import load_teacher
-from pdmd.train.checkpoints import last_step
-from pdmd.train.validation import GuidanceProgress
-from pdmd.train.validation_metrics import ValidationMetrics
-from pdmd.train.validation_set import ValidationSet
+from pdmd.train.saved_state.checkpoints import last_step
+from pdmd.train.validating.validation import GuidanceProgress
+from pdmd.train.validating.validation_metrics import ValidationMetrics
+from pdmd.train.validating.validation_set import ValidationSet
 from tests.support.folder_contents import weights
 from tests.support.short_settings import MIXTURE, STILL, TINY_OPTIONS
 from tests.support.systems import needs_posix
@@ -99,8 +99,8 @@ def test_a_new_run_starts_from_lora_files_of_other_programs(cli, refused, tmp_pa
 
 @pytest.mark.long
 def test_a_long_run_that_hardly_learns_stops_and_can_continue(cli, tmp_path, wan_folder, monkeypatch, capfd):
-    monkeypatch.setattr("pdmd.train.validation.FIRST_CHECK", 1)
-    monkeypatch.setattr("pdmd.train.validation.STUCK_SECONDS", 0)
+    monkeypatch.setattr("pdmd.train.validating.validation.FIRST_CHECK", 1)
+    monkeypatch.setattr("pdmd.train.validating.validation.STUCK_SECONDS", 0)
     monkeypatch.setattr(ValidationSet, "measure", lambda *_: ValidationMetrics(1.0, 0.5, 0.3, 0.2, None))
     monkeypatch.setattr(GuidanceProgress, "warning", lambda *_: "it will hardly learn")
     options = "train", "--teacher", wan_folder, "--method=dmd", *TINY_OPTIONS, "--set=probe_every=9"

@@ -9,8 +9,9 @@ import pytest
 from pdmd.commands.job import run_job
 from pdmd.commands.training.request import Job
 from pdmd.config import Config
-from pdmd.train import checkpoints, loop
-from pdmd.train.retention import steps_to_keep
+from pdmd.train import loop
+from pdmd.train.saved_state import checkpoints
+from pdmd.train.saved_state.retention import steps_to_keep
 from tests.support.mixture_runs import run_once
 
 SETTINGS = "generator_steps=10", "checkpoint_every=4", "probe_every=0", "fits=1", "ema=0"

@@ -17,10 +17,10 @@ from pdmd.teachers.load import load_teacher, save_student
 from pdmd.teachers.runtime.fused_lora import FusedLinear, fuse_adapters
 from pdmd.teachers.runtime.lora import adapt, layers_of
 from pdmd.train.preparation import prepare
-from pdmd.train.rounding import dither, keep_small_updates
-from pdmd.train.validation import GuidanceProgress
-from pdmd.train.validation_metrics import ValidationMetrics
-from pdmd.train.validation_set import ValidationSet
+from pdmd.train.trainers.rounding import dither, keep_small_updates
+from pdmd.train.validating.validation import GuidanceProgress
+from pdmd.train.validating.validation_metrics import ValidationMetrics
+from pdmd.train.validating.validation_set import ValidationSet
 from tests.support import stock_pipelines, tiny_pipelines
 from tests.support.random_tensors import rng
 from tests.support.short_settings import STILL, TINY, TINY_OPTIONS

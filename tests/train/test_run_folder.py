@@ -12,11 +12,11 @@ from safetensors.numpy import save_file
 
 from pdmd.config import make_config
 from pdmd.errors import UserError
-from pdmd.train.compat import correction_warnings, first_expert_warning
+from pdmd.run import Run
 from pdmd.train.loop import train
 from pdmd.train.preparation import prepare
 from pdmd.train.reporter import Reporter
-from pdmd.train.run import Run
+from pdmd.train.saved_state.compat import correction_warnings, first_expert_warning
 from tests.support import tiny_pipelines
 
 

@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from pdmd.train.checkpoints import last_step
 from pdmd.train.loop import Signals
+from pdmd.train.saved_state.checkpoints import last_step
 from tests.support.systems import needs_posix
 
 MANUAL = Path(__file__).parents[2] / "docs/teachers.md"

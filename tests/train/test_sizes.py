@@ -13,9 +13,9 @@ from pdmd.memory import estimate
 from pdmd.memory.sizes import size_of_run
 from pdmd.sample import load_model
 from pdmd.teachers.sources.model_source import find_planned
+from pdmd.train.data.prompt_images import Cropped
+from pdmd.train.data.sizes import Bucket, size_index_of_step
 from pdmd.train.preparation import prepare
-from pdmd.train.prompt_images import Cropped
-from pdmd.train.sizes import Bucket, size_index_of_step
 from tests.support import stock_pipelines, tiny_pipelines
 from tests.support.folder_contents import weights
 from tests.support.random_tensors import rng

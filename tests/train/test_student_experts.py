@@ -13,7 +13,7 @@ from pdmd.plan import few_step, sgts, tdm, with_two_networks
 from pdmd.sample import load_model
 from pdmd.step import update_student
 from pdmd.teachers import load_teacher
-from pdmd.train.experts import experts_warning, on_teachers_experts
+from pdmd.train.preparing.experts import experts_warning, on_teachers_experts
 from pdmd.trainees import Nets
 from tests.support.folder_contents import weights
 from tests.support.short_settings import MIXTURE, TINY_OPTIONS

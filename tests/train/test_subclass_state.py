@@ -17,8 +17,10 @@ import torch.distributed.checkpoint  # once, and not in each fork
 import pdmd
 from pdmd.draw import random_stream
 from pdmd.errors import Interrupted, UserError
-from pdmd.train import checkpoints, loop, saving, subclass_values
-from pdmd.train.run_trainer import RunTrainer
+from pdmd.train import loop
+from pdmd.train.saved_state import checkpoints, saving
+from pdmd.train.trainers import subclass_values
+from pdmd.train.trainers.run_trainer import RunTrainer
 from pdmd.trainer import Trainer
 from tests.support.forks import DONE, KILLED, Process, train_together
 from tests.support.own_trainers import SHORT, class_in_the_manual, stop_in_the_second_phase, subclass_with, train

@@ -8,7 +8,7 @@ from pdmd.draw import draw_t
 from pdmd.errors import UserError
 from pdmd.plan import phased, with_floor
 from pdmd.teachers import expert_at
-from pdmd.train.run_trainer import draw_expert_level, expert_range
+from pdmd.train.trainers.run_trainer import draw_expert_level, expert_range
 from tests.support.random_tensors import rng
 
 

@@ -21,8 +21,8 @@ from pdmd.config import Config
 from pdmd.distributed import processes
 from pdmd.domains.pans import Pans
 from pdmd.libraries import differences, installed, requirements
+from pdmd.run import Run
 from pdmd.train import tracker_clients, trackers
-from pdmd.train.run import Run
 from pdmd.train.tracker_clients import MlflowClient
 from tests.support.forks import DONE, KILLED, Process, train_together
 from tests.support.trackers import LOCAL_TRACKERS, mlflow_curve, mlflow_runs, wandb_records, wandb_values

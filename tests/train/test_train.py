@@ -21,17 +21,18 @@ from pdmd.errors import Interrupted, UserError
 from pdmd.io.checksums import SUMS, sha256
 from pdmd.io.files import PART
 from pdmd.io.warning_signals import WARNINGS
+from pdmd.run import Run
 from pdmd.sample import load_model
-from pdmd.train import checkpoints, loop
-from pdmd.train.batches import Batches
+from pdmd.train import loop
+from pdmd.train.data.batches import Batches
+from pdmd.train.data.sizes import Bucket
 from pdmd.train.loop import train
 from pdmd.train.preparation import prepare
 from pdmd.train.reporter import Reporter
-from pdmd.train.run import Run
-from pdmd.train.run_trainer import RunTrainer
-from pdmd.train.sizes import Bucket
-from pdmd.train.validation_metrics import ValidationMetrics
-from pdmd.train.validation_set import ValidationSet
+from pdmd.train.saved_state import checkpoints
+from pdmd.train.trainers.run_trainer import RunTrainer
+from pdmd.train.validating.validation_metrics import ValidationMetrics
+from pdmd.train.validating.validation_set import ValidationSet
 from tests.support.hostile_inputs import flipped
 from tests.support.mixture_runs import SHORT, run_once, weights
 from tests.support.trainers import trainer_at

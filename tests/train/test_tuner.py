@@ -8,8 +8,8 @@ from torch.utils._pytree import tree_map
 
 from pdmd.memory import advice
 from pdmd.teachers import Compute, load_teacher
-from pdmd.train import tuner
-from pdmd.train.tuner import Trial
+from pdmd.train.preparing import tuner
+from pdmd.train.preparing.tuner import Trial
 from tests.support.short_settings import TINY_OPTIONS
 from tests.support.tiny_pipelines import FAMILIES
 

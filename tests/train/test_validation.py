@@ -13,6 +13,7 @@ from pdmd.commands.training.progress import _metric_lines
 from pdmd.config import make_config
 from pdmd.distributed.processes import RowSplit
 from pdmd.errors import UserError
+from pdmd.run import Run
 from pdmd.sample import guided_flow, load_model
 from pdmd.teachers import load_teacher
 from pdmd.teachers.solvers import noise
@@ -20,10 +21,9 @@ from pdmd.teachers.sources.run_layout import PROBE_FILE
 from pdmd.train.loop import train
 from pdmd.train.preparation import prepare
 from pdmd.train.reporter import Reporter
-from pdmd.train.run import Run
-from pdmd.train.run_trainer import RunTrainer
-from pdmd.train.validation import FIRST_CHECK, GuidanceProgress
-from pdmd.train.validation_metrics import (
+from pdmd.train.trainers.run_trainer import RunTrainer
+from pdmd.train.validating.validation import FIRST_CHECK, GuidanceProgress
+from pdmd.train.validating.validation_metrics import (
     CLEAR_MOTION,
     FLICKER,
     MOTION_IN,
@@ -32,7 +32,7 @@ from pdmd.train.validation_metrics import (
     pixel_motion,
     standard_error,
 )
-from pdmd.train.validation_set import EXTRA_PROMPTS, ValidationSet
+from pdmd.train.validating.validation_set import EXTRA_PROMPTS, ValidationSet
 from tests.support.mixture_runs import weights
 
 TEACHER = ValidationMetrics(1.0, 0.5, 0.3, 0.2, None)
@@ -256,7 +256,7 @@ def test_the_best_student_is_chosen_by_more_prompts_than_the_validation_set_has(
 @pytest.mark.long
 def test_a_run_that_hardly_learns_says_so_after_its_first_steps(tmp_path, monkeypatch):
     monkeypatch.setattr(ValidationSet, "_teacher_metrics", lambda *_: TEACHER)
-    monkeypatch.setattr("pdmd.train.validation_set.SEEDS", 1)
+    monkeypatch.setattr("pdmd.train.validating.validation_set.SEEDS", 1)
 
     def begun(*settings: str) -> tuple[float, list[str]]:
         config, said, rows = make_config("dmd", "sprites", Path("default"), (*IMAGES, *settings)), [], []

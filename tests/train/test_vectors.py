@@ -8,8 +8,8 @@ from torch import nn
 
 import pdmd
 from pdmd.commands.job import Job, run_job
+from pdmd.run_record.run_config import read_config
 from pdmd.sample import load_model
-from pdmd.train.run_config import read_config
 from tests.scripts.vector_recipe import BETAS, samples_of, trained_teacher
 from tests.support import own_modules
 from tests.support.exact_teachers import GaussianVelocity

@@ -12,6 +12,7 @@ from pathlib import Path
 from pdmd.errors import warn
 from pdmd.io import hub
 from pdmd.io.function_name import FUNCTION_NAME
+from pdmd.run_record.run_config import read_config, recorded_teacher, trains_module
 from pdmd.teachers.sources.model_files import LoraFiles, StudentFile
 from pdmd.teachers.sources.model_source import (
     ModelSource,
@@ -24,8 +25,7 @@ from pdmd.teachers.sources.model_source import (
 )
 from pdmd.teachers.sources.name_checks import full_name
 from pdmd.teachers.sources.run_layout import names_checkpoint, run_of_checkpoint
-from pdmd.train import checkpoints
-from pdmd.train.run_config import read_config, recorded_teacher, trains_module
+from pdmd.train.saved_state import checkpoints
 
 
 def find_without_weights(name: str, moved: MovedTeacher | None = None) -> ModelSource:

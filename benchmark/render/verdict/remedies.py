@@ -175,7 +175,7 @@ def training_of(student: Result) -> Training:
     model = student.generation.get("model", {})
     if model.get("kind") != "student":
         return Training()
-    from pdmd.train.run_config import read_config  # slow to import, and most comparisons have no run
+    from pdmd.run_record.run_config import read_config  # slow to import, and most comparisons have no run
 
     folder = Path(str(model.get("path")))
     try:

@@ -19,9 +19,9 @@ from pdmd.config import Choice, Config, choose, for_method, stated_settings
 from pdmd.errors import UserError
 from pdmd.io.files import with_home
 from pdmd.io.records import Difference, differences
+from pdmd.run_record.run_config import read_config
 from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.run_layout import CHECKPOINTS, STUDENT
-from pdmd.train.run_config import read_config
 
 #: Nobody expects these settings to carry over: what a run starts from, its length, its machine, and what pdmd fills in.
 NOT_COMPARED = (

@@ -46,7 +46,7 @@ class Checked:
 def check_changes_are_used(folder: Path, config: Config, changes: dict[str, Any], is_finished: bool) -> None:
     """Warn if the user has changed settings of a resumed run that no remaining update uses. If the run is finished,
     raise UserError instead."""
-    from pdmd.train.resume import unused_changes
+    from pdmd.train.saved_state.resume import unused_changes
 
     unused = " or ".join(unused_changes(folder, config, changes))
     if unused and is_finished:
@@ -69,7 +69,7 @@ def before_loading(job: Job, config: Config, source: ModelSource, is_new: bool, 
 
     from pdmd.distributed import processes
     from pdmd.memory import advice
-    from pdmd.train.experts import on_teachers_experts
+    from pdmd.train.preparing.experts import on_teachers_experts
 
     # Can the settings work?
     is_tiny = source.kind == MIXTURE
@@ -121,7 +121,7 @@ def advise_on_training_device(config: Config, quiet: bool = False, is_from_pytho
 def _teacher_size(config: Config, source: ModelSource) -> Size | None:
     """Return the teacher's bytes and operations at the resolutions of this run, or None if they are not known."""
     from pdmd.memory.sizes import read_size, size_of_run
-    from pdmd.train.sizes import size_settings
+    from pdmd.train.data.sizes import size_settings
 
     first_resolution, *other_resolutions = size_settings(config, source)
     size = read_size(source, warn_on_rank_0, first_resolution)
@@ -133,7 +133,7 @@ def _teacher_size(config: Config, source: ModelSource) -> Size | None:
 def after_loading(job: Job, task: Task, source: ModelSource, checked: Checked, is_new: bool) -> None:
     """Check what only the loaded teacher and prompts show, and tell the teacher whether its experts fit the device."""
     from pdmd.memory import advice
-    from pdmd.train.trigger_words import advise_on_triggers
+    from pdmd.train.data.trigger_words import advise_on_triggers
 
     config, size = checked.config, checked.size
     if source.kind == MODULE:

@@ -15,8 +15,8 @@ from pdmd.commands.training.request import Job, warn_on_rank_0
 from pdmd.errors import Interrupted, Stopped, visible
 
 if TYPE_CHECKING:
+    from pdmd.run import Run
     from pdmd.train.reporter import Reporter
-    from pdmd.train.run import Run
     from pdmd.train.trackers import Tracker
 
 
@@ -31,8 +31,8 @@ def run_with_progress(
     """
     from pdmd.distributed import processes
     from pdmd.io.progress import add_joint_bar, log_line, progress_bars
-    from pdmd.train.checkpoints import last_step
     from pdmd.train.reporter import Reporter
+    from pdmd.train.saved_state.checkpoints import last_step
     from pdmd.train.schedule import stage_name
 
     with progress_bars(job.quiet or processes.rank() > 0) as progress:

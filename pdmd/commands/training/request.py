@@ -14,7 +14,7 @@ from pdmd.teachers.sources.model_source import ModelSource, find_model, find_mod
 
 if TYPE_CHECKING:
     from pdmd.config import Choice, Overrides
-    from pdmd.train.own_trainer import OwnTrainer
+    from pdmd.train.trainers.own_trainer import OwnTrainer
 
 
 @dataclass(frozen=True)
@@ -63,7 +63,7 @@ class Job:
     def own_trainer(self) -> OwnTrainer:
         """Return the class that trains, which is Trainer or the user's subclass, wrapped in an OwnTrainer. It is
         cached, so that the user's file runs only once."""
-        from pdmd.train.own_trainer import find_trainer
+        from pdmd.train.trainers.own_trainer import find_trainer
 
         return find_trainer(self.trainer)
 
@@ -78,7 +78,7 @@ class Job:
         """Return the settings in which the job differs from the run that it continues. Raises UserError if one of these
         settings may not change."""
         from pdmd.config import stated_settings
-        from pdmd.train.run_config import changed_settings
+        from pdmd.run_record.run_config import changed_settings
 
         assert self.out
         find = partial(self._find, find_planned)  # unlike find_model, it downloads nothing for a well-known model

@@ -14,9 +14,9 @@ from pdmd.memory.sizes import Size
 from pdmd.prompt_files.prompt_file import Log
 from pdmd.teachers.sources.model_files import has_student
 from pdmd.teachers.sources.run_layout import CHECKPOINTS, STUDENT
-from pdmd.train import checkpoints
 from pdmd.train.advice import LR_INCREASE
 from pdmd.train.networks import reference_width, width_factor
+from pdmd.train.saved_state import checkpoints
 
 ROLE_OF_RATE = {"lr": "student", "warm_start_lr": "student", "fake_lr": "critic"}
 

@@ -17,7 +17,7 @@ from pdmd.teachers.sources.recorded_loras import RecordedLoras
 
 if TYPE_CHECKING:
     from pdmd.config import Config
-    from pdmd.train.run import Run
+    from pdmd.run import Run
     from pdmd.train.task import Task
 
 
@@ -29,7 +29,7 @@ def teacher_of_run(job: Job, run: Run, config: Config) -> ModelSource:
     run that had another teacher.
     """
     from pdmd.recipes.compat import teacher_as_begun
-    from pdmd.train.run_config import check_fine_tune_is_there, recorded_teacher, teacher_pin, trains_module
+    from pdmd.run_record.run_config import check_fine_tune_is_there, recorded_teacher, teacher_pin, trains_module
 
     if job.module and run.begun_with and not trains_module(run.content):
         raise UserError(f"{run.folder} is a run of {run.config.teacher}, not of your own module; choose another --out")

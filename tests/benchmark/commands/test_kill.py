@@ -15,11 +15,11 @@ from pdmd.benchmark.suites import get_suite
 from pdmd.config import make_config
 from pdmd.errors import UserError
 from pdmd.io.markers import TEXT_MARKER
-from pdmd.train import checkpoints
+from pdmd.run import Run
 from pdmd.train.loop import train
 from pdmd.train.preparation import prepare
 from pdmd.train.reporter import Reporter
-from pdmd.train.run import Run
+from pdmd.train.saved_state import checkpoints
 from tests.support import wording
 from tests.support.forks import DONE, Process, share_out, train_together
 from tests.support.interruptions import fill_disk_at_random, kill_at_random

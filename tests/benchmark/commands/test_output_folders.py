@@ -15,11 +15,11 @@ from pdmd.config import make_config
 from pdmd.errors import UserError
 from pdmd.io.files import lock_folder
 from pdmd.media import write_video
+from pdmd.run import Run
 from pdmd.sprites import world
 from pdmd.train.loop import train
 from pdmd.train.preparation import prepare
 from pdmd.train.reporter import Reporter
-from pdmd.train.run import Run
 from tests.support import wording
 from tests.support.systems import needs_linux
 from tests.support.wording import pattern

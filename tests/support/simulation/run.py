@@ -41,9 +41,9 @@ from pdmd.teachers.interface import Prompts
 from pdmd.teachers.sources.built_in import SHIPPED
 from pdmd.teachers.sources.model_source import find_planned
 from pdmd.teachers.sources.published import Blueprint
-from pdmd.train.batches import Batches
-from pdmd.train.checks import check_tokens
-from pdmd.train.sizes import Bucket
+from pdmd.train.data.batches import Batches
+from pdmd.train.data.sizes import Bucket
+from pdmd.train.preparing.checks import check_tokens
 from pdmd.trainees import Trainee
 from tests.support.simulation.cuda import GPU
 from tests.support.simulation.gpu import fake_gpu

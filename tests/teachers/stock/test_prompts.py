@@ -15,15 +15,15 @@ from pdmd.config import Config, make_config
 from pdmd.domains.captions import compose
 from pdmd.errors import UserError
 from pdmd.media import write_png
+from pdmd.run import Run
 from pdmd.sample import load_model
 from pdmd.teachers import Prompts, load_teacher
 from pdmd.teachers.interface import TokenLimit
 from pdmd.teachers.prompt_text import pipeline_limits, prompt_warnings
+from pdmd.train.data.training_prompts import checksum, prompts_of
 from pdmd.train.loop import train
 from pdmd.train.preparation import prepare
 from pdmd.train.reporter import Reporter
-from pdmd.train.run import Run
-from pdmd.train.training_prompts import checksum, prompts_of
 from tests.support import stock_pipelines
 from tests.support.stock_pipelines import picture, tokenizer
 

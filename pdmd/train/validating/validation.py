@@ -18,13 +18,13 @@ from pdmd.distributed import processes
 from pdmd.errors import OutOfMemory, UserError, during
 from pdmd.plan import WARM_START
 from pdmd.prompt_files.prompt_file import Log
+from pdmd.run import Run
 from pdmd.teachers import Cond, expert_at
 from pdmd.train.advice import LR_INCREASE, lower_rates
-from pdmd.train.run import Run
-from pdmd.train.run_trainer import RunTrainer
 from pdmd.train.task import write_student
-from pdmd.train.validation_metrics import CriticMonitor, ValidationMetrics, critic_lag
-from pdmd.train.validation_set import MIN_GUIDANCE_NORM, ValidationSet
+from pdmd.train.trainers.run_trainer import RunTrainer
+from pdmd.train.validating.validation_metrics import CriticMonitor, ValidationMetrics, critic_lag
+from pdmd.train.validating.validation_set import MIN_GUIDANCE_NORM, ValidationSet
 from pdmd.trainer import Trainer
 
 #: An earlier student counts as better than the last student if its gap to the teacher is smaller by this much.

@@ -41,7 +41,7 @@ def find_trained(
         source = find_model(name, module=module) if module else find(name)
         return replace(source, moved_teacher=moved) if moved else source
     from pdmd.io.progress import announce
-    from pdmd.train.checkpoint_student import student_of
+    from pdmd.train.students.checkpoint_student import student_of
 
     announce(f"reading {name}")
     return student_of(Path(name), device, warn, module, moved)
@@ -53,7 +53,7 @@ def with_each_checkpoint(names: Iterable[str]) -> list[str]:
     for name in names:
         saved = []
         if Path(name).name == CHECKPOINTS and names_checkpoint(name):
-            from pdmd.train.checkpoints import list_checkpoints
+            from pdmd.train.saved_state.checkpoints import list_checkpoints
 
             saved = list_checkpoints(Path(name))
         if saved:

@@ -23,11 +23,11 @@ from pdmd.plan import Phase
 from pdmd.prompt_files.prompt_file import Log
 from pdmd.rollout import simulate
 from pdmd.teachers import Cond, Prompts, Teacher
-from pdmd.train import pool
-from pdmd.train.pool import Pool
-from pdmd.train.prompt_images import Cropped, crops_images
-from pdmd.train.sizes import Bucket, parse_sizes, size_index_of_step
-from pdmd.train.training_prompts import EncodedPrompts, LazyConditions, checksum, encode_prompts, prompts_of
+from pdmd.train.data import pool
+from pdmd.train.data.pool import Pool
+from pdmd.train.data.prompt_images import Cropped, crops_images
+from pdmd.train.data.sizes import Bucket, parse_sizes, size_index_of_step
+from pdmd.train.data.training_prompts import EncodedPrompts, LazyConditions, checksum, encode_prompts, prompts_of
 from pdmd.trainer import Trainer
 
 

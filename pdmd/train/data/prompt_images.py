@@ -22,7 +22,7 @@ from pdmd.prompt_files.prompt_file import Log, Row, read_rows
 from pdmd.teachers import References, Teacher
 from pdmd.teachers.input_images import MAY_STRETCH, aspect_ratio, shape_warning
 from pdmd.teachers.sources.published import TI2V_ADVICE
-from pdmd.train.sizes import parse_sizes
+from pdmd.train.data.sizes import parse_sizes
 
 
 @dataclass(frozen=True)

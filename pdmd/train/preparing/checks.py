@@ -19,13 +19,13 @@ from pdmd.teachers.sources.model_source import ModelSource, find_model
 from pdmd.teachers.sources.name_checks import check_name
 from pdmd.teachers.sources.run_layout import names_checkpoint
 from pdmd.teachers.sources.sampling import lora_paths
-from pdmd.train.batches import frame_counts, teachers_at_sizes
-from pdmd.train.experts import on_teachers_experts
-from pdmd.train.origin import with_loras_of_start
-from pdmd.train.prompt_images import ImageFiles, check_aspect_ratio
-from pdmd.train.sizes import has_own_code, size_settings
-from pdmd.train.training_prompts import prompts_of
-from pdmd.train.trigger_words import advise_on_triggers
+from pdmd.train.data.batches import frame_counts, teachers_at_sizes
+from pdmd.train.data.prompt_images import ImageFiles, check_aspect_ratio
+from pdmd.train.data.sizes import has_own_code, size_settings
+from pdmd.train.data.training_prompts import prompts_of
+from pdmd.train.data.trigger_words import advise_on_triggers
+from pdmd.train.preparing.experts import on_teachers_experts
+from pdmd.train.students.origin import with_loras_of_start
 
 
 def fit_to_teacher(config: Config, teacher: Teacher) -> Config:

@@ -19,17 +19,17 @@ import torch
 
 from pdmd.distributed import processes
 from pdmd.errors import Interrupted, UserError, first_line
+from pdmd.guards.overrides import check_overrides, defines_loss
 from pdmd.io.arguments import refusal
 from pdmd.io.checksums import json_sha256, sha256
 from pdmd.io.function_name import FUNCTION_NAME
 from pdmd.io.python_file import function_in
-from pdmd.overrides import check_overrides, defines_loss
 from pdmd.plan import Plan
 from pdmd.prompt_files.prompt_file import Log
-from pdmd.train.run import Run
-from pdmd.train.run_config import TrainerRecord
-from pdmd.train.run_trainer import RunTrainer
-from pdmd.train.subclass_checks import check_all_used
+from pdmd.run import Run
+from pdmd.run_record.run_config import TrainerRecord
+from pdmd.train.trainers.run_trainer import RunTrainer
+from pdmd.train.trainers.subclass_checks import check_all_used
 from pdmd.trainer import Trainer
 
 #: Words in autograd's errors about a graph that the loss has damaged, and what to do about each.

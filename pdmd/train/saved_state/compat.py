@@ -21,11 +21,11 @@ from torch import Tensor
 from pdmd.errors import UserError
 from pdmd.io.checksums import sha256
 from pdmd.plan import by_expert, expert_at
+from pdmd.run import Run
 from pdmd.teachers import PIPELINE
 from pdmd.teachers.adapters.student_header import by_transformer
 from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.published import CLIP
-from pdmd.train.run import Run
 from pdmd.trainees import Trainee
 
 #: Only checkpoint folders of version 1 have this file. It is pickled, so it is never read.

@@ -15,7 +15,7 @@ from pdmd.config import RECORDED_CHANGES, Config, check_files, resolved
 from pdmd.errors import UserError, warn_once
 from pdmd.teachers.sources.model_files import has_student
 from pdmd.teachers.sources.run_layout import CHECKPOINTS, STUDENT
-from pdmd.train.checkpoints import last_step
+from pdmd.train.saved_state.checkpoints import last_step
 
 
 def with_changes(folder: Path, config: Config, changes: Mapping[str, Any]) -> Config:

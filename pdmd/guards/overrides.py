@@ -18,12 +18,12 @@ from torch import Tensor, nn
 
 from pdmd.draw import Batch
 from pdmd.errors import UserError, warn
-from pdmd.loss_graph import factor_between, on_gradient, paths_to_student
+from pdmd.guards.loss_graph import factor_between, on_gradient, paths_to_student
+from pdmd.guards.trainer_checks import HIGHEST_T, arguments_of, is_built_in, require, takes
 from pdmd.plan import WARM_START, Phase, Plan
 from pdmd.rollout import Rollout
 from pdmd.spelling import likely_meant
 from pdmd.step import StudentGradient, StudentLoss, dmd_loss
-from pdmd.trainer_checks import HIGHEST_T, arguments_of, is_built_in, require, takes
 
 #: The methods that a subclass is meant to override, and whether only a plan with a critic calls them.
 NEEDS_CRITIC = {"loss": True, "student_gradient": True, "draw_batch": False, "make_optimizer": False}

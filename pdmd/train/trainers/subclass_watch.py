@@ -19,10 +19,10 @@ import numpy as np
 import torch
 from torch.optim import Optimizer
 
-from pdmd.overrides import learning_rates_of
-from pdmd.train import subclass_state
-from pdmd.train.run_trainer import RunTrainer
-from pdmd.train.subclass_values import MAX_ITEMS, values_in
+from pdmd.guards.overrides import learning_rates_of
+from pdmd.train.trainers import subclass_state
+from pdmd.train.trainers.run_trainer import RunTrainer
+from pdmd.train.trainers.subclass_values import MAX_ITEMS, values_in
 from pdmd.trainer import Trainer
 
 #: The trainer's attributes that a run saves, or makes again when it resumes. Newer ones begin with `_pdmd_`.

@@ -29,7 +29,7 @@ from pdmd.plan import Phase, by_expert
 from pdmd.rollout import simulate
 from pdmd.teachers import UNCONDITIONAL, Cond, Prompts, Teacher, expert_at
 from pdmd.teachers.solvers import guided_flow, noise
-from pdmd.train.validation_metrics import (
+from pdmd.train.validating.validation_metrics import (
     REQUIRED_METRICS,
     ValidationMetrics,
     colour_and_contrast,

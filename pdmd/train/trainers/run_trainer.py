@@ -14,16 +14,16 @@ from torch import Tensor, nn
 from pdmd.config import Config
 from pdmd.distributed import processes, sharding
 from pdmd.draw import EVERYWHERE, Batch, Stream, draw, draw_t, random_stream
-from pdmd.overrides import check_noise_levels, learning_rates_of
+from pdmd.guards.overrides import check_noise_levels, learning_rates_of
 from pdmd.plan import WARM_START, Phase, Plan, expert_at
 from pdmd.teachers import Teacher
+from pdmd.train.data.pool import Pool, has_pool
+from pdmd.train.data.sizes import Bucket
+from pdmd.train.data.training_prompts import LazyConditions
 from pdmd.train.networks import first_critic, first_experts, learning_rate_of, reference_width
-from pdmd.train.pool import Pool, has_pool
-from pdmd.train.sizes import Bucket
-from pdmd.train.subclass_checks import check_has_networks, check_unchanged
-from pdmd.train.subclass_optimizers import group_settings, watch_optimizer
 from pdmd.train.task import Task
-from pdmd.train.training_prompts import LazyConditions
+from pdmd.train.trainers.subclass_checks import check_has_networks, check_unchanged
+from pdmd.train.trainers.subclass_optimizers import group_settings, watch_optimizer
 from pdmd.trainees import Nets, Trainee, Update
 from pdmd.trainer import Trainer
 

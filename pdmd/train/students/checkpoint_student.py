@@ -24,6 +24,14 @@ from pdmd.plan import WARM_START
 from pdmd.prompt_files.prompt_file import Log
 from pdmd.recipes.compat import teacher_as_begun
 from pdmd.regression import warm_start_plan
+from pdmd.run_record.recorded_teacher import is_same_teacher
+from pdmd.run_record.run_config import (
+    check_fine_tune_is_there,
+    read_config,
+    recorded_changes,
+    recorded_teacher,
+    trains_module,
+)
 from pdmd.teachers import Teacher
 from pdmd.teachers.load import save_student
 from pdmd.teachers.sources.model_source import (
@@ -37,18 +45,10 @@ from pdmd.teachers.sources.model_source import (
 from pdmd.teachers.sources.recorded_loras import RecordedLoras
 from pdmd.teachers.sources.run_layout import STUDENT, run_of_checkpoint
 from pdmd.teachers.sources.sampling import Origin
-from pdmd.train import checkpoints
 from pdmd.train.networks import first_experts
-from pdmd.train.run_config import (
-    check_fine_tune_is_there,
-    read_config,
-    recorded_changes,
-    recorded_teacher,
-    trains_module,
-)
+from pdmd.train.saved_state import checkpoints
 from pdmd.train.schedule import stage_of, stage_steps
 from pdmd.train.task import teacher_for_inference
-from pdmd.train.teacher_identity import is_same_teacher
 
 
 def student_of(

@@ -42,10 +42,17 @@ from pdmd.io.records import differences
 from pdmd.libraries.installed import version_of
 from pdmd.libraries.requirements import problem_of
 from pdmd.media import contact_sheet, write_png
+from pdmd.run_record.recorded_teacher import is_same_teacher, remember_place, teacher_differences
+from pdmd.run_record.run_config import (
+    VERSION,
+    TrainerRecord,
+    read_config,
+    recorded_changes,
+    recorded_trainer,
+    trains_module,
+)
 from pdmd.teachers.sources.model_files import STUDENT_FILE, SettingChange, has_student, pin_record
 from pdmd.teachers.sources.run_layout import CHECKPOINTS, PROBE_FILE, RUNS, STUDENT, best_students
-from pdmd.train.run_config import VERSION, TrainerRecord, read_config, recorded_changes, recorded_trainer, trains_module
-from pdmd.train.teacher_identity import is_same_teacher, remember_place, teacher_differences
 from pdmd.version import __version__
 
 #: Libraries whose versions a run records, because another version may round differently.

@@ -34,9 +34,9 @@ from torch.utils._pytree import tree_leaves
 
 from pdmd.distributed import processes
 from pdmd.errors import UserError, first_line
-from pdmd.train.run_trainer import RunTrainer
-from pdmd.train.subclass_optimizers import GroupSettings, group_changes
-from pdmd.train.subclass_values import values_in
+from pdmd.train.trainers.run_trainer import RunTrainer
+from pdmd.train.trainers.subclass_optimizers import GroupSettings, group_changes
+from pdmd.train.trainers.subclass_values import values_in
 from pdmd.trainer import Trainer
 
 #: The keys of a parameter group that are scaled if the user resumes with another learning rate.

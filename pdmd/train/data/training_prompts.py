@@ -29,7 +29,7 @@ from pdmd.prompt_files.prompt_file import Log, Row, read_rows
 from pdmd.teachers import MIXTURE, MODULE, UNCONDITIONAL, Cond, Prompts, Teacher
 from pdmd.teachers.input_images import each_image
 from pdmd.teachers.prompt_text import prompt_warnings
-from pdmd.train.prompt_images import column_warning, images_for
+from pdmd.train.data.prompt_images import column_warning, images_for
 
 
 class EncodedPrompts:

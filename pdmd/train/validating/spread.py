@@ -16,7 +16,7 @@ from pdmd.draw import Stream, random_stream
 from pdmd.rollout import simulate
 from pdmd.teachers.solvers import guided_flow
 from pdmd.train.reporter import Reporter
-from pdmd.train.run_trainer import RunTrainer
+from pdmd.train.trainers.run_trainer import RunTrainer
 from pdmd.trainees import nothing
 
 #: The spread is measured for this many random prompts, each with a batch of samples, and at least MIN_SAMPLES.

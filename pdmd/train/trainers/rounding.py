@@ -18,7 +18,7 @@ from torch import Tensor, nn
 
 from pdmd.distributed import sharding
 from pdmd.draw import Stream, random_stream
-from pdmd.train.run_trainer import RunTrainer
+from pdmd.train.trainers.run_trainer import RunTrainer
 
 #: The layers whose parameters autocast rounds. Norms and lookup tables compute with their float32 values.
 ROUNDED_LAYERS = (nn.Linear, nn.Conv1d, nn.Conv2d, nn.Conv3d, nn.ConvTranspose2d, nn.MultiheadAttention)

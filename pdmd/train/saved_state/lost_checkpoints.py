@@ -11,9 +11,9 @@ from pathlib import Path
 
 from pdmd.io.files import write_bytes
 from pdmd.io.outputs import EARLIER, free_place, move_aside
+from pdmd.run import Run
 from pdmd.teachers.sources.run_layout import best_students
-from pdmd.train import checkpoints
-from pdmd.train.run import Run
+from pdmd.train.saved_state import checkpoints
 
 
 def keep_earlier_work(run: Run) -> str:

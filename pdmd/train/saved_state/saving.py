@@ -23,10 +23,11 @@ from torch.optim import Optimizer
 from pdmd.config import Config
 from pdmd.distributed import processes
 from pdmd.errors import during
-from pdmd.train import checkpoints, subclass_state
-from pdmd.train.run import Run
-from pdmd.train.run_trainer import RunTrainer
-from pdmd.train.subclass_optimizers import GroupSettings, group_changes, group_settings
+from pdmd.run import Run
+from pdmd.train.saved_state import checkpoints
+from pdmd.train.trainers import subclass_state
+from pdmd.train.trainers.run_trainer import RunTrainer
+from pdmd.train.trainers.subclass_optimizers import GroupSettings, group_changes, group_settings
 
 #: The next checkpoint may be this many times as large as the spare one, which may lack a critic and the optimisers'
 #: moments.

@@ -1,0 +1,1 @@
+"""TODO: say in a sentence what this folder is for."""
