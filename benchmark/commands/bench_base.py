@@ -53,7 +53,7 @@ def with_base(request: Request, model_names: Mapping[Path, str], is_dry_run: boo
     base_is_named_by_path = request.stored_base is not None
     if earlier_file and (base_is_named_by_path or request.until_decided):
         earlier = read_saved(earlier_file)
-        domain_of_base = earlier.result.generation.get("prompts", {}).get("domain")
+        domain_of_base = earlier.result.made.prompts.domain
         for model in request.models:
             _set_domain_of_function(model, domain_of_base)
             _check_comparable(earlier, model, request, is_dry_run)

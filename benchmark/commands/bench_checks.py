@@ -10,7 +10,7 @@ from pdmd.errors import UserError, check_known, check_number, nearest, warn
 from pdmd.teachers.device_advice import advise_on_device
 from pdmd.teachers.sources.model_source import ModelSource
 
-from ..suites import ALL, MOTION, ONLY_SAMPLES, SUITES, UNTRAINED_SOLVERS, Suite, get_suite, load_prompts
+from ..suites import ALL, MOTION, SUITES, UNTRAINED_SOLVERS, Suite, get_suite, load_prompts
 from .bench_options import Options
 
 
@@ -33,11 +33,12 @@ def _default_suite(options: Options) -> str:
     """Return motion, or the suite that fits a folder of `pdmd sample` if only --media is measured."""
     if options.media and not options.model:
         from ..generating.earlier import record_in  # slow to import
+        from ..samples.record import GenerationRecord
 
         for folder in options.media:
-            record = record_in(folder)
-            if record and record.get(ONLY_SAMPLES):
-                return str(record.get("suite", {}).get("name", MOTION.name))
+            made = GenerationRecord.read(record_in(folder))
+            if made.only_samples:
+                return str(made.suite.name or MOTION.name)
     return MOTION.name
 
 

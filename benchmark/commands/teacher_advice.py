@@ -55,10 +55,10 @@ def _measured_teacher(out: Path, teacher: Mapping[str, Any], student: Result) ->
             continue
         if not is_teacher(result) or is_undistilled(result) or why_stale(file):
             continue
-        model = result.generation["model"]
-        is_its_teacher = all(model.get(key) == teacher.get(key) for key in ("sha256", "fine_tune", "guidance"))
-        has_same_work = all(result.generation.get(key) == student.generation.get(key) for key in ("suite", "prompts"))
-        has_same_lora = model.get("added_lora") == student.generation["model"].get("added_lora")
+        model = result.made.model
+        is_its_teacher = all(model.stored.get(key) == teacher.get(key) for key in ("sha256", "fine_tune", "guidance"))
+        has_same_work = result.made.suite == student.made.suite and result.made.prompts == student.made.prompts
+        has_same_lora = model.added_lora == student.made.model.added_lora
         if is_its_teacher and has_same_work and has_same_lora:
             return file.parent
     return None

@@ -108,7 +108,7 @@ def accept(
             saved = with_flow_of_base(read_saved(target), saved, metrics)
         except UserError as error:  # a damaged baseline can be replaced too
             warn(f"{new} is accepted as it is: {error}")
-        history = list(old.provenance.get("accepted", []))
+        history = list(old.measured.accepted)
         replaced = _describe_replaced(old, target)
         comparison, outcome = _compare(target, saved.path, same_noise, parsed_gates)
         why_reset = _why_first_is_reset(target, comparison)
@@ -171,8 +171,8 @@ def _describe_replaced(old: schema.Result, old_file: Path) -> dict[str, Any]:
     return {
         "model": old.model,
         "sha256": sha256(old_file),
-        "created": old.provenance.get("created"),
-        "git": old.provenance.get("git"),
+        "created": old.measured.created,
+        "git": old.measured.git,
         "metrics": stored_metrics_of(old),
     }
 
@@ -257,13 +257,13 @@ def _keep_old_baselines(baseline: Path, comparison: Comparison | None) -> dict[s
 
 
 def _write_baseline(saved: SavedResult, target: Path, history: list[Any]) -> None:
-    """Write a result as the baseline `target`, with its `history` as provenance["accepted"]. result.json comes last."""
+    """Write a result as the baseline `target`, with its `history` in the provenance. result.json comes last."""
     _copy_companion_files(saved.path, target)
     provenance = dict(saved.result.provenance) | {"accepted": history}
     generation = dict(saved.result.generation)
     # The path to another tool's samples is relative to the result, which is moving, so it has to be written anew.
     if folder := schema.media_folder(saved.result, saved.path):
-        generation["model"] = {**generation["model"], "path": without_folders(str(folder.resolve()))}
+        generation |= {"model": {**saved.result.made.model.stored, "path": without_folders(str(folder.resolve()))}}
     schema.save(replace(saved.result, generation=generation, provenance=provenance), target)
 
 

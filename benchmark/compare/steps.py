@@ -127,7 +127,7 @@ def with_flow_of_base(base: SavedResult, student: SavedResult, metrics: Any = ()
     than that default, and values of two versions cannot be compared. So a student that merely got the default is
     measured again with the base's version. In all other cases, and if its clips are gone, the result stays as it is.
     """
-    domain = domain_of(student.result.generation.get("prompts", {}).get("domain") or "open")
+    domain = domain_of(student.result.made.prompts.domain or "open")
     got_default = domain.is_world and flow_of(student) == domain.flow and not causes_of(student.result).chose_flow
     if got_default and flow_of(base) in VERSIONS and flow_of(base) != domain.flow:
         _, student_result = results_of(pair([base.path, student.path], metrics=metrics))

@@ -55,9 +55,9 @@ def _teacher_among(models: Sequence[SavedResult]) -> SavedResult | None:
     is only accepted if the student is the first of the `models`, which would otherwise make the student the base.
     """
     for student in models:
-        if student.result.generation.get("model", {}).get("kind") != "student":
+        if not student.result.made.model.is_student:
             continue
-        recorded = student.result.generation.get("teacher")
+        recorded = student.result.made.teacher
         teachers = [entry for entry in models if _may_be_teacher(entry.result, recorded)]
         # A teacher with the LoRA that was added to the student comes first.
         added = _added_lora(student.result)
@@ -102,7 +102,7 @@ def is_teacher_of(teacher: Result, student: Result) -> bool:
     knows_both_nfe = bool(nfe_of(teacher) and nfe_of(student))
     if knows_both_nfe and nfe_of(teacher) <= nfe_of(student):
         return False
-    if recorded := student.generation.get("teacher"):
+    if recorded := student.made.teacher:
         return _has_recorded_weights(teacher, recorded)
     if not slow.get("sha256") or slow["sha256"] != fast.get("sha256"):
         return False

@@ -347,14 +347,14 @@ class Comparison(CheckedResult):
 
 
 def origin_of(saved: SavedResult) -> ResultOrigin:
-    provenance, sampling = saved.result.provenance, saved.result.sampling
-    git = provenance.get("git") or {}
+    measured, sampling = saved.result.measured, saved.result.sampling
+    git = measured.git or {}
     shown = {"sampler": sampling.sampler, "steps": sampling.steps, "guidance": sampling.guidance}
     settings = [f"{key} {value}" for key, value in shown.items() if value is not None]
     return ResultOrigin(
         model=saved.result.model,
         path=str(saved.path),
-        created=str(provenance.get("created", "")),
+        created=str(measured.created or ""),
         commit=str(git.get("commit", ""))[:12] + (" with changes" if git.get("changed") else ""),
         settings=", ".join(settings),
     )

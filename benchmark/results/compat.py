@@ -3,8 +3,7 @@
 Users keep results for a long time, so every earlier format must still open. Each function here handles one change of
 format.
 
-A parameter `result` is a `schema.Result`. Its type is given as Any because schema.py imports this module. A parameter
-`model` is `result.generation["model"]`.
+A parameter `result` is a `schema.Result`. Its type is given as Any because schema.py imports this module.
 """
 
 from __future__ import annotations
@@ -21,8 +20,10 @@ from pdmd.errors import UserError
 
 from ..metrics.sets.jackknife import GROUPS
 from ..metrics.table import spec
+from ..samples.record import ModelRecord
 from ..stats import LEVEL
 from ..suites import NO_PROMPTS, UNCONDITIONAL
+from .provenance import Provenance
 
 #: Versions up to 0.9.0 recorded why a metric or file is missing only in sentences for the user. These are their words,
 #: so they must never change, even if today's messages do. "none: ..." stood in place of a command that would help.
@@ -40,7 +41,7 @@ def causes_from_sentences(result: Any) -> dict[str, Any]:
         "failed_network": [entry.metric for entry in result.missing if entry.command == FAILED_NETWORK],
         "unusable_files": [entry.metric for entry in result.missing if entry.command == UNUSABLE_FILES],
         "not_samples": [file for file, reason in left_out.items() if reason.startswith(NOT_A_SAMPLE)],
-        "chose_flow": " --flow" in str(result.provenance.get("command")),
+        "chose_flow": " --flow" in str(result.measured.command),
     }
 
 
@@ -56,8 +57,7 @@ def counted_in_prompts(result: Any) -> Any:
     For example, an older result of 10 prompts with 2 seeds each has `expected` 20, which becomes 10. If clips are
     missing, the counts assume that as few prompts as possible have a value: a metric's n of 17 becomes 9.
     """
-    prompts = result.generation.get("prompts")
-    prompt_count = prompts.get("n") if isinstance(prompts, Mapping) else None
+    prompt_count = result.made.prompts.n
     if not isinstance(prompt_count, int) or not 0 < prompt_count < result.expected:
         return result
     seeds_per_prompt = math.ceil(result.expected / prompt_count)
@@ -91,24 +91,24 @@ def with_corrected_digests(result: Any, other: Any) -> Any:
 
 def has_unescaped_cells(provenance: Mapping[str, Any]) -> bool:
     """Return whether a result is from version 0.1, which put no apostrophe before CSV cells that look like formulas."""
-    return str((provenance.get("packages") or {}).get("pdmd")).startswith("0.1.")
+    return str((Provenance.of(provenance).packages or {}).get("pdmd")).startswith("0.1.")
 
 
-def matched_by_name(model: Mapping[str, Any]) -> bool:
+def matched_by_name(model: ModelRecord) -> bool:
     """Return whether the samples of an older result have no prompts, so that their ids are their file names."""
-    return model.get("domain") == NO_PROMPTS and not str(model.get("matched")).startswith("by manifest")
+    return model.domain == NO_PROMPTS and not str(model.matched).startswith("by manifest")
 
 
-def add_why_column(items: Iterable[dict[str, str]], model: Mapping[str, Any]) -> None:
+def add_why_column(items: Iterable[dict[str, str]], model: ModelRecord) -> None:
     """Add the column `why` to the rows of an older items.csv, in place.
 
     The column says how a file was matched to its prompt: by its name alone, by a prompt in its name, or by a manifest.
-    Older results state that only once for all files, in `model["matched"]`.
+    Older results state that only once for all files, in `model.matched`.
     """
     from ..samples.manifest import MANIFEST, NAME, NO_SEED  # slow to import, and result.json alone does not need it
     from ..samples.matching.named_prompts import stated_seed
 
-    by_prompt = str(model.get("matched")).startswith("by prompt")
+    by_prompt = str(model.matched).startswith("by prompt")
     for row in items:
         if matched_by_name(model):
             row["why"] = NAME

@@ -28,7 +28,7 @@ def dropped_rows_note(out: Path, files: Sequence[Path]) -> str:
     if not dropped:
         return ""
     try:
-        prompts = [load(folder / "result.json").generation.get("prompts") for folder in (*new, *dropped)]
+        prompts = [load(folder / "result.json").made.prompts for folder in (*new, *dropped)]
     except UserError:  # pdmd report could not read that result either
         return ""
 

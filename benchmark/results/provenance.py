@@ -1,4 +1,7 @@
-"""Collects what a result says about its origin: the versions, the machine, the commit and the command.
+"""How a result was measured: the versions, the machine, the commit, the command and the networks.
+
+`record()` collects these facts for `Result.provenance`, and `Provenance` reads them back as typed fields, such as
+`result.measured.command`.
 
 People commit their results and share them, so the paths of this machine are removed.
 """
@@ -11,7 +14,8 @@ import re
 import shlex
 import subprocess
 import sys
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import cache
 from pathlib import Path
@@ -19,6 +23,8 @@ from typing import Any
 
 from pdmd.libraries.installed import OPENCV, version_of
 from pdmd.version import __version__
+
+from ..samples.record import Section
 
 PACKAGES = (
     "torch",
@@ -38,6 +44,33 @@ PACKAGES = (
 #: An absolute path within a text, which begins with /, ~/ or a drive letter. The first alternative matches a path in
 #: single quotes, and the second a bare path up to the next space or punctuation mark.
 ABSOLUTE = re.compile(r"(?<=')(?:~?/|[A-Za-z]:[\\/])[^']+(?=')|(?<![\w.:/'])(?:~?/|[A-Za-z]:[\\/])[^\s'\",;:]+")
+
+
+@dataclass(frozen=True)
+class Provenance(Section):
+    """The facts in `Result.provenance`. A field has the name of its key, and its default applies if the key is absent.
+
+    The entries that one module both writes and checks are read there: the causes (causes.py), how to judge each metric
+    (judging.py), and the user's metrics (stored_user_metrics.py).
+    """
+
+    created: str | None = None  # when it was measured, such as "2026-05-01T12:00:00+00:00"
+    command: str | None = None  # the command that repeats the benchmark
+    platform: str | None = None  # the operating system and the processor
+    packages: Mapping[str, str | None] | None = None  # the version of pdmd and of each of the PACKAGES
+    git: Mapping[str, Any] | None = None  # see `git_commit`
+    flow: Mapping[str, Any] | None = None  # the estimator of the optical flow; None for images
+    accepted: Sequence[Any] = ()  # a baseline's history: an entry for each --accept, the oldest first
+
+    @property
+    def flow_name(self) -> str:
+        """The name of the estimator of the optical flow, such as "raft_large"; empty if there is none."""
+        return (self.flow or {}).get("name", "")
+
+    @property
+    def estimators(self) -> dict[str, Mapping[str, Any]]:
+        """The record of each network or algorithm that has measured, by its metric or its job, such as "flow"."""
+        return {key: entry for key, entry in self.stored.items() if isinstance(entry, Mapping) and "name" in entry}
 
 
 def without_folders(value: Any) -> Any:

@@ -100,13 +100,13 @@ class SavedResult:
     @property
     def inapplicable_artefacts(self) -> tuple[str, ...]:
         """The names of the artefacts that mean nothing in these samples' domain, such as a built-in test world."""
-        return domain_of(str(self.result.generation.get("model", {}).get("domain"))).inapplicable_artefacts
+        return domain_of(str(self.result.made.model.domain)).inapplicable_artefacts
 
     @property
     def is_from_another_tool(self) -> bool:
         """Whether another tool made the samples. pdmd then cannot know how many there should be."""
-        model = self.result.generation.get("model", {})
-        return model.get("kind") == "media" and "made_by" not in model
+        model = self.result.made.model
+        return model.is_media and model.made_by is None
 
     @cached_property
     def samples(self) -> list[Sample]:
@@ -368,7 +368,7 @@ def bench_command(loaded: Result) -> str:
     """Return the `pdmd bench` command that made a result, or "" if something else made it. The command comes from a
     file, so it is quoted anew."""
     try:
-        words = shlex.split(str(loaded.provenance.get("command", "")))
+        words = shlex.split(str(loaded.measured.command or ""))
     except ValueError:
         return ""
     return shlex.join(words) if words[:2] == ["pdmd", "bench"] else ""
@@ -393,7 +393,7 @@ def with_rows(file: Path, loaded: Result) -> SavedResult:
         return saved
 
     # An older items.csv lacks the column `why`, which says how each file was matched to its prompt.
-    model = loaded.generation.get("model", {})
+    model = loaded.made.model
     compat.add_why_column(items, model)
     if compat.matched_by_name(model) and not prompts:  # its ids are file names, so read prompts and seeds from them
         return saved.with_samples(table_from_names(saved.samples))
@@ -402,11 +402,9 @@ def with_rows(file: Path, loaded: Result) -> SavedResult:
 
 def _check_complete(file: Path, loaded: Result) -> None:
     """Check the types of the parts of result.json that the schema leaves open. Raises UserError if one is wrong."""
-    model = loaded.generation.get("model", {})
-    parts = [model]
-    parts += [loaded.generation.get(part, {}) for part in ("suite", "prompts", "first_frames", "media")]
+    parts = [loaded.generation.get(part, {}) for part in ("model", "suite", "prompts", "first_frames", "media")]
     parts += [loaded.provenance.get(part) or {} for part in ("git", "packages")]
-    if not all(isinstance(part, Mapping) for part in parts) or not isinstance(model.get("paired", []), list):
+    if not all(isinstance(part, Mapping) for part in parts) or not isinstance(loaded.made.model.paired, list | tuple):
         raise UserError(f"{file} is not a complete result; run the benchmark again")
 
 

@@ -19,11 +19,12 @@ from pdmd.teachers.interface import AS_PIPELINE
 
 from .. import stats
 from ..metrics.common.spec import Direction
-from ..samples.rounds import PLANNED, Round
+from ..samples.record import GenerationRecord
+from ..samples.rounds import Round
 from ..samples.speed import SPEED, Speed, read_speed
 from ..suites import MIXTURE, UNCONDITIONAL
 from .compat import counted_in_prompts, from_sets_file
-from .provenance import without_folders
+from .provenance import Provenance, without_folders
 
 SCHEMA_VERSION = 1
 #: A special key in `Result.problems[sample]`, whose other keys are metrics. It marks a sample that is left out of all
@@ -111,8 +112,8 @@ class Result:
     """One model's result on one suite.
 
     model       the model's name
-    generation  how the samples were made: the content of generation.json
-    provenance  how the samples were measured: versions, machine, networks and so on
+    generation  how the samples were made: the content of generation.json. `made` has it as typed fields
+    provenance  how the samples were measured: versions, machine, networks and so on. `measured` has it typed
     expected    the number of prompts that were measured, and so the n of a metric that lacks no value. For a model
                 without prompts, it counts groups of samples instead (unpaired/saving.py)
     missing     the suite's metrics that have no value at all
@@ -132,6 +133,14 @@ class Result:
     problems: Mapping[str, Mapping[str, str]]
 
     @property
+    def made(self) -> GenerationRecord:
+        return GenerationRecord.read(self.generation)
+
+    @property
+    def measured(self) -> Provenance:
+        return Provenance.of(self.provenance)
+
+    @property
     def has_prompts(self) -> bool:
         return self.suite not in (UNCONDITIONAL, MIXTURE)
 
@@ -142,8 +151,7 @@ class Result:
     @property
     def round(self) -> Round | None:
         """The last round of --until-decided that the result includes; None if it was not sampled in rounds."""
-        prompts = self.generation.get("prompts")
-        planned = prompts.get(PLANNED) if isinstance(prompts, Mapping) else None
+        planned = self.made.prompts.planned
         return Round(self.expected, planned) if isinstance(planned, int) else None
 
     @property
@@ -163,11 +171,12 @@ class Result:
 
     @property
     def sampling(self) -> StoredSampling:
-        model = self.generation.get("model", {})
-        settings = {key: model.get(key) for key in ("sampler", "steps", "shift", "guidance")}
+        made = self.made
+        model, noise = made.model, made.noise
         # Version 0.4.0 recorded no kind of noise. If it called a pipeline, it left the noise to that pipeline.
-        default_noise = AS_PIPELINE if "call" in model else None
-        return StoredSampling(**settings, noise=self.generation.get("noise", default_noise))
+        if "noise" not in made.stored and "call" in model.stored:
+            noise = AS_PIPELINE
+        return StoredSampling(model.sampler, model.steps, model.shift, model.guidance, noise)
 
     @property
     def speed(self) -> Speed | None:
@@ -187,18 +196,18 @@ class Result:
 
 def is_teacher(result: Result) -> bool:
     """Return whether a teacher made the samples, so that other models are compared with this result."""
-    return bool(result.generation.get("model", {}).get("kind") == "teacher")
+    return result.made.model.kind == "teacher"
 
 
 def maker_of(result: Result) -> Mapping[str, Any]:
     """Return the record of the model that made a result's samples, even if they were measured again as a folder."""
-    model = result.generation.get("model", {})
-    return model.get("made_by", model)
+    model = result.made.model
+    return model.stored if model.made_by is None else model.made_by
 
 
 def is_undistilled(result: Result) -> bool:
     """Return whether the samples are a teacher's with fewer steps, which show what a student has to beat."""
-    return result.generation.get("model", {}).get("untrained") is True
+    return result.made.model.untrained is True
 
 
 def save(result: Result, path: Path) -> None:
@@ -207,16 +216,14 @@ def save(result: Result, path: Path) -> None:
     A STALE file that marked the previous result is removed. Raises ValueError for a number that is not finite.
     """
     content = asdict(result)
-    provenance = without_folders(content["provenance"])
+    for part in "provenance", "missing", "generation":
+        content[part] = without_folders(content[part])
     if result.is_baseline:  # the history of a baseline has users' own words, which stay as they are
-        provenance["accepted"] = content["provenance"]["accepted"]
-    content["provenance"] = provenance
-    content["missing"] = without_folders(content["missing"])
-    model = content["generation"].get("model", {})
-    content["generation"] = without_folders(content["generation"])
-    if model.get("kind") == "media":
+        content["provenance"]["accepted"] = result.measured.accepted
+    model = result.made.model
+    if model.is_media:
         # Reports show another tool's files from their own folder. So store its path, relative to result.json.
-        content["generation"]["model"]["path"] = relative_path(Path(model["path"]).resolve(), path.parent.resolve())
+        content["generation"]["model"]["path"] = relative_path(Path(str(model.path)).resolve(), path.parent.resolve())
     write_text(path, json.dumps(content, indent=2, allow_nan=False) + "\n")
     path.with_name(STALE).unlink(missing_ok=True)
 
@@ -226,10 +233,10 @@ def media_folder(measured: Result, file: Path) -> Path | None:
 
     `file` is where the result is saved. The folder that is returned may no longer exist.
     """
-    model = measured.generation.get("model", {})
-    if model.get("kind") != "media":
+    model = measured.made.model
+    if not model.is_media:
         return None
-    path = str(model.get("path", ""))
+    path = str(model.path or "")
     # The path is relative to result.json, or in older results to the working folder. `name_on_disk` restores a name
     # whose bytes had to be stored as Latin-1 text.
     candidates = []

@@ -122,7 +122,7 @@ def _has_its_samples(file: Path) -> bool:
 
 def _is_of_model(result: Result, model: str) -> bool:
     """Return whether a result belongs to `model`, which is a name, a folder or FILE.py:FUNCTION as the user gave it."""
-    recorded_path = Path(str(result.generation.get("model", {}).get("path")))
+    recorded_path = Path(str(result.made.model.path))
     file, _, function = model.rpartition(":")
     if file.endswith(".py"):
         return _same_place(recorded_path, file) and result.model == f"{Path(file).stem}-{function}"

@@ -11,6 +11,7 @@ grids_and_copies.py  the rule among them that compares pixels
 inventory.py         the outcome, with all the reasons for leaving a file out
 matching/            finds the prompt and the seed of each sample, and its partner in another folder
 sample_folder.py     the matched samples and the record of how they were made; scoring reads nothing else
+record.py            that record, as typed fields
 
 The other files describe single samples:
 

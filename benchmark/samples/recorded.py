@@ -25,7 +25,6 @@ from typing import Any
 from pdmd.errors import UserError
 from pdmd.io.outputs import EARLIER
 
-from ..suites import ONLY_SAMPLES
 from .clips_and_images import previews_among, second_copies, why_no_picture
 from .inventory import (
     EARLIER_SAMPLE,
@@ -39,6 +38,7 @@ from .inventory import (
 )
 from .listing import Directory, File
 from .manifest import MANIFEST_FILE, OTHER_SAMPLES, RANK_MANIFESTS, Sample, read_manifest, with_relative_paths
+from .record import GenerationRecord
 from .sample_folder import read_record
 
 MEDIA = "media"
@@ -81,9 +81,10 @@ def read_manifests(folder: Path) -> Manifests:
     earlier = read_manifest(others, torn_tail=True) if others.is_file() else []
 
     # A benchmark may stop early on purpose, with --until-decided, but `pdmd sample` always makes all its samples.
-    planned = record.get("prompts", {}).get("n", 0) * len(record.get("suite", {}).get("seeds", []))
+    made = GenerationRecord.read(record)
+    planned = made.prompts.n * len(made.suite.seeds)
     unfinished = ""
-    if len(samples) < planned and (parts or not samples or record.get(ONLY_SAMPLES)):
+    if len(samples) < planned and (parts or not samples or made.only_samples):
         unfinished = (
             f"the sampling in {folder} is unfinished, with {len(samples)} of {planned} samples; "
             "repeat its command to continue"
@@ -124,7 +125,7 @@ def _other_seeds_set_aside(manifests: Manifests) -> list[LeftOut]:
 
     pdmd knows a user's function by its first sample, so after a change of the seeds it seems to be another model.
     """
-    if not (manifests.record and manifests.record.get(ONLY_SAMPLES)):
+    if not GenerationRecord.read(manifests.record).only_samples:
         return []
     prompts = {sample.prompt for sample in manifests.samples}
     seeds = {sample.seed for sample in manifests.samples}

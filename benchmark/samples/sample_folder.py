@@ -23,6 +23,7 @@ from ..suites import NO_PROMPTS
 from .frame_format import size_in_words
 from .inventory import Inventory
 from .manifest import MANIFEST_FILE, Sample, read_manifest
+from .record import GenerationRecord
 from .speed import Speed
 
 T = TypeVar("T")
@@ -66,7 +67,7 @@ class SampleFolder:
     prompts   the expected number of prompts
     seeds     the number of samples that each prompt needs; 0 if any number will do
     clips     whether the diversity suite gets clips instead of images
-    record    how the samples were made. It becomes the result's `generation`
+    record    how the samples were made. It becomes the result's `generation`, and `made` has it as typed fields
     refused   files that are among the `samples`, but must not be measured and so count as missing: name -> reason
     left_out  the files that are not among the `samples`, as the result lists them: name -> reason
     lacking   says in words which prompts have no sample; empty if all have one
@@ -92,6 +93,10 @@ class SampleFolder:
     sizes: Mapping[str, Size] = field(default_factory=dict)
     inputs: Mapping[str, Path] = field(default_factory=dict)
     inventory: Inventory | None = None
+
+    @property
+    def made(self) -> GenerationRecord:
+        return GenerationRecord.read(self.record)
 
     @property
     def reader(self) -> Reader | None:
@@ -123,13 +128,11 @@ class SampleFolder:
         return replace(self, name=name, record=self._record_with(name=name))
 
     def _record_with(self, **facts: Any) -> dict[str, Any]:
-        return {**self.record, "model": {**self.record["model"], **facts}}
+        return {**self.record, "model": {**self.made.model.stored, **facts}}
 
     def first_frame(self, sample: Sample) -> str:
         """Return the text that describes the first frame from which a clip was generated; empty if there is none."""
-        # The record has {"first_frames": {"of": {prompt id: {"image": text}}}}.
-        row = self.record.get("first_frames", {}).get("of", {}).get(sample.id, {})
-        return str(row.get("image", ""))
+        return self.made.first_frames.description(sample.id)
 
     def file_of(self, sample: Sample) -> Path:
         """Return a sample's path. Raises UserError if the file is refused, lies outside the folder, or was changed."""
@@ -173,14 +176,15 @@ def read_media(folder: Path, suite: str) -> SampleFolder:
     """
     samples = read_manifest(folder / MANIFEST_FILE)
     record = read_record(folder) or {"model": {"name": folder.name, "kind": "media", "path": str(folder)}}
+    made = GenerationRecord.read(record)
     return SampleFolder(
         path=folder,
         suite=suite,
-        name=str(record["model"].get("name", folder.name)),
-        domain=str(record["model"].get("domain", "open")),
+        name=str(made.model.name or folder.name),
+        domain=str(made.model.domain),
         samples=samples,
-        prompts=max(record.get("prompts", {}).get("n", 0), len({sample.id for sample in samples})),
-        seeds=len(record.get("suite", {}).get("seeds", [])),
-        clips=record.get("media", {}).get("frames", 1) is None,  # None stands for clips of the model's own length
+        prompts=max(made.prompts.n, len({sample.id for sample in samples})),
+        seeds=len(made.suite.seeds),
+        clips=made.media.has_own_length,
         record=record,
     )

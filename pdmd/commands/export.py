@@ -89,7 +89,7 @@ def export(
     tables = []
     for path in dict.fromkeys(result or []):
         results = load_all(locate(path) if path.is_dir() or path.suffix == ".json" else path)
-        identities = [measured.generation.get("model", {}) for measured in results]
+        identities = [measured.made.model.stored for measured in results]
         index = find_measured(source, path, identities)
         tables.append(table([results[index]]))
     print(visible(export_student(source, to, format, tables, compute)))

@@ -161,12 +161,12 @@ def prompts_record(prompts: PromptSet) -> dict[str, Any]:
     }
 
 
-def same_prompts(generation: Mapping[str, Any], prompts: PromptSet) -> bool:
+def same_prompts(recorded: Mapping[str, Any], prompts: PromptSet) -> bool:
     """Return whether a result was measured on these prompts, whatever their file is called.
 
-    `generation` is the result's record of how its samples were made, which has a `prompts_record` under "prompts".
+    `recorded` is the `prompts_record` that the result has stored.
     """
-    recorded, wanted = generation.get("prompts", {}), prompts_record(prompts)
+    wanted = prompts_record(prompts)
     return all(recorded.get(key) == wanted[key] for key in ("sha256", "domain", "n"))
 
 

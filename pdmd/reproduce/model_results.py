@@ -128,12 +128,12 @@ def result_with_samples(options: ReproduceOptions, sample_kind: str, model: Mode
 def _has_result(folder: Path, model: Any, prompts: PromptSet) -> bool:
     """Return whether a folder has a result of exactly this model and these prompts."""
     try:
-        generation = schema.load(folder / "result.json").generation
+        made = schema.load(folder / "result.json").made
     except UserError:
         return False
     # A model's identity is a dict of its checksums and its sampling settings.
     identity = _as_stored({"name": model.name, "domain": model.domain, **identity_without_path(model.identity)})
-    return identity_without_path(generation.get("model", {})) == identity and same_prompts(generation, prompts)
+    return identity_without_path(made.model.stored) == identity and same_prompts(made.prompts.stored, prompts)
 
 
 def read_values(results: Sequence[SavedResult], metrics: Sequence[str]) -> dict[str, pd.DataFrame]:
@@ -223,7 +223,7 @@ def find_result(
         return None
     file = file_to_read(lines_file(options, file_stem))
     result = schema.from_json(row["result"], file)
-    if not same_prompts(result.generation, suite_prompts(options, sample_kind)):
+    if not same_prompts(result.made.prompts.stored, suite_prompts(options, sample_kind)):
         return None
     items = pd.DataFrame(row["items"]).to_dict("records")
     prompts = pd.DataFrame(row["prompts"]).to_dict("records")

@@ -108,15 +108,15 @@ def origin(options: ReproduceOptions) -> str:
 
 def section(result: PartResult, picture: Path) -> Section:
     """Return the section of a comparison: its verdicts, its means, and its picture if the file exists."""
-    generation = result.results[BASE][0].result.generation
-    prompts = generation["prompts"]
-    count = len(generation["suite"]["seeds"])
+    made = result.results[BASE][0].result.made
+    prompts = made.prompts
+    count = len(made.suite.seeds)
     first_row, *_ = result.students.values()  # all rows have the same training seeds
     seeds = [student.seed for student in first_row]
     samples = f"{count} {'sample' if count == 1 else 'samples'} per prompt"
     text = f"""{means_table(result.rows, [*result.metrics, FRECHET])}
 
-{seeds_text(seeds)} n = {prompts["n"]} prompts of `{prompts["file"]}` ({prompts["sha256"][:8]}), {samples}."""
+{seeds_text(seeds)} n = {prompts.n} prompts of `{prompts.file}` ({str(prompts.sha256)[:8]}), {samples}."""
     if picture.is_file():
         text += f"\n\n![{result.part.title}]({picture.name})"
     return Section(result.part.title, text, result.orderings)

@@ -53,10 +53,10 @@ def media_of(saved: SavedResult, path: Path) -> SampleFolder:
     """
     if not any((saved.home / sample.file).exists() for sample in saved.samples):
         raise UserError(f"--downscale has to measure {path} again, but its samples are gone; name their folder instead")
-    generation = saved.result.generation  # the record of how the samples were made
-    model = generation.get("model", {})
-    if model.get("kind") != "media":  # pdmd made these samples; they now count as media that are "made_by" that model
-        model = {"name": saved.name, "kind": "media", "domain": model.get("domain", "open"), "made_by": model}
+    made = saved.result.made
+    model = made.model.stored
+    if not made.model.is_media:  # pdmd made these samples; they now count as media that are "made_by" that model
+        model = {"name": saved.name, "kind": "media", "domain": made.model.domain, "made_by": model}
     # The files that the result has left out, each with its reason.
     left_out = {file: reasons["left out"] for file, reasons in saved.result.problems.items() if "left out" in reasons}
     left_out |= saved.not_samples
@@ -64,11 +64,11 @@ def media_of(saved: SavedResult, path: Path) -> SampleFolder:
         path=saved.home,
         suite=saved.result.suite,
         name=saved.name,
-        domain=model.get("domain", "open"),
+        domain=made.model.domain,
         samples=saved.samples,
         prompts=saved.result.expected,
-        seeds=len(generation.get("suite", {}).get("seeds", [])),
+        seeds=len(made.suite.seeds),
         clips=saved.has_clips,
-        record={**generation, "model": {"matched": "by its own record", **model, "path": str(saved.home.resolve())}},
+        record={**made.stored, "model": {"matched": "by its own record", **model, "path": str(saved.home.resolve())}},
         left_out=left_out,
     )

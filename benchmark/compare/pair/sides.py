@@ -30,6 +30,7 @@ from ...results import schema
 from ...results.saved import SavedResult, is_result, locate, read_saved, saved_in
 from ...results.stored_user_metrics import user_metrics_of
 from ...samples.folder import Folder, read_folders, suite_for_folders
+from ...samples.record import GenerationRecord
 from ...samples.sample_folder import SampleFolder, read_record
 from ...suites import DIVERSITY, MIXTURE, UNCONDITIONAL, Suite, get_suite
 from .folders import pair_and_check
@@ -297,8 +298,7 @@ def suite_of(paths: Sequence[Path], folders: Mapping[Path, Folder] | None = None
             return schema.load(locate(path)).suite
         if not path.is_dir():
             raise UserError(f"{path}: there is no such {'result' if path.suffix == '.json' else 'folder'}")
-        generation = folders[path].record or {}
-        if name := generation.get("suite", {}).get("name"):
+        if name := GenerationRecord.read(folders[path].record).suite.name:
             return str(name)
     return "motion" if any(folders[path].has_clips for path in paths) else "diversity"
 

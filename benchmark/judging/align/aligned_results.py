@@ -76,8 +76,8 @@ class AlignedResults:
     @property
     def has_other_seed_count(self) -> bool:
         """Whether pdmd sampled the two models with different --seeds."""
-        base_seeds = self.base.result.generation.get("suite", {}).get("seeds")
-        student_seeds = self.student.result.generation.get("suite", {}).get("seeds")
+        base_seeds = self.base.result.made.suite.seeds
+        student_seeds = self.student.result.made.suite.seeds
         return bool(base_seeds and student_seeds and len(base_seeds) != len(student_seeds))
 
     @cached_property

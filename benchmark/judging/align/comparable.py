@@ -30,7 +30,7 @@ from ...results.stored_user_metrics import advice_to_measure_again, user_metrics
 from ...samples.frame_format import FrameFormat, format_of, frame_format, is_rounded_rate, nearly, same_formats
 from ...samples.matching.file_names import compact, words
 from ...samples.matching.pairing import joint_table, paired_before
-from ...samples.rounds import PLANNED
+from ...samples.record import GenerationRecord
 from .aligned_results import AlignedResults
 from .estimators import RAFT, flow_of, weights_of
 from .libraries import VERSION_KEYS, estimator_versions
@@ -76,7 +76,7 @@ def with_same_ids(base: SavedResult, student: SavedResult) -> AlignedResults:
     """
     table = paired_before(base.samples, student.samples)
     if table:
-        stored_notes = student.result.generation.get("model", {}).get("paired", [])
+        stored_notes = student.result.made.model.paired
         table = replace(table, readings=[str(note) for note in stored_notes])
     else:
         table = joint_table(base.samples, student.samples)
@@ -129,7 +129,8 @@ def check_planned(base: SavedResult, generation: Mapping[str, Any], folder: Path
     check_has_samples(base)
     if base.result.stopped_early:
         raise UserError(_stopped_early_message(base))
-    suite, name, prompts = generation["suite"]["name"], generation["model"]["name"], generation["prompts"]["n"]
+    made = GenerationRecord.read(generation)
+    suite, name, prompts = str(made.suite.name), str(made.model.name), made.prompts.n
     unmeasured = Result(SCHEMA_VERSION, suite, name, generation, {}, prompts, (), (), {})
     planned = SavedResult(folder, unmeasured, items=(), prompts=())
     _require(_settings(base, planned, same_noise=True), base, planned)
@@ -184,7 +185,7 @@ def _with_shared_factors(saved: SavedResult, other: SavedResult) -> SavedResult:
     other_has_fewer_factors = metric.estimator.startswith(f"{other_metric.estimator} with ")
     if not other_has_fewer_factors:
         return saved
-    reader = domain_of(saved.result.generation["prompts"]["domain"]).reader
+    reader = domain_of(str(saved.result.made.prompts.domain)).reader
     assert reader
     shared_factors = [name for name in reader.choices(clips=True) if name in other.items[0]]
     prompt_rows = [dict(row) for row in saved.prompts]
@@ -263,8 +264,8 @@ def _settings(base: SavedResult, student: SavedResult, same_noise: bool) -> Agre
                 yield Agreement(what, in_base, in_student)
         elif key == "n":
             # With --until-decided, a benchmark may stop early. So compare how many prompts each side has planned.
-            in_base = base.result.generation[section].get(PLANNED, in_base)
-            in_student = student.result.generation[section].get(PLANNED, in_student)
+            in_base = base.result.made.prompts.planned or in_base
+            in_student = student.result.made.prompts.planned or in_student
             yield Agreement(what, in_base, in_student, "prompts")
         else:
             yield Agreement(what, in_base, in_student)
@@ -311,10 +312,9 @@ def _topic_of(name: str) -> Literal["", "flow", "judge", "weights"]:
 
 def _estimators(base: SavedResult, student: SavedResult) -> Agreements:
     """Yield what the provenance records about each network or algorithm that measured both results, its name first."""
-    for name, in_base in base.result.provenance.items():
+    for name, in_base in base.result.measured.estimators.items():
         in_student = student.result.provenance.get(name)
-        # The provenance also has other entries, such as the command. That of an estimator is a mapping with a "name".
-        if not (isinstance(in_base, Mapping) and isinstance(in_student, Mapping) and "name" in in_base):
+        if not isinstance(in_student, Mapping):
             continue
         keys = (in_base.keys() | in_student.keys()) - {*INCIDENTAL, *VERSION_KEYS}
         if weights_of(in_base) == weights_of(in_student):  # different files can hold the same weights

@@ -219,7 +219,7 @@ def _paired_clips(paired: PairedValues, results: AlignedResults) -> Iterator[Pai
 def _value_of_partner(results: AlignedResults, metric: str, clip: PairedClip, progress: TaskProgress) -> float | None:
     """Return FLOW or SUBJECT_MOTION of a clip's partner with the extra noise, or None if it cannot be measured."""
     progress.advance(0)  # only to raise if the work has been stopped, as by Ctrl-C
-    estimator = VERSIONS.get(results.base.result.provenance.get("flow", {}).get("name", ""))
+    estimator = VERSIONS.get(results.base.result.measured.flow_name)
     if not estimator:  # only DIS can be run here
         return None
     try:

@@ -25,7 +25,7 @@ def flow_of(saved: SavedResult) -> str | None:
 
     Returns None if the result has no flow, or if this version of pdmd does not have its estimator.
     """
-    name = saved.result.provenance.get("flow", {}).get("name")
+    name = saved.result.measured.flow_name
     if name == "raft_large":
         return RAFT
     return name if name in VERSIONS else None

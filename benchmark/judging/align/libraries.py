@@ -5,7 +5,7 @@ Such results can still be compared, and only get a note.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 
 from pdmd.libraries.installed import OPENCV, SAMPLING
 
@@ -22,12 +22,10 @@ MEASURING = ("torch", "torchvision", "transformers")
 
 def estimator_versions(result: Result) -> dict[str, str]:
     versions = {}
-    for name, record in result.provenance.items():
-        is_estimator = isinstance(record, Mapping) and "name" in record
-        if is_estimator:
-            for key in record.keys() & VERSION_KEYS:
-                library = name if key == "package" else key
-                versions[library] = str(record[key])
+    for name, record in result.measured.estimators.items():
+        for key in record.keys() & VERSION_KEYS:
+            library = name if key == "package" else key
+            versions[library] = str(record[key])
     return versions
 
 
@@ -36,10 +34,10 @@ def _library_versions(result: Result) -> dict[str, str]:
     packages = list(READING)
     if any(spec(metric.name).network for metric in result.metrics):
         packages += MEASURING
-    was_sampled_by_pdmd = result.generation.get("model", {}).get("kind") != "media"
+    was_sampled_by_pdmd = not result.made.model.is_media
     if was_sampled_by_pdmd:
         packages += SAMPLING
-    recorded = result.provenance.get("packages") or {}
+    recorded = result.measured.packages or {}
     versions = {}
     for package in packages:
         if recorded.get(package):

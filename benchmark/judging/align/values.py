@@ -135,7 +135,7 @@ def _notes_on_left_out_values(all_values: Sequence[PairedValues]) -> Iterator[st
 
 
 def _has_no_prompts(results: AlignedResults) -> bool:
-    return bool(results.student.result.generation.get("model", {}).get("domain") == NO_PROMPTS)
+    return results.student.result.made.model.domain == NO_PROMPTS
 
 
 def _notes_on_method(results: AlignedResults) -> Iterator[str]:
@@ -143,7 +143,7 @@ def _notes_on_method(results: AlignedResults) -> Iterator[str]:
         how = "" if any(IN_ORDER in reading for reading in results.pairs.readings) else " with the same name"
         yield f"{results.pairs.paired_files} pairs of files{how} were compared, since no prompt is known"
     for side, saved in ("base", results.base), ("student", results.student):
-        if sizes := saved.result.generation.get("model", {}).get("downscaled_to"):
+        if sizes := saved.result.made.model.downscaled_to:
             yield f"the {side}'s samples were downscaled to {listed(sizes)}"
     if results.pairing_advice:
         yield results.pairing_advice
@@ -160,7 +160,7 @@ def _has_unpaired_prompts(results: AlignedResults) -> bool:
 def _notes_on_prompts(results: AlignedResults) -> Iterator[str]:
     """Yield a note that counts the prompts, unless both sides have all prompts of the suite."""
     base, student = results.base.by_prompt.keys(), results.student.by_prompt.keys()
-    expected = results.base.result.generation.get("prompts", {}).get("n") or 0
+    expected = results.base.result.made.prompts.n or 0
     if results.student.result.stopped_early:
         expected = results.student.result.expected
     shared = len(base & student)

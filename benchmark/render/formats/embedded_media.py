@@ -233,8 +233,8 @@ def estimator_for_pictures(result: Result) -> FlowEstimator:
     RAFT, the other estimator of flow, is too slow for pages. So a result that RAFT measured gets the version of DIS
     that suits its domain, which is "open" for real models, or else the name of a built-in synthetic data set.
     """
-    name = result.provenance.get("flow", {}).get("name")
-    domain = result.generation.get("model", {}).get("domain", "open")
+    name = result.measured.flow_name
+    domain = result.made.model.domain
     return dis_version(name if name in VERSIONS else domain_of(domain).flow)
 
 

@@ -155,7 +155,7 @@ def _points(loaded: Result, file: Path) -> Iterator[Point]:
     # Each entry records one acceptance, with the metrics of the old baseline and the reason for accepting the new one.
     # If B replaced A, and then C replaced B, the entries are (A's metrics, B's reason) and (B's metrics, C's reason).
     # So a point takes its reason from the entry before, and the last reason belongs to `loaded`, which is C.
-    acceptances = [entry for entry in loaded.provenance.get("accepted", []) if isinstance(entry, Mapping)]
+    acceptances = [entry for entry in loaded.measured.accepted if isinstance(entry, Mapping)]
     reason = ""
     for entry in acceptances:
         replaced = entry.get("replaced") or {}

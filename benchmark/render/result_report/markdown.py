@@ -226,25 +226,25 @@ def next_command(saved: Sequence[SavedResult], folder: Path, overview: Overview 
 
 def facts(result: Result) -> dict[str, str]:
     """Return the entries of the section "How this result was made", as plain text by topic, such as "seeds"."""
-    generation, origin = result.generation, result.provenance
-    suite, prompts = generation.get("suite", {}), generation.get("prompts", {})
-    if first_frames := generation.get("first_frames", {}).get("sha256"):
-        prompts = prompts | {"first frames' sha256": first_frames}
+    made, measured = result.made, result.measured
+    prompts = dict(made.prompts.stored)
+    if made.first_frames.sha256:
+        prompts["first frames' sha256"] = made.first_frames.sha256
     # The suite's flag `own_noise` says whether a seed gives each prompt other noise. Without the flag there is no note.
     noise_notes = {"True": "; each prompt has its own noise", "False": "; all prompts share their noise"}
-    by_topic = {"model": _plain(identity_without_path(generation.get("model", {})))}
-    if "schedule" in generation:
-        by_topic["its network got"] = _plain(generation["schedule"])
+    by_topic = {"model": _plain(identity_without_path(made.model.stored))}
+    if made.schedule is not None:
+        by_topic["its network got"] = _plain(made.schedule)
     if result.has_prompts:
         by_topic["prompts"] = _plain(prompts)
-        by_topic["seeds"] = _plain(suite.get("seeds")) + noise_notes.get(str(suite.get("own_noise")), "")
-        by_topic["media"] = _plain(generation.get("media", {}))
-    if "computed" in generation:
-        by_topic["computed on"] = _plain(generation["computed"])
+        by_topic["seeds"] = _plain(made.suite.seeds or None) + noise_notes.get(str(made.suite.own_noise), "")
+        by_topic["media"] = _plain(made.media.stored)
+    if made.computed is not None:
+        by_topic["computed on"] = _plain(made.computed)
     if result.speed:
         by_topic["timed"] = result.speed.breakdown()
-    by_topic["measured"] = f"{origin.get('created')} by {origin.get('command')}"
-    by_topic["code"] = f"git {_plain(origin.get('git'))}; {_plain(origin.get('packages'))}; {origin.get('platform')}"
+    by_topic["measured"] = f"{measured.created} by {measured.command}"
+    by_topic["code"] = f"git {_plain(measured.git)}; {_plain(measured.packages)}; {measured.platform}"
     return by_topic
 
 

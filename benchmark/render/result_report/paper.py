@@ -99,10 +99,10 @@ def paper_rows(result: Result) -> tuple[PaperRow, ...]:
 
     It applies if the result has one of the paper's metrics, and used the suite's own prompts for real models.
     """
-    prompts = result.generation.get("prompts", {})
+    prompts = result.made.prompts
     # The prompts for real models have the domain "open", unlike those for toy models such as `sprites`. The suite's own
     # prompts have a version above 0, and a user's file has version 0.
-    on_suite_prompts = prompts.get("domain") == "open" and prompts.get("version")
+    on_suite_prompts = prompts.domain == "open" and prompts.version
     if on_suite_prompts and any(result.metric(name) for name in STAND_INS):
         return PAPER.get(result.suite, ())
     return ()

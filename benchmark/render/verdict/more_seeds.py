@@ -114,7 +114,7 @@ def _results_of_benchmark(comparison: Comparison) -> dict[Path, Result]:
             result = load(file)
         except UserError:  # a damaged result of another model is no reason to withhold the advice
             continue
-        has_same_command = result.provenance.get("command") == student.result.provenance.get("command")
+        has_same_command = result.measured.command == student.result.measured.command
         if has_same_command and result.suite == student.result.suite and result.speed and not result.is_baseline:
             results[file.parent] = result
     return results if base.home.resolve() in results else {}
@@ -132,7 +132,7 @@ def _pace(results: Mapping[Path, Result]) -> float:
         assert result.speed
         try:
             written = _times_of_new_samples(folder, result.speed.seconds * result.speed.batch_size)
-            ends.append(datetime.fromisoformat(str(result.provenance.get("created"))).timestamp() + 1)  # rounded up
+            ends.append(datetime.fromisoformat(str(result.measured.created)).timestamp() + 1)  # rounded up
         except (OSError, ValueError):
             return 0.0
         sampling_seconds.append(result.speed.seconds)
@@ -168,7 +168,7 @@ def _times_of_new_samples(folder: Path, batch_seconds: float) -> list[float]:
 
 def _are_from_one_run(base: SavedResult, student: SavedResult) -> bool:
     """Return whether one command made both results. The models of one run have different names."""
-    have_same_command = base.result.provenance.get("command") == student.result.provenance.get("command", "")
+    have_same_command = base.result.measured.command == (student.result.measured.command or "")
     return have_same_command and base.result.model != student.result.model
 
 
@@ -185,7 +185,7 @@ def command_for_both(comparison: Comparison, running: str = "") -> str:
         return ""
     if running:
         return running
-    recorded = str(student.result.provenance.get("command", ""))
+    recorded = str(student.result.measured.command or "")
     return recorded if _is_found_here(base) and _is_found_here(student) else ""
 
 
@@ -195,8 +195,8 @@ def _is_found_here(saved: SavedResult) -> bool:
     The result must be inside the current folder, and a student's recorded path must exist from here. Other paths cannot
     be checked, because a result does not record their folders.
     """
-    model = saved.result.generation.get("model", {})
-    has_model = model.get("kind") != "student" or Path(str(model.get("path"))).exists()
+    model = saved.result.made.model
+    has_model = not model.is_student or Path(str(model.path)).exists()
     return has_model and saved.path.resolve().is_relative_to(Path.cwd().resolve())
 
 

@@ -125,7 +125,7 @@ def _is_accelerated_base(comparison: Comparison) -> bool:
     trained student, or the teacher with fewer steps.
     """
     student = comparison.results.student.result
-    is_known_kind = student.generation.get("model", {}).get("kind") == "student" or is_undistilled(student)
+    is_known_kind = student.made.model.is_student or is_undistilled(student)
     return comparison.follows_its_base and not is_known_kind
 
 
@@ -215,7 +215,7 @@ def _then_accept(comparison: Comparison) -> str:
 
     Only the seeds that both results have are compared, so the baseline has to be replaced by one with the new seeds.
     """
-    is_baseline = "accepted" in comparison.results.base.result.provenance
+    is_baseline = comparison.results.base.result.is_baseline
     return "; then make the base's new result the baseline with --accept" if is_baseline else ""
 
 
@@ -241,14 +241,14 @@ def _shipped_prompts(comparison: Comparison) -> ShippedPrompts | None:
     suite = SUITES.get(_suite_for_prompts(comparison))
     if suite is None:
         return None
-    used_prompts = comparison.results.student.result.generation.get("prompts", {})
-    domain = used_prompts["domain"] if used_prompts.get("domain") in suite.prompt_files else "open"
+    used_prompts = comparison.results.student.result.made.prompts
+    domain = str(used_prompts.domain) if used_prompts.domain in suite.prompt_files else "open"
     if domain not in suite.prompt_files:
         return None
     count = len(load_prompts(suite, domain).prompts)
     # A user's file may have the same name as the suite's file, so the version is checked too: a user's is 0.
-    was_used = used_prompts.get("file") == suite.prompt_files[domain] and bool(used_prompts.get("version"))
-    return ShippedPrompts(suite.name, domain, count, was_used, was_used and used_prompts.get("n", count) < count)
+    was_used = used_prompts.file == suite.prompt_files[domain] and bool(used_prompts.version)
+    return ShippedPrompts(suite.name, domain, count, was_used, was_used and 0 < used_prompts.n < count)
 
 
 def _where_prompts_are(comparison: Comparison, shipped: ShippedPrompts) -> str:

@@ -81,7 +81,7 @@ def _remedies_by_diagnosis(student: Result, training: Training) -> dict[str, dic
     """Return the table {diagnosis: {remedy: whether it applies to this student}}. Remedies are in the order to try."""
     method = training.method
     # A student of pdmd needs no advice on sampling: its folder fixes its steps, and it is sampled without CFG.
-    is_by_pdmd = student.generation.get("model", {}).get("kind") == "student"
+    is_by_pdmd = student.made.model.is_student
     has_prompts = student.suite not in (UNCONDITIONAL, MIXTURE)
     has_one_step = student.sampling.steps == 1
     may_be_guided = has_prompts and (training.guidance is None or training.guidance > 1)
@@ -97,7 +97,7 @@ def _remedies_by_diagnosis(student: Result, training: Training) -> dict[str, dic
     # On images, Phased DMD kept more diversity than SGTS only with that weight (reports/paper/diversity-of-images.md).
     # On clips it led with either weight, because SGTS had lost the fast clips (reports/paper/diversity.md).
     its_lead = "kept more diverse images in our study only with weight=paper"
-    has_clips = student.generation.get("media", {}).get("frames") != 1
+    has_clips = student.made.media.frames != 1
     is_paper_sgts = method == "sgts" and training.has_paper_weight
     is_other_sgts = method == "sgts" and not training.has_paper_weight
     return {
@@ -172,12 +172,12 @@ def training_of(student: Result) -> Training:
     The fields keep their defaults if the model is not a pdmd student, or if its run folder cannot be read from the
     working folder.
     """
-    model = student.generation.get("model", {})
-    if model.get("kind") != "student":
+    model = student.made.model
+    if not model.is_student:
         return Training()
     from pdmd.run_record.run_config import read_config  # slow to import, and most comparisons have no run
 
-    folder = Path(str(model.get("path")))
+    folder = Path(str(model.path))
     try:
         config, _ = read_config(folder.parent, check_plan=False)
         recorded_guidance = read_student(folder).teacher.get("guidance")

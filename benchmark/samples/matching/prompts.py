@@ -28,10 +28,11 @@ from pdmd.errors import UserError, listed, warn
 from pdmd.io.files import readable_name
 from pdmd.prompt_files.prompt_set import Prompt, PromptSet, first_frames_record, prompts_record
 
-from ...suites import NO_PROMPTS, ONLY_SAMPLES, Suite, load_prompts
+from ...suites import NO_PROMPTS, Suite, load_prompts
 from ..folder import Folder
 from ..inventory import BEYOND_LIMIT, BEYOND_LIMIT_OF_OWN_PROMPTS, SAME_PROMPT_AND_SEED, UNMATCHED, Inventory, LeftOut
 from ..manifest import NO_SEED, Sample, grouped
+from ..record import GenerationRecord
 from ..recorded import Manifests, with_recorded_prompts
 from ..sample_folder import SampleFolder
 from .file_names import names_of
@@ -59,6 +60,10 @@ class Match:
     prompts: PromptSet | None = None
     unmatched: Sequence[LeftOut] = ()
     record: Mapping[str, Any] = field(default_factory=dict)
+
+    @property
+    def made(self) -> GenerationRecord:
+        return GenerationRecord.read(self.record)
 
 
 @dataclass(frozen=True)
@@ -120,7 +125,7 @@ def how_matched(media: SampleFolder) -> str:
         together = f"grouped by name into {media.prompts}" if is_grouped else "each is measured by itself"
         return f"no prompt known: {together}"
     lacking = f"; of the prompts, {media.lacking}" if media.lacking else ""
-    return f"matched {media.record['model']['matched']}{lacking}"
+    return f"matched {media.made.model.matched}{lacking}"
 
 
 # Ways 1, 2 and 4: by a manifest
@@ -131,11 +136,11 @@ def _match_manifest(manifests: Manifests, wanted: _Wanted) -> Match:
     if record is None:
         in_sets = [_rows_in_set(rows, prompts) for prompts in wanted.prompt_sets]
         return _best_within_limit(in_sets, wanted.limit) or _with_own_prompts(rows, wanted.domain, "open")
-    _check_record(manifests.folder, record, wanted.suite, wanted.prompt_file, wanted.domain)
-    stated_prompts = record.get("prompts")
-    if wanted.limit and stated_prompts:  # so that the later prompts do not count as missing
-        record = record | {"prompts": stated_prompts | {"n": min(stated_prompts.get("n", 0), wanted.limit)}}
-    return Match(rows, _domain(record), "by its own record", record=record)
+    made = GenerationRecord.read(record)
+    _check_record(manifests.folder, made, wanted.suite, wanted.prompt_file, wanted.domain)
+    if wanted.limit and made.prompts.stored:  # so that the later prompts do not count as missing
+        record = record | {"prompts": {**made.prompts.stored, "n": min(made.prompts.n, wanted.limit)}}
+    return Match(rows, str(made.model.domain), "by its own record", record=record)
 
 
 def _match_manifests_above(inventory: Inventory, above: Manifests, wanted: _Wanted) -> tuple[Inventory, Match | None]:
@@ -143,13 +148,13 @@ def _match_manifests_above(inventory: Inventory, above: Manifests, wanted: _Want
 
     If the manifests do not fit the files or the user's prompts, there is no match, and the inventory gets a warning.
     """
-    assert above.record
+    domain_above = str(GenerationRecord.read(above.record).model.domain)
     problem = "does not list all of them"
     if recorded := with_recorded_prompts(inventory, above):
         in_sets = [_rows_in_set(recorded.samples, prompts) for prompts in wanted.prompt_sets]
         in_one_set = _best_within_limit([match for match in in_sets if not match.unmatched], wanted.limit)
         if in_one_set or not wanted.prompt_file:
-            return recorded, in_one_set or _with_own_prompts(recorded.samples, wanted.domain, _domain(above.record))
+            return recorded, in_one_set or _with_own_prompts(recorded.samples, wanted.domain, domain_above)
         problem = f"has other prompts than {wanted.prompt_file}"
     warning = (
         f"the files in {above.folder / 'media'} are matched by their names alone, since the manifest in the folder "
@@ -183,29 +188,21 @@ def _rows_in_set(rows: Sequence[Sample], prompts: PromptSet) -> Match:
 
 
 def _check_record(
-    folder: Path, record: Mapping[str, Any], suite: Suite, prompt_file: Path | None, domain: str | None
+    folder: Path, made: GenerationRecord, suite: Suite, prompt_file: Path | None, domain: str | None
 ) -> None:
     """Raise UserError if a folder's record names another suite, domain or prompt file than the user has asked for."""
-    name = record.get("suite", {}).get("name", suite.name)
-    if record.get(ONLY_SAMPLES):
-        has_images = record.get("media", {}).get("frames") == 1
+    name, recorded_domain = made.suite.name or suite.name, str(made.model.domain)
+    if made.only_samples:
+        has_images = made.media.frames == 1
         if has_images != (suite.frames == 1):
             kind = "images" if has_images else "clips"
             raise UserError(f"{folder} has {kind}, which suite {suite.name} does not measure; give --suite {name}")
     elif name != suite.name:
         raise UserError(f"--media {folder}: its generation.json names suite {name!r}, not {suite.name!r}")
-    if domain not in (None, NO_PROMPTS, _domain(record)):
-        raise UserError(f"--domain {domain}: the generation.json in {folder} names domain {_domain(record)!r}")
-    if prompt_file and load_prompts(suite, _domain(record), prompt_file).sha256 != _prompts_sha256(record):
+    if domain not in (None, NO_PROMPTS, recorded_domain):
+        raise UserError(f"--domain {domain}: the generation.json in {folder} names domain {recorded_domain!r}")
+    if prompt_file and load_prompts(suite, recorded_domain, prompt_file).sha256 != made.prompts.sha256:
         raise UserError(f"--prompts {prompt_file}: the generation.json in {folder} names other prompts")
-
-
-def _domain(record: Mapping[str, Any]) -> str:
-    return str(record["model"].get("domain", "open"))
-
-
-def _prompts_sha256(record: Mapping[str, Any]) -> Any:
-    return record.get("prompts", {}).get("sha256")
 
 
 # Way 3: by the user's pattern
@@ -387,17 +384,17 @@ def _ready_for_scoring(folder: Path, inventory: Inventory, matched: Match, wante
 
     present = {sample.id for sample in samples}
     expected_ids = _expected_ids(matched.prompts, present) if matched.prompts else []
-    prompt_count = len(expected_ids) or max(len(present), matched.record.get("prompts", {}).get("n", 0))
+    prompt_count = len(expected_ids) or max(len(present), matched.made.prompts.n)
     lacking = [prompt_id for prompt_id in expected_ids if prompt_id not in present]
     record = _record(folder, wanted.suite, matched)
     return SampleFolder(
         path=folder,
         suite=wanted.suite.name,
-        name=record["model"]["name"],
+        name=readable_name(folder.resolve().name),
         domain=matched.domain,
         samples=samples,
         prompts=prompt_count,
-        seeds=len(matched.record.get("suite", {}).get("seeds", [])),
+        seeds=len(matched.made.suite.seeds),
         clips=wanted.suite.frames is None,
         record=record,
         refused=refused,
@@ -427,9 +424,9 @@ def _record(folder: Path, suite: Suite, matched: Match) -> dict[str, Any]:
     path = readable_name(str(folder.resolve()))
     model = {"name": name, "kind": "media", "path": path, "domain": matched.domain, "matched": matched.how}
     if matched.record:
-        record = {**matched.record, "model": model | {"made_by": matched.record["model"]}}
-        if record.get(ONLY_SAMPLES):
-            record["suite"] = record.get("suite", {}) | {"name": suite.name, "version": suite.version}
+        record = {**matched.record, "model": model | {"made_by": matched.made.model.stored}}
+        if matched.made.only_samples:
+            record["suite"] = {**matched.made.suite.stored, "name": suite.name, "version": suite.version}
         return record
     record = {"suite": {"name": suite.name, "version": suite.version}, "model": model, "prompts": {}}
     if matched.prompts:
