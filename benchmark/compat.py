@@ -76,7 +76,12 @@ MOVED_MODULES = {
     "pdmd.benchmark.samples.matching.units": "pdmd.benchmark.samples.matching.pairing",
     "pdmd.benchmark.samples.not_samples": "pdmd.benchmark.samples.grids_and_copies",
     "pdmd.benchmark.samples.unread_videos": "pdmd.benchmark.samples.folder",
+    "pdmd.benchmark.scoring.absent": "pdmd.benchmark.scoring.prompts",
+    "pdmd.benchmark.scoring.details": "pdmd.benchmark.scoring.prompts",
+    "pdmd.benchmark.scoring.input_images": "pdmd.benchmark.scoring.for_comparisons",
+    "pdmd.benchmark.scoring.passes": "pdmd.benchmark.score",
     "pdmd.benchmark.scoring.user_metrics": "pdmd.benchmark.scoring.call_user_metrics",
+    "pdmd.benchmark.scoring.watched_prompt": "pdmd.benchmark.scoring.call_user_metrics",
     "pdmd.benchmark.studies": "pdmd.gpu_test",
     "pdmd.benchmark.studies.gpu": "pdmd.gpu_test",
 }

@@ -1,112 +1,141 @@
 """Step 3 of a benchmark, score: frames become features, features become each sample's values, and these become means.
 
+The file reads from top to bottom, from a folder of samples down to the optical flow of one clip:
+
+    score          a folder: all its samples, and then each metric's mean
+    score_groups   its groups of samples. A group is measured together: one clip, or all images of a prompt
+    one_pass       takes the groups that are cached, and hands the others to threads
+    score_group    one group, on its thread. Images continue in scoring/images.py
+    score_clip     decodes one clip, and measures it
+    score_flow     computes that clip's optical flow
+
+A sample's values go into an Item, and a group's Items into a PromptScore. A file that cannot be read, or a formula's
+ValueError, is noted there as a "problem", and the run continues.
+
 A metric is a row of metrics/table.py, whose formula asks for one feature:
 
-    of_flow      a clip's optical flow, pair by pair          optical_flow, dynamic_degree
-    of_sample    the frames of one clip or image              sharpness, prompt_match, most users' metrics
-    of_reading   what a test world's reader sees in a sample  fidelity
-    of_seeds     all images of one prompt                     dinov3_similarity, lpips
-    of_folder    the thumbnails of all images                 pictures_alike
+    of_flow      a clip's optical flow, pair by pair                   optical_flow, dynamic_degree
+    of_sample    the frames of one clip or image                       sharpness, prompt_match, most users' metrics
+    of_reading   what a sample of a built-in toy ("test world") shows  fidelity
+    of_seeds     all images of one prompt                              dinov3_similarity, lpips
+    of_folder    the thumbnails of all images                          pictures_alike
 
 Each formula is a function, except that `of_flow` is a class with add(pair) and value(). To add a metric, write a file
 like metrics/optical_flow.py, list its row in metrics/table.py, name it in a suite, and give it a margin in
 gates/SUITE.toml. From outside pdmd, pass --metric FILE.py:NAME.
-
-A file that cannot be read, or a formula's ValueError, becomes a problem of that sample, and the run continues.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import replace
 from functools import partial
 
 import numpy as np
 
-from pdmd.errors import UserError
+from pdmd.errors import UserError, out_of_memory
 from pdmd.io.progress import Update, no_progress
 from pdmd.media import Clip
 
 from .artefacts.clip_statistics import ClipStatistics
 from .features.estimators import FlowEstimator, with_size
-from .features.optional import guarded
-from .metrics.common.arithmetic import mean
-from .metrics.common.inputs import ClipView, SampleView, SeedsView
+from .metrics.common.inputs import ClipView, SampleView
 from .metrics.dynamic_degree import kept_interval
-from .results.embeddings import DINOV3
-from .results.schema import Metric, Missing
 from .samples.manifest import Sample
 from .samples.sample_folder import SampleFolder
-from .scoring import images, world
-from .scoring.absent import absent_metrics
+from .scoring import world
 from .scoring.blank_frames import flow_pairs, guesses_on_blank_frames
 from .scoring.call_user_metrics import MetricError
-from .scoring.details import estimator_and_details
 from .scoring.for_comparisons import with_features_for_comparisons
-from .scoring.items import Item, PromptScore, Scored, record, unscored
+from .scoring.images import score_among_all, score_images
+from .scoring.items import Item, PromptScore, Scored, record
 from .scoring.kept_frames import KeptFrames
-from .scoring.passes import cached_scores, split_progress
-from .scoring.prompts import averaged_prompts
-from .scoring.scorer import READING_ERRORS, ActiveMetric, Scorer
-from .scoring.workers import FramesWithProgress, TaskProgress
+from .scoring.prompts import means_of
+from .scoring.scorer import ActiveMetric, Scorer
+from .scoring.workers import FramesWithProgress, TaskProgress, cores, in_parallel
 
 Metrics = Sequence[ActiveMetric]
+Groups = Sequence[Sequence[Sample]]
+#: With a GPU, at least two threads score, even if torchrun has limited the process to one core. One thread then decodes
+#: while the other waits for the GPU.
+MIN_WORKERS_OF_GPU = 2
+#: The next prompt's images are read while the present prompt is scored.
+WORKERS_OF_IMAGES = 2
 
 
 def score(folder: SampleFolder, scorer: Scorer, progress: Update = no_progress) -> Scored:
-    """Return the values of a folder's samples, and each metric's mean over the prompts."""
+    """Return the values of a folder's samples, and each metric's mean over the prompts. The `scorer` knows which
+    metrics apply, and holds their networks."""
     # The last step may embed the samples with DINOv2, for later comparisons. It then gets half of the progress bar.
-    progress, embedding_progress = split_progress(progress, scorer.content_encoder is not None)
-    metrics = scorer.metrics_for(folder)
+    progress, embedding_progress = _halves(progress) if scorer.content_encoder is not None else (progress, no_progress)
     groups = score_groups(folder, scorer.groups(folder), scorer, progress)
     items = [item for group in groups for item in group.items]
-    for metric in metrics:
+    for metric in scorer.metrics_for(folder):
         if metric.user:  # the metric is the user's own, from --metric
             metric.user.warn_of_inputs(items)
             metric.user.check_has_values(metric.name, groups)
         if metric.spec.of_folder:
-            images.score_among_all(groups, items, metric)
+            score_among_all(groups, items, metric)
 
-    prompts = averaged_prompts(groups, metrics, scorer)
-    means = [average(metric, prompts, folder, scorer) for metric in metrics]
-    outcomes = [*means, *absent_metrics(folder, scorer)]
+    means = means_of(groups, folder, scorer)
     # Images are scored a prompt at a time, so their groups have values of their own. A clip's are in its Item.
     prompt_scores = () if scorer.scores_clips else groups
-    scored = Scored(items, prompt_scores, outcomes, scorer.provenance(folder))
+    scored = Scored(items, prompt_scores, means, scorer.provenance(folder))
     return with_features_for_comparisons(scored, folder, scorer, embedding_progress)
 
 
-def score_groups(
-    folder: SampleFolder, groups: Sequence[Sequence[Sample]], scorer: Scorer, progress: Update
+def score_groups(folder: SampleFolder, groups: Groups, scorer: Scorer, progress: Update) -> list[PromptScore]:
+    """Return the values of each group of samples, in all metrics. Usually that takes one pass over the groups.
+
+    A user's metrics get a separate pass with separate entries in the cache, so that adding or editing them does not
+    compute the optical flow again. That pass comes first, so that their errors show early.
+    """
+    metrics = scorer.metrics_for(folder)
+    user_metrics = [metric for metric in metrics if metric.user]
+    built_in = [metric for metric in metrics if not metric.user]
+    user_scores = []
+    if user_metrics:
+        user_progress, progress = _halves(progress)
+        user_scores = one_pass(folder, groups, scorer, user_metrics, user_progress)
+
+    scores = one_pass(folder, groups, scorer, built_in, progress)
+    _update_earlier_statistics(scores, folder, groups, scorer, progress)
+    if user_metrics:
+        for group_score, user_score in zip(scores, user_scores, strict=True):
+            _merge(group_score, user_score)
+    return scores
+
+
+def one_pass(
+    folder: SampleFolder, groups: Groups, scorer: Scorer, metrics: Metrics, progress: Update
 ) -> list[PromptScore]:
-    """Return the values of each group of samples, which is one clip or all images of a prompt. Groups that are not in
-    the cache are measured in parallel."""
-    return cached_scores(folder, groups, scorer, score_clip if scorer.scores_clips else score_images, progress)
+    """Return the values of each group in these metrics."""
+    # 1. Take what is in the cache.
+    cache = scorer.cache_for(folder, metrics)
+    cache_files = [cache.place(folder, samples) for samples in groups]
+    scores = cache.load(cache_files, groups)  # by the index of the group
+    uncached = [index for index in range(len(groups)) if index not in scores]
+
+    # 2. Measure the other groups, several at a time. Each is cached at once, so that an interrupted run can continue.
+    def measure(index: int, task: TaskProgress) -> None:
+        scores[index] = score_group(folder, scorer, metrics, groups[index], task)
+        cache.store(cache_files[index], scores[index])
+
+    in_parallel(uncached, measure, progress, _worker_count(scorer, metrics), already_done=len(scores))
+    return [scores[index] for index in range(len(groups))]
 
 
-def average(
-    metric: ActiveMetric, prompts: Sequence[PromptScore], folder: SampleFolder, scorer: Scorer
-) -> Metric | Missing:
-    """Return a metric's mean with its confidence interval, or the reason why no prompt has a value. A prompt counts
-    once, however many samples it has."""
-    name, spec = metric.name, metric.spec
-    values = [prompt.values[name] for prompt in prompts if name in prompt.values]
-    if not values:
-        return unscored(name, prompts, "sample" if scorer.scores_clips else "prompt")
-    assert spec.interval
-    estimator, details = estimator_and_details(metric, prompts, folder, scorer)
-    return Metric(
-        name=name,
-        value=mean(values),
-        unit=spec.unit,
-        direction=spec.direction,
-        n=len(values),
-        missing=folder.prompts - len(values),
-        interval=spec.interval(values),
-        estimator=estimator,
-        comparable_with_paper=False,
-        details=details,
-    )
+def score_group(
+    folder: SampleFolder, scorer: Scorer, metrics: Metrics, samples: Sequence[Sample], task: TaskProgress
+) -> PromptScore:
+    """Measure one group. If the memory runs out, unload the vision-language model Qwen-VL, and try once more."""
+    score_samples = score_clip if scorer.scores_clips else score_images
+    try:
+        return score_samples(folder, scorer, metrics, samples, task)
+    except Exception as error:
+        if not (out_of_memory(error) and "qwen_vl" in scorer.networks):
+            raise
+    scorer.networks["qwen_vl"].give_way()
+    return score_samples(folder, scorer, metrics, samples, task)
 
 
 def score_clip(
@@ -147,14 +176,14 @@ def score_clip(
         for metric in sample_metrics:
             seen = statistics.key_frames if metric.spec.key_frames else FramesWithProgress(all_frames, task, passes)
             view = SampleView(text, seen, video.fps, metric.estimator, item.facts, video.path, scorer.device)
-            record(item, metric.name, partial(value_of_sample, metric, view))
+            record(item, metric.name, partial(metric.value_of_sample, view))
         if in_memory is not None:
             world.score_reading(item, in_memory, folder, sample, scorer, metrics)
         item.statistics, item.signature = statistics.values(), statistics.signature().as_text()
         item.problems = dict(sorted(item.problems.items()))
         return item
 
-    try:
+    try:  # `read_through` opens the file, and calls `score_frames` with it
         return PromptScore([folder.read_through(sample, score_frames, moving=True)])
     except MetricError:  # an error in a user's metric stops the run
         raise
@@ -191,73 +220,65 @@ def score_flow(clip: Item, video: Clip, frames: Iterable[np.ndarray], flow: Flow
         record(clip, name, meter.value)
 
 
-def score_images(
-    folder: SampleFolder, scorer: Scorer, metrics: Metrics, samples: Sequence[Sample], task: TaskProgress
-) -> PromptScore:
-    """Return the values of one prompt's images: first each image's values, and then those of the prompt as a whole.
+# --- Helpers of the passes
 
-    If a sample is a clip, pdmd's own metrics see its middle frame, and a user's metrics see the whole clip. If one
-    image is missing, the prompt has no value at all.
+
+def _worker_count(scorer: Scorer, metrics: Sequence[ActiveMetric]) -> int:
+    if any(metric.user and metric.user.directory for metric in metrics):
+        # This metric's file chose its own working directory, and the metric may be called there. All threads share the
+        # working directory, so no other thread may open a sample meanwhile.
+        return 1
+    if not scorer.scores_clips:
+        return WORKERS_OF_IMAGES
+    on_gpu = getattr(scorer.flow, "device", "cpu") != "cpu"
+    return max(cores(), MIN_WORKERS_OF_GPU if on_gpu else 1)
+
+
+def _merge(score: PromptScore, user_score: PromptScore) -> None:
+    """Add the values, problems and facts from the pass of a user's metrics to a group's `score`.
+
+    Each fact is a column of items.csv. pdmd reads its own facts from there, so they are never replaced. Raises
+    MetricError if a user's metric has the name of such a fact.
     """
-    prompt = PromptScore([Item.of(sample) for sample in samples])
-    pictures: list[np.ndarray] = []
-    for item, sample in zip(prompt.items, samples, strict=True):
-        task.advance(1 / len(samples))
-        try:
-            picture, key_frames = images.read(folder, sample, item, scorer, metrics)
-        except UserError as error:
-            item.problems["image"] = folder.without_folder(error)
-            continue
-        pictures.append(picture)
-        for metric in metrics:
-            if metric.spec.of_sample:
-                seen = key_frames if metric.spec.key_frames else picture[None]
-                file = folder.file_of(sample)
-                view = SampleView(item.prompt, seen, None, metric.estimator, item.facts, file, scorer.device)
-                if metric.user and item.frames > 1:
-                    # A user's metric gets the whole clip. `read_through` opens it again for `value_of_clip`.
-                    formula = partial(folder.read_through, sample, partial(value_of_clip, metric, view))
-                else:
-                    formula = partial(value_of_sample, metric, view)
-                record(item, metric.name, formula)
-    if problem := images.why_incomplete(prompt.items, folder.seeds):
-        prompt.problems = dict.fromkeys((metric.name for metric in metrics), problem)
-        return prompt
-
-    for metric in metrics:
-        # Built-in metrics skip the black images that a safety checker saves in place of a sample.
-        items, pixels = images.images_that_count(prompt.items, pictures, metric, folder)
-        if metric.spec.of_seeds:
-            readings = [item.facts for item in items]
-            seeds = SeedsView(prompt.prompt, np.stack(pixels), metric.estimator, folder.reader, readings)
-            record(prompt, metric.name, partial(value_of_seeds, metric, seeds, items))
-        elif not metric.spec.of_folder:  # a metric of single images, whose mean is the prompt's value
-            record(prompt, metric.name, partial(images.seed_mean, items, metric.name))
-    return prompt
+    score.values |= user_score.values
+    score.problems |= user_score.problems
+    for item, user_item in zip(score.items, user_score.items, strict=True):
+        clashes = user_item.values.keys() & item.facts.keys()
+        if clashes:
+            raise MetricError(f"--metric {min(clashes)}: items.csv has a column of that name; rename your metric")
+        item.values |= user_item.values
+        item.problems |= user_item.problems
+        for name, fact in user_item.facts.items():
+            item.facts.setdefault(name, fact)
 
 
-def value_of_sample(metric: ActiveMetric, sample: SampleView) -> float:
-    """Return a metric's value for one sample. Raises ValueError if the sample has no value."""
-    assert metric.spec.of_sample
-    if metric.spec.needs_prompt and not sample.prompt:
-        raise ValueError("its prompt is not known")
-    # If an optional network such as MUSIQ fails, `guarded` turns that into a ValueError, so that the run continues.
-    with guarded(metric.spec.network, *READING_ERRORS):
-        return metric.spec.of_sample(sample)
+def _update_earlier_statistics(
+    scores: Sequence[PromptScore], folder: SampleFolder, groups: Groups, scorer: Scorer, progress: Update
+) -> None:
+    """Complete the clips that version 0.14.0 or earlier has cached, which lack the statistic "untracked_pixels".
+
+    They get it from a pass without metrics, so that their optical flow, which can take hours, is not computed again.
+    """
+    outdated = []
+    for index, group_score in enumerate(scores):
+        statistics = group_score.items[0].statistics
+        if "own_change" in statistics and "untracked_pixels" not in statistics:  # only clips have "own_change"
+            outdated.append(index)
+    if not outdated:
+        return
+    fresh_scores = one_pass(folder, [groups[index] for index in outdated], scorer, [], progress)
+    for index, fresh in zip(outdated, fresh_scores, strict=True):
+        clip = scores[index].items[0]
+        clip.statistics = fresh.items[0].statistics or clip.statistics  # a file may have become unreadable
 
 
-def value_of_clip(metric: ActiveMetric, sample: SampleView, clip: Clip) -> float:
-    """Return the value of a user's metric for a whole clip, in a suite that otherwise scores images."""
-    frames = sample.frames if metric.spec.key_frames else clip
-    return value_of_sample(metric, replace(sample, frames=frames, fps=clip.fps))
+def _halves(progress: Update) -> tuple[Update, Update]:
+    """Return a progress function for each of two steps, which fill the two halves of one bar."""
 
+    def first_half(done: float, total: int) -> None:
+        progress(done, 2 * total)
 
-def value_of_seeds(metric: ActiveMetric, seeds: SeedsView, items: Sequence[Item]) -> float:
-    """Return a metric's value for all images of one prompt, and keep any DINOv3 embeddings in their `items`."""
-    assert metric.spec.of_seeds
-    if metric.spec.needs_reader:
-        world.check_read(items)
-    value = metric.spec.of_seeds(seeds)
-    for item, embedding in zip(items, seeds.dinov3_embeddings, strict=False):  # a comparison needs them
-        item.vectors[DINOV3] = embedding
-    return value
+    def second_half(done: float, total: int) -> None:
+        progress(total + done, 2 * total)
+
+    return first_half, second_half

@@ -26,6 +26,8 @@ from ..metrics.table import DIS, SUBJECT_MOTION, for_each_estimator, spec, title
 from ..render.result_report.paper import STAND_INS
 from ..results.saved import SavedResult, read_saved
 from ..samples.sample_folder import SampleFolder
+from ..scoring.cache import read as read_score
+from ..scoring.scorer import Scorer
 from .networks import networks_of_metrics
 from .request import Request, suite_in
 
@@ -196,6 +198,27 @@ def base_lacks_subject_motion(request: Request) -> bool:
     """Return whether the run has a stored base, and that base was measured without the subject's motion."""
     base = stored_base_of(request)
     return base is not None and not any(map(base.result.metric, for_each_estimator(SUBJECT_MOTION)))
+
+
+def reusing_cached_flow(folder: SampleFolder, scorer: Scorer) -> Scorer:
+    """Return a scorer without the subject's motion if some of the folder's clips are cached only without it.
+
+    Version 0.15.0 and earlier cached clips in that way. Their flow, which can take hours, should not be computed again
+    for a comparison that cannot use the metric.
+    """
+    names = tuple(name for name in scorer.suite.metrics if name != SUBJECT_MOTION)
+    without_subject = replace(scorer, suite=replace(scorer.suite, metrics=names))
+    caches = []
+    for candidate in scorer, without_subject:
+        built_in = [metric for metric in candidate.metrics_for(folder) if not metric.user]
+        caches.append(candidate.cache_for(folder, built_in))
+    cache, earlier_cache = caches
+    if cache.basis == earlier_cache.basis:  # the folder does not get the metric anyway
+        return scorer
+    for samples in scorer.groups(folder):
+        if read_score(earlier_cache.place(folder, samples)) and not read_score(cache.place(folder, samples)):
+            return without_subject
+    return scorer
 
 
 def stored_base_of(request: Request) -> SavedResult | None:

@@ -39,11 +39,10 @@ from ..results.stale import working_on
 from ..samples.rounds import Round, ids_in
 from ..samples.sample_folder import SampleFolder, read_media
 from ..samples.speed import Speed
-from ..scoring.input_images import with_inputs
-from ..scoring.passes import reusing_cached_flow
+from ..scoring.for_comparisons import with_inputs
 from ..scoring.raft_time import flops_of_folder, raft_time
 from ..scoring.scorer import Scorer
-from .like_base import base_lacks_subject_motion, with_chosen_flow
+from .like_base import base_lacks_subject_motion, reusing_cached_flow, with_chosen_flow
 from .networks import (
     has_free_room,
     lasting_failures,

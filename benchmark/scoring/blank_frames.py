@@ -4,6 +4,8 @@ RAFT has no way to say "I do not know". On a plain grey clip with a little grain
 a failed training often ends in such clips. The metrics of motion are still reported as RAFT and VBench define them. But
 each clip also gets a second set of values, in which such pairs of frames count as standing still. Comparisons between
 models use that second set.
+
+score.py gets the flow of every clip from `flow_pairs`, which runs the estimator and marks such pairs as `blank`.
 """
 
 from __future__ import annotations
@@ -35,6 +37,92 @@ FLAT_SHARE, FLAT_STEP = 0.7, 0.5
 #: A flow is large if its mean length is at least LARGE_PIXELS and at least LARGE_SHARE of the short side. A large flow
 #: is a guess if warping by it leaves more than UNEXPLAINED of the difference between the frames.
 LARGE_PIXELS, LARGE_SHARE, UNEXPLAINED = 1.5, 0.01, 0.8
+
+
+def flow_pairs(frames: Iterable[np.ndarray], estimator: FlowEstimator, interval: int) -> Iterator[PairFlow]:
+    """Yield the estimator's flow between neighbouring frames, and between every `interval`-th frame.
+
+    If the estimator guesses on blank frames, each pair's `blank` says whether its flow is such a guess. A pair of
+    neighbouring frames also has their `pictures`. Raises ValueError if the estimator fails on the clip.
+    """
+    pictures: deque[np.ndarray] = deque()  # of the frames whose pairs are still to come
+
+    def watched_frames() -> Iterator[np.ndarray]:
+        for frame in frames:
+            pictures.append(halved(cv2.cvtColor(frame, cv2.COLOR_RGB2GRAY)))
+            yield frame
+
+    for pair in marked_pairs(watched_frames(), estimator, interval):
+        yield replace(pair, pictures=(pictures.popleft(), pictures[0])) if pair.stride == 1 else pair
+
+
+def marked_pairs(frames: Iterable[np.ndarray], estimator: FlowEstimator, interval: int) -> Iterator[PairFlow]:
+    """Yield the pairs of `flow_pairs`, without their pictures."""
+    if not guesses_on_blank_frames(estimator):
+        yield from estimator.pairs(frames, interval)
+        return
+    blank_pairs = BlankPairs(interval)
+    for pair in estimator.pairs(blank_pairs.watch(frames), interval):
+        yield replace(pair, blank=blank_pairs.is_blank(pair))
+
+
+def guesses_on_blank_frames(estimator: FlowEstimator) -> bool:
+    """Return whether an estimator reports motion where there is nothing to see, so that such pairs must be marked."""
+    return getattr(estimator, "guesses_on_blank_frames", False)
+
+
+class BlankPairs:
+    """Looks at a clip's frames while an estimator of flow reads them, and then judges each of the estimator's pairs.
+
+    The estimator makes pairs with two strides: of neighbouring frames, and of every `interval`-th frame. For each
+    stride, `pending` holds the structures of the frames whose pairs are still to be judged.
+    """
+
+    def __init__(self, interval: int) -> None:
+        self.pending: dict[int, deque[Structure]] = {1: deque(), interval: deque()}
+
+    def watch(self, frames: Iterable[np.ndarray]) -> Iterator[np.ndarray]:
+        """Yield the frames unchanged, and note the structure of each."""
+        for number, frame in enumerate(frames):
+            current = structure(frame)
+            for stride, pending in self.pending.items():
+                if number % stride == 0:
+                    pending.append(current)
+            yield frame
+
+    def is_blank(self, pair: PairFlow) -> bool:
+        """Return whether the flow of the next pair is only a guess. The pairs of each stride must come in order."""
+        pending = self.pending[pair.stride]
+        before, after = pending.popleft(), pending[0]
+        return nothing_to_follow(before, after) or explains_nothing(pair.flow, before, after)
+
+
+def nothing_to_follow(before: Structure, after: Structure) -> bool:
+    """Return whether no motion can be seen between two frames. That is so if either frame is blank, or if the frames
+    are almost blank and equal."""
+    if before.blank or after.blank:
+        return True
+    unchanged = np.abs(after.detail - before.detail).max() < max(before.tolerance, after.tolerance)
+    return bool(unchanged) and before.flat_share >= FLAT_SHARE
+
+
+def explains_nothing(flow: np.ndarray, before: Structure, after: Structure) -> bool:
+    """Return whether a flow (H', W', 2) in pixels is large, although warping by it does not turn one frame into the
+    other. Such a flow is a guess."""
+    rows, columns = before.detail.shape[:2]
+    flow = cv2.resize(flow, (columns, rows), interpolation=cv2.INTER_AREA)
+    lengths = magnitude(flow)
+    if lengths.mean() < max(LARGE_PIXELS, LARGE_SHARE * before.spacing * min(rows, columns)):
+        return False
+
+    steps = flow / before.spacing  # in points of the grid
+    ends = steps + pixel_grid(rows, columns)  # x and y to which each point moves
+    inside = ((ends >= 0) & (ends <= (columns - 1, rows - 1))).all(axis=-1)
+    change = ((after.detail - before.detail) ** 2).sum(axis=-1)
+    residual = ((warp(after.detail, steps, cv2.INTER_LINEAR) - before.detail) ** 2).sum(axis=-1)
+    unexplained = np.where(inside, residual, change)  # a flow that leaves the frame explains none of the change
+    # Each point is weighted by the length of its flow.
+    return bool((lengths * unexplained).sum() > UNEXPLAINED * (lengths * change).sum())
 
 
 @dataclass(frozen=True)
@@ -101,89 +189,3 @@ def _smoothing(n: int) -> np.ndarray:
     or a lower degree if the values are few."""
     basis, _ = np.linalg.qr(np.vander(np.linspace(-1, 1, n), min(DEGREE, n // 4) + 1))
     return (basis @ basis.T).astype(np.float32)
-
-
-def nothing_to_follow(before: Structure, after: Structure) -> bool:
-    """Return whether no motion can be seen between two frames. That is so if either frame is blank, or if the frames
-    are almost blank and equal."""
-    if before.blank or after.blank:
-        return True
-    unchanged = np.abs(after.detail - before.detail).max() < max(before.tolerance, after.tolerance)
-    return bool(unchanged) and before.flat_share >= FLAT_SHARE
-
-
-def explains_nothing(flow: np.ndarray, before: Structure, after: Structure) -> bool:
-    """Return whether a flow (H', W', 2) in pixels is large, although warping by it does not turn one frame into the
-    other. Such a flow is a guess."""
-    rows, columns = before.detail.shape[:2]
-    flow = cv2.resize(flow, (columns, rows), interpolation=cv2.INTER_AREA)
-    lengths = magnitude(flow)
-    if lengths.mean() < max(LARGE_PIXELS, LARGE_SHARE * before.spacing * min(rows, columns)):
-        return False
-
-    steps = flow / before.spacing  # in points of the grid
-    ends = steps + pixel_grid(rows, columns)  # x and y to which each point moves
-    inside = ((ends >= 0) & (ends <= (columns - 1, rows - 1))).all(axis=-1)
-    change = ((after.detail - before.detail) ** 2).sum(axis=-1)
-    residual = ((warp(after.detail, steps, cv2.INTER_LINEAR) - before.detail) ** 2).sum(axis=-1)
-    unexplained = np.where(inside, residual, change)  # a flow that leaves the frame explains none of the change
-    # Each point is weighted by the length of its flow.
-    return bool((lengths * unexplained).sum() > UNEXPLAINED * (lengths * change).sum())
-
-
-class BlankPairs:
-    """Looks at a clip's frames while an estimator of flow reads them, and then judges each of the estimator's pairs.
-
-    The estimator makes pairs with two strides: of neighbouring frames, and of every `interval`-th frame. For each
-    stride, `pending` holds the structures of the frames whose pairs are still to be judged.
-    """
-
-    def __init__(self, interval: int) -> None:
-        self.pending: dict[int, deque[Structure]] = {1: deque(), interval: deque()}
-
-    def watch(self, frames: Iterable[np.ndarray]) -> Iterator[np.ndarray]:
-        """Yield the frames unchanged, and note the structure of each."""
-        for number, frame in enumerate(frames):
-            current = structure(frame)
-            for stride, pending in self.pending.items():
-                if number % stride == 0:
-                    pending.append(current)
-            yield frame
-
-    def is_blank(self, pair: PairFlow) -> bool:
-        """Return whether the flow of the next pair is only a guess. The pairs of each stride must come in order."""
-        pending = self.pending[pair.stride]
-        before, after = pending.popleft(), pending[0]
-        return nothing_to_follow(before, after) or explains_nothing(pair.flow, before, after)
-
-
-def guesses_on_blank_frames(estimator: FlowEstimator) -> bool:
-    """Return whether an estimator reports motion where there is nothing to see, so that such pairs must be marked."""
-    return getattr(estimator, "guesses_on_blank_frames", False)
-
-
-def flow_pairs(frames: Iterable[np.ndarray], estimator: FlowEstimator, interval: int) -> Iterator[PairFlow]:
-    """Yield the estimator's flow between neighbouring frames, and between every `interval`-th frame.
-
-    If the estimator guesses on blank frames, each pair's `blank` says whether its flow is such a guess. A pair of
-    neighbouring frames also has their `pictures`. Raises ValueError if the estimator fails on the clip.
-    """
-    pictures: deque[np.ndarray] = deque()  # of the frames whose pairs are still to come
-
-    def watched_frames() -> Iterator[np.ndarray]:
-        for frame in frames:
-            pictures.append(halved(cv2.cvtColor(frame, cv2.COLOR_RGB2GRAY)))
-            yield frame
-
-    for pair in marked_pairs(watched_frames(), estimator, interval):
-        yield replace(pair, pictures=(pictures.popleft(), pictures[0])) if pair.stride == 1 else pair
-
-
-def marked_pairs(frames: Iterable[np.ndarray], estimator: FlowEstimator, interval: int) -> Iterator[PairFlow]:
-    """Yield the pairs of `flow_pairs`, without their pictures."""
-    if not guesses_on_blank_frames(estimator):
-        yield from estimator.pairs(frames, interval)
-        return
-    blank_pairs = BlankPairs(interval)
-    for pair in estimator.pairs(blank_pairs.watch(frames), interval):
-        yield replace(pair, blank=blank_pairs.is_blank(pair))

@@ -1,6 +1,11 @@
 """A cache of scores on disk, so that the same files are not measured twice.
 
-Start with `ScoreCache.complete`. A "row" is a score or an item as JSON.
+Samples are measured in groups: one clip, or all images of a prompt. A group's score is a PromptScore with an Item for
+each sample. As JSON, either is called a "row". For each group, score.py takes these steps:
+
+1. `ScoreCache.place` hashes the group's files, which gives the name of its cache file.
+2. `ScoreCache.load` reads the score, if that file exists.
+3. Otherwise the group is measured, and `ScoreCache.store` writes the file.
 
 The cache key is a hash of everything that a score depends on: the suite, its metrics, the number of samples per prompt,
 the samples' bytes and prompt, the estimators, each metric's `version` and STATISTICS_VERSION. These versions are raised
@@ -11,7 +16,7 @@ from __future__ import annotations
 
 import contextlib
 import json
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from copy import deepcopy
 from dataclasses import dataclass
 from pathlib import Path
@@ -22,14 +27,12 @@ import numpy as np
 from pdmd.errors import UserError
 from pdmd.io.checksums import digest, file_state, json_sha256
 from pdmd.io.files import cache_folder, parse_json, read_cached, write_cached
-from pdmd.io.progress import Update
 from pdmd.libraries.installed import OPENCV
 
 from ..results import provenance
 from ..samples.manifest import Sample
 from ..samples.sample_folder import SampleFolder
 from .items import Item, NetworkProblem, PromptScore
-from .workers import TaskProgress, in_parallel
 
 #: Fields of an item that come from its sample, not from measuring.
 SAMPLE_FIELDS = ("id", "seed", "prompt", "file", "why", "sha256")
@@ -90,59 +93,45 @@ class ScoreCache:
         # The part of the key that all scores of this cache share.
         self.basis = json.dumps([estimators, versions or {}, seeds, reader_versions], sort_keys=True)
 
-    def place(self, media: SampleFolder, samples: Sequence[Sample]) -> CacheFile | None:
+    def place(self, folder: SampleFolder, samples: Sequence[Sample]) -> CacheFile | None:
         """Hash a group's files, and return the cache file for its score; None if a file cannot or may not be read."""
         try:
-            paths = [media.file_of(sample) for sample in samples]
+            paths = [folder.file_of(sample) for sample in samples]
             states = {path: file_state(path) for path in paths}
             files = [
-                (sample.seed, sample.prompt, media.first_frame(sample), path.suffix, digest(path))
+                (sample.seed, sample.prompt, folder.first_frame(sample), path.suffix, digest(path))
                 for sample, path in zip(samples, paths, strict=True)
             ]
         except (OSError, UserError):
             return None
-        # `media.sizes` has the files that are measured at another size than their own, as with --downscale.
-        sizes = [(sample.seed, media.sizes[sample.file]) for sample in samples if sample.file in media.sizes]
+        # `folder.sizes` has the files that are measured at another size than their own, as with --downscale.
+        sizes = [(sample.seed, folder.sizes[sample.file]) for sample in samples if sample.file in folder.sizes]
         full_paths = [str(path.resolve()) for path in paths] if self.by_path else []
-        return self.named([media.suite, media.domain, media.clips, files, *sizes, *full_paths], states)
+        return self.named([folder.suite, folder.domain, folder.clips, files, *sizes, *full_paths], states)
 
     def named(self, facts: Sequence[Any], states: Mapping[Path, tuple[int, ...]]) -> CacheFile:
         """Return the cache file for a score that depends on these `facts`, which may be any JSON values."""
         key = json_sha256([self.basis, *facts])
         return CacheFile(cache_folder("scores") / key[:2] / f"{key}.json", states)
 
-    def complete(
-        self,
-        media: SampleFolder,
-        groups: Sequence[Sequence[Sample]],
-        score_group: Callable[[Sequence[Sample], TaskProgress], PromptScore],
-        progress: Update,
-        workers: int | None = None,
-    ) -> list[PromptScore]:
-        """Return the score of each group of samples, in order. The groups that are not in the cache are measured by
-        `score_group` on `workers` threads, and then cached."""
-        cache_files = [self.place(media, samples) for samples in groups]
-        scores: dict[int, PromptScore] = {}  # by the index of the group
+    def load(
+        self, cache_files: Sequence[CacheFile | None], groups: Sequence[Sequence[Sample]]
+    ) -> dict[int, PromptScore]:
+        """Return the scores of the groups that are cached, by the index of the group. Each group has a cache file."""
+        scores = {}
         for index, cache_file in enumerate(cache_files):
             if row := self._read(cache_file):
                 scores[index] = _restored(groups[index], row)
-        cached_count = len(scores)
-        uncached = [index for index in range(len(groups)) if index not in scores]
+        return scores
 
-        def measure_and_cache(index: int, task: TaskProgress) -> PromptScore:
-            score = score_group(groups[index], task)
-            if _can_be_cached(score):
-                self._write(cache_files[index], {**vars(score), "items": [row_of(item) for item in score.items]})
-            return score
-
-        measured = in_parallel(
-            uncached,
-            measure_and_cache,
-            lambda done, total: progress(cached_count + done, cached_count + total),
-            workers,
-        )
-        scores.update(zip(uncached, measured, strict=True))
-        return [scores[index] for index in range(len(groups))]
+    def store(self, cache_file: CacheFile | None, score: PromptScore) -> None:
+        """Cache a group's score in its file and in `in_memory`, unless measuring it again might give another score."""
+        if not _can_be_cached(score):
+            return
+        row = {**vars(score), "items": [row_of(item) for item in score.items]}
+        write(cache_file, row)
+        if self.in_memory is not None and cache_file and cache_file.is_current():
+            self.in_memory[cache_file.key] = json.loads(json.dumps(row))  # as it would be read back from the file
 
     def _read(self, cache_file: CacheFile | None) -> dict[str, Any] | None:
         """Return a cached row from `in_memory`, or else from its file; None if there is no such row."""
@@ -154,12 +143,6 @@ class ScoreCache:
                 self.in_memory[cache_file.key] = row
         # Return a copy. The restored score will use the row's dicts, and later steps of scoring add entries to them.
         return deepcopy(self.in_memory.get(cache_file.key))
-
-    def _write(self, cache_file: CacheFile | None, row: dict[str, Any]) -> None:
-        """Cache a row in its file and in `in_memory`, where it is stored as it would be read back from the file."""
-        write(cache_file, row)
-        if self.in_memory is not None and cache_file and cache_file.is_current():
-            self.in_memory[cache_file.key] = json.loads(json.dumps(row))
 
 
 def _can_be_cached(score: PromptScore) -> bool:

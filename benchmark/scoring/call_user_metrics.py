@@ -6,6 +6,9 @@ returns a meter, which is then fed the clip's optical flow.
 
 Unlike pdmd's own formulas, a user's formula need not be thread-safe, and it gets its frames as an array. Any error in
 it ends the run, with a message that names the metric's file and the sample.
+
+The entry point is `UserMetric.guarded_spec`. A sample's "facts" are notes that a formula may leave beside its value,
+and that become columns of items.csv.
 """
 
 from __future__ import annotations
@@ -13,6 +16,7 @@ from __future__ import annotations
 import json
 import math
 import os
+import sys
 import traceback
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
@@ -32,10 +36,11 @@ from pdmd.media import Frames
 from ..metrics.common.inputs import ClipsByPrompt, ClipView, PairFlow, SampleView, SeedsView
 from ..metrics.common.spec import MetricSpec
 from ..results.stored_user_metrics import LACKED_PROMPT, NAME_THE_PROMPTS, MetricCode
+from ..samples.matching.file_names import prompt_in
 from .items import Item, PromptScore
-from .watched_prompt import watching_prompt
 
 Answer = TypeVar("Answer")
+View = TypeVar("View", SampleView, SeedsView, ClipView)
 #: One call at a time, so that a function can load its network in its first call.
 _LOCK = Lock()
 ABSOLUTE_PATHS = "open files by absolute paths, such as Path(__file__).parent / NAME"
@@ -130,9 +135,8 @@ class UserMetric:
 
     def _of_seeds(self, seeds: SeedsView) -> float:
         assert self.spec.of_seeds
-        watched = watching_prompt(
-            seeds, seeds.readings, self.name, self.source
-        )  # `readings` has the facts of each sample
+        facts_of_samples = seeds.readings
+        watched = watching_prompt(seeds, facts_of_samples, self.name, self.source)
         with _LOCK:
             return self.value(partial(self.spec.of_seeds, watched), f"the images of {seeds.prompt!r}", {})
 
@@ -304,3 +308,45 @@ def _as_array(frames: Frames) -> np.ndarray:
     for index, frame in enumerate(iterator, 1):
         array[index] = frame
     return array
+
+
+def watching_prompt(view: View, facts_of_samples: Sequence[Any], name: str, source: str) -> View:
+    """Return the view to pass to the metric's formula. If the sample's prompt is known, that is `view` itself.
+
+    A folder may come without prompts, which deserves a warning only if the metric reads them. To find out, the formula
+    gets a view of a subclass in which `prompt` is a property. Reading it gives the prompt in the file's name, or "" if
+    the name has none. It also leaves a note in each sample's facts: 0 if the prompt came from the name, and 1 if it was
+    empty.
+    """
+    if view.prompt:
+        return view
+    prompt_in_name = ""
+    if not isinstance(view, SeedsView) and view.path is not None:
+        prompt_in_name = prompt_in(view.path.stem)
+
+    def read_prompt(watched_view: View) -> str:
+        prompt = vars(watched_view)["prompt"]
+        if prompt:  # the formula has put its own prompt into the view
+            return prompt
+        caller = sys._getframe(1)
+        if caller.f_globals.get("__name__") == "dataclasses" or caller.f_code.co_name == "__repr__":
+            return prompt  # the formula only copies or prints the view
+        for facts in facts_of_samples:
+            facts[name + LACKED_PROMPT] = 0 if prompt_in_name else 1
+        return prompt_in_name
+
+    def store_prompt(watched_view: View, prompt: str) -> None:
+        vars(watched_view)["prompt"] = prompt
+
+    def reduce(watched_view: View, protocol: int) -> object:
+        """Say how to copy or pickle the view. A copy stays watched. Pickle cannot find the watched class, so
+        another process gets a plain view."""
+        if sys._getframe(1).f_globals["__name__"] == "copy":
+            return object.__reduce_ex__(watched_view, protocol)
+        warn_once(f"{source} pickles a sample with an empty prompt; if it needs that, {NAME_THE_PROMPTS}")
+        return partial(type(view), **vars(watched_view)), ()
+
+    members = {"prompt": property(read_prompt, store_prompt), "__reduce_ex__": reduce}
+    view_class = type(view)
+    watched_class = type(view_class.__name__, (view_class,), members)
+    return watched_class(**vars(view))

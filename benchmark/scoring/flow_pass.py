@@ -1,4 +1,8 @@
-"""Measures a single metric of optical flow on one clip, without the rest of a benchmark."""
+"""Measures one metric of optical flow on one clip, outside a benchmark. A benchmark's flow is computed in score.py.
+
+Python functions such as `pdmd.optical_flow(clip)` call this, and so does a comparison that measures a clip again with
+added noise.
+"""
 
 from __future__ import annotations
 

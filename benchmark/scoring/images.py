@@ -1,11 +1,23 @@
-"""Reads the samples of a suite that scores images, and says which of a prompt's images count.
+"""Measures all images of one prompt, for a suite that scores images, such as `diversity`. score.py calls it.
 
-A clip in such a suite is represented by its middle frame, except in a test world, whose metrics look at the whole clip.
+A metric's formula is of one of three kinds:
+
+    of_sample  gets one image, as for sharpness. The prompt's value is the mean over its images
+    of_seeds   gets all images of the prompt, one for each seed, as for their LPIPS distance to each other
+    of_folder  gets the thumbnails of all images in the folder. It runs last, in `score_among_all`
+
+Each image's values go into its Item, and the prompt's values into a PromptScore. `record` calls a formula and stores
+the value. If the formula raises ValueError, it stores the message as a "problem" instead.
+
+A clip in such a suite is represented by its middle frame. The exception is a test world, which is a built-in toy domain
+such as `sprites`. Its `folder.reader` looks at the whole clip, and recognises factors such as an object's colour.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
+from functools import partial
 from itertools import compress
 
 import numpy as np
@@ -16,17 +28,65 @@ from pdmd.media import Clip
 from ..artefacts.clip_statistics import image_statistics, thumbnails
 from ..artefacts.signature import key_frame_indices
 from ..metrics.common.arithmetic import mean
+from ..metrics.common.inputs import SampleView, SeedsView
 from ..metrics.table import BUILT_IN
+from ..results.embeddings import DINOV3
 from ..samples.black import skipped_as_black
 from ..samples.manifest import Sample
 from ..samples.sample_folder import SampleFolder
 from . import world
-from .items import Item, PromptScore, error_of
+from .items import Item, PromptScore, error_of, record
 from .kept_frames import KeptFrames
 from .scorer import ActiveMetric, Scorer
+from .workers import TaskProgress
 
 
-def read(
+def score_images(
+    folder: SampleFolder, scorer: Scorer, metrics: Sequence[ActiveMetric], samples: Sequence[Sample], task: TaskProgress
+) -> PromptScore:
+    """Return the values of one prompt's images: first each image's values, and then those of the prompt as a whole.
+
+    If a sample is a clip, pdmd's own metrics see its middle frame, and a user's metrics see the whole clip. If one
+    image is missing, the prompt has no value at all.
+    """
+    prompt = PromptScore([Item.of(sample) for sample in samples])
+    pictures: list[np.ndarray] = []
+    for item, sample in zip(prompt.items, samples, strict=True):
+        task.advance(1 / len(samples))
+        try:
+            picture, key_frames = read_image(folder, sample, item, scorer, metrics)
+        except UserError as error:
+            item.problems["image"] = folder.without_folder(error)
+            continue
+        pictures.append(picture)
+        for metric in metrics:
+            if metric.spec.of_sample:
+                seen = key_frames if metric.spec.key_frames else picture[None]
+                file = folder.file_of(sample)
+                view = SampleView(item.prompt, seen, None, metric.estimator, item.facts, file, scorer.device)
+                if metric.user and item.frames > 1:
+                    # A user's metric gets the whole clip. `read_through` opens it again for `value_of_clip`.
+                    formula = partial(folder.read_through, sample, partial(value_of_clip, metric, view))
+                else:
+                    formula = partial(metric.value_of_sample, view)
+                record(item, metric.name, formula)
+    if problem := why_incomplete(prompt.items, folder.seeds):
+        prompt.problems = dict.fromkeys((metric.name for metric in metrics), problem)
+        return prompt
+
+    for metric in metrics:
+        # Built-in metrics skip the black images that a safety checker saves in place of a sample.
+        items, pixels = images_that_count(prompt.items, pictures, metric, folder)
+        if metric.spec.of_seeds:
+            readings = [item.facts for item in items]
+            seeds = SeedsView(prompt.prompt, np.stack(pixels), metric.estimator, folder.reader, readings)
+            record(prompt, metric.name, partial(value_of_seeds, metric, seeds, items))
+        elif not metric.spec.of_folder:  # a metric of single images, whose mean is the prompt's value
+            record(prompt, metric.name, partial(seed_mean, items, metric.name))
+    return prompt
+
+
+def read_image(
     folder: SampleFolder, sample: Sample, item: Item, scorer: Scorer, metrics: Sequence[ActiveMetric]
 ) -> tuple[np.ndarray, list[np.ndarray]]:
     """Read a sample, and return its middle frame and the list of its key frames, each uint8 (H, W, 3).
@@ -65,6 +125,23 @@ def read(
         world.score_reading(item, all_frames, folder, sample, scorer, metrics)
     item.statistics = statistics
     return image, key_frames
+
+
+def value_of_clip(metric: ActiveMetric, sample: SampleView, clip: Clip) -> float:
+    """Return the value of a user's metric for a whole clip, in a suite that otherwise scores images."""
+    frames = sample.frames if metric.spec.key_frames else clip
+    return metric.value_of_sample(replace(sample, frames=frames, fps=clip.fps))
+
+
+def value_of_seeds(metric: ActiveMetric, seeds: SeedsView, items: Sequence[Item]) -> float:
+    """Return a metric's value for all images of one prompt, and keep any DINOv3 embeddings in their `items`."""
+    assert metric.spec.of_seeds
+    if metric.spec.needs_reader:
+        world.check_read(items)
+    value = metric.spec.of_seeds(seeds)
+    for item, embedding in zip(items, seeds.dinov3_embeddings, strict=False):  # a comparison needs them
+        item.vectors[DINOV3] = embedding
+    return value
 
 
 def why_incomplete(items: Sequence[Item], seeds: int) -> str | None:

@@ -95,7 +95,7 @@ class Scored:
     prompts           the score of each prompt; empty if the samples count one by one, as clips do
     outcomes          for each metric of the suite, its mean or the reason why it is missing
     estimators        a record of which networks and formulas have measured, for the result's provenance
-    input_signatures  the signatures of the images that the clips had to start from (input_images.py)
+    input_signatures  the signatures of the images that the clips had to start from (for_comparisons.py)
     """
 
     items: Sequence[Item]

@@ -1,6 +1,7 @@
 """Keeps a few frames of a clip while the clip is scored, so that later steps need not decode it again.
 
-DINOv2 needs the middle frame, and the reports need a preview of several small frames. Both are put into the spool.
+DINOv2 needs the middle frame, and the reports need a preview of several small frames. Both are put into the spool,
+which is a temporary store of arrays that lasts as long as this process.
 """
 
 from __future__ import annotations

@@ -1,12 +1,21 @@
 """Decides which metrics apply to a folder of samples, and which network or formula computes each.
 
-`metrics_for(folder)` builds its list in steps:
+score.py asks `Scorer.metrics_for(folder)`, and measures the ActiveMetrics that it gets. For the suite `motion`, for
+example, one is `optical_flow` by RAFT. On a machine without RAFT's weights it is `optical_flow_dis`, by OpenCV's DIS.
+
+The list is built in steps:
 
     asked_for       what the suite or the user names, such as optical flow
     named_metrics   the part of `asked_for` that fits the folder's domain
     sample_metrics  the metrics of single samples, such as sharpness, which are often measured without being asked for
     wanted_metrics  what the folder should get: the last two lists together, without metrics of the set as a whole
     metrics_for     what it can get: the `wanted_metrics` with a formula for such samples, and with loaded networks
+
+A folder's domain says which prompts it shows. It is "open" for real models, or else a test world such as `sprites`: a
+built-in toy with a reader, which recognises what a sample shows, and an encoder, which embeds the sample.
+
+A metric's MetricSpec has one formula, named after its input: `of_flow` (a clip's optical flow), `of_sample` (a sample's
+frames), `of_reading` (what the reader sees), `of_seeds` (all images of a prompt) or `of_folder` (all images).
 """
 
 from __future__ import annotations
@@ -21,14 +30,15 @@ from pdmd.errors import UserError
 from pdmd.media.video_file import OtherTimesError
 
 from ..features.estimators import Estimator, FlowEstimator
-from ..features.optional import NetworkError
+from ..features.optional import NetworkError, guarded
+from ..metrics.common.inputs import SampleView
 from ..metrics.common.spec import MetricSpec
 from ..metrics.table import METRICS
 from ..results import provenance
 from ..samples.manifest import Sample, grouped
 from ..samples.sample_folder import SampleFolder
 from ..suites import NO_PROMPTS, Suite
-from .cache import Rows
+from .cache import Rows, ScoreCache
 from .call_user_metrics import UserMetric
 from .workers import StoppedError
 
@@ -67,6 +77,15 @@ class ActiveMetric:
     position: int
     reference: Any = None
     user: UserMetric | None = None
+
+    def value_of_sample(self, sample: SampleView) -> float:
+        """Return the metric's value for one sample. Raises ValueError if the sample has no value."""
+        assert self.spec.of_sample
+        if self.spec.needs_prompt and not sample.prompt:
+            raise ValueError("its prompt is not known")
+        # If an optional network such as MUSIQ fails, `guarded` turns that into a ValueError, so that the run continues.
+        with guarded(self.spec.network, *READING_ERRORS):
+            return self.spec.of_sample(sample)
 
 
 @dataclass(frozen=True)
@@ -215,6 +234,18 @@ class Scorer:
         if spec.network is None:
             return Formula("pdmd.thumbnails" if spec.of_folder else f"pdmd.{name}")
         return self.networks.get(spec.network)
+
+    def cache_for(self, folder: SampleFolder, metrics: Sequence[ActiveMetric]) -> ScoreCache:
+        """Return the cache for these metrics. Their versions and their networks are part of its keys."""
+        versions = {metric.name: metric.user.cache_key if metric.user else metric.spec.version for metric in metrics}
+        # The cache holds the reader's readings too. `choices_name` changes whenever the reader reports other things, so it
+        # serves as their version.
+        reader = folder.reader
+        if reader and reader.choices_name != reader.name:
+            versions[reader.name] = reader.choices_name
+        seeds = 1 if self.scores_clips else folder.seeds
+        by_path = any(metric.user for metric in metrics)  # a user's metric may read what lies beside a sample's file
+        return ScoreCache(self.provenance(folder, metrics), versions, seeds, self.gathered, by_path)
 
     def provenance(self, folder: SampleFolder, metrics: Sequence[ActiveMetric] | None = None) -> dict[str, Any]:
         """Return a record of the estimators behind these `metrics`, by default all the folder's metrics.

@@ -1,4 +1,4 @@
-"""Measures several samples in parallel threads, on all cores that this process may use. Start with `in_parallel`."""
+"""Measures several samples in parallel threads, on all cores that this process may use."""
 
 from __future__ import annotations
 
@@ -21,8 +21,55 @@ from pdmd.media import Frames
 
 T = TypeVar("T")
 R = TypeVar("R")
-
 PROGRESS_INTERVAL = 0.5  # seconds between two reports of progress, at most
+
+
+def in_parallel(
+    tasks: Sequence[T],
+    measure: Callable[[T, TaskProgress], R],
+    progress: Update = no_progress,
+    workers: int | None = None,
+    already_done: int = 0,
+) -> list[R]:
+    """Call measure(task, its progress) for each task, and return the results in order.
+
+    The tasks run on `workers` threads, by default one per core. After an error or Ctrl-C no further task starts, and
+    running tasks end when they next report their progress. The progress also counts the tasks that are `already_done`,
+    such as those that were found in a cache.
+    """
+    workers = min(workers or cores(), len(tasks)) or 1
+    stop = Event()
+
+    def report(done: float, total: int) -> None:
+        progress(already_done + done, already_done + total)
+
+    report(0, len(tasks))
+    with _opencv_threads(cores() // workers), ThreadPoolExecutor(workers, initializer=_same_gpu()) as pool:
+        try:
+            futures = {}
+            for task in tasks:
+                task_progress = TaskProgress(stop)
+                futures[pool.submit(measure, task, task_progress)] = task_progress
+            _wait_for_all(futures, workers, report)
+        except BaseException:
+            stop.set()
+            pool.shutdown(cancel_futures=True)
+            raise
+    return [future.result() for future in futures]
+
+
+def _wait_for_all(futures: Mapping[Future[R], TaskProgress], workers: int, progress: Update) -> None:
+    """Wait until all tasks have ended, and report their progress meanwhile. Raises the error of a task that fails."""
+    unfinished = dict(futures)
+    while unfinished:
+        running = list(islice(unfinished, workers))  # tasks begin in order, so the first unfinished ones are running
+        done = wait(running, PROGRESS_INTERVAL, FIRST_COMPLETED).done
+        if done:
+            finished = done.pop()
+            finished.result()  # raises the task's error
+            del unfinished[finished]
+        partly_done = sum(unfinished[future].done for future in running if future in unfinished)
+        progress(len(futures) - len(unfinished) + partly_done, len(futures))
 
 
 class StoppedError(Exception):
@@ -71,48 +118,6 @@ def cores() -> int:
     if openmp_limit.isdecimal():
         limits.append(int(openmp_limit))
     return max(1, min(limits))
-
-
-def in_parallel(
-    tasks: Sequence[T],
-    measure: Callable[[T, TaskProgress], R],
-    progress: Update = no_progress,
-    workers: int | None = None,
-) -> list[R]:
-    """Call measure(task, its progress) for each task, and return the results in order.
-
-    The tasks run on `workers` threads, by default one per core. After an error or Ctrl-C no further task starts, and
-    running tasks end when they next report their progress.
-    """
-    workers = min(workers or cores(), len(tasks)) or 1
-    stop = Event()
-    progress(0, len(tasks))
-    with _opencv_threads(cores() // workers), ThreadPoolExecutor(workers, initializer=_same_gpu()) as pool:
-        try:
-            futures = {}
-            for task in tasks:
-                task_progress = TaskProgress(stop)
-                futures[pool.submit(measure, task, task_progress)] = task_progress
-            _wait_for_all(futures, workers, progress)
-        except BaseException:
-            stop.set()
-            pool.shutdown(cancel_futures=True)
-            raise
-    return [future.result() for future in futures]
-
-
-def _wait_for_all(futures: Mapping[Future[R], TaskProgress], workers: int, progress: Update) -> None:
-    """Wait until all tasks have ended, and report their progress meanwhile. Raises the error of a task that fails."""
-    unfinished = dict(futures)
-    while unfinished:
-        running = list(islice(unfinished, workers))  # tasks begin in order, so the first unfinished ones are running
-        done = wait(running, PROGRESS_INTERVAL, FIRST_COMPLETED).done
-        if done:
-            finished = done.pop()
-            finished.result()  # raises the task's error
-            del unfinished[finished]
-        partly_done = sum(unfinished[future].done for future in running if future in unfinished)
-        progress(len(futures) - len(unfinished) + partly_done, len(futures))
 
 
 def _same_gpu() -> Callable[[], None] | None:

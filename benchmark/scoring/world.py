@@ -1,4 +1,6 @@
-"""Computes the scores that only the samples of a test world have.
+"""Computes the scores that only the samples of a test world have. A test world is a built-in toy domain, such as
+`sprites`, in which the right answer to each prompt is known. score.py calls `score_reading` for each sample, and
+result.py calls `against_base` for the whole folder.
 
 The world's reader recognises a sample's factors, such as the colour and the shape of its objects. Its encoder embeds a
 sample, for the Fréchet distance to the base.

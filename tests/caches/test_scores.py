@@ -20,7 +20,6 @@ from pdmd.benchmark.scoring import cache
 from pdmd.benchmark.scoring.items import Item, PromptScore
 from pdmd.benchmark.scoring.scorer import Scorer
 from pdmd.benchmark.suites import Suite
-from pdmd.io.progress import no_progress
 from pdmd.media import LOSSLESS, write_png, write_video
 from pdmd.sprites import reader
 from tests.support.fingerprints import Network, fingerprint_suite, image_folder, measured_values, new_networks, picture
@@ -180,10 +179,20 @@ def test_a_new_reader_of_a_test_world_reads_the_samples_again(tmp_path, monkeypa
     assert len(readings) == 4
 
 
+def cached_or_measured(scores: cache.ScoreCache, folder: SampleFolder, measure) -> PromptScore:
+    """The score of the folder's samples, which are one group."""
+    cache_file = scores.place(folder, folder.samples)
+    if cached := scores.load([cache_file], [folder.samples]):
+        return cached[0]
+    measured = measure(folder.samples)
+    scores.store(cache_file, measured)
+    return measured
+
+
 def what_was_seen(folder: SampleFolder) -> list:
     """The cached score of a metric that notes all that it can see of its samples and of the program."""
 
-    def note_inputs(samples: list[Sample], task: object) -> PromptScore:
+    def note_inputs(samples: list[Sample]) -> PromptScore:
         items = []
         for sample in samples:
             inputs = [folder.suite, folder.domain, sample.seed, Path(sample.file).suffix, folder.sizes.get(sample.file)]
@@ -191,7 +200,7 @@ def what_was_seen(folder: SampleFolder) -> list:
             items.append(replace(Item.of(sample), frames=1, facts={"seen": repr([inputs, program])}))
         return PromptScore(items)
 
-    (prompt,) = cache.ScoreCache({}).complete(folder, [folder.samples], note_inputs, no_progress)
+    prompt = cached_or_measured(cache.ScoreCache({}), folder, note_inputs)
     return [item.facts for item in prompt.items]
 
 
@@ -261,17 +270,17 @@ def test_scores_in_memory_are_not_changed_by_those_who_use_them(tmp_path, use_ca
     """Ranks exchange such scores, and a scorer adds its own values and problems to what it gets."""
     folder, in_memory = image_folder(tmp_path / "images", prompts=1), {}
 
-    def measure(samples: list[Sample], task: object) -> PromptScore:
+    def measure(samples: list[Sample]) -> PromptScore:
         return PromptScore([replace(Item.of(sample), frames=1) for sample in samples], {"value": 1.0})
 
     for _ in range(3):
         scores = cache.ScoreCache({}, in_memory=in_memory)
-        (prompt,) = scores.complete(folder, [folder.samples], measure, no_progress)
+        prompt = cached_or_measured(scores, folder, measure)
         assert prompt.values == {"value": 1.0}
         prompt.values["added"] = 2.0
 
     from_disk: cache.Rows = {}
-    cache.ScoreCache({}, in_memory=from_disk).complete(folder, [folder.samples], measure, no_progress)
+    cached_or_measured(cache.ScoreCache({}, in_memory=from_disk), folder, measure)
     assert from_disk == in_memory != {}
 
 

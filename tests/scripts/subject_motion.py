@@ -61,7 +61,7 @@ def cost(work: Path) -> None:
         seconds["after"] += time.thread_time() - middle
         return scored
 
-    one_worker = mock.patch("pdmd.benchmark.scoring.passes.cores", return_value=1)
+    one_worker = mock.patch("pdmd.benchmark.score.cores", return_value=1)
     with one_worker, mock.patch.object(score, "score_clip", score_twice):
         pdmd.compare(folder, folder, out=work / "results", flow="dis-2", quiet=True)
     before, after = seconds.values()

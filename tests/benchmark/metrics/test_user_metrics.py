@@ -424,7 +424,7 @@ def test_a_file_may_change_the_directory_and_import_from_its_package() -> None:
 def test_a_scorer_runs_in_the_directory_that_it_has_chosen_if_it_fails_in_the_job(scorer, weight, monkeypatch) -> None:
     """Only the job's folder can give the weight 3. The job's paths are relative, so no other thread may open a
     sample during a call."""
-    monkeypatch.setattr("pdmd.benchmark.scoring.passes.cores", lambda: 4)
+    monkeypatch.setattr("pdmd.benchmark.score.cores", lambda: 4)
     job = Path("job").absolute()
     shutil.copytree("base", job / "clips")
     monkeypatch.chdir(job)

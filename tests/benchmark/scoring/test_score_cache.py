@@ -28,8 +28,8 @@ from pdmd.benchmark.results.saved import read_saved
 from pdmd.benchmark.results.values import values
 from pdmd.benchmark.samples.manifest import Sample
 from pdmd.benchmark.samples.sample_folder import SampleFolder
-from pdmd.benchmark.score import score
-from pdmd.benchmark.scoring import cache, passes
+from pdmd.benchmark.score import one_pass, score, score_groups
+from pdmd.benchmark.scoring import cache
 from pdmd.benchmark.scoring.blank_frames import flow_pairs
 from pdmd.benchmark.scoring.items import Item, PromptScore
 from pdmd.benchmark.scoring.scorer import Scorer
@@ -104,7 +104,9 @@ NUMBERS = {
 STATISTICS = (5, {"noise": 0.3211, "softness": 1.9295, "colour": 104.1095, "hues": 120.8333, "unrest": 0.0594})
 
 
-def test_a_clip_that_an_earlier_version_has_cached_keeps_its_flow_and_gets_the_new_statistics(one_clip) -> None:
+def test_a_clip_that_an_earlier_version_has_cached_keeps_its_flow_and_gets_the_new_statistics(
+    one_clip, monkeypatch
+) -> None:
     scorer = Scorer(SUITES["motion"], {"raft": Cheap()}, "again")
     earlier, present = {"own_change": 0.9}, {"own_change": 0.9, "untracked_pixels": 0.1}
     metrics_of_calls = []
@@ -115,9 +117,10 @@ def test_a_clip_that_an_earlier_version_has_cached_keeps_its_flow_and_gets_the_n
         return PromptScore([replace(Item.of(samples[0]), frames=6, values=values, statistics=statistics)])
 
     groups, metrics = [one_clip.samples], scorer.metrics_for(one_clip)
-    passes.one_pass(one_clip, groups, scorer, metrics, score_clip, no_progress)
+    monkeypatch.setattr("pdmd.benchmark.score.score_clip", score_clip)
+    one_pass(one_clip, groups, scorer, metrics, no_progress)
     for _ in range(2):
-        (cached,) = passes.cached_scores(one_clip, groups, scorer, score_clip, no_progress)
+        (cached,) = score_groups(one_clip, groups, scorer, no_progress)
         assert (cached.items[0].values, cached.items[0].statistics) == ({"optical_flow": 2.0}, present)
     assert metrics_of_calls == [metrics, []]
 
