@@ -224,8 +224,8 @@ def optical_flow(clip: Clip, device: str = "cpu", weights: Folder | None = None,
 
     Raises UserError if there are no weights, or if the clip has a single frame.
     """
-    from .scoring.flow_pass import mean_flow
     from .scoring.python_inputs import measure_clip
+    from .scoring.single_metric import mean_flow
 
     load_raft = _network_loader("raft", device, weights, fetch)
 
@@ -246,8 +246,8 @@ def optical_flow_dis(clip: Clip) -> float:
         clip: A video file, a tensor or an array of frames, a list of frames, or a pipeline's output.
     """
     from .features.dis import Dis
-    from .scoring.flow_pass import mean_flow
     from .scoring.python_inputs import measure_clip
+    from .scoring.single_metric import mean_flow
 
     with _measuring("optical_flow_dis"):
         return measure_clip(clip, lambda frames, _: mean_flow(frames, Dis()), moving=True)
@@ -272,8 +272,8 @@ def dynamic_degree(
     """
     from pdmd.media import as_fraction
 
-    from .scoring.flow_pass import dynamic_verdict
     from .scoring.python_inputs import measure_clip
+    from .scoring.single_metric import dynamic_verdict
 
     load_raft = _network_loader("raft", device, weights, fetch)
     stated_fps = _as_fps(fps)

@@ -49,7 +49,7 @@ from .scoring.for_comparisons import with_features_for_comparisons
 from .scoring.images import score_among_all, score_images
 from .scoring.items import Item, PromptScore, Scored, record
 from .scoring.kept_frames import KeptFrames
-from .scoring.prompts import means_of
+from .scoring.means import means_of
 from .scoring.scorer import ActiveMetric, Scorer
 from .scoring.workers import FramesWithProgress, TaskProgress, cores, in_parallel
 

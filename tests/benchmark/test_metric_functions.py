@@ -24,8 +24,8 @@ from pdmd.benchmark import api
 from pdmd.benchmark.features import raft as raft_module
 from pdmd.benchmark.metrics.common.inputs import PairFlow
 from pdmd.benchmark.metrics.dynamic_degree import dynamic
-from pdmd.benchmark.scoring.flow_pass import dynamic_verdict
 from pdmd.benchmark.scoring.python_inputs import measure_clip, middle_frames
+from pdmd.benchmark.scoring.single_metric import dynamic_verdict
 from pdmd.errors import UserError
 from pdmd.media import LOSSLESS, write_png, write_video
 from tests.support.panning_clips import as_tensor, pan, picture

@@ -26,7 +26,7 @@ import pdmd
 from pdmd.benchmark.features.lpips import Lpips
 from pdmd.benchmark.features.raft import Raft
 from pdmd.benchmark.features.vbench import VBench
-from pdmd.benchmark.scoring.flow_pass import dynamic_verdict
+from pdmd.benchmark.scoring.single_metric import dynamic_verdict
 from pdmd.media import read_video, write_video
 
 FILM = Path(__file__).parents[2] / "examples" / "base"

@@ -29,7 +29,7 @@ from ...results.saved import key_of
 from ...results.values import without_blank_frames
 from ...samples.frame_format import size_of
 from ...scoring import cache
-from ...scoring.flow_pass import mean_flow, subject_motion
+from ...scoring.single_metric import mean_flow, subject_motion
 from ...scoring.workers import TaskProgress, in_parallel
 from ..paired_tests import PairedValues
 from .aligned_results import AlignedResults

@@ -23,8 +23,8 @@ from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.samples.manifest import Sample
 from pdmd.benchmark.samples.sample_folder import SampleFolder
 from pdmd.benchmark.score import score
-from pdmd.benchmark.scoring.flow_pass import dynamic_verdict
 from pdmd.benchmark.scoring.scorer import Scorer
+from pdmd.benchmark.scoring.single_metric import dynamic_verdict
 from pdmd.benchmark.suites import MOTION
 from pdmd.cli import app
 from pdmd.errors import UserError

@@ -22,7 +22,7 @@ from pdmd.benchmark.results import schema
 from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.running import networks as scorers
 from pdmd.benchmark.samples.sample_folder import SampleFolder
-from pdmd.benchmark.scoring.prompts import absent_metrics
+from pdmd.benchmark.scoring.means import absent_metrics
 from pdmd.benchmark.scoring.scorer import Scorer
 from pdmd.benchmark.suites import MOTION, get_suite, load_prompts
 from pdmd.errors import UserError

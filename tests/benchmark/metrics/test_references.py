@@ -29,7 +29,7 @@ from pdmd.benchmark.api import free_networks
 from pdmd.benchmark.features import dino, raft
 from pdmd.benchmark.features.vbench import VBench
 from pdmd.benchmark.metrics.dynamic_degree import Dynamic
-from pdmd.benchmark.scoring.flow_pass import dynamic_verdict
+from pdmd.benchmark.scoring.single_metric import dynamic_verdict
 from tests.support.exact_clips import write_exact
 from tests.support.versions import skip_without
 

@@ -15,7 +15,7 @@ from pdmd.benchmark.features.dis import Dis
 from pdmd.benchmark.judging.align.subjects import NO_SUBJECT
 from pdmd.benchmark.judging.comparison import Comparison
 from pdmd.benchmark.render.comparison_report.comparison_page import opening_evidence
-from pdmd.benchmark.scoring.flow_pass import subject_motion
+from pdmd.benchmark.scoring.single_metric import subject_motion
 from pdmd.benchmark.suites import MOTION, SUITES
 from tests.support.moving_subjects import CAMERAS, Shot
 from tests.support.trained_weights import NETWORKS, file_or_skip

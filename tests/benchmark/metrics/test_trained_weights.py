@@ -15,7 +15,7 @@ import pdmd
 from pdmd.benchmark.features.raft import Raft
 from pdmd.benchmark.features.vbench import INSTALL, VBench
 from pdmd.benchmark.results.schema import load
-from pdmd.benchmark.scoring.flow_pass import dynamic_verdict
+from pdmd.benchmark.scoring.single_metric import dynamic_verdict
 from pdmd.media import read_video, write_png, write_video
 from tests.support.blank_clips import BLANK_CLIPS
 from tests.support.trained_weights import NETWORKS, PICTURES, file_or_skip

@@ -29,7 +29,7 @@ from pdmd.benchmark.samples.manifest import read_manifest
 from pdmd.benchmark.samples.matching.file_names import in_file_name
 from pdmd.benchmark.samples.matching.prompts import Match, how_matched, match_names
 from pdmd.benchmark.scoring.items import Item
-from pdmd.benchmark.scoring.prompts import odd_formats
+from pdmd.benchmark.scoring.means import odd_formats
 from pdmd.benchmark.scoring.scorer import Scorer
 from pdmd.benchmark.suites import Suite, get_suite, load_prompts
 from pdmd.errors import UserError
