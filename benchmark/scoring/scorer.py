@@ -238,8 +238,8 @@ class Scorer:
     def cache_for(self, folder: SampleFolder, metrics: Sequence[ActiveMetric]) -> ScoreCache:
         """Return the cache for these metrics. Their versions and their networks are part of its keys."""
         versions = {metric.name: metric.user.cache_key if metric.user else metric.spec.version for metric in metrics}
-        # The cache holds the reader's readings too. `choices_name` changes whenever the reader reports other things, so it
-        # serves as their version.
+        # The cache holds the reader's readings too. `choices_name` changes whenever the reader reports other things,
+        # so it serves as their version.
         reader = folder.reader
         if reader and reader.choices_name != reader.name:
             versions[reader.name] = reader.choices_name
