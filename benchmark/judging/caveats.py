@@ -24,6 +24,7 @@ from ..metrics.table import (
     spec,
     title,
 )
+from ..results import versions
 from ..results.causes import causes_of, reasons_of
 from ..results.judging import Judging, is_custom, recorded_judging
 from ..results.stale import why_stale
@@ -151,7 +152,7 @@ def _unmeasured_decay(results: AlignedResults) -> Iterator[Caveat]:
     are_clips = all((side.column("frames") > 2).any() for side in results.samples)
     if in_base != in_student and are_clips:
         older_side = "student" if in_base else "base"
-        yield Caveat("decay was not compared", f"the {older_side} was measured by a pdmd before 0.9.0")
+        yield Caveat("decay was not compared", versions.DECAY_CURVES.why_missing(older_side))
 
 
 def _roughly_judged_noise(results: AlignedResults) -> Iterator[Caveat]:
@@ -163,7 +164,7 @@ def _roughly_judged_noise(results: AlignedResults) -> Iterator[Caveat]:
     student = results.student_samples
     is_uncertain = judged_by_thumbnail(student) & (student.column("noise") <= PURE_NOISE)
     if is_uncertain.any():
-        cause = "the base was measured by a pdmd before 0.10.0; measure it again"
+        cause = versions.STRUCTURE_STATISTICS.why_missing("base") + "; measure it again"
         yield Caveat(f"noise was only roughly told from texture in {is_uncertain.sum()} {results.what}", cause)
 
 
@@ -174,7 +175,7 @@ def _uncounted_sliding_stills(results: AlignedResults, gates: Gates) -> Iterator
         return
     count = (uncounted_sliding_stills(student.column, student.partner_column) & ~still(student)).sum()
     if count:
-        cause = "the base was measured by a pdmd before 0.15.0, which loses a fast camera; measure it again"
+        cause = versions.CAMERA_TRACKING.why_missing("base") + "; measure it again"
         yield Caveat(f"sliding stills in {count} of {len(student.rows)} clips were not counted", cause)
 
 
@@ -262,7 +263,7 @@ def _gates_on_less_evidence(aligned: Aligned, judged: Sequence[str]) -> Iterator
     if SHARPNESS in judged and not is_custom(results.base.result, SHARPNESS):
         for side, saved in ("base", results.base), ("student", results.student):
             if not any(CONTRAST in row for row in saved.items):
-                yield Caveat("contrast was not compared", f"the {side} was measured by a pdmd before 0.8.0")
+                yield Caveat("contrast was not compared", versions.CONTRAST_STATISTIC.why_missing(side))
 
 
 def _lenient_lpips(results: AlignedResults, outcomes: Sequence[Outcome]) -> Iterator[Caveat]:
@@ -323,11 +324,8 @@ def _changed_definitions(aligned: Aligned, judged: Sequence[str]) -> Iterator[Ca
     base, student = results.base.result, results.student.result
     if is_custom(base, SHARPNESS) != is_custom(student, SHARPNESS) and SHARPNESS not in judged:
         yield Caveat("sharpness was not judged", "only one result has your own metric of that name")
-    # If an older pdmd that knew fewer factors measured one side, the other side's `factor_diversity` was computed again
-    # from only those. That shows here as a value which differs from the one on disk.
     for saved in results.base, results.student:
-        on_disk = saved.stored
-        if on_disk and on_disk.result.metric("factor_diversity") != saved.result.metric("factor_diversity"):
+        if versions.has_dropped_factors(saved):
             yield Caveat("factor diversity has only the factors that an earlier pdmd read", "measure both again")
     for values in aligned.values:
         is_judged = values.metric in judged

@@ -17,5 +17,6 @@ recorded_gates.py       what a result records about the gates of its benchmark (
 stale.py                marks an old result that a failed benchmark should have replaced
 dropped_rows.py         names the results that a new joint report no longer shows
 table_files.py          the files of the main table, which never replace a table of the user's
+versions.py             what a comparison has to know about results of different releases
 compat.py               brings the results of earlier versions into today's form
 """

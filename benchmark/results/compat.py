@@ -68,27 +68,6 @@ def counted_in_prompts(result: Any) -> Any:
     return replace(result, expected=prompt_count, metrics=tuple(metrics))
 
 
-def with_corrected_digests(result: Any, other: Any) -> Any:
-    """Return the result with the true checksums of its networks, as far as the `other` result of a comparison has them.
-
-    Versions up to 0.10.0 recorded a wrong sha256 for weights in the Hugging Face hub's shared store: they took the
-    file's name for its checksum. A newer result has the true "sha256", and also that wrong value as "earlier_sha256".
-
-    If the checksum in `result` equals the "earlier_sha256" in `other`, both used the same weights. The true checksum
-    then replaces the wrong one in the provenance, and in each metric's `estimator`, a name with its first 8 digits.
-    """
-    for name, record in result.provenance.items():
-        corrected = other.provenance.get(name)
-        if not (isinstance(record, Mapping) and isinstance(corrected, Mapping)):
-            continue
-        wrong, right = corrected.get("earlier_sha256"), str(corrected.get("sha256"))
-        if isinstance(wrong, str) and wrong == record.get("sha256"):
-            metrics = [replace(m, estimator=m.estimator.replace(wrong[:8], right[:8])) for m in result.metrics]
-            provenance = {**result.provenance, name: {**record, "sha256": right}}
-            result = replace(result, metrics=tuple(metrics), provenance=provenance)
-    return result
-
-
 def has_unescaped_cells(provenance: Mapping[str, Any]) -> bool:
     """Return whether a result is from version 0.1, which put no apostrophe before CSV cells that look like formulas."""
     return str((Provenance.of(provenance).packages or {}).get("pdmd")).startswith("0.1.")

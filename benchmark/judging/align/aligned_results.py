@@ -16,9 +16,9 @@ import numpy as np
 
 from ...artefacts.detectors import ItemRow, Samples, blank, newly_pure_noise, thumbnails_of
 from ...artefacts.slow_drift import moves_visibly
-from ...results.judging import JUDGING
 from ...results.saved import LEADING_COLUMNS, Key, SavedResult, key_of
 from ...results.schema import maker_of, media_folder
+from ...results.versions import skips_black_images
 from ...samples.black import MIN_REMAINING, is_black_image
 from ...samples.frame_format import format_of, how_to_match, nearly
 from ...samples.manifest import grouped
@@ -134,9 +134,8 @@ class AlignedResults:
         # The prompts in which the base has black images, less those in which they were skipped.
         prompts = {row["id"] for row in self.base.items if is_black_image(row)}
         prompts -= {row["id"] for row in self.base.black_images}
-        # Results up to version 0.6.0, which lack the key JUDGING, did not skip any black images.
         for saved in self.base, self.student:
-            if JUDGING not in saved.result.provenance:
+            if not skips_black_images(saved.result):
                 prompts.update(row["id"] for row in saved.black_images)
         return frozenset(prompts)
 

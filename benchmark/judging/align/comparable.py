@@ -12,21 +12,18 @@ import shlex
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from pathlib import Path
-from statistics import fmean
 from typing import Any, Literal, NamedTuple
 
-from pdmd.domains import domain_of
 from pdmd.errors import UserError
 from pdmd.io.files import relative_path
 
 from ...features.weights_sources import SOURCES
 from ...metrics.table import DIS, FLOW, SHARPNESS, spec
-from ...metrics.world.factor_diversity import open_entropies
-from ...results.compat import with_corrected_digests
 from ...results.judging import is_custom
 from ...results.saved import SavedResult, check_has_samples
 from ...results.schema import HOW_TO_COMPLETE, SCHEMA_VERSION, Metric, Result, media_folder
 from ...results.stored_user_metrics import advice_to_measure_again, user_metrics_of
+from ...results.versions import IF_CHECKSUM_IS_WRONG, on_equal_terms
 from ...samples.frame_format import FrameFormat, format_of, frame_format, is_rounded_rate, nearly, same_formats
 from ...samples.matching.file_names import compact, words
 from ...samples.matching.pairing import joint_table, paired_before
@@ -98,10 +95,8 @@ def check_comparable(
     check_has_samples(base)
     check_has_samples(student)
 
-    # Even out the differences that come from earlier versions of pdmd, and pair the samples.
-    base = replace(base, result=with_corrected_digests(base.result, student.result))
-    student = replace(student, result=with_corrected_digests(student.result, base.result))
-    base, student = _with_shared_factors(base, student), _with_shared_factors(student, base)
+    # Pair the samples.
+    base, student = on_equal_terms(base, student)
     formats = formats_of(base), formats_of(student)  # the samples' sizes and frame rates
     results = with_same_ids(_without_clashing_sharpness(base, student), _without_clashing_sharpness(student, base))
     base, student = results.base, results.student
@@ -171,40 +166,6 @@ def _without_clashing_sharpness(saved: SavedResult, other: SavedResult) -> Saved
     return replace(saved, result=replace(saved.result, metrics=metrics))
 
 
-def _with_shared_factors(saved: SavedResult, other: SavedResult) -> SavedResult:
-    """Return `saved` with its `factor_diversity` computed from only the factors that the `other` result has.
-
-    An earlier version of the reader did not know direction and speed. If `other` was measured by that reader, the two
-    values would be means over different factors. So each prompt's value in `saved` is computed again without the new
-    factors, from the readings in items.csv. In all other cases, `saved` is returned as it is.
-    """
-    other_metric, metric = other.result.metric("factor_diversity"), saved.result.metric("factor_diversity")
-    if not (other_metric and metric):
-        return saved
-    # A later reader extends the earlier reader's name, as in "NAME with direction and speed".
-    other_has_fewer_factors = metric.estimator.startswith(f"{other_metric.estimator} with ")
-    if not other_has_fewer_factors:
-        return saved
-    reader = domain_of(str(saved.result.made.prompts.domain)).reader
-    assert reader
-    shared_factors = [name for name in reader.choices(clips=True) if name in other.items[0]]
-    prompt_rows = [dict(row) for row in saved.prompts]
-    for row in prompt_rows:
-        if not row[metric.name]:
-            continue
-        items = saved.by_prompt[row["id"]]
-        readings = []
-        for item in items:
-            readings.append({name: item[name] or None for name in shared_factors})
-        try:
-            row[metric.name] = str(fmean(open_entropies(reader, items[0]["prompt"], readings).values()))
-        except ValueError:  # the prompt states all of these factors
-            row[metric.name] = ""
-    renamed = replace(metric, estimator=other_metric.estimator)
-    metrics = tuple(renamed if entry is metric else entry for entry in saved.result.metrics)
-    return replace(saved, result=replace(saved.result, metrics=metrics), prompts=prompt_rows, stored=saved)
-
-
 def _error_message(agreement: Agreement, base: SavedResult, student: SavedResult) -> str:
     def text(value: Any) -> str:
         return value if isinstance(value, str) else json.dumps(value, default=str)
@@ -220,7 +181,7 @@ def _error_message(agreement: Agreement, base: SavedResult, student: SavedResult
     if topic == "prompts":
         message += "; use the same --limit for both, or let pdmd bench --until-decided save samples instead"
     if topic == "judge":
-        message += "; if pdmd 0.10.0 or older fetched the base's weights, measure once with those, and --accept that"
+        message += f"; {IF_CHECKSUM_IS_WRONG}"
     flow = flow_of(base)  # its estimator of optical flow. If both used RAFT, what differs is RAFT's weights
     if topic == "weights" or (topic == "flow" and flow == flow_of(student) == RAFT):
         message += "; benchmark the student again, and name the base's file with --weights"

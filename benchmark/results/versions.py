@@ -1,0 +1,120 @@
+"""What a comparison has to know when its two results come from different releases of pdmd.
+
+Users keep a baseline for months, so the base is often older than the student. Whatever can be converted in one result
+alone is converted when it is loaded (compat.py). This file has the rest, so that the code that judges need not know any
+release: `on_equal_terms` evens out what only shows beside the other result, and an `Addition` says why an old result
+lacks a statistic.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from statistics import fmean
+
+from pdmd.domains import domain_of
+
+from ..metrics.world.factor_diversity import open_entropies
+from .judging import JUDGING
+from .saved import SavedResult
+from .schema import Result
+
+#: A metric of the built-in test worlds: how much the seeds of a prompt differ in "factors" such as shape and colour.
+FACTOR_DIVERSITY = "factor_diversity"
+#: The advice for a network whose checksums still differ after `on_equal_terms`.
+IF_CHECKSUM_IS_WRONG = "if pdmd 0.10.0 or older fetched the base's weights, measure once with those, and --accept that"
+
+
+def on_equal_terms(base: SavedResult, student: SavedResult) -> tuple[SavedResult, SavedResult]:
+    """Return both results without the differences that only come from their releases. No file is changed."""
+    base = replace(base, result=_with_corrected_digests(base.result, student.result))
+    student = replace(student, result=_with_corrected_digests(student.result, base.result))
+    return _with_shared_factors(base, student), _with_shared_factors(student, base)
+
+
+def _with_corrected_digests(result: Result, other: Result) -> Result:
+    """Return the result with the true checksums of its networks, as far as the `other` result of a comparison has them.
+
+    Versions up to 0.10.0 recorded a wrong sha256 for weights in the Hugging Face hub's shared store: they took the
+    file's name for its checksum. A newer result has the true "sha256", and also that wrong value as "earlier_sha256".
+
+    If the checksum in `result` equals the "earlier_sha256" in `other`, both used the same weights. The true checksum
+    then replaces the wrong one in the provenance, and in each metric's `estimator`, a name with its first 8 digits.
+    """
+    for name, record in result.provenance.items():
+        corrected = other.provenance.get(name)
+        if not (isinstance(record, Mapping) and isinstance(corrected, Mapping)):
+            continue
+        wrong, right = corrected.get("earlier_sha256"), str(corrected.get("sha256"))
+        if isinstance(wrong, str) and wrong == record.get("sha256"):
+            metrics = [replace(m, estimator=m.estimator.replace(wrong[:8], right[:8])) for m in result.metrics]
+            provenance = {**result.provenance, name: {**record, "sha256": right}}
+            result = replace(result, metrics=tuple(metrics), provenance=provenance)
+    return result
+
+
+def _with_shared_factors(saved: SavedResult, other: SavedResult) -> SavedResult:
+    """Return `saved` with its `factor_diversity` computed from only the factors that the `other` result has.
+
+    A test world's reader recognises the factors in a sample, and its first version did not know direction and speed.
+    If `other` was measured by that reader, the two values would be means over different factors. So each prompt's value
+    in `saved` is computed again without the new factors, from the readings in items.csv.
+    """
+    other_metric, metric = other.result.metric(FACTOR_DIVERSITY), saved.result.metric(FACTOR_DIVERSITY)
+    if not (other_metric and metric):
+        return saved
+    # A later reader extends the earlier reader's name, as in "NAME with direction and speed".
+    other_has_fewer_factors = metric.estimator.startswith(f"{other_metric.estimator} with ")
+    if not other_has_fewer_factors:
+        return saved
+    reader = domain_of(str(saved.result.made.prompts.domain)).reader
+    assert reader
+    shared_factors = [name for name in reader.choices(clips=True) if name in other.items[0]]
+    prompt_rows = [dict(row) for row in saved.prompts]
+    for row in prompt_rows:
+        if not row[metric.name]:
+            continue
+        items = saved.by_prompt[row["id"]]
+        readings = []
+        for item in items:
+            readings.append({name: item[name] or None for name in shared_factors})
+        try:
+            row[metric.name] = str(fmean(open_entropies(reader, items[0]["prompt"], readings).values()))
+        except ValueError:  # the prompt states all of these factors
+            row[metric.name] = ""
+    renamed = replace(metric, estimator=other_metric.estimator)
+    metrics = tuple(renamed if entry is metric else entry for entry in saved.result.metrics)
+    return replace(saved, result=replace(saved.result, metrics=metrics), prompts=prompt_rows, stored=saved)
+
+
+def has_dropped_factors(saved: SavedResult) -> bool:
+    """Return whether `on_equal_terms` has computed this result's `factor_diversity` again, from fewer factors."""
+    on_disk = saved.stored
+    return on_disk is not None and on_disk.result.metric(FACTOR_DIVERSITY) != saved.result.metric(FACTOR_DIVERSITY)
+
+
+def skips_black_images(result: Result) -> bool:
+    """Return whether a result's metrics leave out the all-black images that safety checkers save.
+
+    Results up to 0.6.0 averaged them in. They are the results that lack the key JUDGING.
+    """
+    return JUDGING in result.provenance
+
+
+@dataclass(frozen=True)
+class Addition:
+    """A statistic of each sample that items.csv has had only since some release."""
+
+    release: str  # the first release that stores it
+    shortcoming: str = ""  # what earlier releases got wrong for lack of it, if that needs saying
+
+    def why_missing(self, side: str) -> str:
+        """Return why the `side` of a comparison, "base" or "student", lacks the statistic."""
+        reason = f"the {side} was measured by a pdmd before {self.release}"
+        return f"{reason}, which {self.shortcoming}" if self.shortcoming else reason
+
+
+CONTRAST_STATISTIC = Addition("0.8.0")
+DECAY_CURVES = Addition("0.9.0")
+STRUCTURE_STATISTICS = Addition("0.10.0")  # they tell coarse noise from texture
+CAMERA_TRACKING = Addition("0.15.0", "loses a fast camera")
