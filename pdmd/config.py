@@ -28,9 +28,9 @@ from pdmd.recipes import Recipe, find_recipe
 from pdmd.settings.habits import hint_for_setting
 from pdmd.settings.training_settings import Config
 from pdmd.settings.training_settings import Training as Training  # released under this module's name
+from pdmd.teachers.sources.lora_files import is_on_disk
 from pdmd.teachers.sources.model_source import ModelSource, find_planned
 from pdmd.teachers.sources.name_checks import full_name
-from pdmd.teachers.sources.sampling import is_on_disk
 
 #: Settings that override a recipe: as KEY=VALUE, or as Python's values.
 Overrides = Sequence[str] | Mapping[str, Any]

@@ -97,7 +97,8 @@ def _check_sampling_has_a_model(options: Options) -> None:
 
 def _check_numbers(options: Options) -> None:
     """Refuse numbers that are out of range. Unless it is given a range, `check_number` demands at least 1."""
-    from pdmd.teachers.sources.sampling import STRENGTHS, check_sides
+    from pdmd.teachers.sources.lora_files import STRENGTHS
+    from pdmd.teachers.sources.sampling import check_sides
 
     check_sides(options.height, options.width)
     for strength in options.lora_strength or ():
@@ -116,7 +117,7 @@ def _check_inputs(options: Options, suite: Suite) -> None:
     The functions that read them are called only for their errors and warnings, so their results are dropped.
     """
     from pdmd.prompt_files.prompt_file import read_rows
-    from pdmd.teachers.sources.sampling import check_lora
+    from pdmd.teachers.sources.lora_files import check_lora
 
     if options.first_frames and not options.first_frames.is_dir():
         problem = "it is a file; give a folder" if options.first_frames.is_file() else "there is no such folder"

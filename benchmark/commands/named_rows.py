@@ -11,8 +11,9 @@ from dataclasses import replace
 from pdmd.errors import UserError
 from pdmd.io.terminal import log
 from pdmd.teachers import MODULE, PIPELINE
+from pdmd.teachers.sources.lora_files import short_name
 from pdmd.teachers.sources.model_source import FUNCTION, ModelSource
-from pdmd.teachers.sources.sampling import Origin, short_name
+from pdmd.teachers.sources.sampling import Origin
 
 from .rows import LOADED, Row, SamplingOptions
 

@@ -23,9 +23,10 @@ from pdmd.io.outputs import keeping_earlier
 from pdmd.teachers import MIXTURE, UNCONDITIONAL, References, Teacher, compute_in
 from pdmd.teachers.device_advice import advise_on_device
 from pdmd.teachers.input_images import aspect_ratio
+from pdmd.teachers.sources.lora_files import STRENGTHS, Strength
 from pdmd.teachers.sources.model_source import FUNCTION, ModelSource, Outline
 from pdmd.teachers.sources.published import TI2V_ADVICE
-from pdmd.teachers.sources.sampling import STRENGTHS, Strength, check_sides, spacing_options
+from pdmd.teachers.sources.sampling import check_sides, spacing_options
 
 if TYPE_CHECKING:
     import numpy as np

@@ -8,15 +8,9 @@ from __future__ import annotations
 from pdmd.errors import print_message, warn
 from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.sources.model_files import StudentFile
-from pdmd.teachers.students.comfyui import base_files, published_files
+from pdmd.teachers.students.comfyui import base_files, has_workflow, left_out_by_comfyui, published_files
 from pdmd.teachers.students.model_card import holds_all_experts, loses_lora_in_bfloat16, stated_name
-from pdmd.teachers.students.other_programs import (
-    NO_LIGHTX2V,
-    has_one_expert_per_transformer,
-    has_workflow,
-    left_out_by_comfyui,
-    obstacle_in_diffusers,
-)
+from pdmd.teachers.students.other_programs import NO_LIGHTX2V, has_one_expert_per_transformer, obstacle_in_diffusers
 
 #: The way that works for every student.
 USE_THE_CARD = "sample it with the program in the model card, README.md"

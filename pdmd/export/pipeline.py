@@ -25,9 +25,9 @@ from pdmd.export.caveats import announce_pipeline, announce_unet
 from pdmd.export.stored import READ_ERRORS, Export, base_of, read_change, read_changes, without_weights
 from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.interface import Compute
-from pdmd.teachers.load_empty import empty_network
+from pdmd.teachers.load_pipeline import empty_network
 from pdmd.teachers.runtime.lora import in_dtype, round_merged_weight, with_change
-from pdmd.teachers.runtime.stored_weights import load_network
+from pdmd.teachers.runtime.reading import load_network
 from pdmd.teachers.sources.headers import scales_in, tensor_files
 from pdmd.teachers.sources.model_files import CARD, MERGED, STUDENT_FILE
 from pdmd.teachers.sources.model_source import ModelSource

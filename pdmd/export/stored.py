@@ -16,8 +16,7 @@ from torch import Tensor
 
 from pdmd.errors import UserError, first_line
 from pdmd.teachers.families.pipeline import PipelineTeacher
-from pdmd.teachers.load_empty import empty_teacher
-from pdmd.teachers.load_pipeline import family_of
+from pdmd.teachers.load_pipeline import empty_teacher, family_of
 from pdmd.teachers.runtime.lora import FineTune
 from pdmd.teachers.sources.model_files import recorded_overrides
 from pdmd.teachers.sources.model_source import ModelSource

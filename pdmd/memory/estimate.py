@@ -22,7 +22,7 @@ from pdmd.memory.sizes import Size
 from pdmd.prompt_files.prompt_file import read_rows
 from pdmd.teachers import expert_at
 from pdmd.teachers.runtime.embeddings import IN_MEMORY, encoder_dtype
-from pdmd.teachers.sources.sampling import local_lora_file
+from pdmd.teachers.sources.lora_files import local_lora_file
 
 #: Bytes for each pixel of a clip in validation, which holds the device's output and a copy as uint8.
 CLIP_BYTES_PER_PIXEL = 6

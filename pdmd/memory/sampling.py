@@ -9,7 +9,7 @@ from pdmd.io.modes import ordinary_modes
 from pdmd.memory.machine import HOUR, SHORT_RUN_FLOPS, duration, speed
 from pdmd.memory.sizes import Size, read_size
 from pdmd.teachers.interface import Guidance
-from pdmd.teachers.sources.sampling_settings import uses_guidance
+from pdmd.teachers.sources.sampling import uses_guidance
 
 #: Frames of a clip for each frame of its latent, after the first.
 FRAMES_PER_LATENT = 4

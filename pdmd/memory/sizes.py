@@ -268,8 +268,7 @@ def _counted_or_guessed(model: ModelSource, family: type[PipelineTeacher], overr
     built-in families.
     """
     from pdmd.memory.counting import count
-    from pdmd.teachers.load_empty import empty_teacher
-    from pdmd.teachers.load_pipeline import FAMILIES
+    from pdmd.teachers.load_pipeline import FAMILIES, empty_teacher
 
     try:
         teacher = empty_teacher(model, family, overrides)

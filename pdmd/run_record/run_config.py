@@ -23,10 +23,10 @@ from pdmd.recipes.compat import with_missing_settings
 from pdmd.run_record.recorded_teacher import place_of_loras, place_of_teacher
 from pdmd.teachers import MODULE
 from pdmd.teachers.compat import earlier_settings
+from pdmd.teachers.sources.lora_files import is_on_disk, lora_paths
 from pdmd.teachers.sources.model_files import PIN, SettingChange, StudentFile, has_student, pin_record
 from pdmd.teachers.sources.moved_files import earlier_places, path_from_here
 from pdmd.teachers.sources.run_layout import STUDENT, names_checkpoint
-from pdmd.teachers.sources.sampling import is_on_disk, lora_paths
 from pdmd.version import is_newer
 
 #: The version of run folders; it rises when their layout or meaning changes.

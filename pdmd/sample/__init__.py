@@ -16,16 +16,8 @@ modes.py         measures and plots how samples of the toy teacher `mixture` spr
 """
 
 from pdmd.sample.load import load_model, load_source
-from pdmd.sample.samplers import (
-    WARM_UP_STEPS,
-    Guided,
-    Model,
-    PredictorCorrector,
-    Sampler,
-    Student,
-    check_finite,
-    unread_text,
-)
+from pdmd.sample.model import Model, check_finite, unread_text
+from pdmd.sample.samplers import WARM_UP_STEPS, Guided, PredictorCorrector, Sampler, Student
 from pdmd.teachers.solvers import expert_flow, guided_flow, noise
 
 __all__ = ["guided_flow", "load_model", "noise"]

@@ -17,11 +17,12 @@ from pdmd.io.checksums import cached_sha256
 from pdmd.io.once import log_once_per_command, warn_once_per_command
 from pdmd.plan import expert_at
 from pdmd.teachers.adapters.student_header import TRANSFORMERS, by_transformer, read_header
+from pdmd.teachers.sources.lora_files import Loras, local_lora_file, short_name
 from pdmd.teachers.sources.model_files import TEACHER_BOUNDS
 from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.public_students import is_named_as_few_step_lora
 from pdmd.teachers.sources.recorded_loras import RecordedLoras
-from pdmd.teachers.sources.sampling import Loras, Origin, local_lora_file, short_name
+from pdmd.teachers.sources.sampling import Origin
 from pdmd.train.students.origin import origin_of
 
 

@@ -11,9 +11,9 @@ from typing import Any
 
 from pdmd.errors import warn
 from pdmd.teachers.adapters.student_header import Header, by_transformer, read_header
+from pdmd.teachers.sources.lora_files import AS_STUDENT, local_lora_file, lora_file
 from pdmd.teachers.sources.model_source import ModelSource
-from pdmd.teachers.sources.sampling import AS_STUDENT, EULER, Layer, local_lora_file, lora_file
-from pdmd.teachers.sources.sampling_settings import uses_guidance
+from pdmd.teachers.sources.sampling import EULER, Layer, uses_guidance
 
 
 @dataclass(frozen=True)

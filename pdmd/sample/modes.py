@@ -21,7 +21,8 @@ from torch import Tensor
 from pdmd.errors import UserError
 from pdmd.io.outputs import write_plot
 from pdmd.sample.load import load_model
-from pdmd.sample.samplers import Model, Sampler, check_finite
+from pdmd.sample.model import Model, check_finite
+from pdmd.sample.samplers import Sampler
 from pdmd.teachers.families.mixture import WEIGHTS, Mixture, Modes, lattice
 from pdmd.teachers.sources.model_files import has_student
 from pdmd.teachers.sources.run_layout import STUDENT

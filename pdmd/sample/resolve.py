@@ -37,6 +37,7 @@ from pdmd.errors import OptionError, UserError, warn
 from pdmd.sample.added_loras import added_loras, report_turns, warn_of_second_distillation
 from pdmd.sample.expert_files import ExpertFiles, as_trained, expert_files, read_headers
 from pdmd.teachers.interface import PIPELINE
+from pdmd.teachers.sources.lora_files import Loras, short_name
 from pdmd.teachers.sources.model_source import FUNCTION, SIZE_KEYS, ModelSource
 from pdmd.teachers.sources.public_students import FASTWAN, PublicStudent, needs_few_steps, recognise_public_student
 from pdmd.teachers.sources.sampling import (
@@ -45,13 +46,13 @@ from pdmd.teachers.sources.sampling import (
     SAMPLING_KEYS,
     SHIFT_OPTIONS,
     Layer,
-    Loras,
     Origin,
+    RequestedSettings,
+    effective_shift,
     merge_layers,
-    short_name,
     split_keys,
+    uses_guidance,
 )
-from pdmd.teachers.sources.sampling_settings import RequestedSettings, effective_shift, uses_guidance
 
 #: Settings by their keys in a pdmd.json.
 Values = dict[str, Any]

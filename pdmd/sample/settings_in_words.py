@@ -6,8 +6,15 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from pdmd.teachers.sources.sampling import SPACING_OPTIONS, Layer, Origin, short_name
-from pdmd.teachers.sources.sampling_settings import SamplingSettings, effective_shift, uses_guidance
+from pdmd.teachers.sources.lora_files import short_name
+from pdmd.teachers.sources.sampling import (
+    SPACING_OPTIONS,
+    Layer,
+    Origin,
+    SamplingSettings,
+    effective_shift,
+    uses_guidance,
+)
 
 #: The settings that are printed, in their order. Each option of the `scheduler`, each argument of the `call` and each
 #: LoRA counts as a separate setting.

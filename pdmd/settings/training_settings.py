@@ -32,7 +32,7 @@ from pdmd.plan import (
 )
 from pdmd.recipes import DEFAULT_METHOD
 from pdmd.teachers import Compute, Guidance, faster_dtype
-from pdmd.teachers.sources.sampling import lora_paths
+from pdmd.teachers.sources.lora_files import lora_paths
 
 Training = Literal["full", "lora"]
 Precision = Literal["float32", "bfloat16", "auto"]

@@ -9,7 +9,7 @@ import pytest
 import torch
 from safetensors.torch import save_file
 
-from pdmd.teachers.families.stock.conditions import pack, unpack
+from pdmd.teachers.families.stock.prompts import pack, unpack
 from pdmd.teachers.load import load_teacher
 from pdmd.teachers.runtime import embeddings
 from pdmd.teachers.runtime.embeddings import Embeddings, Rows

@@ -33,7 +33,8 @@ from pdmd.teachers.load import load_teacher
 from pdmd.teachers.sources.model_files import BOUNDARY_MARGIN, StudentFile, read_student
 from pdmd.teachers.sources.model_source import find_model
 from pdmd.teachers.students import pipeline_students
-from pdmd.teachers.students.other_programs import other_programs, workflow
+from pdmd.teachers.students.comfyui import workflow
+from pdmd.teachers.students.other_programs import other_programs
 from tests.released.store import module_teacher
 from tests.support import tiny_pipelines
 from tests.support.random_students import trained_adapter, write_student

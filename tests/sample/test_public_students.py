@@ -10,6 +10,7 @@ import pytest
 import torch
 
 from pdmd.sample import load_model
+from pdmd.teachers.sources.lora_files import short_name
 from pdmd.teachers.sources.public_students import (
     PUBLIC_STUDENTS,
     SDXL,
@@ -17,7 +18,6 @@ from pdmd.teachers.sources.public_students import (
     recognise_public_student,
     student_of,
 )
-from pdmd.teachers.sources.sampling import short_name
 from tests.support import stock_pipelines, tiny_pipelines
 from tests.support.foreign_models import tiny_wan, write_lora, write_settings
 from tests.support.hub import serving

@@ -12,7 +12,7 @@ from pdmd.config import make_config
 from pdmd.run import Run
 from pdmd.sample import load_source
 from pdmd.teachers.load import load_teacher
-from pdmd.teachers.load_planned import planned_teacher
+from pdmd.teachers.load_pipeline import planned_teacher
 from pdmd.teachers.sources.model_source import find_planned
 from pdmd.train import loop
 from pdmd.train.preparation import prepare

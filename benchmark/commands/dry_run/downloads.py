@@ -10,8 +10,8 @@ import torch
 from pdmd.memory.advice import download_bytes
 from pdmd.memory.machine import GB
 from pdmd.memory.sizes import Size
+from pdmd.teachers.sources.lora_files import local_lora_file
 from pdmd.teachers.sources.model_source import ModelSource
-from pdmd.teachers.sources.sampling import local_lora_file
 
 from ...features.weights import local_weights, option_without, source_of
 from ...features.weights_sources import SOURCES, WeightsSource

@@ -28,12 +28,11 @@ from pdmd.teachers.families.stock import arguments
 from pdmd.teachers.families.stock.teacher import StockTeacher
 from pdmd.teachers.frame_rate import frame_rate_warning
 from pdmd.teachers.interface import AS_PIPELINE
-from pdmd.teachers.load_planned import planned_teacher
+from pdmd.teachers.load_pipeline import planned_teacher
 from pdmd.teachers.sources.kinds import TAKES_IMAGE
 from pdmd.teachers.sources.model_files import Settings
 from pdmd.teachers.sources.model_source import FUNCTION, SIZE_KEYS, ModelSource
-from pdmd.teachers.sources.sampling import EULER, LEVELS
-from pdmd.teachers.sources.sampling_settings import RequestedSettings
+from pdmd.teachers.sources.sampling import EULER, LEVELS, RequestedSettings
 
 from ...running.first_frames import UNKNOWN_PARAMETERS
 from ...suites import PREDICTOR_CORRECTOR, UNGUIDED

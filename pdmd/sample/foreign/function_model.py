@@ -25,7 +25,7 @@ from pdmd.sample.stopwatch import WHOLE_SAMPLE, Stopwatch
 from pdmd.teachers import Compute, References
 from pdmd.teachers.interface import CONFIGURATION, Images
 from pdmd.teachers.sources.model_source import FUNCTION, ModelSource
-from pdmd.teachers.sources.sampling_settings import RequestedSettings, SamplingSettings
+from pdmd.teachers.sources.sampling import RequestedSettings, SamplingSettings
 
 #: The frame rate of clips if the function states none.
 DEFAULT_FPS = 16

@@ -28,7 +28,7 @@ from pdmd.teachers.interface import AS_PIPELINE, AS_PIXELS, AS_TOKENS
 from pdmd.teachers.load_pipeline import own_family
 from pdmd.teachers.sources.kinds import call_parameters, length_argument
 from pdmd.teachers.sources.model_source import ModelSource
-from pdmd.teachers.sources.sampling_settings import RequestedSettings
+from pdmd.teachers.sources.sampling import RequestedSettings
 
 
 def noise_order(source: ModelSource, requested: RequestedSettings, takes_image: bool) -> str:

@@ -11,31 +11,39 @@ import torch
 
 from pdmd.errors import OptionError, UserError, explained, warn, without_logged_warnings
 from pdmd.sample.foreign import modular
-from pdmd.sample.foreign.differences import MAX_FINAL_SIGMA
 from pdmd.sample.foreign.fastwan import FastWanScheduler
-from pdmd.sample.foreign.levels import check_steps, moves_levels, stops_at_last_sigma, with_levels
 from pdmd.sample.foreign.loading import (
     convert_for_autoencoder,
     fill_modular_pipeline,
     move_to,
     whole_pipeline,
 )
+from pdmd.sample.foreign.meter import MAX_FINAL_SIGMA
 from pdmd.sample.foreign.noise import noise_order
 from pdmd.sample.foreign.pipeline_model import PipelineModel, denoisers
-from pdmd.sample.foreign.schedulers import chosen_scheduler, is_flow, scheduler_class
+from pdmd.sample.foreign.schedulers import (
+    check_steps,
+    chosen_scheduler,
+    is_flow,
+    moves_levels,
+    scheduler_class,
+    stops_at_last_sigma,
+    with_levels,
+)
 from pdmd.teachers import Compute, check_device
 from pdmd.teachers.adapters.fine_tune import identity_of, merge
 from pdmd.teachers.families.stock import arguments
 from pdmd.teachers.interface import CONFIGURATION
 from pdmd.teachers.load_pipeline import hide_bars
 from pdmd.teachers.sources.kinds import call_parameters, length_argument
+from pdmd.teachers.sources.lora_files import lora_file
 from pdmd.teachers.sources.model_files import SETTINGS_FILE, Settings
 from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder
 from pdmd.teachers.sources.published import with_overrides
-from pdmd.teachers.sources.sampling import LEVELS, lora_file
-from pdmd.teachers.sources.sampling_settings import (
+from pdmd.teachers.sources.sampling import (
     KEYS_WITH_DEFAULTS,
+    LEVELS,
     RequestedSettings,
     SamplingSettings,
     uses_guidance,

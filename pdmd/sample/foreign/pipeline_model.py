@@ -21,14 +21,12 @@ from pdmd.io.arguments import as_request
 from pdmd.io.modes import sampling_modes
 from pdmd.io.progress import Update
 from pdmd.media.pixels import as_pixels
-from pdmd.sample.foreign.differences import differences
-from pdmd.sample.foreign.levels import passes_levels
 from pdmd.sample.foreign.loading import (
     save_memory,
 )
-from pdmd.sample.foreign.meter import Meter
+from pdmd.sample.foreign.meter import Meter, differences
 from pdmd.sample.foreign.noise import starting_from
-from pdmd.sample.foreign.schedulers import is_flow
+from pdmd.sample.foreign.schedulers import is_flow, passes_levels
 from pdmd.sample.model import warn_of_shape
 from pdmd.sample.schedule import Schedule
 from pdmd.sample.settings_in_words import in_words
@@ -42,10 +40,7 @@ from pdmd.teachers.interface import AS_PIPELINE, TokenLimit
 from pdmd.teachers.prompt_text import pipeline_limits
 from pdmd.teachers.sources.kinds import call_parameters, length_argument
 from pdmd.teachers.sources.model_source import ModelSource
-from pdmd.teachers.sources.sampling import LEVELS
-from pdmd.teachers.sources.sampling_settings import (
-    SamplingSettings,
-)
+from pdmd.teachers.sources.sampling import LEVELS, SamplingSettings
 
 #: The names of the parts that denoise.
 DENOISER = re.compile(r"(.+_)?(unet|transformer)(_\d)?")

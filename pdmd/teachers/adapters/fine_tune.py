@@ -1,7 +1,16 @@
-"""Merges the user's own adapter files, such as a style LoRA, into the weights of a diffusers pipeline.
+"""Merges the user's adapter files, such as a style LoRA, into the weights of a diffusers pipeline.
 
-If the student of a merged teacher is a LoRA, its files must include these changes, so that they work on the original
-model. So merging returns a `FineTune`, which records what has changed.
+`merge` does the work. For each layer of each file it finds the network's parameters, and adds strength * change to
+them. A file may change the denoiser (the transformer or U-Net), the text encoders, or both. Wan2.2 has two denoisers,
+for high and for low noise, so it takes its files in pairs.
+
+`merge` returns a `FineTune` for each denoiser: the low-rank factors and dense differences that it has added. A student
+that is itself a LoRA needs them, because its files must work on the original, unmerged model.
+
+Two functions call `merge` for a teacher, and record the files' checksums in its identity:
+
+merge_into_teacher  for files that make the teacher what it is, as with the setting `teacher_lora`
+add_loras           for files that go on top of a finished student when it is sampled, or on top of its teacher
 """
 
 from __future__ import annotations
@@ -31,12 +40,13 @@ from pdmd.teachers.adapters.layer_names import (
     Targets,
     image_layers_that_wan22_lacks,
 )
-from pdmd.teachers.adapters.student_header import by_steps
+from pdmd.teachers.adapters.student_header import by_steps, by_transformer
 from pdmd.teachers.families.pipeline import PipelineTeacher
+from pdmd.teachers.runtime.fused_lora import is_merge_rounded_away
 from pdmd.teachers.runtime.lora import FineTune, add_to_weight, change_encoder
+from pdmd.teachers.sources.lora_files import Loras, Strength, local_lora_file, lora_file
 from pdmd.teachers.sources.model_files import Settings
 from pdmd.teachers.sources.recorded_loras import HEADER_ALPHAS, RecordedLoras
-from pdmd.teachers.sources.sampling import Loras, Strength, local_lora_file
 
 #: How messages and file names refer to a model's two denoisers. The first file goes to the denoiser for high noise.
 EXPERTS = ("high", "low")
@@ -74,57 +84,6 @@ def merge(
         with _errors_as_misfit(file, name):
             report(file, file_strength, readings[file])
     return fine_tunes
-
-
-def reading_of(file: Path, pipeline: Any, name: str, recorded: RecordedLoras | None = None) -> Reading:
-    """Return how a file is read for the model `name`. Its `pipeline` may be None if a dry run cannot build it."""
-    with _errors_as_misfit(file, name):
-        only_alpha_tensors = _training_ignored(scale_of(file), recorded)
-    return Reading(only_alpha_tensors, frozenset() if pipeline is None else image_layers_that_wan22_lacks(pipeline))
-
-
-def _training_ignored(scale: Scale, recorded: RecordedLoras | None) -> bool:
-    """Return whether a file states a scale that the `recorded` training did not use. Warns if the record cannot say."""
-    if recorded is None:
-        return False
-    if scale.peft_config:
-        recorded.warn_if_unrecorded(scale.file, scale.peft_config)
-        return recorded.ignored_peft_config(scale.file)
-    return bool(scale.header_alpha) and recorded.ignored_header_alpha(scale.file)
-
-
-def report_planned(
-    loras: Sequence[str], strength: Strength, pipeline: Any, name: str, recorded: RecordedLoras | None
-) -> None:
-    """Print in a dry run what `merge` would print about the LoRAs that are on this machine."""
-    for index, lora in enumerate(loras):
-        file = local_lora_file(lora)
-        if file is None:
-            continue
-        strengths = strength if isinstance(strength, Sequence) else [strength] * len(loras)
-        file_strength = strengths[index] if index < len(strengths) else 1.0  # the real run refuses too few strengths
-        try:
-            with _errors_as_misfit(file, name):
-                report(file, file_strength, reading_of(file, pipeline, name, recorded))
-        except UserError as error:
-            warn_once_per_command(str(error))
-
-
-def _merge_encoders(
-    pipeline: Any, file: Path, strength: float, name: str, teacher: PipelineTeacher | None, reading: Reading
-) -> dict[str, FineTune]:
-    """Merge one file into the pipeline's text encoders, and return what changed in each, by the encoder's name."""
-    require("encoder_lora", f"{file} changes a text encoder, and so")
-    encoders_loaded = teacher.encoders_on_device() if teacher else nullcontext()
-    with encoders_loaded, _errors_as_misfit(file, name):
-        # The encoders must be loaded even to compute the changes, because DoRA's change depends on their weights.
-        changes = _encoder_changes(pipeline, file, strength, reading)
-        if teacher:
-            teacher.change_encoders(changes)
-        else:
-            for encoder, change in changes.items():
-                change_encoder(getattr(pipeline, encoder), change)
-    return changes
 
 
 def merge_into_teacher(
@@ -165,39 +124,31 @@ def _copy_denoiser(teacher: PipelineTeacher, boundaries: Sequence[float]) -> Non
         teacher.set_experts([denoiser, *(deepcopy(denoiser) for _ in boundaries)], boundaries)
 
 
-def identity_of(
-    files: Sequence[str], strength: Strength, own_copies: bool = False, recorded: RecordedLoras | None = None
-) -> dict[str, Any]:
-    """Return a record of LoRA files that does not depend on their folder: their names, checksums and scales.
+def add_loras(teacher: PipelineTeacher, loras: Loras) -> None:
+    """Merge the files into the teacher's networks, and record them in its identity.
 
-    `own_copies` says that each file is merged into a separate copy of the denoiser.
+    A student's own adapters stay adapters on top of these networks, so each expert keeps its own steps. Raises
+    UserError if a file does not fit.
     """
-    checksums: dict[str, str] = {}
-    config_checksums = []
-    alphas = {}
-    for number, file in enumerate(map(Path, files), start=1):
-        key = f"{number}/{file.name}" if file.name in checksums else file.name  # PEFT gives all its files one name
-        checksums[key] = sha256(file)
-        scale = scale_of(file)
-        if _training_ignored(scale, recorded):
-            continue
-        if scale.peft_config:
-            config_checksums.append(sha256(scale.peft_config))
-        if alpha := scale.header_alpha:
-            alphas[checksums[key]] = alpha
-    identity: dict[str, Any] = {"strength": strength, "files": checksums}
-    if config_checksums:
-        identity["peft_configs"] = config_checksums
-    if alphas:
-        identity[HEADER_ALPHAS] = alphas
-    if own_copies:
-        identity["own_copies"] = True
-    return identity
+    if not loras.files:
+        return
+    files, strength = [str(lora_file(name)) for name in loras.files], loras.strength
+    if loras.transformer_of_network:
+        files, strength = by_transformer(teacher.source, files, strength)
+    transformer_of_network = loras.transformer_of_network or [0] * len(teacher.experts)
+    transformer_count = 2 if loras.transformer_of_network else 1
+    nets_by_transformer = []
+    for transformer in range(transformer_count):
+        pairs = zip(teacher.experts, transformer_of_network, strict=True)
+        nets_by_transformer.append([net for net, ancestor in pairs if ancestor == transformer])
+    changes = merge(teacher.pipeline, nets_by_transformer, files, strength, teacher.name, teacher.settings, teacher)
+    teacher.added_lora = added_identity(loras)
+    if teacher.compute.dtype == "float32":
+        for nets, change in zip(nets_by_transformer, changes, strict=True):
+            teacher.warns_of_autocast |= bool(nets) and is_merge_rounded_away(nets[0], change.factors)
 
 
-def _with_strengths(files: Sequence[str], strength: Strength) -> list[tuple[Path, float]]:
-    """Pair each file with its strength. Raises UserError if a list of strengths has another length than the files."""
-    return list(zip(map(Path, files), Loras(files, strength).strengths, strict=True))
+# Merging one file after another
 
 
 def _merge_denoisers(
@@ -224,59 +175,6 @@ def _merge_denoisers(
                 change = merge_file(net, file, file_strength, convert=converter(pipeline), reading=readings[file])
             fine_tunes[k].add(change)
     return fine_tunes
-
-
-def _check_count(denoisers: Sequence[Denoiser], files: Sequence[str], name: str) -> None:
-    """Raise UserError unless each denoiser gets equally many files."""
-    if len(files) % len(denoisers):
-        raise OptionError(
-            f"{name} has {len(denoisers)} transformers and got {len(files)} LoRA file(s); give one for each, "
-            "beginning with the transformer for high noise, and further files in the same order"
-        )
-
-
-def check_fit(pipeline: Any, denoisers: Sequence[nn.Module], files: Sequence[str], name: str) -> None:
-    """Check that the files could be merged, without merging them. The denoisers need no weights.
-
-    Raises UserError unless each denoiser gets equally many files, and has all layers that its files name. Only the
-    files on the disk are read.
-    """
-    _check_count(denoisers, files, name)
-    for index, file in enumerate(map(Path, files)):
-        if not file.is_file():  # it is on the hub
-            continue
-        names = LayerNames(denoisers[index % len(denoisers)], converter(pipeline))
-        reading = reading_of(file, pipeline, name)
-        with _errors_as_misfit(file, name):
-            for layer, part, change in read_changes(file, lambda key: not TEXT_ENCODER.match(key), reading):
-                names.targets(layer, part, len(change.x))  # raises if there is no such layer
-
-
-def experts_in_name(file: Path) -> set[str]:
-    """Return the words of EXPERTS in a file's name, as in dance_HIGH.safetensors or dance-lownoise.safetensors."""
-    return set(re.findall(r"(?<![a-z])(high|low)(?:noise)?(?![a-z])", file.name.lower()))
-
-
-@contextmanager
-def _errors_as_misfit(file: Path, name: str) -> Iterator[None]:
-    """Turn errors in this block into a UserError that says that the file does not fit the model `name`.
-
-    Running out of memory is not the file's fault, so that error passes through unchanged.
-    """
-    try:
-        yield
-    except (OSError, SafetensorError, ValueError, KeyError, TypeError, RuntimeError, ZeroDivisionError) as error:
-        if out_of_memory(error):
-            raise
-        raise UserError(
-            f"the LoRA {file} does not fit {name}: {first_line(error)}; give a LoRA for this model, in the names of "
-            "diffusers, ComfyUI, PEFT, kohya, DiffSynth-Studio or OneTrainer"
-        ) from error
-
-
-def converter(pipeline: Any) -> Convert | None:
-    """Return diffusers' converter of other programs' layer names for the pipeline's transformer, if it has one."""
-    return getattr(pipeline, "lora_state_dict", None) if "transformer" in pipeline.components else None
 
 
 def merge_file(
@@ -306,22 +204,6 @@ def merge_file(
         targets = names.targets(layer, part, len(change.x))
         merged.add(_merge_layer(names.parameters, targets, change, strength, dry, "the transformer"))
     return merged
-
-
-def _encoder_changes(pipeline: Any, file: Path, strength: float, reading: Reading) -> dict[str, FineTune]:
-    """Return what a file changes in each text encoder. The encoders must be loaded, and stay unchanged."""
-    encoders = {}
-    for name, component in pipeline.components.items():
-        if name.startswith("text_encoder") and isinstance(component, nn.Module):
-            encoders[name] = component
-    names = EncoderNames(encoders)
-    changes: dict[str, FineTune] = {}
-    for layer, part, change in read_changes(file, lambda key: bool(TEXT_ENCODER.match(key)), reading):
-        encoder, parameter_name = names.target(layer, part)
-        targets = {parameter_name: torch.arange(len(change.x))}
-        layer_change = _merge_layer(names.parameters[encoder], targets, change, strength, dry=True, network=encoder)
-        changes.setdefault(encoder, FineTune({}, {})).add(layer_change)
-    return changes
 
 
 def _merge_layer(
@@ -366,6 +248,184 @@ def _merge_layer(
         elif added.any():
             merged.dense[name] = added.to(parameter.dtype)
     return merged
+
+
+def _merge_encoders(
+    pipeline: Any, file: Path, strength: float, name: str, teacher: PipelineTeacher | None, reading: Reading
+) -> dict[str, FineTune]:
+    """Merge one file into the pipeline's text encoders, and return what changed in each, by the encoder's name."""
+    require("encoder_lora", f"{file} changes a text encoder, and so")
+    encoders_loaded = teacher.encoders_on_device() if teacher else nullcontext()
+    with encoders_loaded, _errors_as_misfit(file, name):
+        # The encoders must be loaded even to compute the changes, because DoRA's change depends on their weights.
+        changes = _encoder_changes(pipeline, file, strength, reading)
+        if teacher:
+            teacher.change_encoders(changes)
+        else:
+            for encoder, change in changes.items():
+                change_encoder(getattr(pipeline, encoder), change)
+    return changes
+
+
+def _encoder_changes(pipeline: Any, file: Path, strength: float, reading: Reading) -> dict[str, FineTune]:
+    """Return what a file changes in each text encoder. The encoders must be loaded, and stay unchanged."""
+    encoders = {}
+    for name, component in pipeline.components.items():
+        if name.startswith("text_encoder") and isinstance(component, nn.Module):
+            encoders[name] = component
+    names = EncoderNames(encoders)
+    changes: dict[str, FineTune] = {}
+    for layer, part, change in read_changes(file, lambda key: bool(TEXT_ENCODER.match(key)), reading):
+        encoder, parameter_name = names.target(layer, part)
+        targets = {parameter_name: torch.arange(len(change.x))}
+        layer_change = _merge_layer(names.parameters[encoder], targets, change, strength, dry=True, network=encoder)
+        changes.setdefault(encoder, FineTune({}, {})).add(layer_change)
+    return changes
+
+
+# What a run records of the files, and how a recorded file is read again
+
+
+def identity_of(
+    files: Sequence[str], strength: Strength, own_copies: bool = False, recorded: RecordedLoras | None = None
+) -> dict[str, Any]:
+    """Return a record of LoRA files that does not depend on their folder: their names, checksums and scales.
+
+    `own_copies` says that each file is merged into a separate copy of the denoiser.
+    """
+    checksums: dict[str, str] = {}
+    config_checksums = []
+    alphas = {}
+    for number, file in enumerate(map(Path, files), start=1):
+        key = f"{number}/{file.name}" if file.name in checksums else file.name  # PEFT gives all its files one name
+        checksums[key] = sha256(file)
+        scale = scale_of(file)
+        if _training_ignored(scale, recorded):
+            continue
+        if scale.peft_config:
+            config_checksums.append(sha256(scale.peft_config))
+        if alpha := scale.header_alpha:
+            alphas[checksums[key]] = alpha
+    identity: dict[str, Any] = {"strength": strength, "files": checksums}
+    if config_checksums:
+        identity["peft_configs"] = config_checksums
+    if alphas:
+        identity[HEADER_ALPHAS] = alphas
+    if own_copies:
+        identity["own_copies"] = True
+    return identity
+
+
+def added_identity(loras: Loras) -> dict[str, Any] | None:
+    """Return the entry "added_lora" of a model's identity; None without files."""
+    if not loras.files:
+        return None
+    identity = identity_of([str(lora_file(name)) for name in loras.files], loras.strength)
+    if loras.transformer_of_network:
+        identity["transformers"] = list(loras.transformer_of_network)
+    return identity
+
+
+def reading_of(file: Path, pipeline: Any, name: str, recorded: RecordedLoras | None = None) -> Reading:
+    """Return what to ignore in a file when it is merged into the model `name`. Usually that is nothing.
+
+    A run that is resumed must get the teacher that it began with. So if its `recorded` training did not use the scale
+    that the file states, that scale stays unused. `pipeline` is None if a dry run cannot build it.
+    """
+    with _errors_as_misfit(file, name):
+        only_alpha_tensors = _training_ignored(scale_of(file), recorded)
+    return Reading(only_alpha_tensors, frozenset() if pipeline is None else image_layers_that_wan22_lacks(pipeline))
+
+
+def _training_ignored(scale: Scale, recorded: RecordedLoras | None) -> bool:
+    """Return whether a file states a scale that the `recorded` training did not use. Warns if the record cannot say."""
+    if recorded is None:
+        return False
+    if scale.peft_config:
+        recorded.warn_if_unrecorded(scale.file, scale.peft_config)
+        return recorded.ignored_peft_config(scale.file)
+    return bool(scale.header_alpha) and recorded.ignored_header_alpha(scale.file)
+
+
+# Checks without merging, for a dry run
+
+
+def report_planned(
+    loras: Sequence[str], strength: Strength, pipeline: Any, name: str, recorded: RecordedLoras | None
+) -> None:
+    """Print in a dry run what `merge` would print about the LoRAs that are on this machine."""
+    for index, lora in enumerate(loras):
+        file = local_lora_file(lora)
+        if file is None:
+            continue
+        strengths = strength if isinstance(strength, Sequence) else [strength] * len(loras)
+        file_strength = strengths[index] if index < len(strengths) else 1.0  # the real run refuses too few strengths
+        try:
+            with _errors_as_misfit(file, name):
+                report(file, file_strength, reading_of(file, pipeline, name, recorded))
+        except UserError as error:
+            warn_once_per_command(str(error))
+
+
+def check_fit(pipeline: Any, denoisers: Sequence[nn.Module], files: Sequence[str], name: str) -> None:
+    """Check that the files could be merged, without merging them. The denoisers need no weights.
+
+    Raises UserError unless each denoiser gets equally many files, and has all layers that its files name. Only the
+    files on the disk are read.
+    """
+    _check_count(denoisers, files, name)
+    for index, file in enumerate(map(Path, files)):
+        if not file.is_file():  # it is on the hub
+            continue
+        names = LayerNames(denoisers[index % len(denoisers)], converter(pipeline))
+        reading = reading_of(file, pipeline, name)
+        with _errors_as_misfit(file, name):
+            for layer, part, change in read_changes(file, lambda key: not TEXT_ENCODER.match(key), reading):
+                names.targets(layer, part, len(change.x))  # raises if there is no such layer
+
+
+# Small helpers
+
+
+def _with_strengths(files: Sequence[str], strength: Strength) -> list[tuple[Path, float]]:
+    """Pair each file with its strength. Raises UserError if a list of strengths has another length than the files."""
+    return list(zip(map(Path, files), Loras(files, strength).strengths, strict=True))
+
+
+def _check_count(denoisers: Sequence[Denoiser], files: Sequence[str], name: str) -> None:
+    """Raise UserError unless each denoiser gets equally many files."""
+    if len(files) % len(denoisers):
+        raise OptionError(
+            f"{name} has {len(denoisers)} transformers and got {len(files)} LoRA file(s); give one for each, "
+            "beginning with the transformer for high noise, and further files in the same order"
+        )
+
+
+def experts_in_name(file: Path) -> set[str]:
+    """Return the words of EXPERTS in a file's name, as in dance_HIGH.safetensors or dance-lownoise.safetensors."""
+    return set(re.findall(r"(?<![a-z])(high|low)(?:noise)?(?![a-z])", file.name.lower()))
+
+
+@contextmanager
+def _errors_as_misfit(file: Path, name: str) -> Iterator[None]:
+    """Turn errors in this block into a UserError that says that the file does not fit the model `name`.
+
+    Running out of memory is not the file's fault, so that error passes through unchanged.
+    """
+    try:
+        yield
+    except (OSError, SafetensorError, ValueError, KeyError, TypeError, RuntimeError, ZeroDivisionError) as error:
+        if out_of_memory(error):
+            raise
+        raise UserError(
+            f"the LoRA {file} does not fit {name}: {first_line(error)}; give a LoRA for this model, in the names of "
+            "diffusers, ComfyUI, PEFT, kohya, DiffSynth-Studio or OneTrainer"
+        ) from error
+
+
+def converter(pipeline: Any) -> Convert | None:
+    """Return diffusers' converter of other programs' layer names for the pipeline's transformer, if it has one."""
+    return getattr(pipeline, "lora_state_dict", None) if "transformer" in pipeline.components else None
 
 
 def changes_encoders(file: Path) -> bool:

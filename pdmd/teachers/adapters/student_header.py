@@ -13,8 +13,8 @@ from pathlib import Path
 from pdmd.errors import UserError, warn_once
 from pdmd.io.files import parse_json
 from pdmd.io.strict import read
+from pdmd.teachers.sources.lora_files import Strength, lora_file
 from pdmd.teachers.sources.model_source import ModelSource
-from pdmd.teachers.sources.sampling import Strength, lora_file
 
 #: The parts of a pipeline with two transformers, such as Wan2.2 A14B, in the order in which they take LoRA files.
 TRANSFORMERS = ("transformer", "transformer_2")

@@ -33,7 +33,6 @@ from pdmd.teachers.sources.pipeline_folder import PipelineFolder, variant_of
 VERSION = 1
 #: An additional version in the cache keys of prompts that are not ASCII.
 NON_ASCII_VERSION = 2
-TOKENIZER_FILE = "tokenizer.json"
 #: Up to this many bytes of embeddings are also cached in memory.
 IN_MEMORY = 10**9
 #: The advice in the error message if the cache cannot be written.
@@ -267,7 +266,7 @@ def load_encoder(files: PipelineFolder, part: str, dtype: torch.dtype) -> nn.Mod
 
     Raises UserError if it cannot be loaded, or if it lacks weights, which transformers would initialise randomly.
     """
-    from pdmd.teachers.runtime.stored_weights import complete_encoder  # lazy: a FlowModel needs no diffusers or peft
+    from pdmd.teachers.runtime.reading import complete_encoder  # lazy: a FlowModel needs no diffusers or peft
 
     model_type, folder = encoder_class(files, part), files.path / part
     with explained(f"cannot load {folder}"):
@@ -298,18 +297,6 @@ def empty_encoder(files: PipelineFolder, part: str) -> nn.Module:
     with torch.device("meta"):
         net: nn.Module = model_type._from_config(model_type.config_class.from_pretrained(files.path / part))
     return net.float().requires_grad_(False).eval()
-
-
-def follow_tokenizer_file(tokenizer: Any, folder: Path) -> None:
-    """Make a T5 tokenizer, such as Wan's, follow its tokenizer.json exactly, as it did when the model was trained.
-
-    transformers 5 takes the vocabulary from that file, but not the handling of characters outside the vocabulary.
-    """
-    import transformers
-
-    file = folder / TOKENIZER_FILE
-    if isinstance(tokenizer, transformers.T5TokenizerFast) and file.is_file():
-        tokenizer._tokenizer = type(tokenizer.backend_tokenizer).from_file(str(file))
 
 
 def encoder_class(files: PipelineFolder, part: str) -> Any:

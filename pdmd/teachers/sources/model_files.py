@@ -18,7 +18,7 @@ from typing import Annotated, Any, Literal
 from pdmd.errors import UserError, first_line, warn_once
 from pdmd.io.files import decode, parse_json
 from pdmd.io.strict import CountOr0, Range, check, read
-from pdmd.teachers.sources.sampling import STRENGTHS, located_loras
+from pdmd.teachers.sources.lora_files import STRENGTHS, located_loras
 from pdmd.version import __version__, is_newer
 
 STUDENT_FILE, SETTINGS_FILE = "student.json", "pdmd.json"

@@ -1,17 +1,19 @@
 """Resolves a model's name into a `ModelSource`, which says what the model is and where its files are.
 
-A command resolves each name once, usually with `find_model`, and hands the `ModelSource` to the loaders. Only small
-files are read here, such as model_index.json and student.json. No weights are loaded, and the network is used only for
-models on the hub.
+    source = find_model("Wan-AI/Wan2.1-T2V-1.3B-Diffusers")  # reads only small files, such as model_index.json
+    source.downloaded().folder                                # now the weights are on the disk too
 
-A name may stand for:
+A command resolves each name once, and hands the `ModelSource` to the loaders. A name may stand for:
 
 - a built-in teacher, such as "sprites";
 - a diffusers folder, a hub id (owner/name), or a Stable Diffusion checkpoint in a single file;
 - the short name of a published model, such as "wan2.1-1.3b", which stands for its hub id;
-- a student that pdmd has trained, or its finished run;
-- an alias;
+- a student that pdmd has trained, or its finished run. The student's folder has a student.json;
+- an "alias": a folder with only a pdmd.json, pdmd's file of settings. It names another model as its `base`, and
+  changes that model's settings, as in {"base": "owner/name", "steps": 20};
 - the user's Python code, as FILE.py:FUNCTION. Only `find_module` and `find_sampled` accept such a name.
+
+The file has four parts: the record `ModelSource`, the functions that return one, aliases, and the other kinds of names.
 """
 
 from __future__ import annotations
@@ -29,14 +31,13 @@ from pdmd.errors import MissingModuleError, OptionError, UserError, explained, w
 from pdmd.flow_model import FlowModel
 from pdmd.io import hub
 from pdmd.io.checksums import SUMS, check_student, listed_in
-from pdmd.io.files import refuse_pointers
+from pdmd.io.files import refuse_pointers, with_home
 from pdmd.io.function_name import FUNCTION_NAME
-from pdmd.io.hub import HUB_ID, INDEX
+from pdmd.io.hub import HUB_ID, INDEX, MODULAR_INDEX
 from pdmd.io.python_file import function_in
 from pdmd.libraries.requirements import FEATURES, LibraryError, require
-from pdmd.teachers.interface import MIXTURE, MODULE, PIPELINE, UNCONDITIONAL
+from pdmd.teachers.interface import EMBEDDED, MIXTURE, MODULE, PIPELINE, UNCONDITIONAL
 from pdmd.teachers.sources import single_file, ti2v
-from pdmd.teachers.sources.aliases import read_alias
 from pdmd.teachers.sources.built_in import (
     BUILT_IN,
     BUILT_IN_MODULES,
@@ -45,6 +46,7 @@ from pdmd.teachers.sources.built_in import (
 )
 from pdmd.teachers.sources.download import small_files, warn_of_missing_own_files
 from pdmd.teachers.sources.kinds import TAKES_IMAGE, is_variance_preserving, length_argument, pipeline_class
+from pdmd.teachers.sources.lora_files import check_lora
 from pdmd.teachers.sources.model_files import (
     PIN,
     SETTINGS_FILE,
@@ -57,7 +59,7 @@ from pdmd.teachers.sources.model_files import (
 from pdmd.teachers.sources.moved_files import relocated, teacher_places_in_run
 from pdmd.teachers.sources.name_checks import check_name, check_sampled, full_name
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder, read_table
-from pdmd.teachers.sources.public_students import needs_few_steps
+from pdmd.teachers.sources.public_students import lora_by_hub_id, needs_few_steps
 from pdmd.teachers.sources.published import HUB_IDS, PUBLISHED, Blueprint
 from pdmd.teachers.sources.recorded_loras import RecordedLoras
 from pdmd.teachers.sources.run_layout import (
@@ -65,7 +67,7 @@ from pdmd.teachers.sources.run_layout import (
     names_checkpoint,
     run_of_checkpoint,
 )
-from pdmd.teachers.sources.sampling import LEVELS, Layer, Origin, check_lora, merge_layers, split_keys
+from pdmd.teachers.sources.sampling import LEVELS, Layer, Origin, merge_layers, split_keys
 
 #: The classes of pipelines that make images without a prompt, with a U-Net.
 UNET_PIPELINES = ("DDPMPipeline", "DDIMPipeline")
@@ -78,34 +80,6 @@ IN_CALL = {"steps": ("num_inference_steps", *LEVELS), "guidance": ("guidance_sca
 SCHEDULER_CONFIG = "scheduler/scheduler_config.json"
 #: The configuration files of a Blueprint, in the order of its fields.
 BLUEPRINT_FILES = ("transformer/config.json", "vae/config.json", SCHEDULER_CONFIG, "text_encoder/config.json")
-
-
-@dataclass(frozen=True)
-class Outline:
-    """What a model generates, as far as that is known without loading it.
-
-    name          the model's short name
-    domain        the kind of prompts that it understands, such as "open" or "sprites"
-    frames        the number of frames in a sample, which is 1 for images
-    first_frames  whether each prompt needs an image: the first frame of a clip, or the image to edit
-    """
-
-    name: str
-    domain: str
-    frames: int
-    first_frames: bool
-
-
-@dataclass(frozen=True)
-class MovedTeacher:
-    """A student's teacher in the new place that the user has named with --teacher.
-
-    `has_weights` takes the checksum that a student or a run has recorded of its teacher, and returns whether the model
-    in `source` has that checksum.
-    """
-
-    source: ModelSource
-    has_weights: Callable[[object], bool]
 
 
 @dataclass(frozen=True)
@@ -427,6 +401,37 @@ class ModelSource:
         return [] if self.files.is_modular else self.files.lacking(weights=True)
 
 
+@dataclass(frozen=True)
+class Outline:
+    """What a model generates, as far as that is known without loading it.
+
+    name          the model's short name
+    domain        the kind of prompts that it understands, such as "open" or "sprites"
+    frames        the number of frames in a sample, which is 1 for images
+    first_frames  whether each prompt needs an image: the first frame of a clip, or the image to edit
+    """
+
+    name: str
+    domain: str
+    frames: int
+    first_frames: bool
+
+
+@dataclass(frozen=True)
+class MovedTeacher:
+    """A student's teacher in the new place that the user has named with --teacher.
+
+    `has_weights` takes the checksum that a student or a run has recorded of its teacher, and returns whether the model
+    in `source` has that checksum.
+    """
+
+    source: ModelSource
+    has_weights: Callable[[object], bool]
+
+
+# From a name to a ModelSource
+
+
 def find_model(name: str, pin: str = "", module: FlowModel | None = None) -> ModelSource:
     """Resolve a built-in name, a folder, a run, a single file or a hub id.
 
@@ -452,6 +457,66 @@ def find_model(name: str, pin: str = "", module: FlowModel | None = None) -> Mod
     if source.kind != MODULE and module is not None:
         raise OptionError(f"{name} is not the student of a FlowModel, so {module.name} cannot be its teacher")
     return replace(source, module=module) if module else source
+
+
+def find_sampled(name: str) -> ModelSource:
+    """Resolve the name of a model to sample: any name that `find_model` takes, or FILE.py:FUNCTION.
+
+    The function makes the samples. Such a name runs code, so it must come from the user, never from a model's files.
+    """
+    check_sampled(name)
+    if match := FUNCTION_NAME.fullmatch(name):
+        require("models")
+        return ModelSource(name, match[2], FUNCTION, PipelineFolder(Path(match[1]), (), {}))
+    return find_model(name)
+
+
+def find_planned(name: str, pin: str = "") -> ModelSource:
+    """Resolve a name for a dry run or another estimate, which needs only the model's architecture.
+
+    A published model is described by its entry in PUBLISHED, so nothing is downloaded. It may be named by its hub id or
+    by its key, such as "wan2.1-1.3b". Any other name is resolved by `find_model`.
+    """
+    base, overrides = read_alias(name) or (name, {})
+    published_keys = {key: key for key in PUBLISHED} | {hub_id: key for key, hub_id in HUB_IDS.items()}
+    # The keys "call" (further arguments for the pipeline) and "image" make pdmd run the pipeline's own sampling loop
+    # in place of pdmd's code for that model. Such a model is resolved from its files, even if it is published.
+    needs_stock_loop = "call" in overrides or "image" in overrides
+    is_local_model = base in PUBLISHED and (Path(base) / INDEX).is_file()  # it wins over a short name, as in a real run
+    if base not in published_keys or needs_stock_loop or is_local_model:
+        return find_model(name, pin)
+    blueprint = PUBLISHED[published_keys[base]].blueprint
+    files = PipelineFolder(Path(base), (), {"_class_name": blueprint.pipeline})
+    model = ModelSource(base, base, PIPELINE, files, planned=blueprint)
+    _require_libraries(model)
+    is_alias = base != name
+    return _alias(model, name, overrides) if is_alias else model
+
+
+def find_module(teacher: FlowModel | str | None) -> ModelSource | None:
+    """Resolve a FlowModel, or FILE.py:FUNCTION for a function that returns one. Return None for any other teacher.
+
+    Such a name runs code, so it must come from the user.
+    """
+    if isinstance(teacher, FlowModel):
+        return of_module(teacher)
+    if teacher and teacher.endswith(".py"):
+        raise UserError(f"{teacher} is a Python file; also name the function that returns a FlowModel: {teacher}:make")
+    match = FUNCTION_NAME.fullmatch(teacher or "")
+    if match is None:
+        return None
+    make = function_in(Path(match[1]), match[2])
+    with explained(f"{teacher} fails"):
+        module = make()
+    if not isinstance(module, FlowModel):
+        raise UserError(f"{teacher} returned a {type(module).__name__}; return a pdmd.FlowModel (docs/python.md)")
+    return replace(of_module(module), name=match[0])
+
+
+def of_module(module: FlowModel) -> ModelSource:
+    """Return the source of a user's own module, which has no files."""
+    require("models")
+    return ModelSource(module.name, module.name, MODULE, PipelineFolder(Path(), (), {}), module=module)
 
 
 def find_teacher(name: str, recorded: Mapping[str, Any], student: object, moved: MovedTeacher | None) -> ModelSource:
@@ -499,18 +564,6 @@ def _local_model_with_weights(recorded: Mapping[str, Any], name: str) -> ModelSo
     return None
 
 
-def _require_libraries(source: ModelSource) -> None:
-    """Raise LibraryError if a library that the model needs is missing or too old."""
-    require("diffusers" if source.kind in (PIPELINE, UNCONDITIONAL) else "models", source.name)
-    _require_pipeline(source.files.class_name, source.name)
-
-
-def _require_pipeline(class_name: str, model: str) -> None:
-    """Raise LibraryError if this class of pipeline has requirements of its own in FEATURES, and they are not met."""
-    if class_name in FEATURES:
-        require(class_name, model)
-
-
 def needs_module(name: object) -> MissingModuleError:
     """Return the error for a student or a checkpoint of a user's own module, when that module is not given."""
     return MissingModuleError(
@@ -519,73 +572,42 @@ def needs_module(name: object) -> MissingModuleError:
     )
 
 
-def find_module(teacher: FlowModel | str | None) -> ModelSource | None:
-    """Resolve a FlowModel, or FILE.py:FUNCTION for a function that returns one. Return None for any other teacher.
+# Aliases
 
-    Such a name runs code, so it must come from the user.
+
+def read_alias(name: str) -> tuple[str, dict[str, Any]] | None:
+    """Return the name of an alias's base, and the other keys of its pdmd.json. Returns None if `name` is no alias.
+
+    The base is a hub id, a built-in teacher, or a path relative to the alias's folder.
+
+    One kind of alias has no folder: the hub id of a public LoRA that pdmd knows. A LoRA cannot run alone, so its id is
+    read as if it were a pdmd.json with {"base": the LoRA's base, "lora": the LoRA's files}.
+
+    Raises UserError if the base is missing.
     """
-    if isinstance(teacher, FlowModel):
-        return of_module(teacher)
-    if teacher and teacher.endswith(".py"):
-        raise UserError(f"{teacher} is a Python file; also name the function that returns a FlowModel: {teacher}:make")
-    match = FUNCTION_NAME.fullmatch(teacher or "")
-    if match is None:
+    folder = Path(name)
+    public_lora = None if folder.exists() else lora_by_hub_id(name)
+    if public_lora:
+        return public_lora.base, {"lora": public_lora.loras}
+    holds_model = any((folder / file).exists() for file in (INDEX, MODULAR_INDEX, STUDENT_FILE))
+    if name in EMBEDDED or holds_model or not (folder / SETTINGS_FILE).is_file():
         return None
-    make = function_in(Path(match[1]), match[2])
-    with explained(f"{teacher} fails"):
-        module = make()
-    if not isinstance(module, FlowModel):
-        raise UserError(f"{teacher} returned a {type(module).__name__}; return a pdmd.FlowModel (docs/python.md)")
-    return replace(of_module(module), name=match[0])
-
-
-def of_module(module: FlowModel) -> ModelSource:
-    """Return the source of a user's own module, which has no files."""
-    require("models")
-    return ModelSource(module.name, module.name, MODULE, PipelineFolder(Path(), (), {}), module=module)
-
-
-def _built_in_module(name: str) -> ModelSource:
-    """Return the source of a built-in teacher that is a module. Its name is also the domain of its prompts."""
-    from pdmd.domains import domain_of  # loads numpy
-
-    module = domain_of(name).module()
-    assert module
-    return replace(of_module(module), settings={"domain": name})
-
-
-def find_sampled(name: str) -> ModelSource:
-    """Resolve the name of a model to sample: any name that `find_model` takes, or FILE.py:FUNCTION.
-
-    The function makes the samples. Such a name runs code, so it must come from the user, never from a model's files.
-    """
-    check_sampled(name)
-    if match := FUNCTION_NAME.fullmatch(name):
-        require("models")
-        return ModelSource(name, match[2], FUNCTION, PipelineFolder(Path(match[1]), (), {}))
-    return find_model(name)
-
-
-def find_planned(name: str, pin: str = "") -> ModelSource:
-    """Resolve a name for a dry run or another estimate, which needs only the model's architecture.
-
-    A published model is described by its entry in PUBLISHED, so nothing is downloaded. It may be named by its hub id or
-    by its key, such as "wan2.1-1.3b". Any other name is resolved by `find_model`.
-    """
-    base, overrides = read_alias(name) or (name, {})
-    published_keys = {key: key for key in PUBLISHED} | {hub_id: key for key, hub_id in HUB_IDS.items()}
-    # The keys "call" (further arguments for the pipeline) and "image" make pdmd run the pipeline's own sampling loop
-    # in place of pdmd's code for that model. Such a model is resolved from its files, even if it is published.
-    needs_stock_loop = "call" in overrides or "image" in overrides
-    is_local_model = base in PUBLISHED and (Path(base) / INDEX).is_file()  # it wins over a short name, as in a real run
-    if base not in published_keys or needs_stock_loop or is_local_model:
-        return find_model(name, pin)
-    blueprint = PUBLISHED[published_keys[base]].blueprint
-    files = PipelineFolder(Path(base), (), {"_class_name": blueprint.pipeline})
-    model = ModelSource(base, base, PIPELINE, files, planned=blueprint)
-    _require_libraries(model)
-    is_alias = base != name
-    return _alias(model, name, overrides) if is_alias else model
+    overrides = read_overrides(folder)
+    base = overrides.pop("base", None)
+    if not base:
+        raise UserError(
+            f'{folder} has no model_index.json, so its {SETTINGS_FILE} must name a model: {{"base": "owner/name"}}'
+        )
+    if base not in SHIPPED and (folder / with_home(base)).exists():
+        return str(folder / with_home(base)), overrides
+    if base == ti2v.FROM_IMAGE:
+        return ti2v.HUB_ID, overrides | {"image": True}
+    base = HUB_IDS.get(base, base)
+    if base not in SHIPPED and not HUB_ID.fullmatch(base):
+        raise UserError(f"{folder / SETTINGS_FILE}: its base {base} is neither a hub id nor a path from {folder}")
+    if public_lora := lora_by_hub_id(base):  # take that LoRA's base, and apply the LoRA first
+        return public_lora.base, overrides | {"lora": [*public_lora.loras, *overrides.get("lora", ())]}
+    return base, overrides
 
 
 def _alias(base: ModelSource, name: str, keys: Mapping[str, Any]) -> ModelSource:
@@ -600,6 +622,9 @@ def _alias(base: ModelSource, name: str, keys: Mapping[str, Any]) -> ModelSource
     is_public_lora = not Path(name).exists()  # every other alias is a folder
     origin = Origin.OFFICIAL if is_public_lora else Origin.YOUR_FILE
     return alias.with_options(origin, **sampling)
+
+
+# The other kinds of names
 
 
 def _find(name: str, pin: str) -> ModelSource:
@@ -652,6 +677,27 @@ def _find_folder(name: str) -> ModelSource:
             read_student(folder)
             check_student(folder)
         raise
+
+
+def _built_in_module(name: str) -> ModelSource:
+    """Return the source of a built-in teacher that is a module. Its name is also the domain of its prompts."""
+    from pdmd.domains import domain_of  # loads numpy
+
+    module = domain_of(name).module()
+    assert module
+    return replace(of_module(module), settings={"domain": name})
+
+
+def _require_libraries(source: ModelSource) -> None:
+    """Raise LibraryError if a library that the model needs is missing or too old."""
+    require("diffusers" if source.kind in (PIPELINE, UNCONDITIONAL) else "models", source.name)
+    _require_pipeline(source.files.class_name, source.name)
+
+
+def _require_pipeline(class_name: str, model: str) -> None:
+    """Raise LibraryError if this class of pipeline has requirements of its own in FEATURES, and they are not met."""
+    if class_name in FEATURES:
+        require(class_name, model)
 
 
 def _require_for_hub_id(name: str) -> None:

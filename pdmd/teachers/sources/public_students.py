@@ -12,8 +12,9 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
+from pdmd.teachers.sources.lora_files import as_on_hub, short_name
 from pdmd.teachers.sources.published import HUB_IDS
-from pdmd.teachers.sources.sampling import Layer, Origin, as_on_hub, short_name
+from pdmd.teachers.sources.sampling import Layer, Origin
 
 SDXL = "stabilityai/stable-diffusion-xl-base-1.0"
 #: Words in the name of any other model or LoRA which say that it was made for few steps.

@@ -1,22 +1,25 @@
-"""The layers in which settings are stated, the settings that only sampling follows, and the files of LoRAs.
+"""The records that say how a model is sampled. A setting, such as the number of steps, passes through three of them:
 
-A LoRA is named by a path, or as owner/name or owner/name/FILE.safetensors on the hub.
+1. A `Layer` has the settings that one `Origin` states. The command line is one origin. Another is a pdmd.json, the
+   optional file of settings in a model's folder, whose keys all layers use: `--steps 4` is the layer {"steps": 4}.
+2. `RequestedSettings` has the values that win if the layers disagree. pdmd/sample/resolve.py decides that.
+3. `SamplingSettings` is complete: the loaded model has supplied whatever nobody requested, such as its size.
+
+The end of the file converts the command line's options for sizes and timesteps.
 """
 
 from __future__ import annotations
 
-import re
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, fields, replace
 from enum import StrEnum
 from itertools import pairwise
-from pathlib import Path, PurePosixPath
 from typing import Any
 
-from pdmd.errors import OptionError, UserError, check_number, warn
-from pdmd.io import hub
-from pdmd.io.files import refuse_pointers, with_home
-from pdmd.io.strict import Range
+from pdmd.errors import UserError, check_number
+from pdmd.teachers.interface import GUIDANCE_OFF, Guidance
+from pdmd.teachers.sources.lora_files import Loras, Strength
+from pdmd.teachers.sources.model_files import Settings
 
 #: The `scheduler` that stands for pdmd's own Euler steps, with which it samples a teacher in training.
 EULER = "euler"
@@ -33,24 +36,12 @@ SPACING_OPTIONS = {
 }
 #: The keys of a pdmd.json that sampling follows and training does not.
 SAMPLING_KEYS = ("lora", "lora_strength", "scheduler", "timesteps", "prompt_suffix", "noise")
-#: A LoRA on the hub. The first group is owner/name or owner/name@revision, and the optional second is a file in it.
-HUB_LORA = re.compile(rf"({hub.WORD}/{hub.WORD}(?:@{hub.WORD})?)(?:/(.+\.safetensors))?", re.ASCII)
-#: The files that diffusers and PEFT save a LoRA in.
-USUAL_LORA_FILES = ("pytorch_lora_weights.safetensors", "adapter_model.safetensors")
-#: File names that do not tell one LoRA from another.
-GENERAL_NAME = re.compile(r"pytorch_lora_weights|adapter_model|(high|low)_noise_model|expert_\d+")
-#: Advice on how to sample a student whose LoRA files cannot all be merged into its base model.
-AS_STUDENT = "give the student's folder in place of the model"
-#: The valid strengths of a LoRA.
-STRENGTHS = Range(-100, 100)
-#: The factor by which a LoRA's change to the weights is multiplied: one for all LoRAs, or one for each.
-Strength = float | Sequence[float]
-#: The folder of a repository's files in the hub's cache. The groups are the owner and the name.
-IN_HUB_CACHE = re.compile(r"models--([^/]+?)--([^/]+)/snapshots/[^/]+")
 #: The most pixels on a side of a sample.
 MAX_SIDE = 16384
 #: The limits of --shift and of --timesteps.
 MIN_SHIFT, MAX_SHIFT, MAX_TIMESTEP = 0.01, 100, 1000
+#: The settings that every model has a default for.
+KEYS_WITH_DEFAULTS = tuple(setting.name for setting in fields(Settings) if setting.name != "base")
 
 
 class Origin(StrEnum):
@@ -80,35 +71,6 @@ class Layer:
         return replace(self, values={key: value for key, value in self.values.items() if key in keys})
 
 
-@dataclass(frozen=True)
-class Loras:
-    """LoRAs that are merged into a model together.
-
-    `transformer_of_network` is set if the files are pairs that are added on top of a student or its teacher. It says
-    which file of a pair each of the loaded networks gets, such as [0, 0, 1].
-    """
-
-    files: Sequence[str] = ()
-    strength: Strength = 1.0
-    transformer_of_network: Sequence[int] = ()
-
-    @property
-    def strengths(self) -> list[float]:
-        """The strength of each file. Raises UserError if a list of strengths has another length than the files."""
-        strengths = list(self.strength) if isinstance(self.strength, Sequence) else [self.strength] * len(self.files)
-        if len(strengths) != len(self.files):
-            raise OptionError(
-                f"{len(strengths)} strength(s) for {len(self.files)} LoRA file(s); give one for each, or one number"
-            )
-        return strengths
-
-    def only(self, files: Collection[str]) -> Loras:
-        """Return those of the LoRAs that are among these files, with their strengths."""
-        pairs = [pair for pair in zip(self.files, self.strengths, strict=True) if pair[0] in files]
-        strength = [strength for _, strength in pairs] if isinstance(self.strength, Sequence) else self.strength
-        return Loras([file for file, _ in pairs], strength)
-
-
 def merge_layers(layers: Sequence[Layer]) -> dict[str, Any]:
     """Return the settings of all layers. A later layer overrides an earlier one, but the LoRAs of all are kept."""
     values: dict[str, Any] = {}
@@ -119,6 +81,106 @@ def merge_layers(layers: Sequence[Layer]) -> dict[str, Any]:
     if loras:
         values["lora"] = loras
     return values
+
+
+def split_keys(keys: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
+    """Split the keys of a pdmd.json in two: those that training follows too, and those that only sampling follows."""
+    settings = {key: value for key, value in keys.items() if key not in SAMPLING_KEYS}
+    return settings, {key: value for key, value in keys.items() if key in SAMPLING_KEYS}
+
+
+@dataclass(frozen=True)
+class RequestedSettings:
+    """The settings that were requested for a model, and who requested them.
+
+    values            each requested setting with the value that wins, by the names of the fields of SamplingSettings
+    layers            what each origin has requested, also if it lost. The strongest origin is last
+    teacher_settings  the keys of a pdmd.json that replace the model's own. They hold for training too, so a teacher is
+                      built with them, and its identity records them
+    sampling_only     the keys in `values` that hold only for sampling, such as that of --guidance
+    pipeline_class    the class of a diffusers pipeline; None for other models, and if diffusers lacks the class
+    boundaries        if the LoRA files are the experts of a student: the noise levels between them
+    copies_denoiser   whether those experts share one denoiser, so that each needs a copy of it
+    own_loras         the LoRAs that make the model what it is, such as a student's experts or a teacher's fine-tune
+    added_loras       the other LoRAs, which go on top of a student or its teacher
+    """
+
+    values: Mapping[str, Any] = field(default_factory=dict)
+    layers: Sequence[Layer] = ()
+    teacher_settings: Mapping[str, Any] = field(default_factory=dict)
+    sampling_only: Collection[str] = ()
+    pipeline_class: Any = None
+    boundaries: Sequence[float] = ()
+    copies_denoiser: bool = False
+    own_loras: Loras = field(default_factory=Loras)
+    added_loras: Loras = field(default_factory=Loras)
+
+    def get(self, key: str) -> Any:
+        """Return a setting's value, or None if nobody has requested one."""
+        return self.values.get(key)
+
+    def pick(self, *keys: str) -> dict[str, Any]:
+        """Return those of these settings that were requested."""
+        return {key: self.values[key] for key in keys if key in self.values}
+
+    def pick_sampling_only(self, *keys: str) -> dict[str, Any]:
+        """Return those of these settings that were requested only for sampling, and so are no `teacher_settings`."""
+        return self.pick(*(key for key in keys if key in self.sampling_only))
+
+    @property
+    def loras(self) -> Sequence[str]:
+        return self.values.get("lora", ())
+
+    def completed(self, **from_model: Any) -> SamplingSettings:
+        """Return the complete settings.
+
+        `from_model` has the values that the loaded model will run with. They fill the gaps, and replace the requested
+        values, because a model may write a value differently. For example, it has no negative prompt without guidance.
+        """
+        return SamplingSettings(**{**self.values, **from_model}, requested=self)
+
+
+@dataclass(frozen=True, kw_only=True)
+class SamplingSettings(Settings):
+    """All settings with which a loaded model is sampled. Every kind of model has them as `model.settings`.
+
+    A size, a length or a number of steps is 0 if only the model's own code knows it.
+    """
+
+    sampler: str  # EULER, or the class of a scheduler
+    scheduler: Mapping[str, Any] | None = None  # the configuration of a requested scheduler of diffusers
+    timesteps: Sequence[float] | None = None
+    sigmas: Sequence[float] | None = None
+    grid: Sequence[float] | None = None  # a student's noise levels, down to 0
+    prompt_suffix: str = ""
+    noise: str | None = None  # the order in which a seed's noise fills a latent, such as AS_PIPELINE
+    lora: Sequence[str] = ()
+    lora_strength: Strength = 1.0
+    requested: RequestedSettings = field(default_factory=RequestedSettings)
+
+    def pick(self, *keys: str) -> dict[str, Any]:
+        """Return these settings, without those that are None."""
+        return {key: getattr(self, key) for key in keys if getattr(self, key) is not None}
+
+
+def effective_shift(values: Mapping[str, Any]) -> float | None:
+    """Return the time shift that spaces the steps: the scheduler's option if it has one, or else the setting `shift`.
+
+    It is None if the noise levels are stated outright, since no shift applies to them.
+    """
+    if values.get("grid") or values.get("timesteps") or values.get("sigmas"):
+        return None
+    scheduler = values.get("scheduler") or {}
+    for name in SHIFT_OPTIONS:
+        if name in scheduler:
+            return scheduler[name]
+    return values.get("shift")
+
+
+def uses_guidance(guidance: Guidance) -> bool:
+    """Return whether a guidance scale turns CFG on. With one scale for each expert, any of them is enough."""
+    scales = guidance if isinstance(guidance, Sequence) else [guidance]
+    return any(w not in GUIDANCE_OFF for w in scales)
 
 
 def check_sides(height: int | None, width: int | None) -> None:
@@ -156,134 +218,3 @@ def _parse_timesteps(text: str) -> list[float]:
     if 0 < numbers[0] <= 1:
         raise UserError(f"--timesteps {text}: these look like sigmas; multiply them by {MAX_TIMESTEP}")
     return numbers
-
-
-def split_keys(keys: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
-    """Split the keys of a pdmd.json in two: those that training follows too, and those that only sampling follows."""
-    settings = {key: value for key, value in keys.items() if key not in SAMPLING_KEYS}
-    return settings, {key: value for key, value in keys.items() if key in SAMPLING_KEYS}
-
-
-def located_loras(lora: Sequence[str] | str, folder: Path) -> list[str]:
-    """Return the LoRAs that the pdmd.json in `folder` names, in a form that works from the working directory.
-
-    A path in that file is relative to the folder. A name on the hub is returned unchanged.
-    """
-    names = [lora] if isinstance(lora, str) else lora
-    return [str(folder / with_home(name)) if is_on_disk(name, folder) else name for name in names]
-
-
-def is_on_disk(name: str, folder: Path = Path()) -> bool:
-    """Return whether a LoRA's name is meant as a path, and not as a name on the hub.
-
-    A name such as "a/b" could be either. It counts as a path if `folder` has a subfolder "a".
-    """
-    return not HUB_LORA.fullmatch(name) or (folder / PurePosixPath(name).parts[0]).is_dir()
-
-
-def check_lora(name: str) -> None:
-    """Raise UserError if a LoRA's name is a path at which there is no LoRA. A name on the hub is not checked."""
-    if is_on_disk(name):
-        lora_file(name)  # called only for its errors
-
-
-def lora_file(name: str) -> Path:
-    """Return the file of a LoRA, and download it first if it is on the hub.
-
-    The name of a folder or a repository stands for the only LoRA in it. Raises UserError if there is no such file.
-    """
-    if is_on_disk(name):
-        path = Path(with_home(name))
-        if path.is_dir():
-            path /= _only_lora(name, [file.name for file in path.glob("*.safetensors")])
-        if not path.is_file():
-            raise UserError(f"there is no LoRA {name}; give a .safetensors file, or owner/name/FILE on the hub")
-    else:
-        path = _downloaded(name)
-    refuse_pointers([path])  # a clone made without Git LFS has only a pointer in place of the file
-    return path
-
-
-def local_lora_file(name: str) -> Path | None:
-    """Return the file of a LoRA as `lora_file` does, or None if the file would have to be downloaded."""
-    if is_on_disk(name):
-        return lora_file(name)
-    match = HUB_LORA.fullmatch(name)
-    assert match
-    repository, file = match.groups()
-    cached = hub.in_cache(repository)
-    if cached is None:
-        return None
-    loras = [path for path in cached.files if path.endswith(".safetensors")]
-    if file is None and loras:
-        file = _only_lora(name, loras)
-    return cached.folder / file if file in loras else None
-
-
-def _downloaded(name: str) -> Path:
-    """Download a LoRA from the hub, and return its file."""
-    match = HUB_LORA.fullmatch(name)
-    assert match
-    repository, file = match.groups()
-    if file and ".." in PurePosixPath(file).parts:
-        raise UserError(f"there is no LoRA {name}")
-    snapshot = _snapshot_with_lora(repository, file)
-    # Some mirrors of the hub cannot list their files. So if no .safetensors file is listed, try diffusers' usual name.
-    candidates = [path for path in snapshot.files if path.endswith(".safetensors")] or USUAL_LORA_FILES[:1]
-    file = file or _only_lora(name, candidates)
-    peft_config = str(PurePosixPath(file).with_name("adapter_config.json"))  # it has the scale of PEFT's LoRA
-    snapshot.download([file, peft_config] if peft_config in snapshot.files else [file])
-    snapshot.keep_for_offline_use()
-    return snapshot.folder / file
-
-
-def _snapshot_with_lora(repository: str, file: str | None) -> hub.Snapshot:
-    """Look up a repository on the hub. If the hub fails, fall back on a cached commit that has the LoRA.
-
-    `file` is None if the user has named only the repository. The cache must then have one of the USUAL_LORA_FILES.
-    """
-    try:
-        return hub.look_up(repository)
-    except hub.HubError as error:
-        cached = hub.in_cache(repository)
-        acceptable = [file] if file else USUAL_LORA_FILES
-        if cached is None or not any(name in cached.files for name in acceptable):
-            raise
-        if not hub.is_offline():
-            warn(f"{error}; using commit {cached.commit[:8]} from the cache")
-        return cached
-
-
-def _only_lora(name: str, files: Sequence[str]) -> str:
-    """Return the LoRA among the .safetensors `files` of the folder or repository `name`.
-
-    A file with one of the usual names is preferred. Raises UserError unless exactly one file remains.
-    """
-    candidates = [file for file in files if file in USUAL_LORA_FILES] or sorted(files)
-    if not candidates:
-        raise UserError(f"{name} has no .safetensors file, so it holds no LoRA")
-    if {"expert_1.safetensors", "expert_2.safetensors"} <= set(candidates):
-        raise UserError(f"{name} holds several experts of a student, not one LoRA; name each file, or {AS_STUDENT}")
-    if len(candidates) > 1:
-        raise UserError(f"{name} has {len(candidates)} .safetensors files; name one, such as {name}/{candidates[0]}")
-    return candidates[0]
-
-
-def as_on_hub(path: Path) -> Path:
-    """Return a path with models--OWNER--NAME/snapshots/COMMIT, as in the hub's cache, replaced by OWNER/NAME."""
-    return Path(IN_HUB_CACHE.sub(r"\1/\2", path.as_posix()))
-
-
-def short_name(lora: str) -> str:
-    """Return a short name for a LoRA, for messages and for the names of results.
-
-    That is the name of its file. If the file has a general name, such as adapter_model, it is the name of its folder.
-    """
-    path = as_on_hub(Path(lora).absolute())
-    stem = path.name.removesuffix(".safetensors")
-    return path.parent.name if GENERAL_NAME.fullmatch(stem) else stem
-
-
-def lora_paths(text: str) -> list[str]:
-    """Split a comma-separated list of files. Only commas after ".safetensors" count, so names may contain commas."""
-    return re.split(r"(?<=\.safetensors)\s*,\s*", text.strip()) if text else []

@@ -20,7 +20,7 @@ from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.family import copy_weights
 from pdmd.teachers.interface import Teacher
 from pdmd.teachers.runtime.lora import Adapted, FineTune, base_of, product, round_merged_weight
-from pdmd.teachers.runtime.stored_weights import load_network, round_stochastically
+from pdmd.teachers.runtime.reading import load_network, round_stochastically
 from pdmd.teachers.sources.model_files import MERGED
 from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.students import pipeline_students

@@ -12,7 +12,7 @@ from pdmd.config import Config
 from pdmd.errors import UserError
 from pdmd.io.once import log_once_per_command, warn_once_per_command
 from pdmd.teachers.sources.headers import trigger_phrase
-from pdmd.teachers.sources.sampling import local_lora_file
+from pdmd.teachers.sources.lora_files import local_lora_file
 
 
 def stated_triggers(config: Config) -> dict[str, str]:

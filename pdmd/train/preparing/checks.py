@@ -15,10 +15,10 @@ from pdmd.prompt_files.prompt_file import Log
 from pdmd.teachers import PIPELINE, Teacher
 from pdmd.teachers.frame_rate import frame_rate_warning
 from pdmd.teachers.load import check_sampling_keys
+from pdmd.teachers.sources.lora_files import lora_paths
 from pdmd.teachers.sources.model_source import ModelSource, find_model
 from pdmd.teachers.sources.name_checks import check_name
 from pdmd.teachers.sources.run_layout import names_checkpoint
-from pdmd.teachers.sources.sampling import lora_paths
 from pdmd.train.data.batches import frame_counts, teachers_at_sizes
 from pdmd.train.data.prompt_images import ImageFiles, check_aspect_ratio
 from pdmd.train.data.sizes import has_own_code, size_settings
@@ -100,7 +100,7 @@ def check_without_weights(source: ModelSource, config: Config, has_begun: bool, 
     If the run `has_begun`, its prompts and its `start_from` were accepted then, and are not checked again.
     """
     from pdmd.teachers.adapters.fine_tune import check_fit, report_planned  # both imports load diffusers
-    from pdmd.teachers.load_planned import planned_teacher
+    from pdmd.teachers.load_pipeline import planned_teacher
 
     check_sampling_keys(source)
     guidance = {} if config.guidance_weights is None else {"guidance": config.guidance_weights}

@@ -27,13 +27,14 @@ from pdmd.io.hub import HUB_ID
 from pdmd.run_record.run_config import check_fine_tune_is_there, read_config
 from pdmd.teachers import EMBEDDED, PIPELINE, Guidance, Teacher
 from pdmd.teachers.sources.kinds import LENGTH_ARGUMENTS
+from pdmd.teachers.sources.lora_files import Strength
 from pdmd.teachers.sources.model_files import STUDENT_FILE, StudentFile, recorded_overrides
 from pdmd.teachers.sources.model_source import SIZE_KEYS, ModelSource, find_planned, find_teacher, of_module
 from pdmd.teachers.sources.moved_files import relocated
 from pdmd.teachers.sources.public_students import recognise_public_student
 from pdmd.teachers.sources.recorded_loras import RecordedLoras
 from pdmd.teachers.sources.run_layout import names_checkpoint, run_of_checkpoint
-from pdmd.teachers.sources.sampling import EULER, Layer, Origin, Strength
+from pdmd.teachers.sources.sampling import EULER, Layer, Origin
 
 #: The settings that a base shares with a model that is built on it, so that their samples can be compared.
 SHARED_WITH_BASE = (*SIZE_KEYS, "domain", "image")

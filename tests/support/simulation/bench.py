@@ -39,7 +39,7 @@ from pdmd.teachers import Compute, Lora
 from pdmd.teachers.families.pipeline import LONGEST_PROMPT, PipelineTeacher
 from pdmd.teachers.sources.model_source import find_planned
 from pdmd.teachers.sources.published import PUBLISHED, QWEN25_VL_7B
-from pdmd.teachers.sources.sampling_settings import RequestedSettings
+from pdmd.teachers.sources.sampling import RequestedSettings
 from tests.support.published_networks import musiq_shapes
 from tests.support.simulation.card import SimulatedGenerator
 from tests.support.simulation.cuda import GPU

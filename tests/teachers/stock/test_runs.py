@@ -11,7 +11,7 @@ from pdmd.config import make_config
 from pdmd.memory import estimate, sizes
 from pdmd.run import Run
 from pdmd.teachers import Compute
-from pdmd.teachers.families.stock.conditions import pack, unpack
+from pdmd.teachers.families.stock.prompts import pack, unpack
 from pdmd.teachers.load import load_teacher
 from pdmd.teachers.runtime.embeddings import Embeddings
 from tests.support import real_size_pipelines

@@ -13,7 +13,7 @@ from typing import Any
 
 from pdmd.errors import UserError
 from pdmd.libraries.requirements import LibraryError, missing_class
-from pdmd.teachers.families.stock.refusal import refusal
+from pdmd.teachers.families.stock.loop import refusal
 from pdmd.teachers.families.stock.teacher import StockTeacher
 from pdmd.teachers.runtime.embeddings import model_class
 from pdmd.teachers.sources.kinds import call_parameters, pipeline_class

@@ -28,63 +28,21 @@ from diffusers.utils.logging import EmptyTqdm
 from torch import Tensor
 from torch.utils._pytree import tree_leaves, tree_map_only
 
-from pdmd.errors import without_logged_warnings
-from pdmd.teachers.families.stock.conditions import Condition, PromptImage
+from pdmd.errors import UserError, first_line, out_of_memory, without_logged_warnings
 from pdmd.teachers.families.stock.noise_levels import NoiseLevels
-from pdmd.teachers.families.stock.recording import Recording, record, replay
+from pdmd.teachers.families.stock.recording import Condition, PromptImage, Recording, record, replay
 
 #: Takes the place of the pipeline's denoiser: it gets the denoiser's arguments and returns its output.
 Network = Callable[..., Any]
-
-
-class Step(NamedTuple):
-    """What a scheduler's step returns. Pipelines read it by name or by position."""
-
-    prev_sample: Tensor
-    pred_original_sample: Tensor
-
-
-class Calls(NamedTuple):
-    """The calls that a pipeline makes to its denoiser in one step. `arguments` has the args and kwargs of each."""
-
-    arguments: list[tuple[tuple[Any, ...], dict[str, Any]]]
-    #: Whether the pipeline hands the first call's prediction to the scheduler just as it is.
-    passes_prediction_on: bool
-
-
-class _Stop(Exception):  # noqa: N818 - no error
-    """Leaves the pipeline's sampling loop. Its args carry the result."""
-
-
-def _stop(*args: Any, **kwargs: Any) -> None:
-    raise _Stop(*args)
-
-
-class Denoiser:
-    """Stands in for the pipeline's denoiser `net`. Attributes are read from `net`, but calls go to `network`.
-
-    The pipeline computes in the stand-in's `dtype`, whatever the dtype of `net` is.
-    """
-
-    def __init__(self, net: Any, network: Network, device: torch.device, dtype: torch.dtype) -> None:
-        self._net, self._network, self.device, self.dtype = net, network, device, dtype
-
-    def __call__(self, *args: Any, **kwargs: Any) -> Any:
-        return self._network(*args, **kwargs)
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self._net, name)
-
-    def cache_context(self, *args: Any, **kwargs: Any) -> AbstractContextManager[None]:
-        """Turn diffusers' caching off, so that no step reuses the activations of another."""
-        return nullcontext()
 
 
 @dataclass(frozen=True)
 class Loop:
     """One way to call a pipeline: with guidance or without.
 
-    The fields from `name` to `latent_shape` are filled in when the pipeline is surveyed.
+    `denoiser` names the pipeline's U-Net or transformer, and `levels` converts between noise levels and its timesteps.
+    The fields from `name` to `latent_shape` are filled in by trial runs (survey.py). A `Condition` is a prompt with a
+    recording of what the encoders made of it, which is replayed so that they need not run.
     """
 
     pipeline: Any
@@ -97,6 +55,7 @@ class Loop:
     name: str = ""
     #: The arguments of the pipeline's call, except for the prompt, its image and the steps.
     arguments: Mapping[str, Any] = field(default_factory=dict)
+    #: The components that replace the pipeline's own, such as a guider with another scale.
     replaced_parts: Mapping[str, Any] = field(default_factory=dict)
     #: What the denoiser returns for each call in one step, on the meta device.
     output_templates: tuple[Any, ...] = ()
@@ -289,6 +248,49 @@ class Loop:
         )
 
 
+class Step(NamedTuple):
+    """What a scheduler's step returns. Pipelines read it by name or by position."""
+
+    prev_sample: Tensor
+    pred_original_sample: Tensor
+
+
+class Calls(NamedTuple):
+    """The calls that a pipeline makes to its denoiser in one step. `arguments` has the args and kwargs of each."""
+
+    arguments: list[tuple[tuple[Any, ...], dict[str, Any]]]
+    #: Whether the pipeline hands the first call's prediction to the scheduler just as it is.
+    passes_prediction_on: bool
+
+
+class _Stop(Exception):  # noqa: N818 - no error
+    """Leaves the pipeline's sampling loop. Its args carry the result."""
+
+
+def _stop(*args: Any, **kwargs: Any) -> None:
+    raise _Stop(*args)
+
+
+class Denoiser:
+    """Stands in for the pipeline's denoiser `net`. Attributes are read from `net`, but calls go to `network`.
+
+    The pipeline computes in the stand-in's `dtype`, whatever the dtype of `net` is.
+    """
+
+    def __init__(self, net: Any, network: Network, device: torch.device, dtype: torch.dtype) -> None:
+        self._net, self._network, self.device, self.dtype = net, network, device, dtype
+
+    def __call__(self, *args: Any, **kwargs: Any) -> Any:
+        return self._network(*args, **kwargs)
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._net, name)
+
+    def cache_context(self, *args: Any, **kwargs: Any) -> AbstractContextManager[None]:
+        """Turn diffusers' caching off, so that no step reuses the activations of another."""
+        return nullcontext()
+
+
 def _predictions_by_row(output: Any) -> list[Tensor]:
     """Return a denoiser's prediction for each sample of its batch. The batch may be a tensor or a list."""
     prediction = output if isinstance(output, Tensor) else output[0]
@@ -300,3 +302,21 @@ def _class_on_device(pipeline_class: type, device: torch.device) -> type:
     """Return a subclass of a pipeline's class that computes on this device, wherever its components are."""
     members = {"device": device, "_execution_device": device, "maybe_free_model_hooks": lambda self: None}
     return type(pipeline_class.__name__, (pipeline_class,), members)
+
+
+# A pipeline that pdmd has never seen can fail in any way. The user gets one line that says so.
+
+
+def refusal(model: str, pipeline_name: str, reason: str) -> UserError:
+    return UserError(f"{model}, a {pipeline_name}, cannot be a teacher: {reason} (docs/pipelines.md)")
+
+
+@contextmanager
+def refusing(model: str, pipeline: object) -> Iterator[None]:
+    """Turn any error in this block into a refusal of the model. A UserError or a lack of memory passes through."""
+    try:
+        yield
+    except Exception as error:
+        if isinstance(error, UserError) or out_of_memory(error):
+            raise
+        raise refusal(model, type(pipeline).__name__, first_line(error)) from error

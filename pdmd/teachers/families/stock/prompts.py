@@ -1,26 +1,34 @@
-"""Encodes the prompts of the generic teacher (teacher.py) and their images, through the disk cache if there is one.
+"""Encodes the prompts of the generic teacher and their images, through the disk cache if there is one.
 
-To encode a prompt is to run the pipeline up to its denoiser, and to record what the encoders return. The recording is
-packed into named tensors for the cache, and unpacked into a `Condition` when it is used.
+That teacher runs an unmodified diffusers pipeline, so it cannot call the text encoders itself. To encode a prompt, it
+runs the pipeline up to the denoiser, and records what the encoders return. It does so twice, with and without guidance.
+`pack` flattens these "recordings" into named tensors for the cache, and `unpack` restores them for a `Condition`.
+
+The teacher's `Survey` holds the two ways to call the pipeline, and the recordings of an example prompt.
 """
 
 from __future__ import annotations
 
 import hashlib
+import json
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
+from typing import Any
 
 import diffusers
 import numpy as np
+import torch
 from PIL import Image
+from torch import Tensor
+from torch.nn.functional import pad
 
 from pdmd.errors import UserError
 from pdmd.io.checksums import json_sha256
 from pdmd.io.progress import Update
 from pdmd.teachers.families.pipeline import PipelineTeacher
-from pdmd.teachers.families.stock.conditions import Condition, Conditions, PromptImage, pack, unpack
-from pdmd.teachers.families.stock.refusal import refusing
+from pdmd.teachers.families.stock.loop import refusing
+from pdmd.teachers.families.stock.recording import Condition, Conditions, PromptImage, Recording
 from pdmd.teachers.families.stock.survey import Survey
 from pdmd.teachers.input_images import Images, References, each_image, only_image
 from pdmd.teachers.runtime.embeddings import Rows
@@ -29,11 +37,8 @@ from pdmd.teachers.sources.kinds import call_parameters
 
 #: The pipelines that take a list of images as the references of one prompt. For the others, a list is a batch.
 SEVERAL_REFERENCES = re.compile(r"Flux2|QwenImageEditPlus|QwenImage21|ZImageOmni")
-
-
-def takes_several_references(pipeline_class: type) -> bool:
-    """Return whether one prompt may come with several reference images."""
-    return bool(SEVERAL_REFERENCES.match(pipeline_class.__name__))
+#: The name of the tensor that holds the structure of the recordings, as JSON.
+STRUCTURE = "structure"
 
 
 class PromptEncoder:
@@ -125,6 +130,11 @@ class PromptEncoder:
         return references if len(references) > 1 else references[0]
 
 
+def takes_several_references(pipeline_class: type) -> bool:
+    """Return whether one prompt may come with several reference images."""
+    return bool(SEVERAL_REFERENCES.match(pipeline_class.__name__))
+
+
 def _call_sha256(teacher: PipelineTeacher, survey: Survey) -> str:
     """Return a hash of all that a recording depends on, besides its prompt and image and the encoders' files."""
     pipeline = teacher.pipeline
@@ -136,3 +146,83 @@ def _call_sha256(teacher: PipelineTeacher, survey: Survey) -> str:
     software_and_example = [diffusers.__version__, type(pipeline).__name__, survey.example.prompt]
     encoder_loras = changes_sha256(teacher.tuned_encoders)
     return json_sha256([software_and_example, configs, calls, teacher.size, encoder_loras], sort_keys=True)
+
+
+# A recording is a nest of dicts, tuples, lists and tensors, but the cache stores only named tensors (`Rows`).
+
+
+def pack(recordings: Mapping[str, Recording], example: Rows) -> Rows:
+    """Flatten recordings into named tensors for the cache. The tensor STRUCTURE says how to nest them again.
+
+    Each tensor is stored once, without its zero padding.
+
+    Some tensors are the same for every prompt, such as the negative prompt's embedding. To save space, one example
+    prompt is packed first, with an empty `example`. That result is then passed as `example` for every other prompt,
+    and a tensor that it already has is only referred to by name.
+
+    Raises ValueError if the recordings hold anything but tensors and values that JSON can store.
+    """
+    tensors = Rows()
+
+    def describe(value: Any, path: str) -> Any:
+        """Return the value in a form for JSON. Each tensor is replaced by its name, and new ones go into `tensors`."""
+        if isinstance(value, Tensor):
+            unpadded = _unpadded(value)
+            name = _name_of(unpadded, example | tensors)
+            if name is None:
+                prefix = "own" if example else "example"  # keeps a prompt's names apart from the example's
+                name = f"{prefix}{path}"
+                tensors[name] = unpadded
+            return {"tensor": name, "shape": list(value.shape)}
+        if isinstance(value, dict):
+            return {"dict": {key: describe(x, f"{path}/{key}") for key, x in value.items()}}
+        if isinstance(value, tuple | list):
+            items = [describe(x, f"{path}/{i}") for i, x in enumerate(value)]
+            return {"tuple": items} if isinstance(value, tuple) else {"list": items}
+        if value is None or isinstance(value, str | int | float):
+            return value
+        raise ValueError(f"its encoders return a {type(value).__name__}, which pdmd cannot store")
+
+    structure = json.dumps(describe(dict(recordings), "")).encode()
+    return tensors | {STRUCTURE: torch.tensor(list(structure), dtype=torch.uint8)}
+
+
+def unpack(rows: Rows, example: Rows) -> dict[str, Recording]:
+    """Return the recordings from which `pack` made these tensors. `example` must be the one that `pack` got."""
+    tensors = example | rows
+
+    def restore(described: Any) -> Any:
+        if not isinstance(described, dict):
+            return described
+        if "tensor" in described:
+            return _padded(tensors[described["tensor"]], described["shape"])
+        if "dict" in described:
+            return {key: restore(x) for key, x in described["dict"].items()}
+        if "tuple" in described:
+            return tuple(map(restore, described["tuple"]))
+        return list(map(restore, described["list"]))
+
+    structure = json.loads(rows[STRUCTURE].numpy().tobytes())
+    return dict(restore(structure))
+
+
+def _name_of(x: Tensor, tensors: Rows) -> str | None:
+    """Return the name of a tensor that equals x, or None if there is none."""
+    for name, other in tensors.items():
+        if other.dtype == x.dtype and torch.equal(other, x):
+            return name
+    return None
+
+
+def _unpadded(x: Tensor) -> Tensor:
+    """Return embeddings (n, tokens, width) without the all-zero tokens at their end. Other tensors are unchanged."""
+    if x.ndim != 3:
+        return x
+    nonzero_tokens = x.ne(0).any(2).any(0).nonzero()
+    length = int(nonzero_tokens.max()) + 1 if len(nonzero_tokens) else 0
+    return x[:, :length].clone()
+
+
+def _padded(x: Tensor, shape: list[int]) -> Tensor:
+    """Undo `_unpadded`: append tokens of zeros until x has this shape."""
+    return x if list(x.shape) == shape else pad(x, (0, 0, 0, shape[1] - x.shape[1]))

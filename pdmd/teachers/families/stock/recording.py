@@ -1,8 +1,9 @@
 """Records what a pipeline's encoders return for a prompt, and replays it, so that the encoders can leave the memory.
 
-pdmd does not know which of the pipeline's methods use the encoders. So `record` watches all methods of the pipeline,
-and keeps the result of each call in which a network ran. Usually that is `encode_prompt`, and also `prepare_latents` if
-it encodes an image. `replay` later answers the same calls from the recording.
+The generic teacher calls an unmodified diffusers pipeline for every velocity, and cannot afford to encode the prompt
+each time. It does not know which of the pipeline's methods use the encoders. So `record` watches all of them, and keeps
+the result of each call in which a network ran. Usually that is `encode_prompt`, and also `prepare_latents` if it
+encodes an image. `replay` later answers the same calls from the recording.
 
 Both functions replace the methods of the pipeline that they get, so that pipeline must be a copy.
 """
@@ -11,45 +12,22 @@ from __future__ import annotations
 
 import inspect
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from functools import cache, partial
 from typing import Any
 
 import torch
 from diffusers import DiffusionPipeline
+from PIL import Image
 from torch import Tensor
 from torch.nn.modules.module import register_module_forward_pre_hook
 from torch.utils._pytree import tree_map_only
 
 #: The results of each recorded method, by the method's name and the number of its call: "encode_prompt/2".
 Recording = dict[str, Any]
-
-
-class _Interceptor:
-    """Intercepts and numbers the calls that a pipeline's `__call__` makes to its methods.
-
-    If such a method calls further methods, those calls pass through. `inside` is True meanwhile.
-    """
-
-    def __init__(self) -> None:
-        self.counts: Counter[str] = Counter()
-        self.inside = False
-
-    def intercept(self, pipeline: Any, name: str, handle: Callable[[str, Callable[[], Any]], Any]) -> None:
-        """Route the calls of a method to `handle`, which gets the call's key and a function that makes the call."""
-        method = getattr(pipeline, name)
-
-        def intercepted(*args: Any, **kwargs: Any) -> Any:
-            if self.inside:
-                return method(*args, **kwargs)
-            self.counts[name] += 1
-            self.inside = True
-            try:
-                return handle(f"{name}/{self.counts[name]}", partial(method, *args, **kwargs))
-            finally:
-                self.inside = False
-
-        vars(pipeline)[name] = intercepted
+#: What a pipeline gets as its `image`: one image, a list of references, or None if its prompts have none.
+PromptImage = Image.Image | list[Image.Image] | None
 
 
 def record(pipeline: Any) -> Recording:
@@ -94,6 +72,33 @@ def replay(pipeline: Any, recording: Recording, device: torch.device, dtype: tor
         interceptor.intercept(pipeline, name, answer)
 
 
+class _Interceptor:
+    """Intercepts and numbers the calls that a pipeline's `__call__` makes to its methods.
+
+    If such a method calls further methods, those calls pass through. `inside` is True meanwhile.
+    """
+
+    def __init__(self) -> None:
+        self.counts: Counter[str] = Counter()
+        self.inside = False
+
+    def intercept(self, pipeline: Any, name: str, handle: Callable[[str, Callable[[], Any]], Any]) -> None:
+        """Route the calls of a method to `handle`, which gets the call's key and a function that makes the call."""
+        method = getattr(pipeline, name)
+
+        def intercepted(*args: Any, **kwargs: Any) -> Any:
+            if self.inside:
+                return method(*args, **kwargs)
+            self.counts[name] += 1
+            self.inside = True
+            try:
+                return handle(f"{name}/{self.counts[name]}", partial(method, *args, **kwargs))
+            finally:
+                self.inside = False
+
+        vars(pipeline)[name] = intercepted
+
+
 def in_float32(x: Tensor) -> Tensor:
     """Convert a floating-point tensor to float32. Masks and indices stay as they are."""
     return x.float() if x.is_floating_point() else x
@@ -108,3 +113,40 @@ def _added_methods(pipeline_class: type) -> list[str]:
         if inspect.isfunction(method) and not method.__module__.startswith("diffusers.loaders"):
             names.append(name)
     return [name for name in names if name != "__call__"]
+
+
+# The conditions of a batch, which hold the recordings
+
+
+@dataclass(frozen=True)
+class Condition:
+    """One sample's prompt and image, and what the encoders made of them.
+
+    `recordings` has one recording for each way to call the pipeline, "guided" and "unguided". The two differ because a
+    guided call also encodes the negative prompt.
+    """
+
+    prompt: str
+    image: PromptImage
+    recordings: Mapping[str, Recording]
+
+
+@dataclass(frozen=True)
+class Conditions:
+    """The conditions of a batch. They stay on the CPU, because the pipeline needs only one of them at a time."""
+
+    rows: Sequence[Condition]
+
+    def __len__(self) -> int:
+        return len(self.rows)
+
+    def __iter__(self) -> Iterator[Condition]:
+        return iter(self.rows)
+
+    def __getitem__(self, index: slice | Tensor) -> Conditions:
+        if isinstance(index, slice):
+            return Conditions(self.rows[index])
+        return Conditions([self.rows[i] for i in index.tolist()])
+
+    def to(self, device: torch.device) -> Conditions:
+        return self

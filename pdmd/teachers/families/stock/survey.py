@@ -17,8 +17,8 @@ from PIL import Image
 
 from pdmd.errors import first_line
 from pdmd.teachers.families.stock.arguments import guidance_argument, stock_arguments, stock_parts, with_guidance
-from pdmd.teachers.families.stock.conditions import Condition, PromptImage
 from pdmd.teachers.families.stock.loop import Loop, Network
+from pdmd.teachers.families.stock.recording import Condition, PromptImage
 from pdmd.teachers.families.stock.tiles import in_tiles_if_needed
 from pdmd.teachers.interface import GUIDANCE_OFF
 from pdmd.teachers.sources.kinds import call_parameters, length_argument

@@ -29,14 +29,12 @@ from pdmd.flow import shift_of
 from pdmd.io.files import parse_json
 from pdmd.io.progress import Update
 from pdmd.teachers.families.pipeline import PipelineTeacher
-from pdmd.teachers.families.stock import arguments, batches, untouched
-from pdmd.teachers.families.stock.conditions import Condition, Conditions
-from pdmd.teachers.families.stock.loop import Loop
+from pdmd.teachers.families.stock import arguments, batches
+from pdmd.teachers.families.stock.loop import Loop, refusing
 from pdmd.teachers.families.stock.noise_levels import SCHEDULERS, DiffusionLevels, noise_levels
 from pdmd.teachers.families.stock.prompts import PromptEncoder, takes_several_references
-from pdmd.teachers.families.stock.proof import check_steps
-from pdmd.teachers.families.stock.recording import in_float32
-from pdmd.teachers.families.stock.refusal import refusing
+from pdmd.teachers.families.stock.proof import check_no_explosion, check_steps, sample_untouched, with_same_conditions
+from pdmd.teachers.families.stock.recording import Condition, Conditions, in_float32
 from pdmd.teachers.families.stock.survey import Survey, at_length, example_image, survey, with_aspect_ratio
 from pdmd.teachers.families.stock.tiles import in_tiles_if_needed
 from pdmd.teachers.families.stock.unused import unused_settings
@@ -227,13 +225,13 @@ class StockTeacher(PipelineTeacher):
         loops = {}
         for loop in self._loops:
             try:
-                trial = untouched.sample_untouched(loop, condition, dtype)
+                trial = sample_untouched(loop, condition, dtype)
             except Exception as error:  # a pipeline can raise any kind of error, and may still work with Euler steps
                 reason = first_line(error)
                 self.warnings.append(f"teacher {self.name} could not be checked with its own scheduler: {reason}")
                 return
-            untouched.check_no_explosion(loop, condition, trial)
-            loops[loop.name] = untouched.with_same_conditions(loop, condition, trial, dtype)
+            check_no_explosion(loop, condition, trial)
+            loops[loop.name] = with_same_conditions(loop, condition, trial, dtype)
         guided, unguided = loops[self.survey.guided.name], loops[self.survey.unguided.name]
         self._adopt(replace(self.survey, guided=guided, unguided=unguided))
 

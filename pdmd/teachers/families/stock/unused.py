@@ -14,9 +14,9 @@ from typing import Any
 
 from pdmd.errors import out_of_memory
 from pdmd.teachers.families.stock import arguments
-from pdmd.teachers.families.stock.calls import DenoiserCall, RandomNetwork, differing_paths
-from pdmd.teachers.families.stock.conditions import Condition
 from pdmd.teachers.families.stock.loop import Loop
+from pdmd.teachers.families.stock.proof import DenoiserCall, RandomNetwork, differing_paths
+from pdmd.teachers.families.stock.recording import Condition
 from pdmd.teachers.families.stock.survey import Survey
 from pdmd.teachers.interface import GUIDANCE_OFF
 from pdmd.teachers.sources.kinds import LENGTH_ARGUMENTS, call_parameters
