@@ -15,26 +15,20 @@ from ..artefacts.decay import COLOUR
 from ..artefacts.detectors import PURE_NOISE, judged_by_thumbnail, still
 from ..artefacts.sliding_stills import uncounted_sliding_stills
 from ..metrics.table import (
-    CONTENT,
-    MISSING_REASON_FROM,
     SHARPNESS,
     TOPICS,
     UNKNOWN_METRIC,
-    compares_seeds,
     spec,
     title,
 )
 from ..results import versions
-from ..results.causes import causes_of, reasons_of
 from ..results.judging import Judging, is_custom, recorded_judging
 from ..results.stale import why_stale
 from ..results.stored_user_metrics import STATE_A_VERSION, is_edited, user_metrics_of
 from ..suites import SUITES
 from .align.aligned_results import AlignedResults
-from .align.comparable_metrics import can_compare, lost_embeddings, why_other_code
 from .align.estimators import alternative_in, networks_behind
 from .align.paired_values import CONTRAST
-from .align.subjects import NO_SUBJECT, is_subject_motion_of_both
 from .align.values import Aligned
 from .base import compare_command, is_teacher_of
 from .checks import NOT_MEASURED, PASSED, UNDECIDED
@@ -103,19 +97,6 @@ def about_unreadable_samples(results: AlignedResults) -> list[Caveat]:
     if any(row["frames"] == "0" for row in base_rows.values()):
         return []
     return [caveat for caveat in _skipped_prompts(results) if caveat.cause == UNREADABLE_PAIRS]
-
-
-def why_one_sided(results: AlignedResults, metric: str, pronoun: str = "it") -> str:
-    """Return why only one side can supply a metric, such as "the base was measured without it".
-
-    If a side has lost its file of embeddings, that is the reason. Returns "" if both sides have the metric, or neither.
-    """
-    sides = {"base": results.base, "student": results.student}
-    for side, saved in sides.items():
-        if file := lost_embeddings(saved, metric):
-            return f"the {side}'s {file} is missing"
-    lacking = [side for side, saved in sides.items() if not can_compare(saved, metric)]
-    return f"the {lacking[0]} was measured without {pronoun}" if len(lacking) == 1 else ""
 
 
 def _swapped_sides(results: AlignedResults, gates: Gates) -> Iterator[Caveat]:
@@ -224,7 +205,7 @@ def _skipped_gates(results: AlignedResults, skipped: Sequence[Gate]) -> Iterator
         if len(metrics) == 1:
             yield Caveat(f"{titles} was not judged", cause)
         else:
-            yield Caveat(f"{titles} were not judged", why_one_sided(results, metrics[0], "them") or cause)
+            yield Caveat(f"{titles} were not judged", results.availability(metrics[0]).why_one_sided("them") or cause)
 
 
 def why_skipped(gate: Gate, results: AlignedResults) -> str:
@@ -233,24 +214,12 @@ def why_skipped(gate: Gate, results: AlignedResults) -> str:
     An optional gate needs no caveat if it compares seeds and each prompt has only one, or if neither side has tried to
     measure its metric.
     """
-    base, student = results.base.result, results.student.result
-    failures = reasons_of(base, causes_of(base).failed_network)
-    failures |= reasons_of(student, [*causes_of(student).unusable_files, *causes_of(student).failed_network])
-    metric = gate.metric
-    stored_name = MISSING_REASON_FROM.get(metric, metric)  # under which a result records why the metric is missing
-    needs_seeds = metric == "seeds_alike" or compares_seeds(stored_name)
-    if gate.optional and needs_seeds and not results.has_seeds:
+    availability = results.availability(gate.metric)
+    if gate.optional and availability.needs_seeds and not results.has_seeds:
         return ""
-    cause = why_one_sided(results, metric) or failures.get(stored_name)
-    if cause:
+    if cause := availability.why_one_sided() or availability.error or availability.why_unpaired:
         return cause
-    if is_subject_motion_of_both(results, metric):
-        return NO_SUBJECT
-    # The CONTENT metrics are computed from both sides' embeddings. If these exist, only too few samples can prevent it.
-    has_embeddings = metric in CONTENT and can_compare(results.base, metric)
-    if has_embeddings:
-        return "too few samples"
-    if gate.optional or spec(metric).world:  # `world` marks a metric that only the built-in test worlds have
+    if gate.optional or spec(gate.metric).world:  # `world` marks a metric that only the built-in test worlds have
         return ""
     return "measured on neither side"
 
@@ -301,7 +270,7 @@ def _prompts_without_values(aligned: Aligned, judged: Sequence[str]) -> Iterator
     titles: list[str] = []
     causes: list[str] = []
     for values in aligned.values:
-        if is_subject_motion_of_both(results, values.metric):  # it is meant to skip the prompts without a subject
+        if results.availability(values.metric).is_subject_motion:  # it is meant to skip the prompts without a subject
             continue
         without_value = paired - set(values.ids)
         if not without_value or values.metric not in judged or values.problem:
@@ -342,10 +311,10 @@ def _different_definition(
     """Yield a caveat if the two results record different code, versions or scales for a metric."""
     metric, name = values.metric, title(values.metric)
     is_user_metric = values.user_spec is not None
-    if is_user_metric and why_other_code(results, metric):
+    if is_user_metric and results.availability(metric).has_other_code:
         if not is_judged:  # a judged gate needs no caveat, because the other code has already failed it
             yield Caveat(f"the base has other code for {name}", "measure both with the same --metric")
-    elif is_user_metric and why_other_code(results, metric, include_unreached=True):
+    elif is_user_metric and results.availability(metric).may_have_other_code:
         yield Caveat(f"the base may have other code for {name}", STATE_A_VERSION)
     elif not is_user_metric and in_base.version != in_student.version:
         yield Caveat(f"{name} has changed from version {in_base.version} to {in_student.version}", "measure both again")
@@ -379,6 +348,6 @@ def _one_sided_user_metrics(results: AlignedResults, gates: Gates) -> Iterator[C
     for metric in user_metrics_of(results.student.result):
         if metric in gated:
             continue
-        cause = why_one_sided(results, metric)
+        cause = results.availability(metric).why_one_sided()
         if cause:
             yield Caveat(f"{title(metric)} was not compared", cause)

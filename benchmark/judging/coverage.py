@@ -11,10 +11,8 @@ import numpy as np
 
 from ..metrics.common.spec import share as interval_of_shares
 from ..metrics.sets.coverage import NEIGHBOURS, covered, expected_coverage
-from ..metrics.table import CONTENT
 from ..stats import Interval
 from .align.aligned_results import AlignedResults
-from .align.comparable_metrics import can_compare
 from .align.embedding_values import MIN_CONTENT_PROMPTS, content_embeddings
 
 
@@ -44,8 +42,7 @@ class Coverage:
 
 def coverage_of(results: AlignedResults) -> Coverage | None:
     """Return the student's coverage of the base, or None without DINOv2's embeddings or with too few prompts."""
-    # CONTENT[0] is a metric that needs the same embeddings.
-    if not (can_compare(results.base, CONTENT[0]) and can_compare(results.student, CONTENT[0])):
+    if not results.availability("content").in_both:  # that metric needs the same embeddings
         return None
     base, student = content_embeddings(results)  # each by prompt, and then by seed
     if len(base) < MIN_CONTENT_PROMPTS:

@@ -11,7 +11,6 @@ from dataclasses import replace
 from ..metrics.table import title
 from ..results.stored_user_metrics import is_edited
 from .align.aligned_results import AlignedResults
-from .align.comparable_metrics import why_other_code
 from .caveats import SAME_VERSION, WITHOUT_FIRST_BASELINE, Caveat
 from .checks import FAILED, UNDECIDED, Check
 from .comparison import Comparison
@@ -26,7 +25,7 @@ def gates_for_first_baseline(gates: Gates, results: AlignedResults) -> Gates:
     because the first baseline may have been timed on another machine. A gate on a user's metric is dropped too, if the
     first baseline was measured with other code.
     """
-    comparable = [gate for gate in gates.gates if not why_other_code(results, gate.metric)]
+    comparable = [gate for gate in gates.gates if not results.availability(gate.metric).has_other_code]
     return replace(gates, gates=tuple(replace(gate, require=NOT_WORSE) for gate in comparable), min_speedup=None)
 
 
@@ -48,7 +47,7 @@ def _caveats_on_changed_code(comparison: Comparison, against_first: AlignedResul
     for outcome in comparison.outcomes:
         if not outcome.rows:  # the gate had no values to judge
             continue
-        if why_other_code(against_first, outcome.metric):
+        if against_first.availability(outcome.metric).has_other_code:
             claim = f"{title(outcome.metric)} was not judged against the first baseline"
             caveats.append(Caveat(claim, "that was measured with other code"))
         elif is_edited(against_first.base, against_first.student, outcome.metric):

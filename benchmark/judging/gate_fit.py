@@ -1,12 +1,12 @@
-"""Checks that a set of gates fits the two results that it is to judge.
+"""Chooses the gates for two results, and checks that the gates fit them.
 
+A gate limits how much the student may lose in one metric. A gate that somebody asked for must never be skipped
+silently. So if its metric cannot be compared, one of three things happens:
 
-A gate that somebody asked for must never be skipped silently. If it has no comparable values, either `check_gates`
-refuses it with an error, or `unjudged_gates` makes it fail. The exception is an optional gate. It is skipped if the
-base lacks its metric, or if the student was measured by a version of pdmd that did not have the metric yet.
-
-A few metrics have no value in a single result, since a comparison computes them from the embeddings of both results.
-They are the keys of MISSING_REASON_FROM. Its values are the names under which a result records why it lacks them.
+- Neither result has the metric, as after a typing error. `check_gates` refuses the gates with an error.
+- Only one result has it, or the two were measured with different code. `unjudged_gates` makes the gate fail.
+- The gate is optional, as most default gates are. It is skipped if the base lacks the metric, or if the student was
+  measured by a version of pdmd that did not have the metric yet.
 """
 
 from __future__ import annotations
@@ -17,7 +17,6 @@ from dataclasses import replace
 from pdmd.errors import UserError, suggest
 
 from ..metrics.table import (
-    CONTENT,
     DIS,
     MISSING_REASON_FROM,
     PROMPT_FIDELITY_METRICS,
@@ -25,16 +24,12 @@ from ..metrics.table import (
     for_each_estimator,
     spec,
 )
-from ..results.causes import causes_of, reasons_of
 from ..results.judging import is_custom, judging_of
 from ..results.saved import SavedResult
-from ..results.schema import Result
 from ..results.stored_user_metrics import MetricCode, advice_to_measure_again, code_difference, user_metrics_of
 from .align.aligned_results import AlignedResults
-from .align.comparable_metrics import can_compare, why_incomparable
-from .align.subjects import NO_SUBJECT, is_subject_motion_of_both
+from .align.comparable_metrics import option_for
 from .align.values import Aligned
-from .caveats import why_one_sided
 from .extended_gates import extended
 from .gate_files import Gate, Gates, check_margin, default_gates
 
@@ -84,7 +79,7 @@ def without_idle_subject_gates(gates: Gates, aligned: Aligned) -> Gates:
     """
     names, results = for_each_estimator(SUBJECT_MOTION), aligned.results
     is_compared = any(values.metric in names for values in aligned.values)
-    only_student_lacks_it = any(can_compare(results.base, n) and not can_compare(results.student, n) for n in names)
+    only_student_lacks_it = any(results.availability(name).only_in_base for name in names)
     if is_compared or only_student_lacks_it or any(name in gates.tables for name in names):
         return gates
     return replace(gates, gates=tuple(gate for gate in gates.gates if gate.metric not in names))
@@ -98,16 +93,15 @@ def check_gates(gates: Gates, results: AlignedResults) -> None:
     """
     base, student = results.base.result, results.student.result
     available = {metric.name for metric in (*base.metrics, *student.metrics)}
-    available |= {name for name in MISSING_REASON_FROM if can_compare(results.base, name)}  # computed from embeddings
+    available |= {name for name in MISSING_REASON_FROM if results.availability(name).in_base}  # from embeddings
     # pdmd adds the gates on fidelity to the prompt to every gates file, whether the results have their metrics or not.
     # Such a gate is refused only if measuring its metric failed. All other gates are the "main" gates.
     main_gates = [gate for gate in gates.gates if gate.metric not in PROMPT_FIDELITY_METRICS]
 
-    failures = _failed_measurements(student)
     for gate in gates.gates:
         if gate.optional or gate.metric in available:
             continue
-        failure = failures.get(MISSING_REASON_FROM.get(gate.metric, gate.metric))
+        failure = results.availability(gate.metric).why_student_failed
         if failure or gate in main_gates:
             why = failure or suggest(gate.metric, sorted(available))
             raise UserError(f"gates {gates.source}: neither result has {gate.metric!r}; {why}")
@@ -119,50 +113,25 @@ def check_gates(gates: Gates, results: AlignedResults) -> None:
         raise UserError(f"gates {gates.source}: neither result has any of {names}; there is nothing to compare")
 
 
-def _failed_measurements(result: Result) -> dict[str, str]:
-    """Return why measuring failed, by metric. Either the metric's network failed or was left out, or it is a user's
-    metric that could not use the sample files."""
-    causes = causes_of(result)
-    user_metrics = [name for name in causes.unusable_files if name in user_metrics_of(result)]
-    return reasons_of(result, [*causes.failed_network, *causes.without, *user_metrics])
-
-
 def unjudged_gates(gates: Gates, aligned: Aligned) -> dict[str, str]:
-    """Return the reason, by metric, for each gate that fails because it has no comparable values."""
-    reasons = {gate.metric: _why_unjudged(gate, aligned.results) for gate in gates.gates}
-    compared = {values.metric for values in aligned.values}
+    """Return the reason, by metric, for each gate that fails because it has no comparable values.
+
+    A gate whose metric neither side has is skipped. If that were an error, `check_gates` would have raised it.
+    """
+    paired = {values.metric for values in aligned.values}
+    reasons = {}
     for gate in gates.gates:
-        if (
-            not gate.optional
-            and gate.metric not in compared
-            and is_subject_motion_of_both(aligned.results, gate.metric)
-        ):
-            reasons[gate.metric] = NO_SUBJECT
-    return {metric: reason for metric, reason in reasons.items() if reason}
-
-
-def _why_unjudged(gate: Gate, results: AlignedResults) -> str:
-    """Return why a gate fails for lack of comparable values, or an empty string if it can be judged or skipped."""
-    metric = gate.metric
-    in_base, in_student = can_compare(results.base, metric), can_compare(results.student, metric)
-    if in_base and in_student:
-        return why_incomparable(results, metric)
-    if not in_base and not in_student:  # skip it: if that were an error, `check_gates` would have raised it
-        return ""
-
-    # Only one of the two results has the metric.
-    if gate.optional:
-        student_should_have_it = is_custom(results.base.result, metric) or _version_knew_metric(results.student, metric)
-        can_be_skipped = not in_base or not student_should_have_it
-        if can_be_skipped:
-            return ""
-    lacking = results.student if in_base else results.base
-    stored_name = MISSING_REASON_FROM.get(metric, metric)
-    cause = reasons_of(lacking.result, [stored_name]).get(stored_name, "")
-    if not cause and in_base and metric in user_metrics_of(results.base.result):
-        cause = f"add {_option_for(metric)} to its pdmd bench"
-    why = why_one_sided(results, metric)
-    return f"{why} ({cause})" if cause else why
+        metric = aligned.results.availability(gate.metric)
+        if metric.is_subject_motion and gate.metric not in paired and not gate.optional:
+            reasons[gate.metric] = metric.why_unpaired
+        elif metric.why_incomparable:
+            reasons[gate.metric] = metric.why_incomparable
+        elif metric.in_base != metric.in_student:
+            student_has_dropped_it = metric.only_in_base and metric.student_could_have_it
+            if student_has_dropped_it or not gate.optional:
+                cause = f" ({metric.why_lacking})" if metric.why_lacking else ""
+                reasons[gate.metric] = metric.why_one_sided() + cause
+    return reasons
 
 
 def check_planned_gates(
@@ -189,24 +158,5 @@ def check_planned_gates(
                 advice = advice_to_measure_again(base, codes[name])
                 raise UserError(f"{base.path.parent} was measured with {difference} for {name}; {advice}")
     if lacking:
-        options = " ".join(map(_option_for, lacking))
+        options = " ".join(map(option_for, lacking))
         raise UserError(f"{base.path.parent} has a gate on {' and '.join(lacking)}, which would fail; add {options}")
-
-
-def _option_for(metric: str) -> str:
-    return f"--metric FILE.py:{metric.removesuffix(DIS)}"
-
-
-def _version_knew_metric(saved: SavedResult, metric: str) -> bool:
-    """Return whether the version of pdmd that wrote this result already had the metric.
-
-    If it did, the result either has the metric or records why it is missing. That test is not enough for the metrics
-    of CONTENT, for which a single result never has a value. They were added in the same version as the column `look`
-    of the result's items.csv, so a result with that column counts too.
-    """
-    stored_name = MISSING_REASON_FROM.get(metric, metric)
-    measured = {entry.name for entry in saved.result.metrics}
-    missing = {entry.metric for entry in saved.result.missing}
-    if stored_name in measured or stored_name in missing:
-        return True
-    return stored_name in CONTENT and bool(saved.items) and "look" in saved.items[0]

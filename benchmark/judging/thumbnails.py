@@ -15,7 +15,6 @@ from ..results import signatures
 from ..results.saved import key_of
 from ..samples.manifest import grouped
 from .align.aligned_results import AlignedResults
-from .align.comparable_metrics import can_compare
 from .checks import FAILED, NOT_MEASURED, UNDECIDED, Check
 from .gate_files import Gates
 from .gates import Outcome
@@ -49,8 +48,9 @@ def needs_network(results: AlignedResults, gates: Gates, outcomes: Sequence[Outc
         statuses[PICTURES_ALIKE] = UNDECIDED
     if not only_thumbnails_judged(results, list(statuses)) or statuses[PICTURES_ALIKE] == FAILED:
         return False
-    if any(_is_better_than_thumbnails(metric) and can_compare(results.base, metric) for metric in gates.turned_off):
-        return False
+    for metric in gates.turned_off:
+        if _is_better_than_thumbnails(metric) and results.availability(metric).in_base:
+            return False
     return not _repeats_the_base(results)
 
 

@@ -24,6 +24,7 @@ from ...samples.frame_format import format_of, how_to_match, nearly
 from ...samples.manifest import grouped
 from ...samples.matching.pairing import JointTable, without_common_seed
 from ..gate_files import SMALL_FRAMES
+from .comparable_metrics import Availability, availability_of
 from .pair_checks import format_pairs, formats_of
 
 T = TypeVar("T")
@@ -38,6 +39,16 @@ class AlignedResults:
     base: SavedResult
     student: SavedResult
     pairs: JointTable
+
+    def availability(self, metric: str) -> Availability:
+        """Return which side has a metric, and whether it can be judged. That is worked out once for each metric."""
+        if metric not in self._availability_by_metric:
+            self._availability_by_metric[metric] = availability_of(metric, self.base, self.student)
+        return self._availability_by_metric[metric]
+
+    @cached_property
+    def _availability_by_metric(self) -> dict[str, Availability]:
+        return {}
 
     @cached_property
     def other_noise(self) -> frozenset[str]:

@@ -1,11 +1,22 @@
-"""Says whether results have what a comparison by one metric needs: its values or embeddings, and the same code."""
+"""Works out, for one metric, which of two results has it, whether their values can be compared, and why not.
+
+The answer is an `Availability`, which the gates, the caveats and the reports read from `results.availability(metric)`.
+For example, if only the student was measured with LPIPS, `in_base` is False, and `why_one_sided()` says "the base was
+measured without it".
+
+Most metrics are stored in each result. A few, such as "content", are not, because a comparison computes them from the
+image embeddings of both results. A result "has" such a metric if it has the file of embeddings.
+"""
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from pathlib import Path
 
-from ...metrics.table import CONTENT, LIKENESS, SIMILARITY
+from ...metrics.table import CONTENT, DIS, LIKENESS, MISSING_REASON_FROM, SIMILARITY, SUBJECT_MOTION, compares_seeds
 from ...results import embeddings
+from ...results.causes import causes_of, reasons_of
+from ...results.judging import is_custom
 from ...results.saved import SavedResult
 from ...results.stored_user_metrics import (
     NAME_THE_PROMPTS,
@@ -13,8 +24,118 @@ from ...results.stored_user_metrics import (
     code_difference,
     code_in,
     lacked_prompts,
+    user_metrics_of,
 )
-from .aligned_results import AlignedResults
+
+NO_SUBJECT = "too few of the base's clips have a subject that moves"
+
+
+@dataclass(frozen=True)
+class Availability:
+    """Whether a metric can be judged. Each text is a reason for people to read, and is empty if it does not apply."""
+
+    in_base: bool
+    in_student: bool
+    #: Whether the metric compares the seeds of a prompt with each other, so that a single seed gives no value.
+    needs_seeds: bool
+    #: Whether it is pdmd's metric of the subject's motion, and both sides have it. Only prompts with a subject count.
+    is_subject_motion: bool
+
+    # If both sides have the metric:
+    #: Why their values must not be compared, with the remedy. This happens only to a user's own metric.
+    why_incomparable: str
+    #: Whether the two sides were measured with different code, which is one such reason.
+    has_other_code: bool
+    #: Whether their code differs in any part, even in a part that the metric does not seem to reach.
+    may_have_other_code: bool
+    #: Why the pairing may still leave no values, such as NO_SUBJECT.
+    why_unpaired: str
+
+    # If a side lacks the metric:
+    #: Such as "the base's embeddings.npz is missing", if a side was saved with embeddings and has lost them since.
+    lost_file: str
+    #: If just one side lacks it: the reason that this side has recorded, or else how to measure the metric.
+    why_lacking: str
+    #: The error on either side, if measuring was tried and went wrong.
+    error: str
+    #: Why the student lacks it, if its network failed, --without left it out, or no sample suited a user's metric.
+    why_student_failed: str
+    #: Whether the student could have been measured with it. Not so if its version of pdmd did not have the metric yet.
+    student_could_have_it: bool
+
+    @property
+    def in_both(self) -> bool:
+        return self.in_base and self.in_student
+
+    @property
+    def only_in_base(self) -> bool:
+        return self.in_base and not self.in_student
+
+    def why_one_sided(self, pronoun: str = "it") -> str:
+        """Say which side cannot supply the metric. Returns "" if both sides have it, or if neither has ever had it."""
+        if self.lost_file or self.in_base == self.in_student:
+            return self.lost_file
+        return f"the {'student' if self.in_base else 'base'} was measured without {pronoun}"
+
+
+def availability_of(metric: str, base: SavedResult, student: SavedResult) -> Availability:
+    """Work out whether these two results can be compared by a metric. Raises UserError if a result is damaged."""
+    in_base, in_student = can_compare(base, metric), can_compare(student, metric)
+    in_both = in_base and in_student
+    is_user_metric = metric in user_metrics_of(student.result)
+    is_subject_motion = in_both and metric.removesuffix(DIS) == SUBJECT_MOTION and not is_user_metric
+
+    # Both sides have the metric. Can their values be compared?
+    why_incomparable = other_code = any_other_code = why_unpaired = ""
+    if in_both:
+        code = code_in(student, metric)  # None for pdmd's own metrics
+        other_code = code_difference(base, metric, code)
+        any_other_code = code_difference(base, metric, code, include_unreached=True)
+        if lacked_prompts([base, student], metric):
+            why_incomparable = f"it reads the prompt, which is not known; {NAME_THE_PROMPTS}"
+        elif other_code:
+            why_incomparable = f"the base was measured with {other_code}; {advice_to_measure_again(base, code)}"
+        if is_subject_motion:
+            why_unpaired = NO_SUBJECT
+        elif metric in CONTENT:
+            why_unpaired = "too few samples"
+
+    # A side lacks the metric. What has it recorded? For a metric of embeddings, the record has the name of the metric
+    # whose measurement stores the embeddings: "dinov3_similarity" for "dinov3_likeness", for example.
+    name = MISSING_REASON_FROM.get(metric, metric)
+    base_causes, student_causes = causes_of(base.result), causes_of(student.result)
+    errors = reasons_of(base.result, base_causes.failed_network)
+    errors |= reasons_of(student.result, [*student_causes.unusable_files, *student_causes.failed_network])
+    failed_in_student = [*student_causes.failed_network, *student_causes.without]
+    if is_user_metric:
+        failed_in_student += student_causes.unusable_files
+    why_lacking = ""
+    if in_base != in_student:
+        lacking = student if in_base else base
+        why_lacking = reasons_of(lacking.result, [name]).get(name, "")
+        if not why_lacking and in_base and metric in user_metrics_of(base.result):
+            why_lacking = f"add {option_for(metric)} to its pdmd bench"
+    lost_file = ""
+    for side, saved in ("base", base), ("student", student):
+        if file := lost_embeddings(saved, metric):
+            lost_file = f"the {side}'s {file} is missing"
+            break
+
+    return Availability(
+        in_base=in_base,
+        in_student=in_student,
+        needs_seeds=metric == "seeds_alike" or compares_seeds(name),
+        is_subject_motion=is_subject_motion,
+        why_incomparable=why_incomparable,
+        has_other_code=bool(other_code),
+        may_have_other_code=bool(any_other_code),
+        why_unpaired=why_unpaired,
+        lost_file=lost_file,
+        why_lacking=why_lacking,
+        error=errors.get(name, ""),
+        why_student_failed=reasons_of(student.result, failed_in_student).get(name, ""),
+        student_could_have_it=is_custom(base.result, metric) or _version_knew_metric(student, metric),
+    )
 
 
 def can_compare(saved: SavedResult, metric: str) -> bool:
@@ -45,18 +166,21 @@ def embeddings_file(saved: SavedResult, metric: str) -> Path:
     return saved.path.with_name(embeddings.DINOV3 if metric == LIKENESS else embeddings.DINOV2)
 
 
-def why_incomparable(results: AlignedResults, metric: str) -> str:
-    """Return why a user's metric must not be judged although both results have it, with the remedy. Returns an empty
-    string if the metric can be judged."""
-    if lacked_prompts([results.base, results.student], metric):
-        return f"it reads the prompt, which is not known; {NAME_THE_PROMPTS}"
-    return why_other_code(results, metric)
+def option_for(metric: str) -> str:
+    """Return the option of pdmd bench that measures a user's metric."""
+    return f"--metric FILE.py:{metric.removesuffix(DIS)}"
 
 
-def why_other_code(results: AlignedResults, metric: str, include_unreached: bool = False) -> str:
-    """Return how the code of a user's metric differs between the results, with the remedy, or an empty string."""
-    code = code_in(results.student, metric)
-    difference = code_difference(results.base, metric, code, include_unreached)
-    if not difference:
-        return ""
-    return f"the base was measured with {difference}; {advice_to_measure_again(results.base, code)}"
+def _version_knew_metric(saved: SavedResult, metric: str) -> bool:
+    """Return whether the version of pdmd that wrote this result already had the metric.
+
+    If it did, the result either has the metric or records why it is missing. That test is not enough for the metrics
+    of CONTENT, for which a single result never has a value. They were added in the same version as the column `look`
+    of the result's items.csv, so a result with that column counts too.
+    """
+    stored_name = MISSING_REASON_FROM.get(metric, metric)
+    measured = {entry.name for entry in saved.result.metrics}
+    missing = {entry.metric for entry in saved.result.missing}
+    if stored_name in measured or stored_name in missing:
+        return True
+    return stored_name in CONTENT and bool(saved.items) and "look" in saved.items[0]

@@ -23,7 +23,6 @@ from ...results.saved import Key, key_of
 from ...results.values import prompt_means
 from ..paired_tests import PairedValues
 from .aligned_results import AlignedResults
-from .comparable_metrics import can_compare
 from .embedding_values import pair_content, pair_likeness
 from .stored_values import pair_values
 
@@ -51,9 +50,9 @@ def pair_all(results: AlignedResults) -> list[PairedValues]:
             paired.append(pair_entropy(results, metric))
         else:
             paired.append(pair_values(results, metric))
-    if can_compare(base, CONTENT[0]) and can_compare(student, CONTENT[0]):
+    if results.availability("content").in_both:
         paired += pair_content(results)
-    if can_compare(base, LIKENESS) and can_compare(student, LIKENESS):
+    if results.availability(LIKENESS).in_both:
         paired.append(pair_likeness(results))
     return [_without_diversity_of_noise(values, results) for values in paired]
 

@@ -14,7 +14,6 @@ from ...results.stored_user_metrics import user_metrics_of
 from ...results.values import prompt_means, without_blank
 from ..paired_tests import PairedValues
 from .aligned_results import AlignedResults
-from .comparable_metrics import why_incomparable, why_other_code
 from .missing_values import explain_missing_values
 
 
@@ -34,8 +33,9 @@ def pair_values(results: AlignedResults, metric: str, recomputed: Set[str] = fro
 
     user_spec = user_metrics_of(results.student.result).get(metric)
     gaps, left_out = explain_missing_values(results, metric, base_column, student_column, user_spec)
-    problem = _why_gate_fails(results, metric, gaps, shared)
-    if why_other_code(results, metric):  # values from different code are not paired at all
+    availability = results.availability(metric)
+    problem = availability.why_incomparable or _why_gate_fails(results, gaps, shared)
+    if availability.has_other_code:  # values from different code are not paired at all
         ids = ()
 
     if not is_custom(results.base.result, metric):  # a user's metric is judged on all samples
@@ -65,13 +65,11 @@ def pair_values(results: AlignedResults, metric: str, recomputed: Set[str] = fro
     )
 
 
-def _why_gate_fails(results: AlignedResults, metric: str, gaps: list[str], shared: Sequence[str]) -> str | None:
-    """Return why a metric cannot be judged, or None if it can.
+def _why_gate_fails(results: AlignedResults, gaps: list[str], shared: Sequence[str]) -> str | None:
+    """Return why a metric's values are too incomplete to be judged, or None if they are not.
 
     `gaps` describes the serious gaps in its values, and `shared` has the prompts with a value on both sides.
     """
-    if reason := why_incomparable(results, metric):
-        return reason
     other_formats = [results.other_format[prompt] for prompt in shared if prompt in results.other_format]
     both_made_by_pdmd = not (results.base.is_from_another_tool or results.student.is_from_another_tool)
     problems = gaps + other_formats if both_made_by_pdmd else gaps  # other tools' samples may differ in format

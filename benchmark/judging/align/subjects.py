@@ -12,8 +12,7 @@ from itertools import compress
 import numpy as np
 
 from ...metrics.motion.subject_motion import ACROSS, CAMERA_X, CAMERA_Y
-from ...metrics.table import DIS, FLOW, SUBJECT_MOTION
-from ...results.stored_user_metrics import user_metrics_of
+from ...metrics.table import FLOW, SUBJECT_MOTION
 from ..paired_tests import MIN_PROMPTS, VISIBLE_SHARE, PairedValues
 from .aligned_results import AlignedResults
 from .equal_noise import subjects_under_equal_noise
@@ -24,7 +23,6 @@ from .paired_values import statistic_by_prompt
 FLOW_SHARE, SIDE_SHARE = 0.01, 1e-4
 #: If a smaller share of the prompts seems to have a subject, these may well be the estimator's largest errors.
 MIN_PROMPT_SHARE = 0.2
-NO_SUBJECT = "too few of the base's clips have a subject that moves"
 
 #: Two cameras move alike if the cosine between their flows is at least this, whatever their speeds and signs.
 SAME_AXIS = 0.9
@@ -32,13 +30,6 @@ SAME_AXIS = 0.9
 MOVING_CAMERA = 0.5
 #: The motion across the camera's move is more than the estimator's error if it is this share of the subject's motion.
 MIN_ACROSS = 0.15
-
-
-def is_subject_motion_of_both(results: AlignedResults, metric: str) -> bool:
-    """Return whether a metric is pdmd's own for the subject's motion, and both results have it."""
-    base, student = results.base.result, results.student.result
-    in_both = bool(base.metric(metric) and student.metric(metric))
-    return metric.removesuffix(DIS) == SUBJECT_MOTION and in_both and metric not in user_metrics_of(student)
 
 
 def of_subjects(paired: PairedValues, results: AlignedResults) -> PairedValues | None:

@@ -21,7 +21,7 @@ from .comparable import check_comparable
 from .equal_noise import under_equal_noise
 from .libraries import other_libraries
 from .paired_values import pair_all
-from .subjects import is_subject_motion_of_both, of_subjects
+from .subjects import of_subjects
 
 
 @dataclass(frozen=True)
@@ -88,7 +88,7 @@ def align_saved(base: SavedResult, student: SavedResult, same_noise: bool, by_pr
         is_toy_world = base.result.metric("fidelity") is not None  # only pdmd's built-in toy models have that metric
         if values.is_flow and not is_toy_world:  # a toy world's clips have no grain
             values, noise_notes = under_equal_noise(values, results)
-        if not is_subject_motion_of_both(results, values.metric):
+        if not results.availability(values.metric).is_subject_motion:
             all_values.append(values)
         elif subjects := of_subjects(values, results):
             all_values.append(subjects)

@@ -6,7 +6,6 @@ from collections.abc import Iterator, Sequence, Set
 
 from ...features.weights import can_run, fetch_command
 from ...features.weights_sources import SOURCES
-from ...judging.caveats import why_one_sided
 from ...judging.checks import NOT_MEASURED
 from ...judging.comparison import Comparison
 from ...judging.gates import Outcome
@@ -64,7 +63,7 @@ def _notes_on_absent_metrics(comparison: Comparison, measured: Set[str]) -> Iter
     metrics whose gates had values. A metric that just one of the two models lacks is reported by caveats.py instead.
     """
     skipped = [outcome.metric for outcome in comparison.outcomes if outcome.metric.removesuffix(DIS) not in measured]
-    absent = [metric for metric in skipped if not why_one_sided(comparison.results, metric)]
+    absent = [metric for metric in skipped if not comparison.results.availability(metric).why_one_sided()]
     fetchable = _fetchable(absent, measured, comparison)
     # These are not worth listing. Fidelity is covered by the note UNGUARDED, "factor_diversity" exists only for pdmd's
     # synthetic domains, and "seeds_alike" needs several seeds for each prompt.
