@@ -24,6 +24,15 @@ if TYPE_CHECKING:
 
 #: The earlier path of a module -> its path today.
 MOVED_MODULES = {
+    "pdmd.benchmark.judging.align.missing_values": "pdmd.benchmark.judging.align.paired_values",
+    "pdmd.benchmark.judging.align.stored_values": "pdmd.benchmark.judging.align.paired_values",
+    "pdmd.benchmark.judging.blind_pairs": "pdmd.benchmark.judging.votes",
+    "pdmd.benchmark.judging.coverage": "pdmd.benchmark.judging.distance",
+    "pdmd.benchmark.judging.extended_gates": "pdmd.benchmark.judging.gate_files",
+    "pdmd.benchmark.judging.first_baseline": "pdmd.benchmark.judge",
+    "pdmd.benchmark.judging.missing_samples": "pdmd.benchmark.judging.artefact_counts",
+    "pdmd.benchmark.judging.stored_pairs": "pdmd.benchmark.judging.damaged_pairs",
+    "pdmd.benchmark.judging.wrong_starts": "pdmd.benchmark.judging.damaged_pairs",
     "pdmd.benchmark.measuring": "pdmd.benchmark.result",
     "pdmd.benchmark.metric_table": "pdmd.benchmark.metrics.table",
     "pdmd.benchmark.render.answer": "pdmd.benchmark.render.verdict.shares_kept",

@@ -1,10 +1,19 @@
 """Step 5 of a benchmark, judge: a student's result and its base's result become a verdict.
 
-The gates judge each metric's values, which judging/align/ has paired prompt by prompt. Further rules count missing
-samples and visible artefacts. The worst status of all is the verdict. judging/ has the rules.
+`judge` is the entry point, and `apply_rules` lists everything that is checked. The input is an `Aligned`: the two
+results, with each metric's values paired prompt by prompt. Two kinds of rule apply to it:
+
+- A gate limits the loss in one metric, such as "at most 20 % less optical flow than the base".
+- A count limits the samples that are missing, or that have a visible artefact such as flicker.
+
+Each rule gives a check with the status "passed", "undecided" or "failed", and the worst status is the verdict. A caveat
+names something that the verdict does not cover. judging/ has the rules.
 
 A false alarm is a failure of a student that is in fact good enough. The gates' confidence `level`, such as 0.95, sets
-the chance of one at 5 %, which the gates, the rounds and the baselines divide among themselves.
+the chance of one at 5 %. A student may be judged more than once, and its comparisons then divide that chance:
+
+- With --until-decided, prompts are added in rounds, and the student is judged after each round.
+- A project's base is often its last accepted result, the baseline. The student is also judged against the first one.
 """
 
 from __future__ import annotations
@@ -14,42 +23,60 @@ from dataclasses import dataclass, replace
 
 from pdmd.errors import UserError, warn_once
 
+from .judging.align.aligned_results import AlignedResults
 from .judging.align.values import Aligned, align_saved, with_first_baseline
-from .judging.caveats import Caveat, caveats_of
+from .judging.artefact_counts import check_missing
+from .judging.caveats import SAME_VERSION, WITHOUT_FIRST_BASELINE, caveats_of
 from .judging.changes import changes_of, tone_of
-from .judging.checks import FAILED, NOT_MEASURED, PASSED, UNDECIDED, WORST_FIRST, Check
+from .judging.checks import FAILED, UNDECIDED, WORST_FIRST, Caveat, Check
 from .judging.comparison import SCHEMA_VERSION, Comparison, origin_of
-from .judging.coverage import coverage_of
 from .judging.damaged_pairs import judge_pairs, with_repeats_marked
 from .judging.decaying_clips import check_artefacts
-from .judging.distance import distance_to_base
-from .judging.first_baseline import gates_for_first_baseline, with_first, without_first
+from .judging.distance import coverage_of, distance_to_base
 from .judging.gate_caveats import failures_by_default, other_gates_than_benchmark, turned_off_gates, unapplied_gates
-from .judging.gate_files import NON_INFERIOR, NOT_WORSE, Gate, Gates, for_small_frames
+from .judging.gate_files import NOT_WORSE, Gates, for_small_frames
 from .judging.gate_fit import check_gates, gates_for, unjudged_gates, with_user_gates, without_idle_subject_gates
 from .judging.gates import (
     Outcome,
+    decide,
     decide_speed,
-    is_secondary_without_loss,
-    losses_of,
     may_fail_later,
-    rows_of,
-    with_sensitivity,
 )
 from .judging.inflated_values import mark_inflated
-from .judging.missing_samples import check_missing
-from .judging.paired_tests import MIN_PROMPTS, PairedValues, Ratio
 from .judging.thumbnails import NEEDS_NETWORK, needs_network
 from .judging.votes import Ballots, count_votes
+from .metrics.table import title
 from .results.saved import SavedResult
-from .results.stored_user_metrics import code_in
+from .results.stored_user_metrics import code_in, is_edited
 from .samples.rounds import MIN_PROMPTS_TO_PASS, Round
 from .samples.speed import speedup
-from .stats import ROUNDING, Interval
 
 TOO_EARLY = Check("prompts", UNDECIDED, f"no model passes before {MIN_PROMPTS_TO_PASS} prompts")
 NO_GATES = Gates("none", ())
-REASONS = {FAILED: "the loss is shown to exceed the margin", UNDECIDED: "the loss may exceed the margin", PASSED: ""}
+
+
+def judge(aligned: Aligned, gates: Gates | None = None, ballots: Ballots | None = None) -> Comparison:
+    """Judge the student by the `gates`, or by the suite's default gates, and count the `ballots` of human voters.
+
+    A user's metric that states a margin adds a gate.
+
+    Small losses can add up when one baseline replaces another. So if the first baseline was kept (`aligned.first`), the
+    student is judged against that too. Each of the two comparisons then gets half of the false-alarm rate.
+
+    A student that was sampled in rounds is judged with the error rates of the latest round that it has completed.
+
+    Raises UserError if the gates do not fit the results, or if no vote is about their clips.
+    """
+    if gates is NO_GATES:
+        comparison = _judge_by(aligned, gates)
+    else:
+        gates = _all_gates(aligned, gates)
+        comparison = _judge_by(aligned, gates)
+        comparison = comparison.with_caveats(*_caveats_on_gates(comparison, aligned, gates))
+    if ballots:
+        people, left_out = count_votes(ballots, aligned.results)
+        comparison = replace(comparison, people=people, notes=(*comparison.notes, *left_out))
+    return comparison
 
 
 @dataclass(frozen=True)
@@ -85,30 +112,6 @@ def judge_all(results: Mapping[str, SavedResult], gates: Gates | None = None) ->
     return verdicts
 
 
-def judge(aligned: Aligned, gates: Gates | None = None, ballots: Ballots | None = None) -> Comparison:
-    """Judge the student by the `gates`, or by the suite's default gates, and count the `ballots` of human voters.
-
-    A user's metric that states a margin adds a gate.
-
-    Small losses can add up when one baseline replaces another. So if the first baseline was kept (`aligned.first`), the
-    student is judged against that too. Each of the two comparisons then gets half of the false-alarm rate.
-
-    A student that was sampled in rounds is judged with the error rates of the latest round that it has completed.
-
-    Raises UserError if the gates do not fit the results, or if no vote is about their clips.
-    """
-    if gates is NO_GATES:
-        comparison = _judge_by(aligned, gates)
-    else:
-        gates = _all_gates(aligned, gates)
-        comparison = _judge_by(aligned, gates)
-        comparison = comparison.with_caveats(*_caveats_on_gates(comparison, aligned, gates))
-    if ballots:
-        people, left_out = count_votes(ballots, aligned.results)
-        comparison = replace(comparison, people=people, notes=(*comparison.notes, *left_out))
-    return comparison
-
-
 def _all_gates(aligned: Aligned, gates: Gates | None) -> Gates:
     return with_user_gates(gates_for(aligned.results, gates), aligned.results)
 
@@ -130,20 +133,6 @@ def _judge_by(aligned: Aligned, gates: Gates) -> Comparison:
     if needs_network(aligned.results, gates, comparison.outcomes):
         comparison = replace(comparison, checks=(*comparison.checks, NEEDS_NETWORK))
     return comparison
-
-
-def _caveats_on_gates(comparison: Comparison, aligned: Aligned, gates: Gates) -> Iterator[Caveat]:
-    """Yield the caveats on the choice of gates. If they replace the default gates, the student is judged by both."""
-    yield from turned_off_gates(comparison, gates)
-    yield from other_gates_than_benchmark(aligned.results.student.result, gates)
-    yield from unapplied_gates(comparison, gates)
-    if gates.is_default or comparison.verdict == FAILED:
-        return
-    try:
-        by_default = _judge_by(aligned, _all_gates(aligned, None))
-    except UserError:  # the suite has no default gates, or the results have none of their metrics
-        return
-    yield from failures_by_default(by_default, gates)
 
 
 def apply_rules(aligned: Aligned, gates: Gates) -> Comparison:
@@ -188,80 +177,18 @@ def apply_rules(aligned: Aligned, gates: Gates) -> Comparison:
     return comparison.with_caveats(*caveats_of(aligned, gates, outcomes), *damage.caveats)
 
 
-def decide(gates: Gates, paired: Mapping[str, PairedValues], unjudged: Mapping[str, str]) -> tuple[Outcome, ...]:
-    """Return the outcome of every gate, in the order of the gates file.
-
-    `paired` holds the values of the metrics that both results have. A gate fails if its values have a `problem`, or if
-    `unjudged` gives a reason why it has no comparable values. Any other gate without values is NOT_MEASURED.
-
-    A not-worse gate fails if the lower end of any row's interval exceeds the margin. So all these rows split the rate
-    of false alarms: at a level of 0.95, five rows get 1 % each. A pass needs the upper ends of all rows within their
-    margins, so each upper end may use the whole 5 %.
-    """
-    problems = {metric: values.problem for metric, values in paired.items() if values.problem} | dict(unjudged)
-    measured = [gate for gate in gates.gates if gate.metric in paired and gate.metric not in problems]
-    row_count = sum(len(losses_of(paired[gate.metric])) for gate in measured if gate.require == NOT_WORSE)
-    alpha = 1 - gates.level
-    lower_tail = gates.alpha_share * alpha / max(1, row_count)
-    upper_tail = alpha
-    has_primary = any(not paired[gate.metric].is_secondary for gate in measured)
-
-    outcomes = []
-    for gate in gates.gates:
-        if gate.metric in problems:
-            outcome = Outcome(gate.metric, gate.margin, gate.require, FAILED, problems[gate.metric])
-        elif gate.metric not in paired:
-            outcome = Outcome(gate.metric, gate.margin, gate.require, NOT_MEASURED, "not both results have it")
-        else:
-            outcome = decide_gate(gate, paired[gate.metric], (lower_tail, upper_tail), gates.is_early)
-            # An undecided secondary gate that shows no loss should not block a pass. It stays in the verdict if no
-            # primary metric was measured, or if it may well fail in a later round.
-            may_be_skipped = has_primary and not (gates.is_early and may_fail_later(outcome))
-            if may_be_skipped and is_secondary_without_loss(outcome, paired[gate.metric]):
-                outcome = replace(outcome, counts=False, needed=None)
-        outcomes.append(outcome)
-    return tuple(outcomes)
-
-
-def decide_gate(gate: Gate, paired: PairedValues, tails: tuple[float, float], is_early: bool) -> Outcome:
-    """Return the outcome of one gate, which is that of its worst row.
-
-    `tails` are the chances that the true loss lies below and above each row's interval.
-
-    A non-inferior gate fails instead of staying undecided, unless the round `is_early` and more prompts can follow.
-    """
-    margin = margin_of(gate, paired)
-    rows = [replace(row, status=status_of(row.interval, margin)) for row in rows_of(paired, tails)]
-    rows.sort(key=lambda row: (WORST_FIRST.index(row.status), -row.loss))
-    worst = rows[0]
-    status, reason = worst.status, REASONS[worst.status]
-    if gate.require == NON_INFERIOR and status == UNDECIDED and not is_early:
-        status, reason = FAILED, "the loss is not shown to be below the margin"
-    if worst.interval is None:
-        reason = f"fewer than {MIN_PROMPTS} prompts"
-    outcome = Outcome(gate.metric, margin, gate.require, status, reason, rows=tuple(rows))
-    return with_sensitivity(outcome, paired, tails)
-
-
-def margin_of(gate: Gate, paired: PairedValues) -> float:
-    """Return the loss that a gate allows: its `margin`, or its `relative_margin` times the base's mean if that is less.
-
-    If the base's mean is 0, that product would allow no loss at all, so `margin` applies.
-    """
-    if gate.relative_margin is None or not len(paired.base):
-        return gate.margin
-    base_mean = 1.0 if paired.scale.name == Ratio.name else abs(float(paired.base.mean()))  # a ratio is a share already
-    smaller_margin = min(gate.margin, gate.relative_margin * base_mean)
-    return smaller_margin or gate.margin
-
-
-def status_of(interval: Interval | None, margin: float) -> str:
-    """Return FAILED if a loss's interval lies wholly beyond the margin, PASSED if wholly within, and else UNDECIDED."""
-    if interval is None:
-        return UNDECIDED
-    if interval.low > margin + ROUNDING:
-        return FAILED
-    return PASSED if interval.high <= margin + ROUNDING else UNDECIDED
+def _caveats_on_gates(comparison: Comparison, aligned: Aligned, gates: Gates) -> Iterator[Caveat]:
+    """Yield the caveats on the choice of gates. If they replace the default gates, the student is judged by both."""
+    yield from turned_off_gates(comparison, gates)
+    yield from other_gates_than_benchmark(aligned.results.student.result, gates)
+    yield from unapplied_gates(comparison, gates)
+    if gates.is_default or comparison.verdict == FAILED:
+        return
+    try:
+        by_default = _judge_by(aligned, _all_gates(aligned, None))
+    except UserError:  # the suite has no default gates, or the results have none of their metrics
+        return
+    yield from failures_by_default(by_default, gates)
 
 
 def for_round(gates: Gates, round: Round) -> Gates:
@@ -294,6 +221,9 @@ def _judged_both_ways(outcome: Outcome, gates: Gates, aligned: Aligned) -> Outco
     return Outcome(name, outcome.margin, outcome.require, status, question)
 
 
+# The first baseline. Each accepted baseline may have lost a little against the one before, and these losses add up.
+
+
 def _against_both_baselines(aligned: Aligned, first: Aligned | str, gates: Gates) -> Comparison:
     """Judge the student against the current baseline and against the first one, and return both in one comparison.
 
@@ -301,9 +231,67 @@ def _against_both_baselines(aligned: Aligned, first: Aligned | str, gates: Gates
     """
     comparison = apply_rules(aligned, gates)
     if isinstance(first, str):
-        return without_first(comparison, first)
+        return _without_first(comparison, first)
     try:
-        against_first = apply_rules(first, gates_for_first_baseline(gates, first.results))
-        return with_first(comparison, against_first, gates.is_early)
+        against_first = apply_rules(first, _gates_for_first_baseline(gates, first.results))
+        caveats = _caveats_on_changed_code(comparison, first.results)
     except UserError as error:
-        return without_first(comparison, str(error))
+        return _without_first(comparison, str(error))
+
+    # A student with the current baseline's files needs no further round: those files have already been judged against
+    # the first baseline with all prompts.
+    awaits_more_prompts = gates.is_early and not comparison.same_files
+    checks = list(comparison.checks)
+    for check in against_first.checks:
+        decides = check.decides and _counts_for_verdict(check, against_first, awaits_more_prompts)
+        checks.append(replace(check, decides=decides, since_first=True))
+    changes_without_prompts = tuple(replace(change, prompts=()) for change in against_first.changes)
+    against_first = replace(against_first, changes=changes_without_prompts)
+    return replace(comparison, checks=tuple(checks), first=against_first).with_caveats(*caveats)
+
+
+def _without_first(comparison: Comparison, reason: str) -> Comparison:
+    notes = *comparison.notes, f"the first baseline is left out: {reason}"
+    return replace(comparison, notes=notes).with_caveats(WITHOUT_FIRST_BASELINE)
+
+
+def _gates_for_first_baseline(gates: Gates, results: AlignedResults) -> Gates:
+    """Return the gates to apply against the first baseline.
+
+    Every gate becomes NOT_WORSE: it fails only if a loss beyond its margin is shown. The gate on speed is dropped,
+    because the first baseline may have been timed on another machine. A gate on a user's metric is dropped too, if the
+    first baseline was measured with other code.
+    """
+    comparable = [gate for gate in gates.gates if not results.availability(gate.metric).has_other_code]
+    return replace(gates, gates=tuple(replace(gate, require=NOT_WORSE) for gate in comparable), min_speedup=None)
+
+
+def _caveats_on_changed_code(comparison: Comparison, against_first: AlignedResults) -> list[Caveat]:
+    """Return a caveat for each judged metric of the user whose code has changed since the first baseline."""
+    caveats = []
+    for outcome in comparison.outcomes:
+        if not outcome.rows:  # the gate had no values to judge
+            continue
+        if against_first.availability(outcome.metric).has_other_code:
+            claim = f"{title(outcome.metric)} was not judged against the first baseline"
+            caveats.append(Caveat(claim, "that was measured with other code"))
+        elif is_edited(against_first.base, against_first.student, outcome.metric):
+            claim = f"{title(outcome.metric)} has changed since the first baseline without a new version"
+            caveats.append(Caveat(claim, SAME_VERSION))
+    return caveats
+
+
+def _counts_for_verdict(check: Check, first: Comparison, is_early: bool) -> bool:
+    """Return whether a check against the first baseline counts for the verdict.
+
+    A failure always counts, and a pass never does. An undecided check counts in two cases: it is a gate whose loss is
+    significant, or this is an early round and the check may still fail.
+    """
+    if check.status != UNDECIDED:
+        return check.status == FAILED
+    is_gate = check.fault is None
+    if is_gate and check.name in first.lost:
+        return True
+    # Only a gate has an Outcome that tells its chances. Any other check is assumed to be able to fail.
+    may_still_fail = not isinstance(check.evidence, Outcome) or may_fail_later(check.evidence)
+    return is_early and may_still_fail

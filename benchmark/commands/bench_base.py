@@ -23,8 +23,7 @@ from pdmd.teachers.sources.model_source import FUNCTION
 
 from ..generating.generation import Generation
 from ..judging.align.comparable import check_planned
-from ..judging.extended_gates import extended
-from ..judging.gate_files import default_gates, read_gates, required_metrics
+from ..judging.gate_files import default_gates, extended, read_gates, required_metrics
 from ..judging.gate_fit import check_planned_gates
 from ..results.saved import SavedResult, is_result, locate, read_saved
 from ..running.request import Request, suite_in

@@ -360,7 +360,7 @@ def _accept(baseline: Path, new: Path, reason: str, outputs: Outputs, **options:
 
 def _report_by_prompt(comparison: Comparison, outputs: Outputs, question: str | None) -> None:
     """Report a comparison by prompts, and write the page for a blind vote if --blind asks for it."""
-    from ..judging.blind_pairs import QUESTION, blind_pairs
+    from ..judging.votes import QUESTION, blind_pairs
     from ..render.comparison_report.blind_page import write_blind_page
     from ..render.comparison_report.comparison_reporter import ComparisonReporter
     from ..report import write_page

@@ -18,7 +18,7 @@ from ..features.dis import VERSIONS
 from ..judge import judge
 from ..judging.align.estimators import flow_of
 from ..judging.align.values import align
-from ..judging.caveats import Caveat
+from ..judging.checks import Caveat
 from ..judging.comparison import Comparison
 from ..judging.gate_files import Gates
 from ..judging.votes import Ballots

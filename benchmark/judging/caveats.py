@@ -7,7 +7,6 @@ gates got a status other than "not measured".
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 
 from pdmd.errors import listed
 
@@ -31,32 +30,11 @@ from .align.estimators import alternative_in, networks_behind
 from .align.paired_values import CONTRAST
 from .align.values import Aligned
 from .base import compare_command, is_teacher_of
-from .checks import NOT_MEASURED, PASSED, UNDECIDED
+from .checks import NOT_MEASURED, PASSED, UNDECIDED, Caveat
 from .gate_files import Gate, Gates, default_gates
 from .gates import Outcome
 from .paired_tests import PairedValues
 from .thumbnails import only_thumbnails_judged
-
-
-@dataclass(frozen=True)
-class Caveat:
-    """Something that a verdict does not cover.
-
-    claim    words that can follow "passed, but"
-    cause    the reason, or what to do about it
-    share    for a caveat about missing frames or prompts, their share of all frames or prompts; otherwise 0
-    command  the command that the user probably meant. It comes last, so that it can be copied
-    """
-
-    claim: str
-    cause: str
-    share: float = 0.0
-    command: str = ""
-
-    def __str__(self) -> str:
-        text = f"{self.claim} ({self.cause})"
-        return f"{text}; you probably meant: {self.command}" if self.command else text
-
 
 WITHOUT_FIRST_BASELINE = Caveat("the losses since the first baseline were not judged", "it cannot be compared")
 #: The cause of a caveat about a user's metric that was edited but still states the same version.

@@ -1,7 +1,10 @@
-"""Checks, and the verdict and exit code that follow from them.
+"""What a comparison finds: checks, caveats, and the verdict and exit code that follow from the checks.
+
+A `Check` is the finding of one rule, such as "optical flow has fallen by 40 %: failed". The verdict is the worst status
+among the checks. A `Caveat` names something that the verdict does not cover, and never changes the verdict.
 
 All three kinds of comparison (prompt by prompt, of unpaired sets, and of samples from the same seed) derive from
-`CheckedResult`. The verdict is the worst status among the checks.
+`CheckedResult`.
 """
 
 from __future__ import annotations
@@ -76,6 +79,26 @@ class Check:
     def allowed(self) -> Check:
         """Return the check as passed, because the user allows its fault. `would_fail` remembers a failure."""
         return replace(self, status=PASSED, would_fail=self.would_fail or self.status == FAILED)
+
+
+@dataclass(frozen=True)
+class Caveat:
+    """Something that a verdict does not cover.
+
+    claim    words that can follow "passed, but"
+    cause    the reason, or what to do about it
+    share    for a caveat about missing frames or prompts, their share of all frames or prompts; otherwise 0
+    command  the command that the user probably meant. It comes last, so that it can be copied
+    """
+
+    claim: str
+    cause: str
+    share: float = 0.0
+    command: str = ""
+
+    def __str__(self) -> str:
+        text = f"{self.claim} ({self.cause})"
+        return f"{text}; you probably meant: {self.command}" if self.command else text
 
 
 @dataclass(frozen=True, repr=False, kw_only=True)

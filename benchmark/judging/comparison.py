@@ -22,9 +22,8 @@ from ..samples.speed import Speedup
 from ..stats import Interval, PValue
 from .align.aligned_results import AlignedResults
 from .artefact_counts import ArtefactCount
-from .caveats import Caveat
-from .checks import FAILED, UNDECIDED, CheckedResult, worst
-from .coverage import Coverage
+from .checks import FAILED, UNDECIDED, Caveat, CheckedResult, worst
+from .distance import Coverage
 from .gates import MEAN, Outcome
 from .thumbnails import NEEDS_NETWORK
 from .votes import Preference

@@ -1,4 +1,8 @@
-"""The rules that give each count of faulty samples its status: passed, undecided or failed.
+"""Decides whether a student has too many more faulty samples than its base: passed, undecided or failed.
+
+A "count" is the number of samples with one visible artefact, such as flicker or blur. A `PairedCounts` (at the end of
+this file) says which samples of the base and of the student have the artefact. Its "rise" is the student's share of
+such samples minus the base's share: from 1 to 5 of 20 clips is a rise of 0.2.
 
 1. A count fails if a statistical test proves that it has risen, and the rise is more than is allowed (ALLOWED_RISE).
    Otherwise it passes, unless it has risen by more than half of the samples, as from 0 to 3 of 4 clips. Such a rise is
@@ -24,7 +28,10 @@ With --until-decided, a pass or a failure ends the run. So it needs more evidenc
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import cached_property
 
 import numpy as np
 
@@ -33,7 +40,6 @@ from ..artefacts.faults import BRIGHT, STILL_START, TOTAL_FAILURES, detectors
 from ..stats import ROUNDING, at_most, sign_test
 from .checks import FAILED, PASSED, UNDECIDED, WORST_FIRST, worst
 from .gate_files import Gates
-from .paired_tests import PairedCounts
 
 #: The share of the samples with an artefact may rise by ALLOWED_RISE, or by ALLOWED_GROWTH times the base's share if
 #: that is more, because what a base often shows is a part of its style. For example, a share of 0 may become 0.05, and
@@ -240,3 +246,85 @@ def decide_majority(is_damaged: np.ndarray, gates: Gates) -> str:
     if is_damaged.mean() <= 0.5:
         return PASSED
     return FAILED if len(is_damaged) >= MIN_SAMPLES else UNDECIDED
+
+
+@dataclass(frozen=True)
+class PairedCounts:
+    """Which samples of the two results have an artefact.
+
+    base, student  whether each sample has the artefact, bool (n,)
+    in_twos        whether one accident marks two prompts. If prompt A's sample duplicates prompt B's, both have the
+                   artefact, but the test must count them as one piece of evidence
+    """
+
+    base: np.ndarray
+    student: np.ndarray
+    base_prompt_indices: np.ndarray  # (n,)
+    student_prompt_indices: np.ndarray
+    in_twos: bool = False
+
+    @staticmethod
+    def together(counts: Sequence[PairedCounts]) -> PairedCounts:
+        """Return the joint count of several artefacts, in which a sample counts if it has any of them.
+
+        An artefact is ignored for a prompt in which both models show it equally often. For example, a prompt may make
+        all samples of both models flicker. These samples would all count already, so a further artefact in the
+        student's samples would not raise the count.
+        """
+        base_prompt_indices, student_prompt_indices = counts[0].base_prompt_indices, counts[0].student_prompt_indices
+        in_base, in_student = [], []
+        for paired in counts:
+            prompt_differs = paired._rise_by_prompt != 0
+            in_base.append(paired.base & prompt_differs[base_prompt_indices])
+            in_student.append(paired.student & prompt_differs[student_prompt_indices])
+        in_twos = any(paired.in_twos for paired in counts)
+        return PairedCounts(
+            np.any(in_base, axis=0), np.any(in_student, axis=0), base_prompt_indices, student_prompt_indices, in_twos
+        )
+
+    def without_falls_in(self, ruined: PairedCounts) -> PairedCounts:
+        """Return these counts without the improvements that only come from ruined samples.
+
+        `ruined` counts a total failure, such as blank samples. A student's blank samples cannot flicker, so it seems to
+        flicker less than the base, but that is no improvement. So in each prompt where this artefact has become rarer
+        and ruined samples more frequent, this artefact is counted in neither model.
+        """
+        is_hidden = (self._rise_by_prompt < 0) & (ruined._rise_by_prompt > 0)
+        base = self.base & ~is_hidden[self.base_prompt_indices]
+        student = self.student & ~is_hidden[self.student_prompt_indices]
+        return replace(self, base=base, student=student)
+
+    @property
+    def rise(self) -> float:
+        """The share of the student's samples that have the artefact, minus the base's share."""
+        return float(self.student.mean() - self.base.mean())
+
+    @property
+    def worse_prompt_count(self) -> int:
+        """How many prompts have the artefact in a larger share of the student's samples than of the base's."""
+        return self._count_as_evidence(self._rise_by_prompt > 0)
+
+    @property
+    def better_prompt_count(self) -> int:
+        """How many prompts have the artefact in a smaller share of the student's samples than of the base's."""
+        return self._count_as_evidence(self._rise_by_prompt < 0)
+
+    @property
+    def p(self) -> float:
+        """The one-sided p-value of a sign test over prompts, which is small if the artefact has risen."""
+        return sign_test(self.worse_prompt_count, self.better_prompt_count)
+
+    @cached_property
+    def _rise_by_prompt(self) -> np.ndarray:
+        """The `rise` within each prompt (prompts,)."""
+        base_shares = _share_by_prompt(self.base, self.base_prompt_indices)
+        student_shares = _share_by_prompt(self.student, self.student_prompt_indices)
+        return student_shares - base_shares
+
+    def _count_as_evidence(self, prompt_mask: np.ndarray) -> int:
+        """Return how many independent pieces of evidence the marked prompts are: one each, or half if `in_twos`."""
+        return math.ceil(prompt_mask.sum() / 2) if self.in_twos else int(prompt_mask.sum())
+
+
+def _share_by_prompt(has_artefact: np.ndarray, prompt_indices: np.ndarray) -> np.ndarray:
+    return np.bincount(prompt_indices, has_artefact) / np.bincount(prompt_indices)

@@ -1,47 +1,46 @@
-"""Counts the student's samples that are damaged versions of their partners.
+"""Counts the student's samples that are damaged versions of a reference, as in "8 of 10 clips are damaged (blur)".
 
-This only works if both models draw the same scenes, as a quantised model does, or a "cache": a model that reuses
-activations to save time.
+There are two checks, each with its own reference:
 
-No sample is opened. The comparison uses the signatures (artefacts/signature.py) that both results have stored.
+- The sample's "partner", which is the base's sample for the same prompt and seed. This only works if both models draw
+  the same scenes. A quantised model does, and so does a "cache": a model that reuses activations to save time.
+- In image-to-video, the input image, which the clip's first frame must show.
+
+No sample is opened. Each result has stored a "signature" of every sample: a coarse grid of cells with the colour and
+the amount of detail in a few key frames, and a "timeline" with an entry for every frame. artefacts/same_sample.py turns
+the differences between two signatures into `Damage`s, each with a cause such as "blur", "colour" or "region".
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 
 import numpy as np
 
 from pdmd.errors import listed
+from pdmd.io.files import is_pointer
 
 from ..artefacts.alignment import align, similarity
 from ..artefacts.cells import LUMA
 from ..artefacts.detectors import STOPS_EARLY, ItemRow
-from ..artefacts.faults import DAMAGED, FAULTS, MIRRORED, SCENE
-from ..artefacts.same_sample import MAX_REDRAWN, Damage, redrawn
+from ..artefacts.differences import differences_of_signatures
+from ..artefacts.faults import DAMAGED, FAULTS, MIRRORED, SCENE, SHIFTED, WRONG_START
+from ..artefacts.same_sample import MAX_REDRAWN, Damage, damage_of, redrawn
 from ..artefacts.signature import Signature
 from ..results import signatures
 from ..samples.black import is_black
 from ..samples.preview import evenly
 from ..suites import FIRST_FRAMES
 from .align.aligned_results import AlignedResults
-from .artefact_counts import ArtefactCount
-from .checks import Check, worst
+from .artefact_counts import ArtefactCount, count_of
+from .checks import FAILED, PASSED, UNDECIDED, Caveat, Check, worst
+from .count_rules import decide_majority
 from .framing import shared_parts
 from .gate_files import Gates
 from .sound_changes import changed_cells, stuck_cells, with_things_in_place, with_tone_of
-from .stored_pairs import (
-    GROSS_TOLERANCE,
-    PairEvidence,
-    StoredPairs,
-    damage_above_tolerance,
-    have_same_grid,
-    severity_of,
-)
-from .wrong_starts import judge_starts
 
 #: The causes of damage that are ignored here, because the gates on motion judge them.
 JUDGED_ELSEWHERE = ("speed",)
@@ -51,6 +50,34 @@ MIN_SIDE = 96
 #: A few pairs are surveyed first. All pairs are only read if this share of the surveyed pairs shows the same scene.
 SURVEYED_PAIRS, MIN_SURVEYED_SHARE = 9, 2 / 9
 CLOSE = 0.75  # the median similarity of caches and quantised models exceeds this, and that of trained students does not
+#: The limits in same_sample.py only allow for another GPU kernel. A good cache changes more: its median pair reaches
+#: 1.2 times these limits, whereas swapped colours or a flash reach 4 times. So larger multiples are used here:
+#: - Damage above TOLERANCE is "mild". If most pairs have it, the verdict is undecided.
+#: - Damage above GROSS_TOLERANCE is "gross". If most pairs have it, the verdict is failed.
+TOLERANCE, GROSS_TOLERANCE = 1.7, 3.0
+
+#: Reads a signature by its key, which is the sample's sha256. It returns None if the signature is not stored.
+Read = Callable[[str], Signature | None]
+
+
+@dataclass(frozen=True)
+class PairEvidence:
+    """What the comparison of samples with their references found.
+
+    checks               the counts of damaged pairs and of wrong first frames
+    main_cause           the cause that most damaged pairs share, such as "blur"; empty if there is none
+    caveats              what could not be checked
+    notes                lines on the pairs that show different scenes, and on those that are only framed differently
+    follows_its_base     whether the student draws nearly the same frames as the base
+    shares_first_frames  whether its clips begin like the base's, but then go their own way
+    """
+
+    checks: tuple[Check, ...] = ()
+    main_cause: str = ""
+    caveats: tuple[Caveat, ...] = ()
+    notes: tuple[str, ...] = ()
+    follows_its_base: bool = False
+    shares_first_frames: bool = False
 
 
 def judge_pairs(results: AlignedResults, gates: Gates) -> PairEvidence:
@@ -72,6 +99,9 @@ def judge_pairs(results: AlignedResults, gates: Gates) -> PairEvidence:
             return evidence
         starts = judge_starts(pairs)
     return replace(evidence, checks=starts.checks + evidence.checks, caveats=starts.caveats or evidence.caveats)
+
+
+# Is each sample a damaged version of its partner?
 
 
 @dataclass(frozen=True)
@@ -313,3 +343,146 @@ def _mild_if_mirrored(damages: list[Damage]) -> list[Damage]:
         return damages
     # An excess of 1 lies just at TOLERANCE, and so counts as mild.
     return [replace(damages[0], excess=1.0), *(damage for damage in damages if damage.cause == "colour")]
+
+
+# Image-to-video: does each clip start from its input image?
+
+#: Resizing and an autoencoder change the detail of a first frame.
+HARMLESS_AT_THE_START = "blur", "noise"
+
+
+def judge_starts(pairs: StoredPairs) -> PairEvidence:
+    """Count the student's clips that do not start from their input image.
+
+    If the student's result has not stored the image, the first frame of the base's clip stands in for it. A clip is
+    excused if the base's clip is black, or does not start from the image either.
+    """
+    damage_by_clip: list[list[Damage]] = []
+    has_reference = False
+    for base_row, student_row in pairs.rows:
+        base_key, student_key = base_row.get("sha256", ""), student_row.get("sha256", "")
+        base_clip, student_clip = pairs.read_base(base_key), pairs.read_student(student_key)
+        base_input = pairs.read_base(signatures.INPUT + base_key)
+        student_input = pairs.read_student(signatures.INPUT + student_key)
+        if student_clip and (student_input or base_clip):
+            has_reference = True
+        if is_black(base_row) or _first_frame_damage(base_input or student_input, base_clip):
+            damage_by_clip.append([])
+        elif student_input:
+            damage_by_clip.append(_first_frame_damage(student_input, student_clip))
+        else:
+            damage_by_clip.append(_damage_against_base_clip(base_clip, student_clip))
+    if not has_reference:
+        return pairs.caveat_on_missing_signatures(WRONG_START, "the first frames were not checked")
+    return PairEvidence(pairs.count_faulty(WRONG_START, damage_by_clip, name_cause_from=damage_by_clip))
+
+
+def _first_frame_damage(reference: Signature | None, clip: Signature | None) -> list[Damage]:
+    """Return an empty list if the two cannot be compared."""
+    if not (reference and clip and have_same_grid(reference, clip)):
+        return []
+    return damage_above_tolerance(reference.first_frame, clip.first_frame, HARMLESS_AT_THE_START)
+
+
+def _damage_against_base_clip(base_clip: Signature | None, student_clip: Signature | None) -> list[Damage]:
+    """Count a shifted frame only if its colours are wrong, because one pipeline may crop the image that another
+    stretches."""
+    damages = _first_frame_damage(base_clip, student_clip)
+    is_resized = any(damage.fault.name == SHIFTED for damage in damages)
+    if is_resized:
+        return [damage for damage in damages if damage.cause == "colour"]
+    return damages
+
+
+# For both checks: reading the signatures, grading the damage, and counting
+
+
+@dataclass(frozen=True)
+class StoredPairs:
+    """The pairs of samples of two results, with a reader for each result's signatures."""
+
+    results: AlignedResults
+    gates: Gates
+    read_base: Read
+    read_student: Read
+
+    @property
+    def rows(self) -> list[tuple[ItemRow, ItemRow]]:
+        """The base's row and the student's, for each of the student's samples."""
+        student = self.results.student_samples
+        return list(zip(student.partners, student.rows, strict=True))
+
+    def count_faulty(
+        self, fault_name: str, damage_by_sample: Sequence[Sequence[Damage]], name_cause_from: Sequence[Sequence[Damage]]
+    ) -> tuple[Check, ...]:
+        """Return one check that counts the samples with any damage as this fault, or no check if there are none.
+
+        The check's text names the most frequent cause in `name_cause_from`. That is a separate argument so that pairs
+        with different scenes can be counted without naming the cause. Any heavy damage makes a sample look like another
+        scene, so such pairs say nothing about what went wrong.
+        """
+        if not any(damage_by_sample):
+            return ()
+        severities = np.array([severity_of(damage) for damage in damage_by_sample])
+        wording_counts = Counter(damage[0].words for damage in name_cause_from if damage)
+        [(cause_words, sample_count)] = wording_counts.most_common(1)
+        explains_most = 2 * sample_count > np.count_nonzero(severities)
+        if not explains_most:
+            cause_words = f"{cause_words}, among other faults"
+
+        is_gross = severities > GROSS_TOLERANCE
+        status = decide_majority(is_gross, self.gates)
+        if status != FAILED and decide_majority(severities > 0, self.gates) != PASSED:
+            status = UNDECIDED  # mild damage cannot fail a model, but it keeps the model from passing
+        is_notable = status != PASSED or is_gross.mean() >= 1 / 4  # the verdict's headline mentions a notable count
+        count = count_of(
+            fault_name,
+            f"{FAULTS[fault_name].description} ({cause_words})",
+            severities,
+            self.results,
+            status,
+            is_notable,
+        )
+        return (count.as_check(),)
+
+    def caveat_on_missing_signatures(self, fault_name: str, consequence: str) -> PairEvidence:
+        """Return evidence with only a caveat that says which side lacks its signatures, and with what `consequence`.
+
+        There is no caveat if the gates allow this fault anyway, or if the first pair has both signatures.
+        """
+        if self.gates.allows(fault_name):
+            return PairEvidence()
+        base_row, student_row = self.rows[0]
+        for side, saved, read, row in (
+            ("base", self.results.base, self.read_base, base_row),
+            ("student", self.results.student, self.read_student, student_row),
+        ):
+            if read(row.get("sha256", "")) is None:
+                cause = f"the {side} lacks {signatures.FILE}; measure it again"
+                if is_pointer(saved.path.with_name(signatures.FILE)):
+                    cause = f"the {side}'s {signatures.FILE} is only a Git LFS pointer; run git lfs pull"
+                return PairEvidence(caveats=(Caveat(consequence, cause),))
+        return PairEvidence()
+
+
+def have_same_grid(reference: Signature, new: Signature) -> bool:
+    return reference.cells.shape[1:] == new.cells.shape[1:]
+
+
+def damage_above_tolerance(reference: Signature, new: Signature, allowed_causes: Collection[str]) -> list[Damage]:
+    """Return the differences between two samples that exceed TOLERANCE times their limits, the most telling first.
+
+    Good caches jerk a little between their chunks, so a jump only counts if it is gross.
+    """
+    damages = []
+    for damage in damage_of(differences_of_signatures(reference, new), TOLERANCE):
+        is_mild_jump = damage.cause == "jump" and severity_of([damage]) <= GROSS_TOLERANCE
+        if damage.fails and damage.cause not in allowed_causes and not is_mild_jump:
+            damages.append(damage)
+    return damages
+
+
+def severity_of(damages: Sequence[Damage]) -> float:
+    """Return the largest damage as a multiple of the limits in same_sample.py; 0 if there is no damage."""
+    times_the_tolerated = max((damage.excess for damage in damages), default=0.0)
+    return TOLERANCE * times_the_tolerated

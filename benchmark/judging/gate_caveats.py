@@ -13,8 +13,8 @@ from ..metrics.table import DIS, UNKNOWN_METRIC, for_each_estimator, spec, title
 from ..results.recorded_gates import recorded_gates
 from ..results.schema import Result
 from .artefact_counts import ArtefactCount
-from .caveats import Caveat, why_skipped
-from .checks import NOT_MEASURED, PASSED
+from .caveats import why_skipped
+from .checks import NOT_MEASURED, PASSED, Caveat
 from .comparison import Comparison
 from .gate_files import EXTENDS, SMALL_FRAMES, Gate, Gates, default_gates
 from .gates import Outcome

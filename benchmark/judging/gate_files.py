@@ -1,8 +1,9 @@
-"""Reads and checks gates files, which are TOML.
+"""Reads and checks gates files, which say how much worse than its base a student may be and still pass.
 
-Each suite has a default file in benchmark/gates/, and --gates names a user's file. For example:
+A gate limits the loss in one metric. Each suite of prompts has a default file in benchmark/gates/, and --gates names a
+user's file. The files are TOML, and `read_gates` turns one into a `Gates`. For example:
 
-    extends = "default"   # change only what follows (extended_gates.py); without it, the file replaces the defaults
+    extends = "default"   # change only what follows; without it, the file replaces the defaults
     allow = ["flicker"]   # this artefact may pass
     [gate.optical_flow]
     margin = 0.1          # the student may lose 10 % of the flow
@@ -10,12 +11,15 @@ Each suite has a default file in benchmark/gates/, and --gates names a user's fi
     enabled = false       # no gate on this metric
 
 A file may also set limits for each pair of samples under --same-seed, such as `min_psnr`.
+
+Optical flow has two estimators, RAFT and OpenCV's DIS. So each metric of the flow has two names, and two default gates,
+such as "optical_flow" and "optical_flow_dis".
 """
 
 from __future__ import annotations
 
 import sys
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import asdict, dataclass, field, fields, replace
 from importlib.resources import files
 from pathlib import Path
@@ -175,6 +179,54 @@ def default_gates(suite: str) -> Gates:
     return replace(gates, is_default=True, content={})
 
 
+def extended(gates: Gates, suite: str, measured: Collection[str]) -> Gates:
+    """Return the suite's default gates with the changes of a file that extends them. Other gates stay as they are.
+
+    `measured` names the metrics that the base has, or is going to have. Raises UserError if the file does not fit the
+    suite, or adds a gate without a margin.
+    """
+    check_suite(gates, suite)
+    if not gates.extends_default:
+        return gates
+    default = default_gates(suite)
+    by_metric = {gate.metric: gate for gate in default.gates}
+    for name in gates.tables:
+        names = for_each_estimator(name)
+        for metric in names:
+            gate = _changed(by_metric.get(metric), metric, _keys_for(metric, gates), gates.source)
+            # Only one estimator of the flow runs, so its two gates cannot both be required. If the base has neither
+            # metric, the gate that the file names stays required.
+            if len(names) > 1 and (metric not in gates.tables or any(other in measured for other in names)):
+                gate = replace(gate, optional=True)
+            by_metric[metric] = gate
+    allow = default.allow if gates.allow is None else gates.allow
+    forbid = [name for name in default.forbid if name not in (allow or ())] + list(gates.forbid)
+    enabled = tuple(gate for gate in by_metric.values() if not gates.is_off(gate.metric))
+    return replace(gates, gates=enabled, allow=allow, forbid=tuple(dict.fromkeys(forbid)))
+
+
+def _keys_for(metric: str, gates: Gates) -> dict[str, Any]:
+    """Return the keys that a file sets for a gate. A key holds for both estimators, unless each has its own."""
+    keys: dict[str, Any] = {}
+    for name in *for_each_estimator(metric), metric:
+        keys |= gates.tables.get(name, {})
+    if "margin" in keys:
+        keys["margin"] = float(keys["margin"])  # TOML may have a whole number
+    return keys
+
+
+def _changed(default: Gate | None, metric: str, table: Mapping[str, Any], where: str) -> Gate:
+    """Return a `default` gate with the keys of a file's table, or a new gate if the metric has no default gate."""
+    if default is None:
+        if "margin" not in table:
+            raise UserError(f"gates {where}, gate.{metric}: margin is missing, and the suite has no default for it")
+        return Gate(metric, **table)
+    gate = replace(default, **table)
+    if gate.small_frames_margin and "small_frames_margin" not in table:  # a tightened margin holds for small frames too
+        gate = replace(gate, small_frames_margin=min(gate.small_frames_margin, gate.margin))
+    return gate
+
+
 @dataclass(frozen=True)
 class _GateTable:
     """The schema of a table [gate.METRIC]. An enabled gate needs a `margin`, unless the file extends the default."""
@@ -208,7 +260,7 @@ def parse_gates(text: str | bytes, where: str) -> Gates:
     """Parse the text of a gates file, which messages call `where`. Raises UserError if the text is invalid.
 
     The default gates on fidelity to the prompt are added, unless the text has its own. A text that extends the default
-    has no gates yet, since these depend on the suite (extended_gates.py).
+    has no gates yet, since these depend on the suite. `extended` adds them.
     """
     try:
         content = parse_toml(text)

@@ -30,8 +30,7 @@ from ..results.stored_user_metrics import MetricCode, advice_to_measure_again, c
 from .align.aligned_results import AlignedResults
 from .align.comparable_metrics import option_for
 from .align.values import Aligned
-from .extended_gates import extended
-from .gate_files import Gate, Gates, check_margin, default_gates
+from .gate_files import Gate, Gates, check_margin, default_gates, extended
 
 
 def gates_for(results: AlignedResults, gates: Gates | None = None) -> Gates:

@@ -1,4 +1,8 @@
-"""The rules that give each gate its status: passed, undecided or failed. count_rules.py has those of the counts.
+"""Gives each gate its status: passed, undecided or failed. `decide` is the entry point.
+
+A gate limits how much the student may lose against its base in one metric, and that limit is its margin. For example,
+take a margin of 20 % of the optical flow. If the confidence interval of the loss is 5 to 15 %, the gate passes. With
+25 to 40 % it fails, and with 10 to 30 % it is undecided. The rules in full:
 
 1. A row is one way of measuring a metric's loss, with its confidence interval. Most gates have one row. Optical flow
    and sharpness have two.
@@ -31,20 +35,22 @@ needs more evidence, and what lacks that evidence stays undecided:
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
 from ..metrics.common.spec import MetricSpec
 from ..metrics.table import SHARPNESS
 from ..samples.speed import SPEED, STALLED, Speedup
-from ..stats import Interval
-from .checks import FAILED, PASSED, UNDECIDED, Check
-from .gate_files import NON_INFERIOR, Gates
-from .paired_tests import MIN_PROMPTS, Difference, PairedValues, RatioOfMeans
+from ..stats import ROUNDING, Interval
+from .checks import FAILED, NOT_MEASURED, PASSED, UNDECIDED, WORST_FIRST, Check
+from .gate_files import NON_INFERIOR, NOT_WORSE, Gate, Gates
+from .paired_tests import MIN_PROMPTS, Difference, PairedValues, Ratio, RatioOfMeans
 from .sensitivity import POWER, Sensitivity
 
 #: The names of rows. Optical flow has MEAN (the loss of the arithmetic mean) and TYPICAL (that of the geometric mean).
 #: Sharpness has the unnamed row and AT_EQUAL_CONTRAST.
 MEAN, TYPICAL, AT_EQUAL_CONTRAST = "mean", "typical prompt", "at equal contrast"
+REASONS = {FAILED: "the loss is shown to exceed the margin", UNDECIDED: "the loss may exceed the margin", PASSED: ""}
 
 
 @dataclass(frozen=True)
@@ -105,6 +111,82 @@ class Outcome:
 
     def as_check(self) -> Check:
         return Check(self.metric, self.status, self.reason, decides=self.counts, evidence=self)
+
+
+def decide(gates: Gates, paired: Mapping[str, PairedValues], unjudged: Mapping[str, str]) -> tuple[Outcome, ...]:
+    """Return the outcome of every gate, in the order of the gates file.
+
+    `paired` holds the values of the metrics that both results have. A gate fails if its values have a `problem`, or if
+    `unjudged` gives a reason why it has no comparable values. Any other gate without values is NOT_MEASURED.
+
+    A not-worse gate fails if the lower end of any row's interval exceeds the margin. So all these rows split the rate
+    of false alarms: at a level of 0.95, five rows get 1 % each. A pass needs the upper ends of all rows within their
+    margins, so each upper end may use the whole 5 %.
+    """
+    problems = {metric: values.problem for metric, values in paired.items() if values.problem} | dict(unjudged)
+    measured = [gate for gate in gates.gates if gate.metric in paired and gate.metric not in problems]
+    row_count = sum(len(losses_of(paired[gate.metric])) for gate in measured if gate.require == NOT_WORSE)
+    alpha = 1 - gates.level
+    lower_tail = gates.alpha_share * alpha / max(1, row_count)
+    upper_tail = alpha
+    has_primary = any(not paired[gate.metric].is_secondary for gate in measured)
+
+    outcomes = []
+    for gate in gates.gates:
+        if gate.metric in problems:
+            outcome = Outcome(gate.metric, gate.margin, gate.require, FAILED, problems[gate.metric])
+        elif gate.metric not in paired:
+            outcome = Outcome(gate.metric, gate.margin, gate.require, NOT_MEASURED, "not both results have it")
+        else:
+            outcome = decide_gate(gate, paired[gate.metric], (lower_tail, upper_tail), gates.is_early)
+            # An undecided secondary gate that shows no loss should not block a pass. It stays in the verdict if no
+            # primary metric was measured, or if it may well fail in a later round.
+            may_be_skipped = has_primary and not (gates.is_early and may_fail_later(outcome))
+            if may_be_skipped and is_secondary_without_loss(outcome, paired[gate.metric]):
+                outcome = replace(outcome, counts=False, needed=None)
+        outcomes.append(outcome)
+    return tuple(outcomes)
+
+
+def decide_gate(gate: Gate, paired: PairedValues, tails: tuple[float, float], is_early: bool) -> Outcome:
+    """Return the outcome of one gate, which is that of its worst row.
+
+    `tails` are the chances that the true loss lies below and above each row's interval.
+
+    A non-inferior gate fails instead of staying undecided, unless the round `is_early` and more prompts can follow.
+    """
+    margin = margin_of(gate, paired)
+    rows = [replace(row, status=status_of(row.interval, margin)) for row in rows_of(paired, tails)]
+    rows.sort(key=lambda row: (WORST_FIRST.index(row.status), -row.loss))
+    worst = rows[0]
+    status, reason = worst.status, REASONS[worst.status]
+    if gate.require == NON_INFERIOR and status == UNDECIDED and not is_early:
+        status, reason = FAILED, "the loss is not shown to be below the margin"
+    if worst.interval is None:
+        reason = f"fewer than {MIN_PROMPTS} prompts"
+    outcome = Outcome(gate.metric, margin, gate.require, status, reason, rows=tuple(rows))
+    return with_sensitivity(outcome, paired, tails)
+
+
+def margin_of(gate: Gate, paired: PairedValues) -> float:
+    """Return the loss that a gate allows: its `margin`, or its `relative_margin` times the base's mean if that is less.
+
+    If the base's mean is 0, that product would allow no loss at all, so `margin` applies.
+    """
+    if gate.relative_margin is None or not len(paired.base):
+        return gate.margin
+    base_mean = 1.0 if paired.scale.name == Ratio.name else abs(float(paired.base.mean()))  # a ratio is a share already
+    smaller_margin = min(gate.margin, gate.relative_margin * base_mean)
+    return smaller_margin or gate.margin
+
+
+def status_of(interval: Interval | None, margin: float) -> str:
+    """Return FAILED if a loss's interval lies wholly beyond the margin, PASSED if wholly within, and else UNDECIDED."""
+    if interval is None:
+        return UNDECIDED
+    if interval.low > margin + ROUNDING:
+        return FAILED
+    return PASSED if interval.high <= margin + ROUNDING else UNDECIDED
 
 
 def losses_of(paired: PairedValues) -> dict[str, Difference]:

@@ -1,6 +1,12 @@
-"""Reads and counts people's votes on the student's and the base's samples. Votes do not affect the verdict.
+"""A blind vote between the base and the student: chooses the pairs of samples, and counts people's votes on them.
 
-The voting page saves each person's answers as a JSON file, a ballot.
+1. `blind_pairs` chooses a pair for each prompt, for the voting page. Each file is named after its hash, so a voter
+   cannot tell which model made it.
+2. The page saves each person's answers as a JSON file, a ballot. `read_ballots` reads these files.
+3. `count_votes` builds the same pairs again to trace each vote back to its model, and returns the student's share of
+   the votes with a confidence interval.
+
+Votes are only reported, and do not affect the verdict.
 """
 
 from __future__ import annotations
@@ -14,15 +20,88 @@ import numpy as np
 from scipy import special
 
 from pdmd.errors import UserError, first_line
+from pdmd.io.checksums import sha256
 from pdmd.io.files import parse_json
 from pdmd.io.strict import Range, read
+from pdmd.media import Size, path_inside
 
+from ..samples.frame_format import size_of
+from ..samples.preview import SMALL
 from ..stats import LEVEL, Interval, _wilson_arms
 from .align.aligned_results import AlignedResults
-from .blind_pairs import QUESTION, blind_pairs
 
+QUESTION = "Which one do you prefer?"
 SCORE_OF_LEFT = {"left": 1.0, "same": 0.5, "right": 0.0}  # what each answer gives to the left sample
 MAX_VOTERS = 1000  # if more people would have to vote, hardly anybody sees a difference
+
+
+# Choosing the pairs
+
+
+@dataclass(frozen=True)
+class BlindPair:
+    """The first sample of the base and of the student for one prompt.
+
+    id, prompt     the prompt's id and its text
+    base, student  the anonymous names of the two samples
+    files          the path of each sample, by its anonymous name
+    moving         whether either sample is a clip
+    small          whether the pictures are so small that they are enlarged without smoothing
+    size           the size at which both were measured, and at which they are shown
+    """
+
+    id: str
+    prompt: str
+    base: str
+    student: str
+    files: Mapping[str, Path]
+    moving: bool
+    small: bool
+    size: Size
+
+
+def blind_pairs(results: AlignedResults) -> list[BlindPair]:
+    """Return one pair for each prompt whose samples can be compared and are not the same file.
+
+    Raises UserError if there is no such prompt, or if a file is gone.
+    """
+    pairs: dict[str, BlindPair] = {}
+    base = results.base_samples
+    for base_row, student_row in zip(base.rows, base.partners, strict=True):
+        if base_row["id"] not in pairs:
+            pairs[base_row["id"]] = _blind_pair(results, base_row, student_row)
+    if not pairs:
+        raise UserError("people cannot vote: no two samples can be compared")
+    differing = [pair for pair in pairs.values() if pair.base != pair.student]
+    if not differing:
+        raise UserError("people cannot vote: both sides hold the same files")
+    return differing
+
+
+def _blind_pair(results: AlignedResults, base_row: Mapping[str, str], student_row: Mapping[str, str]) -> BlindPair:
+    base_file = path_inside(results.base.home, base_row["file"])
+    student_file = path_inside(results.student.home, student_row["file"])
+    base_name, student_name = _anonymous_name(base_file), _anonymous_name(student_file)
+    return BlindPair(
+        id=base_row["id"],
+        prompt=base_row["prompt"] or student_row["prompt"],
+        base=base_name,
+        student=student_name,
+        files={base_name: base_file, student_name: student_file},
+        moving=base_row["frames"] != "1" or student_row["frames"] != "1",
+        small=int(base_row["height"]) <= SMALL,
+        size=size_of(base_row),
+    )
+
+
+def _anonymous_name(path: Path) -> str:
+    try:
+        return sha256(path)[:16]
+    except OSError as error:
+        raise UserError(f"voting needs the original files, but {path} cannot be read: {error.strerror}") from error
+
+
+# Reading and counting the votes
 
 
 @dataclass(frozen=True)

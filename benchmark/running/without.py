@@ -9,8 +9,7 @@ from pdmd.io.terminal import log
 
 from ..features.without import option_against
 from ..judging.align.comparable_metrics import can_compare
-from ..judging.extended_gates import extended
-from ..judging.gate_files import Gates
+from ..judging.gate_files import Gates, extended
 from ..metrics.table import CONTENT, METRICS
 from ..results.saved import SavedResult
 from .like_base import stored_base_of

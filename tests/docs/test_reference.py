@@ -8,7 +8,7 @@ from pathlib import Path
 import pdmd
 from pdmd.benchmark.artefacts.faults import TITLES
 from pdmd.benchmark.judging import gate_files
-from pdmd.benchmark.judging.extended_gates import extended
+from pdmd.benchmark.judging.gate_files import extended
 from pdmd.benchmark.metrics.table import BUILT_IN
 from pdmd.benchmark.results.schema import Result
 from pdmd.benchmark.suites import SUITES

@@ -16,10 +16,10 @@ import cv2
 import numpy as np
 from scipy.stats import spearmanr
 
-from pdmd.benchmark.judge import decide
 from pdmd.benchmark.judging.align.values import align
 from pdmd.benchmark.judging.checks import FAILED, PASSED
 from pdmd.benchmark.judging.gate_files import default_gates
+from pdmd.benchmark.judging.gates import decide
 from pdmd.benchmark.judging.paired_tests import PairedValues
 from pdmd.benchmark.run import run_suite
 from pdmd.benchmark.suites import MOTION

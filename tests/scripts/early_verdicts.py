@@ -22,12 +22,13 @@ from pathlib import Path
 import numpy as np
 
 from pdmd.benchmark.artefacts.faults import BLANK, detectors, find_artefacts
-from pdmd.benchmark.judge import decide, for_round, judge
+from pdmd.benchmark.judge import for_round, judge
 from pdmd.benchmark.judging.align.values import align, align_saved
 from pdmd.benchmark.judging.checks import FAILED, PASSED, UNDECIDED, worst
-from pdmd.benchmark.judging.count_rules import ALLOWED_RISE, decide_artefacts
+from pdmd.benchmark.judging.count_rules import ALLOWED_RISE, PairedCounts, decide_artefacts
 from pdmd.benchmark.judging.gate_files import Gates, default_gates
-from pdmd.benchmark.judging.paired_tests import PairedCounts, PairedValues
+from pdmd.benchmark.judging.gates import decide
+from pdmd.benchmark.judging.paired_tests import PairedValues
 from pdmd.benchmark.render.formats.markdown_text import grid
 from pdmd.benchmark.results.provenance import commit_text
 from pdmd.benchmark.results.saved import SavedResult, read_saved

@@ -13,8 +13,8 @@ from collections.abc import Callable
 
 import numpy as np
 
-from pdmd.benchmark.judge import decide
 from pdmd.benchmark.judging.gate_files import default_gates
+from pdmd.benchmark.judging.gates import decide
 from pdmd.benchmark.judging.paired_tests import PairedValues
 
 FLOW, OTHER_METRICS = "optical_flow", ("fidelity", "dynamic_degree", "steadiness", "sharpness")

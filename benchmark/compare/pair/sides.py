@@ -23,8 +23,7 @@ from ...features.weights_sources import SOURCES
 from ...judge import NO_GATES
 from ...judging.align.estimators import flow_of, networks_behind, networks_to_match, weights_of
 from ...judging.align.values import first_of
-from ...judging.extended_gates import extended
-from ...judging.gate_files import Gates, required_metrics
+from ...judging.gate_files import Gates, extended, required_metrics
 from ...metrics.table import DIS, MISSING_REASON_FROM, PROMPT_FIDELITY_METRICS
 from ...results import schema
 from ...results.saved import SavedResult, is_result, locate, read_saved, saved_in

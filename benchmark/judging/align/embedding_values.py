@@ -1,6 +1,11 @@
-"""Computes and pairs the four metrics that compare the stored embeddings of both results.
+"""Computes the four metrics that need the image embeddings of both results, and pairs their values by prompt.
 
-`dinov3_likeness` uses DINOv3. The metrics of CONTENT (`content`, `prompts_alike` and `seeds_alike`) use DINOv2.
+A result stores an embedding of each sample, so no network runs here. The first three metrics (CONTENT) use DINOv2:
+
+content          whether the student's samples are most like the base's samples of the same prompt
+prompts_alike    how similar one model's samples of different prompts are
+seeds_alike      how similar one model's samples of the same prompt are
+dinov3_likeness  how similar the student's samples are to the base's, by DINOv3
 """
 
 from __future__ import annotations
@@ -20,14 +25,13 @@ from ...metrics.diversity.prompts_alike import prompts_alike
 from ...metrics.diversity.seeds_alike import seeds_alike
 from ...metrics.quality.content import prompt_discrimination
 from ...metrics.quality.dinov3_likeness import likeness
-from ...metrics.table import CONTENT, LIKENESS, SIMILARITY, spec
+from ...metrics.table import CONTENT, LIKENESS, spec
 from ...results import embeddings
 from ...results.embeddings import Embeddings
 from ...results.saved import Key, SavedResult, key_of
 from ..paired_tests import PairedValues
 from .aligned_results import AlignedResults
 from .comparable_metrics import embeddings_file, has_dinov2
-from .stored_values import pair_values
 
 ROUNDING = 1e-4  # tolerance for a mean that is computed twice
 MIN_CONTENT_PROMPTS = 3  # the metrics on content compare prompts with each other
@@ -91,13 +95,14 @@ def _shared_embeddings(saved: SavedResult, readable: Mapping[str, Sequence[ItemR
     return shared
 
 
-def pair_likeness(results: AlignedResults) -> PairedValues:
+def pair_likeness(results: AlignedResults, similarity: PairedValues) -> PairedValues:
     """Return the paired values of `dinov3_likeness`.
 
     The student's value is its similarity to the base. The base's value is the similarity among its own seeds, which it
-    has stored as `dinov3_similarity`. Raises UserError if a result's embeddings come from another run.
+    has stored as `dinov3_similarity`. `similarity` has the paired values of that stored metric.
+
+    Raises UserError if a result's embeddings come from another run.
     """
-    similarity = pair_values(results, SIMILARITY)
     base, student = _embeddings(results.base, LIKENESS), _embeddings(results.student, LIKENESS)
     _check_same_run(results.base, base, similarity.ids, similarity.base)
     _check_same_run(results.student, student, similarity.ids, similarity.student)

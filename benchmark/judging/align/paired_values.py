@@ -1,30 +1,37 @@
 """Pairs each metric's values in two results, prompt by prompt, so that a gate can judge them.
 
-Most values are taken as the results have stored them. A few are computed again here, because a stored value would
-mislead if one side had more samples, or a sample of pure noise.
+For each metric, the outcome is two arrays with one value for each prompt: the base's and the student's. A prompt's
+value is usually the mean of what the result has stored for its samples. A few metrics are computed again, because their
+stored values would mislead if one side had more samples, or a sample of pure noise.
+
+A stored value has a `Key`, which is (prompt id, seed). A value that describes all seeds of a prompt, such as their
+diversity, has the seed "". A sample is "ruined" if it is pure noise or blank.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping, Sequence, Set
 from dataclasses import replace
 from itertools import compress
 
 import numpy as np
 
+from pdmd.errors import listed
 from pdmd.io.strict import ANY
 
 from ...artefacts.detectors import Samples, blank, newly_pure_noise
+from ...metrics.common.spec import MetricSpec
 from ...metrics.diversity.pictures_alike import nearest
 from ...metrics.quality.sharpness import MIN_SHARPNESS
 from ...metrics.table import CONTENT, LIKENESS, PICTURES_ALIKE, PROMPT_FIDELITY_METRICS, SHARPNESS, SIMILARITY, spec
-from ...results.judging import is_custom
-from ...results.saved import Key, key_of
-from ...results.values import prompt_means
+from ...results.judging import is_custom, judging_of
+from ...results.saved import Key, SavedResult, key_of
+from ...results.stored_user_metrics import spec_in, user_metrics_of
+from ...results.values import Values, prompt_means, without_blank
+from ...samples.manifest import MAX_DAMAGED_SHARE
 from ..paired_tests import PairedValues
 from .aligned_results import AlignedResults
 from .embedding_values import pair_content, pair_likeness
-from .stored_values import pair_values
 
 #: The value of each metric of diversity for a prompt whose seeds all give the same image.
 NO_DIVERSITY = {"lpips": 0.0, SIMILARITY: 1.0, "seeds_alike": 1.0}
@@ -53,8 +60,187 @@ def pair_all(results: AlignedResults) -> list[PairedValues]:
     if results.availability("content").in_both:
         paired += pair_content(results)
     if results.availability(LIKENESS).in_both:
-        paired.append(pair_likeness(results))
+        paired.append(pair_likeness(results, pair_values(results, SIMILARITY)))
     return [_without_diversity_of_noise(values, results) for values in paired]
+
+
+# The usual case: a metric's stored values
+
+
+def pair_values(results: AlignedResults, metric: str, recomputed: Set[str] = frozenset()) -> PairedValues:
+    """Return each prompt's mean of a stored metric in the base and in the student, in the order of the base's prompts.
+
+    A prompt counts if it has a value on both sides, and if its samples have the same format (size and frame rate).
+    The returned object notes harmless gaps in `left_out`. Serious gaps become its `problem`, which fails the gate.
+
+    `recomputed` names the prompts whose values the caller will compute again from single samples.
+    """
+    base_column, student_column = without_blank(results.base, metric), without_blank(results.student, metric)
+    base_values, student_values = results.in_both(base_column.samples, student_column.samples)
+    base_means, student_means = prompt_means(base_values), prompt_means(student_values)
+    shared = [prompt for prompt in base_means if prompt in student_means]
+    ids = tuple(prompt for prompt in shared if prompt not in results.other_format)
+
+    user_spec = user_metrics_of(results.student.result).get(metric)
+    gaps, left_out = explain_missing_values(results, metric, base_column, student_column, user_spec)
+    availability = results.availability(metric)
+    problem = availability.why_incomparable or _why_gate_fails(results, gaps, shared)
+    if availability.has_other_code:  # values from different code are not paired at all
+        ids = ()
+
+    if not is_custom(results.base.result, metric):  # a user's metric is judged on all samples
+        ids, notes = _without_black_images(results, ids)
+        left_out += notes
+        if results.ruined_in_base:  # a ruined sample cannot serve as a reference, so its pair is skipped
+            skipped = _keys_with_ruined_base(results, ids, recomputed)
+            base_means, student_means = _means_without(skipped, base_values), _means_without(skipped, student_values)
+            ids = tuple(prompt for prompt in ids if prompt in base_means and prompt in student_means)
+            if recomputed or not skipped.isdisjoint(base_values):
+                files = listed([*results.ruined_in_base.values()])
+                left_out.append(f"pairs in which the base is noise or blank: {files}")
+
+    base_metric = results.base.result.metric(metric)
+    assert base_metric is not None
+    return PairedValues(
+        metric=metric,
+        direction=base_metric.direction,
+        base=np.array([base_means[prompt] for prompt in ids]),
+        student=np.array([student_means[prompt] for prompt in ids]),
+        ids=ids,
+        unit=base_metric.unit,
+        problem=problem,
+        scale_name=judging_of(metric, results.base.result, results.student.result).scale,
+        left_out=tuple(left_out),
+        user_spec=user_spec,
+    )
+
+
+def _why_gate_fails(results: AlignedResults, gaps: list[str], shared: Sequence[str]) -> str | None:
+    """Return why a metric's values are too incomplete to be judged, or None if they are not.
+
+    `gaps` describes the serious gaps in its values, and `shared` has the prompts with a value on both sides.
+    """
+    other_formats = [results.other_format[prompt] for prompt in shared if prompt in results.other_format]
+    both_made_by_pdmd = not (results.base.is_from_another_tool or results.student.is_from_another_tool)
+    problems = gaps + other_formats if both_made_by_pdmd else gaps  # other tools' samples may differ in format
+    if problems:
+        return listed(problems, "; ")
+    if len(other_formats) == len(shared):
+        return "no prompt has it on both sides"
+    return None
+
+
+def _without_black_images(results: AlignedResults, ids: tuple[str, ...]) -> tuple[tuple[str, ...], list[str]]:
+    """Return the prompts whose values no black image distorts, and a note if that leaves any out.
+
+    All prompts stay if fewer than two would remain.
+    """
+    undistorted = tuple(prompt for prompt in ids if prompt not in results.averaged_with_black)
+    if 2 <= len(undistorted) < len(ids):
+        return undistorted, ["prompts whose values include black images"]
+    return ids, []
+
+
+def _keys_with_ruined_base(results: AlignedResults, ids: Sequence[str], recomputed: Set[str]) -> set[Key]:
+    """Return the keys of the values to skip because a sample of the base is noise or blank.
+
+    For example, if the base's sample ("m003", "1") is noise, that key is skipped. The prompt's diversity was computed
+    with that sample, so the key of the whole prompt, ("m003", ""), is skipped too.
+
+    The value of a whole prompt stays if the caller will replace it anyway (`recomputed`). All values of whole prompts
+    stay if skipping them would lose more than half of the prompts `ids`.
+    """
+    skipped = set(results.ruined_in_base)
+    whole_prompts = {(prompt, "") for prompt, _ in skipped if prompt in ids and prompt not in recomputed}
+    if 2 * len(whole_prompts) <= len(ids):
+        skipped |= whole_prompts
+    return skipped
+
+
+def _means_without(skipped: Set[Key], values: Mapping[Key, float]) -> dict[str, float]:
+    return prompt_means({key: value for key, value in values.items() if key not in skipped})
+
+
+# Gaps in the stored values: which fail the gate, and which only get a note
+
+
+def explain_missing_values(
+    results: AlignedResults, metric: str, base: Values, student: Values, user_spec: MetricSpec | None
+) -> tuple[list[str], list[str]]:
+    """Return two lists of lines about a metric's missing or invalid values: the problems, and the harmless notes.
+
+    `user_spec` is None for a built-in metric.
+    """
+    problems: list[str] = []
+    notes: list[str] = []
+
+    # pdmd's own samples should have a value for each built-in metric. Gaps are expected only in other tools' samples,
+    # in a user's metric, and in a metric that needs the prompt. There, a value that both sides lack gets only a note.
+    by_other_tools = results.base.is_from_another_tool and results.student.is_from_another_tool
+    may_skip_samples = by_other_tools or user_spec or spec_in(results.student.result, metric).needs_prompt
+    missing_in_both = base.missing.keys() & student.missing.keys() if may_skip_samples else set()
+    if missing_in_both:
+        reasons = [why for key, why in base.missing.items() if key in missing_in_both]
+        notes.append(f"no value on either side for {len(missing_in_both)}: {listed(reasons, '; ')}")
+
+    for side, saved, values in (("base", results.base, base), ("student", results.student, student)):
+        problems += [f"{side}: {text}" for text in values.problems.values()]
+        rows = saved.rows(metric)
+        is_per_sample = rows is saved.items
+        if not is_per_sample and len(rows) < len(saved.prompts):  # pairing has regrouped some prompts' files
+            notes.append(f"the {side} was stored with other groups of files; measure it again")
+        missing = {key: why for key, why in values.missing.items() if key not in missing_in_both}
+        if not missing:
+            continue
+        text = f"{side}: no value for {len(missing)} of {len(rows)} {'samples' if is_per_sample else 'prompts'}: "
+        reasons = list(missing.values())
+        if _lacks_too_many(results, saved, missing.keys(), is_user_metric=user_spec is not None):
+            problems.append(text + reasons[0])
+        else:
+            notes.append(text + listed(reasons, "; "))
+    return problems, notes
+
+
+def _lacks_too_many(results: AlignedResults, saved: SavedResult, missing: Set[Key], is_user_metric: bool) -> bool:
+    """Return whether the values that are `missing` in `saved`, one of the two results, make a metric's gate fail.
+
+    The share of the samples that may lack their value is:
+
+    a built-in metric, samples by pdmd          none
+    a built-in metric, samples by another tool  MAX_DAMAGED_SHARE
+    a user's metric, in the student             MAX_DAMAGED_SHARE
+    a user's metric, in the base                any, since that is not the student's fault
+    """
+    lost = sum(_lost_samples(results, saved, key) for key in missing)
+    if is_user_metric and saved is results.base:
+        return False
+    allowed_share = MAX_DAMAGED_SHARE if saved.is_from_another_tool or is_user_metric else 0
+    return lost > allowed_share * len(saved.items)
+
+
+def _lost_samples(results: AlignedResults, saved: SavedResult, key: Key) -> int:
+    """Return how many samples count as lost because `saved`, one of the two results, has no value for this key.
+
+    Usually these are all samples behind the value: 1 for a sample's sharpness, or 8 for the diversity of a prompt with
+    8 seeds. But the value may be missing only because samples are absent or unreadable:
+
+    - If the prompt has fewer seeds here than on the other side, no sample counts.
+    - If the student has unreadable samples, none counts, since the count of missing samples has them.
+    - If the base has unreadable samples, only these count.
+    """
+    prompt, seed = key
+    other = results.student if saved is results.base else results.base
+    prompt_rows = saved.by_prompt.get(prompt, ())
+    if len(prompt_rows) < len(other.by_prompt.get(prompt, ())):
+        return 0
+    rows = [row for row in prompt_rows if seed in ("", row["seed"])]
+    unreadable = sum(row["frames"] == "0" for row in rows)  # an unreadable file is recorded with 0 frames
+    if not unreadable:
+        return len(rows)
+    return 0 if saved is results.student else unreadable
+
+
+# Metrics whose stored values would mislead
 
 
 def pair_over_shared_samples(results: AlignedResults, metric: str) -> PairedValues:

@@ -23,7 +23,7 @@ from pdmd.media import Size, read_video, write_png
 from pdmd.media.video_file import opened_video
 
 from ...judging.align.aligned_results import AlignedResults
-from ...judging.blind_pairs import QUESTION, BlindPair, blind_pairs
+from ...judging.votes import QUESTION, BlindPair, blind_pairs
 from ...samples.frame_format import format_in
 from ..formats import markup
 from ..formats.embedded_media import EMBED_LIMIT, encode, playable

@@ -10,7 +10,7 @@ import pytest
 from PIL import Image, ImageFilter
 
 import pdmd
-from pdmd.benchmark.judging.blind_pairs import blind_pairs
+from pdmd.benchmark.judging.votes import blind_pairs
 from pdmd.benchmark.render.comparison_report.blind_page import _write_copies
 from pdmd.errors import UserError
 from pdmd.media import read_video, write_video

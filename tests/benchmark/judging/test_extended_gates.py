@@ -11,8 +11,7 @@ from pdmd.benchmark.compare.accept import accept
 from pdmd.benchmark.judge import judge
 from pdmd.benchmark.judging.align.values import align
 from pdmd.benchmark.judging.comparison import Comparison
-from pdmd.benchmark.judging.extended_gates import extended
-from pdmd.benchmark.judging.gate_files import Gates, default_gates, parse_gates, required_metrics
+from pdmd.benchmark.judging.gate_files import Gates, default_gates, extended, parse_gates, required_metrics
 from pdmd.benchmark.suites import MIXTURE, SUITES, UNCONDITIONAL
 from pdmd.errors import UserError
 from tests.support.result_folders import write

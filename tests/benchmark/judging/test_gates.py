@@ -7,11 +7,11 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from pdmd.benchmark.judge import decide
 from pdmd.benchmark.judging import gate_files
 from pdmd.benchmark.judging import gates as g
 from pdmd.benchmark.judging.checks import FAILED, NOT_MEASURED, PASSED, UNDECIDED
 from pdmd.benchmark.judging.gate_files import NON_INFERIOR, NOT_WORSE, Gate, Gates, default_gates
+from pdmd.benchmark.judging.gates import decide
 from pdmd.benchmark.judging.paired_tests import PairedValues
 from pdmd.errors import UserError
 from tests.support import wording

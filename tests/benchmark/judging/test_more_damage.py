@@ -14,9 +14,8 @@ import pytest
 from pdmd.benchmark.judge import judge
 from pdmd.benchmark.judging.align.values import Aligned, align_saved
 from pdmd.benchmark.judging.checks import FAILED, WORST_FIRST, worst
-from pdmd.benchmark.judging.count_rules import decide_artefacts
+from pdmd.benchmark.judging.count_rules import PairedCounts, decide_artefacts
 from pdmd.benchmark.judging.gate_files import default_gates
-from pdmd.benchmark.judging.paired_tests import PairedCounts
 from pdmd.benchmark.results import signatures
 from pdmd.benchmark.results.saved import SavedResult, read_saved
 from pdmd.benchmark.run import Request, run_suite

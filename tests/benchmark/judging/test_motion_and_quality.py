@@ -11,9 +11,8 @@ import pytest
 
 import pdmd
 from pdmd.benchmark.artefacts.slow_drift import moves_visibly, only_drift_slowly
-from pdmd.benchmark.judge import decide
 from pdmd.benchmark.judging.gate_files import NON_INFERIOR, Gate, Gates
-from pdmd.benchmark.judging.gates import TYPICAL
+from pdmd.benchmark.judging.gates import TYPICAL, decide
 from pdmd.benchmark.judging.paired_tests import PairedValues
 from pdmd.benchmark.metrics.quality.sharpness import frame_sharpness
 from pdmd.benchmark.metrics.table import spec

@@ -10,11 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from pdmd.benchmark.judge import decide, judge
+from pdmd.benchmark.judge import judge
 from pdmd.benchmark.judging.align.values import align
 from pdmd.benchmark.judging.checks import FAILED, PASSED, worst
 from pdmd.benchmark.judging.gate_files import default_gates
-from pdmd.benchmark.judging.gates import Outcome
+from pdmd.benchmark.judging.gates import Outcome, decide
 from tests.scripts.real_results import ARCHIVE
 from tests.scripts.real_students import REPORT, paired_values
 

@@ -24,8 +24,16 @@ from scipy import special
 
 from pdmd.benchmark.compare.steps import compare_sides
 from pdmd.benchmark.judging.align.aligned_results import AlignedResults
-from pdmd.benchmark.judging.blind_pairs import QUESTION, blind_pairs
-from pdmd.benchmark.judging.votes import Ballot, Preference, Vote, count_votes, preference, read_ballots
+from pdmd.benchmark.judging.votes import (
+    QUESTION,
+    Ballot,
+    Preference,
+    Vote,
+    blind_pairs,
+    count_votes,
+    preference,
+    read_ballots,
+)
 from pdmd.benchmark.render.comparison_report import blind_page as blind
 from pdmd.benchmark.render.comparison_report.blind_page import write_blind_page
 from pdmd.errors import UserError

@@ -16,7 +16,7 @@ import pdmd
 from pdmd.benchmark.artefacts.faults import FAULTS, TITLES
 from pdmd.benchmark.judging import artefact_counts
 from pdmd.benchmark.judging.comparison import Comparison
-from pdmd.benchmark.judging.paired_tests import PairedCounts
+from pdmd.benchmark.judging.count_rules import PairedCounts
 from pdmd.benchmark.render.comparison_report.comparison_reporter import ComparisonReporter
 from pdmd.benchmark.render.formats import charts, markup
 from pdmd.benchmark.render.formats.reporter import Medium

@@ -13,10 +13,9 @@ import pytest
 
 import pdmd
 from pdmd.benchmark.artefacts.faults import FAULTS, TITLES
-from pdmd.benchmark.judge import decide
 from pdmd.benchmark.judging.changes import change_of
 from pdmd.benchmark.judging.gate_files import NON_INFERIOR, NOT_WORSE, Gate, Gates
-from pdmd.benchmark.judging.gates import AT_EQUAL_CONTRAST
+from pdmd.benchmark.judging.gates import AT_EQUAL_CONTRAST, decide
 from pdmd.benchmark.judging.paired_tests import PairedValues
 from pdmd.benchmark.metrics.common.diagnoses import BURNT
 from pdmd.benchmark.metrics.table import spec, title

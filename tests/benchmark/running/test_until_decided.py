@@ -14,11 +14,12 @@ from pdmd.benchmark import score
 from pdmd.benchmark.commands import models
 from pdmd.benchmark.compare.accept import accept
 from pdmd.benchmark.generating.shard import own_shard
-from pdmd.benchmark.judge import decide, for_round
+from pdmd.benchmark.judge import for_round
 from pdmd.benchmark.judging.checks import FAILED, PASSED, UNDECIDED
-from pdmd.benchmark.judging.count_rules import decide_artefacts, decide_majority
+from pdmd.benchmark.judging.count_rules import PairedCounts, decide_artefacts, decide_majority
 from pdmd.benchmark.judging.gate_files import NON_INFERIOR, Gate, Gates
-from pdmd.benchmark.judging.paired_tests import PairedCounts, PairedValues
+from pdmd.benchmark.judging.gates import decide
+from pdmd.benchmark.judging.paired_tests import PairedValues
 from pdmd.benchmark.render.result_report.history import histories
 from pdmd.benchmark.results.schema import load
 from pdmd.benchmark.samples.rounds import Round, ids_in, rounds_of
