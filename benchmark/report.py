@@ -20,8 +20,7 @@ from pdmd.io.markers import COMPARISON
 from pdmd.io.outputs import write_output
 
 from .judge import Verdict
-from .render.comparison_report.overview_notes import warn_of_fast_base
-from .render.comparison_report.overview_rows import model_rows, overview_with_sentences
+from .render.comparison_report.overview_rows import model_rows, overview_with_sentences, warn_of_fast_base
 from .render.formats.reporter import Reporter
 from .render.result_report.contact_sheet import write_picture
 from .render.result_report.markdown import joint, markdown
@@ -32,9 +31,8 @@ from .results.saved import SavedResult, with_rows
 from .results.schema import Result
 from .results.table_files import TABLES, remove_table, table_file
 from .same_seed.check import Rule
-from .same_seed.pairs import pairs_of_results
+from .same_seed.pairs import check_all, pairs_of_results
 from .same_seed.result import SameSeedComparison
-from .same_seed.steps import check_all
 
 
 def write_report(result: Result, out: Path) -> None:

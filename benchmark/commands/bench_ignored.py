@@ -123,7 +123,7 @@ def _usable_networks(requests: Sequence[Request]) -> set[str | None]:
     """Return the networks that the requests' metrics may use. The folders of --media are not read yet, so they count as
     samples of a real model, with several seeds."""
     from ..running.networks import networks_of_metrics
-    from ..same_seed.steps import LPIPS_TRUNK
+    from ..same_seed.pairs import LPIPS_TRUNK
     from ..samples.sample_folder import SampleFolder
 
     networks: set[str | None] = set()

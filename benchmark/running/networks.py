@@ -38,7 +38,7 @@ from ..features.without import networks_left_out
 from ..metrics.common.spec import MetricSpec
 from ..metrics.table import spec
 from ..same_seed.check import Rule
-from ..same_seed.steps import with_metrics
+from ..same_seed.pairs import with_metrics
 from ..samples.sample_folder import SampleFolder
 from ..scoring.scorer import GPU_BYTES, Scorer
 from .request import Request

@@ -7,7 +7,7 @@ also set gates on the pair's PSNR, SSIM and LPIPS. A failed gate becomes a Damag
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from fractions import Fraction
 from pathlib import Path
@@ -15,19 +15,19 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import numpy as np
 
-from pdmd.errors import UserError, check_known, listed
+from pdmd.errors import UserError, check_known, listed, warn
 from pdmd.media import Clip, Frames
+from pdmd.media.compression import compression_of
 from pdmd.media.picture import check_picture
 
 from ..artefacts.differences import Differences, at_size_of, differences_of
-from ..artefacts.faults import FAULTS, MISSING, REDRAWN, SCENE, SOFT, UNREADABLE, Fault, names_of_causes
-from ..artefacts.same_sample import CERTAIN, Damage, is_clean_redraw, rank_of
+from ..artefacts.faults import FAULTS, LENGTH, MISSING, REDRAWN, SCENE, SIZE, SOFT, UNREADABLE, Fault, names_of_causes
+from ..artefacts.same_sample import CERTAIN, Damage, damage_of, is_clean_redraw, rank_of
 from ..judging.checks import FAILED, PASSED, Check
 from ..metrics.quality.to_base import LPIPS_TO_BASE, PAIR_METRICS, PSNR, SSIM, psnr, ssim
 from ..samples.frame_format import FrameFormat, frame_format
 from ..scoring.python_inputs import measure_clip
 from ..scoring.workers import FramesWithProgress, TaskProgress
-from .lossy import damage_beyond_compression
 
 if TYPE_CHECKING:
     from ..features.lpips import Lpips
@@ -275,3 +275,71 @@ def _ranges(frames: Sequence[int]) -> str:
     texts = [f"{run[0]} to {run[-1]}" if len(run) > 1 else str(run[0]) for run in runs]
     noun = "frames" if len(frames) > 1 else "frame"
     return f"{noun} {listed(texts)}"
+
+
+# References in a lossy format, such as JPEG or H.264.
+#
+# Lossy saving removes grain and fine colour, so fresh frames seem to have added them. If a pair fails, the new frames
+# are therefore compressed as the reference was, and judged again.
+
+#: Compression also removes grain that is real damage, so it only excuses a pair up to this multiple of the limits.
+#: Photographs reach 1.9 against their own MP4 at CRF 30, and frames with a grain of two grey levels reach 3.2 at
+#: FFmpeg's defaults.
+MAX_EXCUSED_EXCESS = 3.5
+
+
+def damage_beyond_compression(
+    reference: Frames, new: Frames, differences: Differences, tolerance: float, allow: Collection[str]
+) -> list[Damage]:
+    """Return the outcome of every check of a pair, without the failures that the reference's compression explains.
+
+    Usually these are the outcomes for the pair's measured `differences`. If the pair fails, but passes once the new
+    sample is compressed like the reference, they are the outcomes after that compression. `tolerance` multiplies all
+    limits, and `allow` names the causes that may fail.
+    """
+
+    def failures(outcomes: list[Damage]) -> list[Damage]:
+        return [outcome for outcome in outcomes if outcome.fails and outcome.cause not in allow]
+
+    outcomes = damage_of(differences, tolerance)
+    failed = failures(outcomes)
+    if not failed:
+        return outcomes
+    # Another size counts even if `allow` names it, so this looks at all outcomes.
+    has_other_size = any(outcome.fails and outcome.cause == SIZE for outcome in outcomes)
+    if has_other_size or any(damage.cause in (LENGTH, SCENE) for damage in failed):
+        return outcomes  # compression explains none of these
+    compressed = _compressed_like(reference, new)
+    if compressed is None:
+        return outcomes
+    # A large failure is only excused if the compressed frames equal the reference exactly.
+    is_small_failure = max(damage.excess for damage in failed) <= MAX_EXCUSED_EXCESS
+    if not is_small_failure and not all(map(np.array_equal, reference, compressed)):
+        return outcomes
+    new_differences = replace(differences_of(reference, compressed), rates=differences.rates)
+    new_outcomes = damage_of(new_differences, tolerance)
+    return outcomes if failures(new_outcomes) else new_outcomes
+
+
+def _compressed_like(reference: Frames, new: Frames) -> np.ndarray | None:
+    """Return the new frames after the reference's compression.
+
+    The result is None if the reference is lossless, or if its compression cannot be repeated. It is also None if both
+    samples are lossy files of one format, since they have lost the same already.
+    """
+    compress = compression_of(reference)
+    if compress is None:
+        return None
+    is_compressed_alike = _ending(new) == _ending(reference) and compression_of(new)
+    if is_compressed_alike:
+        return None
+    try:
+        return compress(new)
+    except UserError as error:  # the first verdict stands
+        warn(f"the reference's compression may explain the difference, but cannot be repeated: {error}")
+        return None
+
+
+def _ending(sample: Frames) -> str:
+    """Return the extension of a sample's file, with .jpg for .jpeg; empty for frames in memory."""
+    return sample.path.suffix.lower().replace("jpeg", "jpg") if isinstance(sample, Clip) else ""

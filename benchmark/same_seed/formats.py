@@ -9,10 +9,10 @@ from typing import Any
 from ..artefacts.same_sample import Damage
 from ..judging.checks import FAILED, NOT_MEASURED, Check, word
 from ..metrics.quality.to_base import LPIPS_TO_BASE, PAIR_METRICS
+from ..render.formats.charts import time_plot
 from ..render.formats.embedded_media import MEDIA_BYTES, picture_uri
 from ..render.formats.findings import Findings
 from ..render.formats.reporter import Medium, Reporter
-from ..render.formats.time_plot import time_plot
 from .check import CheckedPair
 from .pictures import CAPTIONS, pictures_of
 from .result import SameSeedComparison

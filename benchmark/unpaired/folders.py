@@ -8,7 +8,8 @@ artefact in nearly all of the student's images.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import statistics
+from collections.abc import Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -19,17 +20,17 @@ from pdmd.errors import UserError, listed
 from pdmd.io.progress import add_bar, progress_bars
 from pdmd.media import path_inside, read_video
 
-from ..artefacts.faults import FAULTS, MISSING
+from ..artefacts.clip_statistics import image_statistics
+from ..artefacts.detectors import ItemRow, Samples, of_nearly_all
+from ..artefacts.faults import FAULTS, MISSING, find_artefacts
 from ..features.dino import Dinov2
 from ..judging.checks import FAILED, Check
-from ..metrics.sets.pairs import MAX_IMAGES, MIN_IMAGES
+from ..metrics.sets.pairs import MAX_IMAGES, MIN_IMAGES, cosine_blocks
 from ..samples.folder import Folder
 from ..samples.manifest import MAX_DAMAGED_SHARE
 from .archives import Batch, Zipped, is_archive, open_archive
-from .artefacts import artefacts_of_nearly_all
 from .images import ImageSet, ReadSet, read_set
 from .result import KERNEL, SetComparison, SetScores, score_set
-from .shared_subjects import share_subjects
 
 NO_GATE = "No gate judges sets, and nothing here checks that an image shows its prompt."
 SHARED_SUBJECTS = (
@@ -184,3 +185,94 @@ def in_words(scores: SetScores, chance_scores: SetScores) -> list[str]:
         f"{scores.images.name} reaches {coverage.value:.0%} of the base ({coverage.low:.0%} to {coverage.high:.0%}); "
         f"an equal set would reach about {by_chance.value:.0%}",
     ]
+
+
+# Artefacts that nearly all of the student's images have, such as blank or noisy images.
+#
+# A detector compares a sample's statistics, such as its contrast, with those of the base's sample for the same prompt.
+# Here an image has no such partner. So it is compared with an imagined image that has the base's median statistics.
+
+
+def artefacts_of_nearly_all(base: Sequence[np.ndarray], student: Sequence[np.ndarray]) -> list[Check]:
+    """Return a failed check for each artefact that nearly all of the student's images have, and that the base's images
+    lack. Each image is uint8 (H, W, 3)."""
+    base_rows = [_statistics(image, number) for number, image in enumerate(base)]
+    student_rows = [_statistics(image, number) for number, image in enumerate(student)]
+    typical = _median_row(base_rows)
+    in_base = find_artefacts(Samples(base_rows, [typical] * len(base_rows)), student=False)
+    in_student = find_artefacts(Samples(student_rows, [typical] * len(student_rows)))
+    checks = []
+    for name in _widespread(in_base, in_student):
+        # The usual description of duplicates ("twin") speaks of prompts, which these sets do not have.
+        description = "look like another image of their set" if name == "twin" else FAULTS[name].description
+        counted = f"{in_student[name].sum()} of {len(student)} checked images"
+        text = f"{counted} {description} (base: {in_base[name].sum()} of {len(base)})"
+        checks.append(Check(name, FAILED, text, fault=FAULTS[name]))
+    return checks
+
+
+def _statistics(image: np.ndarray, number: int) -> ItemRow:
+    """Return the statistics of an image, uint8 (H, W, 3), as the detectors expect them: as texts, by their names.
+
+    The image's `number` stands in for the id of its prompt, so every image counts as a separate prompt.
+    """
+    return {"id": str(number)} | {name: str(value) for name, value in image_statistics(image).values().items()}
+
+
+def _median_row(rows: Sequence[ItemRow]) -> ItemRow:
+    """Return a row with the median of each statistic. The column "look" is a thumbnail, and has no median."""
+    medians = {"id": ""}
+    for name in rows[0].keys() - {"id", "look"}:
+        values = [float(row[name]) for row in rows if name in row]
+        medians[name] = str(round(statistics.median(values), 4))
+    return medians
+
+
+def _widespread(in_base: Mapping[str, np.ndarray], in_student: Mapping[str, np.ndarray]) -> list[str]:
+    """Return the names of the artefacts that nearly all of the student's images have. Both arguments map an artefact's
+    name to a bool array (n,) that says which images have it.
+
+    If no single artefact is that common, the artefacts that the student has more often than the base count together.
+    For example, a set fails if half of its images are blank and the other half are noise.
+    """
+    more_frequent = [name for name in in_student if in_student[name].mean() > in_base[name].mean()]
+    if not more_frequent:
+        return []
+    widespread_alone = [name for name in more_frequent if of_nearly_all(in_base[name], in_student[name])]
+    if widespread_alone:
+        return widespread_alone
+    any_in_base = np.any([in_base[name] for name in more_frequent], axis=0)
+    any_in_student = np.any([in_student[name] for name in more_frequent], axis=0)
+    return more_frequent if of_nearly_all(any_in_base, any_in_student) else []
+
+
+# Whether both sets show the same subjects, as sets from the same prompts do. The metrics assume independent draws.
+#
+# This is a permutation test. Among independent draws, an image's nearest neighbour lies in the other set no more often
+# than if the images were dealt out to the sets at random. Images of one prompt are each other's nearest neighbours.
+
+#: The false-alarm rate is at most 1 / (PERMUTATIONS + 1).
+PERMUTATIONS = 999
+
+
+def share_subjects(base: np.ndarray, student: np.ndarray, rng: np.random.Generator) -> bool:
+    """Return whether more images have their nearest neighbour in the other set than in any of the random splits. `base`
+    and `student` are embeddings (n, d)."""
+    nearest = _nearest_neighbours(np.concatenate([base, student]))
+
+    def neighbours_across(is_base: np.ndarray) -> int:
+        return int((is_base != is_base[nearest]).sum())
+
+    is_base = np.arange(len(nearest)) < len(base)
+    by_chance = [neighbours_across(rng.permutation(is_base)) for _ in range(PERMUTATIONS)]
+    return neighbours_across(is_base) > max(by_chance)
+
+
+def _nearest_neighbours(embeddings: np.ndarray) -> np.ndarray:
+    """Return the index of each embedding's most similar other embedding, as an array (n,)."""
+    nearest: list[int] = []
+    for cosines in cosine_blocks(embeddings, embeddings):
+        rows = np.arange(len(cosines))
+        cosines[rows, len(nearest) + rows] = -np.inf  # an image is not its own neighbour
+        nearest += cosines.argmax(axis=1).tolist()
+    return np.array(nearest)

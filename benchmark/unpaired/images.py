@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import hashlib
 import io
+import json
 import zipfile
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
@@ -16,9 +17,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import numpy as np
+import safetensors
 
 from pdmd.errors import UserError
-from pdmd.io.checksums import json_sha256
+from pdmd.io.checksums import REINSTALL, json_sha256
 from pdmd.io.files import cache_folder, identity_without_path, read_cached, write_cached
 from pdmd.io.progress import Update
 from pdmd.teachers.interface import CONFIGURATION
@@ -26,7 +28,6 @@ from pdmd.teachers.interface import CONFIGURATION
 from ..features.dino import PREPROCESSING, Dinov2
 from ..running.timed import speed_of, timing
 from ..samples.speed import Speed
-from . import shipped
 
 if TYPE_CHECKING:
     from pdmd.sample import Model, Sampler
@@ -60,7 +61,7 @@ def generated(model: Model, name: str, seeds: range, encoder: Dinov2, batch_size
     embeddings: list[np.ndarray] = []
     shown: list[np.ndarray] = []
     first_missing = 0
-    shipped_set = shipped.find(shipped.sampler_record(model.identity, encoder.digest, seeds[0]))
+    shipped_set = find_shipped(sampler_record(model.identity, encoder.digest, seeds[0]))
     if shipped_set:
         embeddings.append(shipped_set.embeddings[: len(seeds)])
         shown += list(shipped_set.pixels[: len(seeds)])
@@ -152,6 +153,50 @@ def _write_cache(path: Path, pixels: np.ndarray, embeddings: np.ndarray) -> None
     np.savez(content, pixels=pixels, embeddings=embeddings)
     with contextlib.suppress(OSError, UserError):  # the benchmark works without a cache
         write_cached(path, content.getvalue())
+
+
+# The sets of a published teacher that come with pdmd, so that its first benchmark takes minutes and not hours.
+#
+# Each set is a safetensors file in shipped_sets/. It has the embeddings for a range of seeds, the first few images, and
+# a record of what made them. `python -m tests.scripts.ship_sets` makes the files.
+
+SHIPPED_FOLDER = Path(__file__).with_name("shipped_sets")
+#: A model's "identity" is the dict that says which model it is. These keys of it say where and how the model is
+#: computed. They are ignored when a set is looked up, because their effect on a metric is far smaller than chance.
+OF_THE_MACHINE = ("path", "dtype", "device")
+
+
+@dataclass(frozen=True)
+class ShippedSet:
+    """`embeddings` (n, d) belong to consecutive seeds. `pixels`, uint8 (16, H, W, 3), are the first images."""
+
+    embeddings: np.ndarray
+    pixels: np.ndarray
+    provenance: dict[str, Any]
+
+
+def sampler_record(identity: Mapping[str, Any], encoder_sha256: str, first_seed: int) -> dict[str, Any]:
+    """Return everything that decides a set's embeddings, which is the key that `find_shipped` looks for."""
+    model = {key: value for key, value in identity.items() if key not in OF_THE_MACHINE}
+    return {"model": model, "encoder": encoder_sha256, "preprocessing": PREPROCESSING, "first_seed": first_seed}
+
+
+def find_shipped(wanted: Mapping[str, Any]) -> ShippedSet | None:
+    """Return the shipped set that was made with exactly this `sampler_record`, or None if pdmd has no such set. Raises
+    UserError if a file is damaged."""
+    for path in sorted(SHIPPED_FOLDER.glob("*.safetensors")):
+        try:
+            with safetensors.safe_open(path, "np") as file:
+                record = json.loads(file.metadata()["record"])
+                if record["recipe"] == wanted:
+                    embeddings = file.get_tensor("embeddings").astype(np.float32)
+                    return ShippedSet(embeddings, file.get_tensor("pixels"), record["provenance"])
+        except (OSError, ValueError, KeyError, safetensors.SafetensorError) as error:
+            raise UserError(f"{path} is damaged: {REINSTALL}") from error
+    return None
+
+
+# Sets that are read from files.
 
 
 @dataclass(frozen=True)

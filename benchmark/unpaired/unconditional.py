@@ -23,6 +23,9 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any
 
+import numpy as np
+
+from pdmd.io.checksums import json_sha256
 from pdmd.io.files import identity_without_path
 from pdmd.io.progress import add_bar, progress_bars
 from pdmd.sample import Guided, PredictorCorrector, Sampler, load_source
@@ -32,14 +35,14 @@ from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.train.students.origin import origin_of
 
 from ..features.dino import Dinov2
+from ..metrics.sets.jackknife import SMOOTH, pseudo_values
 from ..results.stale import working_on
-from ..samples.speed import Speed, speedup
+from ..samples.speed import SPEED, Speed, speedup
 from ..suites import EULER, PREDICTOR_CORRECTOR, UNCONDITIONAL
-from .images import ImageSet, generated, generated_and_timed
+from .images import ImageSet, generated, generated_and_timed, sampler_record
 from .ladder import EquivalentSteps, Ladder, rung
-from .reference import SECOND_DRAW, Reference
-from .result import SetComparison, SetScores, score_set
-from .saving import result_folders, save
+from .result import KERNEL, PAIRED_KERNEL, SET_METRICS, SetComparison, SetScores, score_set
+from .saving import GroupedMetric, MeasuredSet, result_folders, save
 
 #: The steps of the rungs, for Euler and for the predictor-corrector, which reports call "the best solver".
 EULER_RUNGS, SOLVER_RUNGS = (4, 8, 12, 20), (4, 6, 8, 12)
@@ -303,3 +306,51 @@ def _by_name(sources: Sequence[ModelSource]) -> dict[str, ModelSource]:
     """Return the models keyed by their short names. If two short names are equal, all keys are the names as typed."""
     by_short_name = {source.short_name: source for source in sources}
     return by_short_name if len(by_short_name) == len(sources) else {source.name: source for source in sources}
+
+
+# A model's scores as a result to save.
+
+#: The first seed of every set except the reference. The reference starts at 0, so it shares no noise with them.
+SECOND_DRAW = 1_000_000
+
+
+@dataclass(frozen=True)
+class Reference:
+    """The reference's `images`, the `identity` of the sampler that made them, and the `encoder` that embedded them."""
+
+    images: ImageSet
+    identity: Mapping[str, Any]
+    encoder: Dinov2
+
+    def as_result(self, scores: SetScores, name: str, identity: Mapping[str, Any], speed: Speed) -> MeasuredSet:
+        """Return the scores of the model with this `name` and `identity` as a result to save.
+
+        The result has only one kernel distance, which is the paired distance if that was computed. Each metric's
+        `estimator` names the reference, so that results against different references are never compared.
+        """
+        embeddings = scores.images.embeddings
+        # The checksum covers everything that decides the reference's embeddings. 0 is its first seed.
+        checksum = json_sha256(sampler_record(self.identity, self.encoder.digest, 0), sort_keys=True)
+        estimator = f"DINOv2, {len(embeddings)} images against the {self.images.name} ({checksum[:12]})"
+        metrics = {}
+        for metric in scores.shown:
+            estimate = scores.metrics[metric]
+            values = pseudo_values(estimate.value, self._without_one_group(scores, metric))
+            metrics[KERNEL if metric == PAIRED_KERNEL else metric] = GroupedMetric(estimate, values, estimator)
+        return MeasuredSet(
+            suite=UNCONDITIONAL,
+            name=name,
+            identity=identity,
+            seeds=range(SECOND_DRAW, SECOND_DRAW + len(embeddings)),
+            metrics=metrics,
+            images=scores.images.shown,
+            provenance={"dinov2": self.encoder.provenance(), SPEED: asdict(speed)},
+        )
+
+    def _without_one_group(self, scores: SetScores, metric: str) -> np.ndarray:
+        """Return a metric's replicates that leave out one group each, which pseudo-values need. Precision and coverage
+        are computed again, because their replicates in `scores` leave out several groups."""
+        spec = SET_METRICS[metric]
+        if spec.jackknife == SMOOTH:  # the jackknife that leaves out one group at a time
+            return scores.replicates[metric]
+        return spec.replicates(SMOOTH, self.images.embeddings, scores.images.embeddings)

@@ -1,4 +1,4 @@
-"""Make the sets of google/ddpm-cifar10-32 that come with pdmd (benchmark/unpaired/shipped.py).
+"""Make the sets of google/ddpm-cifar10-32 that come with pdmd (benchmark/unpaired/images.py).
 
 python -m tests.scripts.ship_sets IMAGES [FILE...]     all sets, or those with these names, such as euler-50
 
@@ -15,10 +15,9 @@ from typing import Any
 import numpy as np
 import safetensors.numpy
 
-from pdmd.benchmark import features
+from pdmd.benchmark import features, unpaired
 from pdmd.benchmark.results import provenance
-from pdmd.benchmark.unpaired import shipped
-from pdmd.benchmark.unpaired.images import generated
+from pdmd.benchmark.unpaired.images import ShippedSet, generated, sampler_record
 from pdmd.benchmark.unpaired.unconditional import SECOND_DRAW, samplers_of
 from pdmd.io.files import write_bytes
 from pdmd.io.progress import add_bar, progress_bars
@@ -39,11 +38,13 @@ def sets_of(teacher: Teacher) -> dict[str, tuple[Guided, int]]:
     return sets | {f"best-solver-{steps}": (sampler, SECOND_DRAW) for steps, sampler in samplers.best_solver.items()}
 
 
-def write(name: str, made_by: Mapping[str, Any], images: shipped.ShippedSet) -> None:
-    """Save a set in shipped.FOLDER, with its embeddings in float16. `made_by` is the record that `find` looks for."""
+def write(name: str, made_by: Mapping[str, Any], images: ShippedSet) -> None:
+    """Save a set in SHIPPED_FOLDER, with its embeddings in float16. `made_by` is the record that `find_shipped` looks for."""
     tensors = {"embeddings": images.embeddings.astype(np.float16), "pixels": images.pixels[:SHOWN_IMAGES]}
     record = json.dumps({"recipe": made_by, "provenance": images.provenance})
-    write_bytes(shipped.FOLDER / f"{name}.safetensors", safetensors.numpy.save(tensors, {"record": record}))
+    write_bytes(
+        unpaired.images.SHIPPED_FOLDER / f"{name}.safetensors", safetensors.numpy.save(tensors, {"record": record})
+    )
 
 
 def main(images: int, names: list[str]) -> None:
@@ -54,8 +55,8 @@ def main(images: int, names: list[str]) -> None:
         with progress_bars() as bars:
             drawn = generated(sampler, name, seeds, encoder, BATCH, add_bar(bars, name))
         origin = {"teacher": TEACHER, "images": images, **provenance.record()}
-        record = shipped.sampler_record(sampler.identity, encoder.digest, first_seed)
-        write(f"cifar10-{name}", record, shipped.ShippedSet(drawn.embeddings, np.array(drawn.shown), origin))
+        record = sampler_record(sampler.identity, encoder.digest, first_seed)
+        write(f"cifar10-{name}", record, ShippedSet(drawn.embeddings, np.array(drawn.shown), origin))
 
 
 if __name__ == "__main__":

@@ -8,30 +8,32 @@ from __future__ import annotations
 
 import os
 from collections.abc import Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
+import numpy as np
 from markupsafe import Markup
 
 from pdmd.errors import visible
 
-from ...artefacts.faults import MISSING, MOTION_ARTEFACTS, find_artefacts
+from ...artefacts.decay import TIMES
+from ...artefacts.faults import DRIFTING, MISSING, MOTION_ARTEFACTS, find_artefacts
 from ...judging.artefact_counts import ArtefactCount
 from ...judging.checks import UNDECIDED, Check, word
 from ...judging.comparison import Change, Comparison
+from ...judging.decaying_clips import decaying, duration_of, has_decay_curves
 from ...judging.paired_tests import Ratio
 from ...metrics.table import SUBJECT_MOTION, TOPICS, for_each_estimator, title
 from ...results.stored_user_metrics import gate_spec_in, spec_in
+from ..formats.charts import TimePlot, time_plot
 from ..formats.embedded_media import load_sample
 from ..formats.flow_plot import flow_plot
-from ..result_report.featured_samples import choose_opening
 from ..result_report.gallery import gallery
-from ..result_report.prompt_choice import PromptGroup, each_once, first_samples, ordinary_prompts
+from ..result_report.prompt_choice import PromptGroup, choose_opening, each_once, first_samples, ordinary_prompts
 from ..verdict import tables, words
 from ..verdict.causes import doubtful_prompts, greatest_loss, open_checks, ranked_failures
 from .artefact_table import artefact_table
-from .decay_plot import decay_plot
 
 PICTURE = Markup(
     '<figure style="margin:.3em 0"><figcaption>{}</figcaption>'
@@ -223,6 +225,44 @@ def _large_change(row: tables.TableRow) -> float:
     # LARGE_CHANGE is a factor. A ratio is relative already, and any other change is in the unit of the base's mean.
     base = row.means[0] if row.means and row.scale != Ratio.name else 1.0
     return (words.LARGE_CHANGE - 1) * base
+
+
+# The plot "decay over time", which shows how clips burn, discolour or melt as they go on.
+
+
+@dataclass(frozen=True)
+class DecayPlot:
+    plot: TimePlot
+    caption: str
+
+
+def decay_plot(comparison: Comparison, base_label: str, student_label: str) -> DecayPlot | None:
+    """Return the plot of both models' median decay, or None if the comparison reports no decay."""
+    results = comparison.results
+    reports_decay = any(count.name == DRIFTING and count.notable for count in comparison.faults)
+    if not reports_decay or not has_decay_curves(results):
+        return None
+    _, student_samples = results.samples
+    decay = decaying(student_samples)
+    if decay is None:
+        return None
+
+    worst = int(decay.excess.argmax())  # the index of the student's clip that decays most
+    sides = [
+        (base_label, student_samples.partners),  # the base's clip for each of the student's clips
+        (student_label, student_samples.rows),
+    ]
+    curves = {}
+    for label, clips in sides:
+        length, time_unit = duration_of(clips[worst])
+        clip_curves = [decay.kind.curve(clip) for clip in clips]
+        median = np.median([curve for curve in clip_curves if curve is not None], axis=0)
+        curves[label] = (length * TIMES).tolist(), median.tolist()  # TIMES run from 0 to 1
+    # The y axis reaches at least twice the allowed decay, and a vertical line marks where the decay typically sets in.
+    # `length` and `time_unit` come from the loop's last pass, so they are those of the student's worst clip.
+    plot = time_plot(curves, 2 * decay.kind.limit, mark=decay.onset * length)
+    about_mark = "The dashed line marks when the decay typically becomes too large."
+    return DecayPlot(plot, f"{decay.kind.unit} in the median clip, by {time_unit}. {about_mark}")
 
 
 # The notebook.

@@ -65,7 +65,7 @@ class ComparisonReporter(Reporter[Comparison]):
     def findings(self, medium: Medium) -> Findings:
         """Return what people read in this medium: the headline, the answers, the table, the notes and the advice.
 
-        A terminal only gets the table's key rows (verdict/key_rows.py).
+        A terminal only gets the table's key rows (verdict/tables.py).
         """
         comparison = self.comparison
         in_terminal = medium == Medium.TERMINAL

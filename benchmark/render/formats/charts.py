@@ -136,6 +136,60 @@ def histograms(
     return charts
 
 
+# A line plot over the time of a clip, such as how far each frame is from its reference. Positions are in percent of the
+# plot, from its top left.
+
+MAX_TIME_TICKS = 6
+
+
+@dataclass(frozen=True)
+class TimePlot:
+    """A plot that is ready to be drawn.
+
+    curves            the points of an SVG polyline, by the curve's label
+    x_ticks, y_ticks  the position and the text of each tick
+    mark              the position of a vertical line, which points out one moment
+    """
+
+    curves: Mapping[str, str]
+    x_ticks: Sequence[tuple[float, str]]
+    y_ticks: Sequence[tuple[float, str]]
+    mark: float
+
+
+def time_plot(curves: Mapping[str, tuple[Sequence[float], Sequence[float]]], least_top: float, mark: float) -> TimePlot:
+    """Return the plot of these `curves`, each given as (times, values) by its label.
+
+    The y axis includes 0 and reaches up to `least_top` at least. `mark` is the time at which the vertical line stands.
+    """
+    end = max(times[-1] for times, _ in curves.values())
+    top = max(least_top, *(max(values) for _, values in curves.values()))
+    bottom = min(0, *(min(values) for _, values in curves.values()))
+
+    def x(time: float) -> float:
+        return round(100 * time / end, 2)
+
+    def y(value: float) -> float:
+        return round(100 * (top - value) / (top - bottom), 2)
+
+    points = {}
+    for label, (times, values) in curves.items():
+        points[label] = " ".join(f"{x(time)},{y(value)}" for time, value in zip(times, values, strict=True))
+    x_ticks = [(x(tick), f"{tick:g}") for tick in _time_ticks(end)]
+    y_ticks = [(y(tick), f"{tick:g}") for tick in _time_ticks(top)]
+    return TimePlot(points, x_ticks, y_ticks, x(mark))
+
+
+def _time_ticks(end: float) -> list[float]:
+    """Return round numbers from 0 up to `end`, in at most MAX_TIME_TICKS steps. So 4.5 gives 0, 1, 2, 3 and 4."""
+    power = 10.0 ** math.floor(math.log10(end / MAX_TIME_TICKS))
+    step = next(factor * power for factor in (1, 2, 5, 10) if end / (factor * power) <= MAX_TIME_TICKS)
+    return [step * i for i in range(int(end / step) + 1)]
+
+
+# Numbers as text.
+
+
 def figure(value: float, unit: str = "", digits: int = 1) -> str:
     """Format a number for a table, with about three significant digits, such as "1.23", "0.123" or "0.00123".
 

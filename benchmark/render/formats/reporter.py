@@ -7,6 +7,8 @@ has a subclass of `Reporter`, whose abstract methods supply the words, the table
 from __future__ import annotations
 
 import json
+import re
+import xml.etree.ElementTree as ET
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
 from enum import Enum, auto
@@ -17,8 +19,8 @@ from rich.console import Console
 from pdmd.errors import visible
 from pdmd.io.terminal import print_for_people, width_for_tables
 
-from ...judging.checks import FAILED, NOT_MEASURED, UNDECIDED, Check, CheckedResult
-from . import findings, junit, markup
+from ...judging.checks import FAILED, NOT_MEASURED, PASSED, UNDECIDED, Check, CheckedResult
+from . import findings, markup
 from .findings import Findings
 
 Result = TypeVar("Result", bound=CheckedResult)
@@ -101,10 +103,12 @@ class Reporter(ABC, Generic[Result]):
         if self.comparison.caveats:
             current.append(Check("caveats", NOT_MEASURED, "; ".join(self.comparison.caveats)))
         name, classname = f"pdmd compare {self.suite}", f"pdmd.{self.suite}"
-        suites = [junit.suite(name, classname, current)]
+        suites = [_junit_suite(name, classname, current)]
         if since_first:
-            suites.append(junit.suite(f"{name}, since the first baseline", f"{classname}.first", since_first))
-        return junit.document(junit.root(suites) if self.has_junit_root else suites[0])
+            suites.append(_junit_suite(f"{name}, since the first baseline", f"{classname}.first", since_first))
+        root = _junit_root(suites) if self.has_junit_root else suites[0]
+        ET.indent(root)
+        return ET.tostring(root, encoding="utf-8", xml_declaration=True).decode() + "\n"
 
     def json(self) -> str:
         return json.dumps(self.record(), allow_nan=False, **self.json_layout) + "\n"
@@ -118,3 +122,50 @@ class Reporter(ABC, Generic[Result]):
             findings=page_findings,
             **self.exhibits(),
         )
+
+
+# JUnit XML, from which a CI system shows each check as a test.
+
+NOT_XML = re.compile("[^\t\n\r\x20-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")  # characters that XML 1.0 forbids
+
+
+def _junit_suite(name: str, classname: str, checks: Sequence[Check]) -> ET.Element:
+    """Return an element `testsuite` with a test case for each check.
+
+    A check that has neither passed nor failed counts as skipped. JUnit has no status "undecided", and such a check must
+    never look as if it had passed.
+    """
+    statuses = [check.status for check in checks]
+    failed, passed = statuses.count(FAILED), statuses.count(PASSED)
+    attributes = {
+        "name": _xml(name),
+        "tests": str(len(checks)),
+        "failures": str(failed),
+        "errors": "0",
+        "skipped": str(len(checks) - failed - passed),
+    }
+    element = ET.Element("testsuite", attributes)
+    for check in checks:
+        case = ET.SubElement(element, "testcase", {"classname": _xml(classname), "name": _xml(check.name)})
+        if check.status == PASSED:
+            output = "; ".join(text for text in (check.text, check.details) if text)
+            ET.SubElement(case, "system-out").text = _xml(output)
+        else:
+            tag = "failure" if check.status == FAILED else "skipped"
+            ET.SubElement(case, tag, {"message": _xml(check.text)}).text = _xml(check.details)
+    return element
+
+
+def _junit_root(suites: Sequence[ET.Element]) -> ET.Element:
+    """Return the element `testsuites` that holds the suites and their totals. It has no total of skipped tests, because
+    the schema junit-10.xsd allows that only on a suite."""
+    element = ET.Element("testsuites", name=suites[0].attrib["name"])
+    for key in "tests", "failures", "errors":
+        element.set(key, str(sum(int(suite.attrib[key]) for suite in suites)))
+    element.extend(suites)
+    return element
+
+
+def _xml(text: str) -> str:
+    """Return a text with its control characters made visible, and any other character that XML forbids replaced."""
+    return NOT_XML.sub("\ufffd", visible(text))

@@ -6,20 +6,24 @@ An "ordinary" prompt is one whose values are near the median, so that it gives a
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from itertools import chain
 from operator import itemgetter
 
 import numpy as np
 
+from ...artefacts.faults import DRIFTING
 from ...judging.paired_tests import FLOW_FLOOR, Ratio
 from ...metrics.table import METRICS, TOPICS, spec, title
 from ...results.saved import SavedResult
+from ...results.schema import is_undistilled
 from ...samples.preview import evenly
 from ...suites import DIVERSITY
-from .featured_samples import ORDINARY
 from .visible_artefacts import ArtefactTable
 
+#: The heading of ordinary samples. It avoids the word "typical", which reports use for a mean of the optical flow.
+ORDINARY = "Near the median"
+MAX_OPENING_PROMPTS, MAX_OPENING_MODELS = 4, 6
 CLIPS_PER_HEADING = 4
 MAX_PROMPTS = 42  # on a page of images, or of several seeds
 ORDINARY_IMAGES = 2  # a page that compares the images of several models begins with this many ordinary prompts
@@ -38,6 +42,9 @@ class PromptGroup:
     title: str
     ids: Sequence[str]
     is_range: bool = False
+
+
+# The gallery.
 
 
 def groups_to_show(
@@ -64,61 +71,6 @@ def all_are_images(results: Mapping[str, SavedResult]) -> bool:
     """Return whether no sample of any result is a clip. An unreadable sample has 0 frames."""
     rows = chain.from_iterable(saved.items for saved in results.values())
     return all(row["frames"] in ("0", "1") for row in rows)
-
-
-def ordinary_prompts(results: Mapping[str, SavedResult], means: Means, artefacts: ArtefactTable) -> list[str]:
-    """Return the prompt ids for the top of a page, the most ordinary first, or [] if no metric can rank them.
-
-    The order is that of `nearest_to_median` in the suite's main metric, such as the flow. Prompts with a ruined sample
-    come last.
-    """
-    name = _first_with_values(means, chain.from_iterable(TOPICS.values()))
-    if name is None:
-        return []
-    of_first_samples = {}
-    for label, saved in results.items():
-        of_first_samples[label] = {name: _first_sample_values(saved, name, means[label][name])}
-    ranked = nearest_to_median(of_first_samples, name)
-    ruined = artefacts.ruined_prompts()
-    return sorted(ranked, key=lambda prompt_id: prompt_id in ruined)
-
-
-def _first_sample_values(saved: SavedResult, name: str, means: Mapping[str, float]) -> dict[str, float]:
-    """Return the metric `name` of each prompt's sample with the lowest seed, by prompt id.
-
-    The top of a page shows only that sample, so its value matters more than the prompt's mean. If it has no value, the
-    mean from `means` takes its place.
-    """
-    by_prompt = {}
-    for prompt_id, mean in means.items():
-        rows = saved.by_prompt.get(prompt_id, [])
-        first_value = min(rows, key=itemgetter("seed")).get(name) if rows else None
-        by_prompt[prompt_id] = float(first_value or mean)
-    return by_prompt
-
-
-def nearest_to_median(means: Means, name: str) -> list[str]:
-    """Return the ids of the prompts that all models have, from the most to the least ordinary in the metric `name`.
-
-    A prompt is ordinary if it shows what the students usually do. For example, if a student keeps 70 % of the base's
-    motion in the median, a prompt on which it keeps 72 % comes before prompts on which it keeps 40 % or 100 %. With
-    several students, these distances from the median are added up. With a single model there is no change to look at,
-    so the prompt's value itself should be close to the median.
-
-    The quarter of the prompts with the base's lowest values comes last. A loss of motion is hard to see in a slow clip.
-    """
-    ids = list(mean_over_models(means, name))
-    rows = []
-    for by_metric in means.values():
-        rows.append([by_metric[name][prompt_id] for prompt_id in ids])
-    table = np.array(rows)  # (models, prompts), with the base first
-    is_compared_by_ratio = spec(name).scale == Ratio.name
-    if is_compared_by_ratio:  # a difference of logarithms stands for a ratio
-        table = np.log(np.maximum(table, FLOW_FLOOR))
-    changes = table[1:] - table[0] if len(table) > 1 else table
-    distances = np.abs(changes - np.median(changes, axis=1, keepdims=True)).sum(axis=0)
-    is_low = table[0] <= np.quantile(table[0], 0.25)
-    return [ids[i] for i in np.lexsort((distances, is_low))]  # by `is_low`, and then by distance
 
 
 def by_diversity(means: Means, texts: Mapping[str, str], artefacts: Mapping[str, Sequence[str]]) -> list[PromptGroup]:
@@ -244,3 +196,112 @@ def _first_with_values(means: Means, names: Iterable[str]) -> str | None:
         if mean_over_models(means, name):
             return name
     return None
+
+
+# The opening.
+
+
+@dataclass(frozen=True)
+class Opening:
+    """The plan of the opening: the `labels` of the models to show, and the `reasons` to show each prompt, by prompt id.
+
+    If a student decays, `decaying` has the reason to show its worst clip over time, by that clip's prompt id.
+    """
+
+    labels: Sequence[str]
+    reasons: Mapping[str, str]
+    decaying: Mapping[str, str] = field(default_factory=dict)
+
+
+def choose_opening(
+    results: Mapping[str, SavedResult],
+    ordinary: Sequence[str],
+    artefacts: ArtefactTable,
+    evidence: Mapping[str, str],
+    failed: str,
+) -> Opening:
+    """Choose the models and the prompts of the opening.
+
+    `failed` is the label of a model with faults. `evidence` has the prompts that show these faults, as prompt id -> a
+    description of the fault, and the opening begins with them. `ordinary` has the ids of prompts with values near the
+    median, which fill it up to MAX_OPENING_PROMPTS. If there are none, the base's first prompts fill it.
+    """
+    labels = _labels_to_show(results, failed)
+    whose = f", in {failed}" if len(labels) > 2 else ""
+    reasons = {prompt_id: reason + whose for prompt_id, reason in evidence.items()}
+    for prompt_id in ordinary or results[labels[0]].by_prompt:
+        if len(reasons) == MAX_OPENING_PROMPTS:
+            break
+        reasons.setdefault(prompt_id, ORDINARY if ordinary else "Example")
+
+    decaying = {}
+    for description, count in artefacts.columns.get(failed, {}).items():
+        if count.name == DRIFTING and count.stands_out and count.prompts:
+            decaying = {count.prompts[0]: f"Clips that {description}{whose}"}
+    return Opening(labels, reasons, decaying)
+
+
+def _labels_to_show(results: Mapping[str, SavedResult], failed: str) -> list[str]:
+    """Return the labels of the models to show: the base, the student that `failed`, and then the other students.
+
+    Undistilled teachers are only shown if there is no student.
+    """
+    base, *others = results
+    students = [label for label in others if not is_undistilled(results[label].result)]
+    students.sort(key=lambda label: label != failed)
+    return [base, *(students or others)][:MAX_OPENING_MODELS]
+
+
+def ordinary_prompts(results: Mapping[str, SavedResult], means: Means, artefacts: ArtefactTable) -> list[str]:
+    """Return the prompt ids for the top of a page, the most ordinary first, or [] if no metric can rank them.
+
+    The order is that of `nearest_to_median` in the suite's main metric, such as the flow. Prompts with a ruined sample
+    come last.
+    """
+    name = _first_with_values(means, chain.from_iterable(TOPICS.values()))
+    if name is None:
+        return []
+    of_first_samples = {}
+    for label, saved in results.items():
+        of_first_samples[label] = {name: _first_sample_values(saved, name, means[label][name])}
+    ranked = nearest_to_median(of_first_samples, name)
+    ruined = artefacts.ruined_prompts()
+    return sorted(ranked, key=lambda prompt_id: prompt_id in ruined)
+
+
+def _first_sample_values(saved: SavedResult, name: str, means: Mapping[str, float]) -> dict[str, float]:
+    """Return the metric `name` of each prompt's sample with the lowest seed, by prompt id.
+
+    The top of a page shows only that sample, so its value matters more than the prompt's mean. If it has no value, the
+    mean from `means` takes its place.
+    """
+    by_prompt = {}
+    for prompt_id, mean in means.items():
+        rows = saved.by_prompt.get(prompt_id, [])
+        first_value = min(rows, key=itemgetter("seed")).get(name) if rows else None
+        by_prompt[prompt_id] = float(first_value or mean)
+    return by_prompt
+
+
+def nearest_to_median(means: Means, name: str) -> list[str]:
+    """Return the ids of the prompts that all models have, from the most to the least ordinary in the metric `name`.
+
+    A prompt is ordinary if it shows what the students usually do. For example, if a student keeps 70 % of the base's
+    motion in the median, a prompt on which it keeps 72 % comes before prompts on which it keeps 40 % or 100 %. With
+    several students, these distances from the median are added up. With a single model there is no change to look at,
+    so the prompt's value itself should be close to the median.
+
+    The quarter of the prompts with the base's lowest values comes last. A loss of motion is hard to see in a slow clip.
+    """
+    ids = list(mean_over_models(means, name))
+    rows = []
+    for by_metric in means.values():
+        rows.append([by_metric[name][prompt_id] for prompt_id in ids])
+    table = np.array(rows)  # (models, prompts), with the base first
+    is_compared_by_ratio = spec(name).scale == Ratio.name
+    if is_compared_by_ratio:  # a difference of logarithms stands for a ratio
+        table = np.log(np.maximum(table, FLOW_FLOOR))
+    changes = table[1:] - table[0] if len(table) > 1 else table
+    distances = np.abs(changes - np.median(changes, axis=1, keepdims=True)).sum(axis=0)
+    is_low = table[0] <= np.quantile(table[0], 0.25)
+    return [ids[i] for i in np.lexsort((distances, is_low))]  # by `is_low`, and then by distance

@@ -15,12 +15,11 @@ from ...results.stored_user_metrics import user_metrics_of
 from ...results.values import Values, values
 from ..formats import charts, markup
 from ..formats.flow_plot import flow_plot
-from .featured_samples import Opening, choose_opening
 from .gallery import gallery
 from .markdown import facts, next_command, note
 from .overview import Answer, Overview
 from .paper import CITATION, PAPER_NOTES, not_run, paper_rows
-from .prompt_choice import Means, groups_to_show, ordinary_prompts
+from .prompt_choice import Means, Opening, choose_opening, groups_to_show, ordinary_prompts
 from .summary import blank_note, summary
 from .tradeoff_plot import plots
 from .visible_artefacts import ArtefactTable, unpaired_table

@@ -8,11 +8,13 @@ pipe or a file, such as a CI log, has all remarks.
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator, Sequence
-from dataclasses import replace
+import textwrap
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from rich import box
+from rich.cells import cell_len
 from rich.console import Console, Group, RenderableType
 from rich.constrain import Constrain
 from rich.segment import Segment
@@ -23,13 +25,12 @@ from pdmd.errors import visible
 from pdmd.io.terminal import print_for_people, show, width_for_tables
 
 from ...judging.base import is_teacher_of
-from ...metrics.table import title
+from ...metrics.table import TOPICS, title
 from ...results.saved import with_rows
 from ...results.schema import LEFT_OUT, NOT_AVERAGED, Result, load
 from ..formats.charts import figure
-from ..formats.findings import bullets, with_commands
-from .fitted_table import FittedTable, fitted_table
-from .overview import Overview
+from ..formats.findings import bullets, shortened, with_commands
+from .overview import ACCURACY, NFE, SECONDS, SPEEDUP, Overview
 from .paper import not_run_in_brief
 from .paper_table import tables_in_words
 from .summary import blank_note, counted, summary
@@ -42,9 +43,33 @@ TIMES_LEFT_OUT = "Unreliable times are left out; the report says why."
 ONLY_REPORTS = "This command only reports. To fail a CI job, run:"
 
 
+def show_results(paths: Sequence[Path], overview: Overview | None, out: Path, advice: str = "") -> None:
+    """Print what a benchmark has measured: the `overview` of several models, or else each result by itself.
+
+    `paths` are the result.json files, and `out` is the folder of the joint report. The output also says which of the
+    paper's metrics are missing, gives the `advice`, and names the reports.
+    """
+    results = [load(path) for path in paths]
+    if overview:
+        # The advice says how to compare with the teacher. A stored result of the teacher may be the base already.
+        needs_advice = advice and not is_teacher_of(overview.base.saved.result, results[0])
+        show_overview(overview, hints=[advice] if needs_advice else [], report=out / "report.html")
+        return
+    show_answers([f"{result.model}: {summary(result)}" for result in results])
+    for result, path in zip(results, paths, strict=True):
+        show_result(result, path)
+        print(f"report: {visible(path.with_name('report.md'))} and report.html", end="\n\n")
+    for line in (not_run_in_brief(results[0]), advice):
+        if line:
+            show(line)
+
+
 def show_answers(answers: Sequence[str]) -> None:
     """Print the sentences that the output of a suite begins with."""
     print_for_people(Group(*(Text(visible(answer), "bold") for answer in answers), Text()))
+
+
+# One result.
 
 
 def show_result(result: Result, path: Path) -> None:
@@ -76,25 +101,32 @@ def show_result(result: Result, path: Path) -> None:
     print_for_people(Group(heading, Constrain(table, width_for_tables(console)), *lines), console)
 
 
-def show_results(paths: Sequence[Path], overview: Overview | None, out: Path, advice: str = "") -> None:
-    """Print what a benchmark has measured: the `overview` of several models, or else each result by itself.
+def left_out(result: Result, path: Path) -> Iterator[str]:
+    """Yield lines on the samples that are not part of a result's means. `path` is its result.json.
 
-    `paths` are the result.json files, and `out` is the folder of the joint report. The output also says which of the
-    paper's metrics are missing, gives the `advice`, and names the reports.
+    The first few samples without a value get a line each, with the reason. One more line says where the others are
+    listed, and another counts the samples of other sizes or frame rates.
     """
-    results = [load(path) for path in paths]
-    if overview:
-        # The advice says how to compare with the teacher. A stored result of the teacher may be the base already.
-        needs_advice = advice and not is_teacher_of(overview.base.saved.result, results[0])
-        show_overview(overview, hints=[advice] if needs_advice else [], report=out / "report.html")
-        return
-    show_answers([f"{result.model}: {summary(result)}" for result in results])
-    for result, path in zip(results, paths, strict=True):
-        show_result(result, path)
-        print(f"report: {visible(path.with_name('report.md'))} and report.html", end="\n\n")
-    for line in (not_run_in_brief(results[0]), advice):
-        if line:
-            show(line)
+    reasons = {}
+    other_format_count = 0
+    for sample, problems in result.problems.items():
+        if NOT_AVERAGED in problems:
+            other_format_count += 1
+        elif problems and LEFT_OUT not in problems:  # files that are no samples were named when the folder was read
+            reasons[sample] = next(iter(problems.values()))
+
+    for sample, reason in list(reasons.items())[:MAX_NAMED_SAMPLES]:
+        without_seed = sample.rpartition("-")[0] or sample  # a sample is called ID-SEED
+        reason_names_sample = without_seed in reason
+        yield f"left out: {reason}" if reason_names_sample else f"left out: {sample}: {reason}"
+    if len(reasons) > MAX_NAMED_SAMPLES:
+        yield f"and {len(reasons) - MAX_NAMED_SAMPLES} more, which {path.with_name('report.md')} lists"
+    if other_format_count:
+        items_file = path.with_name("items.csv")
+        yield f"{other_format_count} of other sizes or frame rates are not in the means, but in {items_file}"
+
+
+# Several models.
 
 
 def show_overview(
@@ -217,26 +249,114 @@ def _notes(overview: Overview) -> list[Text]:
     return notes
 
 
-def left_out(result: Result, path: Path) -> Iterator[str]:
-    """Yield lines on the samples that are not part of a result's means. `path` is its result.json.
+# Fitting the table of several models into the terminal, with one line for each model. A table that is too wide loses
+# these things in turn, until it fits:
+#
+# 1. the minor columns, which neither decide a verdict nor answer the suite's question;
+# 2. the intervals;
+# 3. the speed-up, and the means of the metrics;
+# 4. the middle of long names;
+# 5. the remaining shares, and the NFE.
 
-    The first few samples without a value get a line each, with the reason. One more line says where the others are
-    listed, and another counts the samples of other sizes or frame rates.
-    """
-    reasons = {}
-    other_format_count = 0
-    for sample, problems in result.problems.items():
-        if NOT_AVERAGED in problems:
-            other_format_count += 1
-        elif problems and LEFT_OUT not in problems:  # files that are no samples were named when the folder was read
-            reasons[sample] = next(iter(problems.values()))
+COLUMN_GAP = 2  # characters
+MIN_NAME_WIDTH = 16  # characters
+VERDICT_STYLES = {"passed": "green", "FAILED": "bold red", "undecided": "yellow"}
+Columns = Mapping[str, list[str]]  # the cells of each column, by head
 
-    for sample, reason in list(reasons.items())[:MAX_NAMED_SAMPLES]:
-        without_seed = sample.rpartition("-")[0] or sample  # a sample is called ID-SEED
-        reason_names_sample = without_seed in reason
-        yield f"left out: {reason}" if reason_names_sample else f"left out: {sample}: {reason}"
-    if len(reasons) > MAX_NAMED_SAMPLES:
-        yield f"and {len(reasons) - MAX_NAMED_SAMPLES} more, which {path.with_name('report.md')} lists"
-    if other_format_count:
-        items_file = path.with_name("items.csv")
-        yield f"{other_format_count} of other sizes or frame rates are not in the means, but in {items_file}"
+
+def fitted_table(overview: Overview, width: int) -> FittedTable:
+    """Return as much of the overview's table as fits into `width` characters."""
+    minor, means, last = _heads_by_need(overview)
+    with_intervals, without_intervals = _columns(overview, " ({})"), _columns(overview, "")
+    columns = _dropping(minor, with_intervals, width)
+    if _width(columns) > width:
+        columns = _dropping([*minor, *means], without_intervals, width)
+    if _width(columns) > width:
+        room_for_names = _column_width("model", columns["model"]) - (_width(columns) - width)
+        columns["model"] = [shortened(name, max(room_for_names, MIN_NAME_WIDTH)) for name in columns["model"]]
+        columns = _dropping(last, columns, width)
+
+    values = {head: cells for head, cells in columns.items() if head != "model"}
+    return FittedTable(
+        columns,
+        width,
+        has_intervals=any(cells != without_intervals[head] for head, cells in values.items()),
+        has_false_gain=any("%*" in " ".join(cells) for cells in values.values()),
+    )
+
+
+@dataclass(frozen=True)
+class FittedTable:
+    """What is left of the table in `width` characters."""
+
+    columns: Columns
+    width: int
+    has_intervals: bool
+    has_false_gain: bool  # whether a cell has the star of `Overview.footnotes`
+
+    def renderable(self) -> Table:
+        """Return the table for rich. The heads take several lines if there is no room for them in one."""
+        one_line = [max(map(cell_len, [head, *cells])) for head, cells in self.columns.items()]
+        wraps_heads = _with_gaps(one_line) > self.width
+        table = Table(box=box.SIMPLE_HEAD, padding=(0, 1, 0, 0), pad_edge=False, show_edge=False)
+        for head, cells in self.columns.items():
+            text = textwrap.fill(head, _column_width(head, cells)) if wraps_heads else head
+            table.add_column(Text(text), justify="left" if head in ("model", "verdict") else "right", overflow="fold")
+        for *cells, verdict in zip(*self.columns.values(), strict=True):
+            table.add_row(*map(Text, cells), Text(verdict, VERDICT_STYLES.get(verdict, "")))
+        return table
+
+
+def _heads_by_need(overview: Overview) -> tuple[list[str], list[str], list[str]]:
+    """Return the heads of the columns that steps 1, 3 and 5 may drop, each list in the order of dropping them."""
+    key_shares, minor_shares = [], []
+    for topic, head in zip(overview.topics, overview.shares_head, strict=True):
+        if topic in overview.key_topics:
+            key_shares.append(head)
+        else:
+            minor_shares.append(head)
+
+    accuracy, key_means, other_means = [], [], []
+    for name, head in overview.metrics.items():
+        if name in TOPICS[ACCURACY]:  # if the accuracy decides a verdict, it has a share too
+            accuracy.append(head)
+        elif any(name in row.key_metrics for row in overview.rows):
+            key_means.append(head)
+        else:
+            other_means.append(head)
+
+    minor = [SECONDS, *overview.distance_head, *accuracy, *reversed(minor_shares)]
+    # --same-seed adds the columns `to_base_head`, such as PSNR. The user has asked for them, so they stay long.
+    last = [*reversed(overview.to_base_head), NFE, *reversed(key_shares), *overview.prompts_head]
+    return minor, [*reversed(other_means), SPEEDUP, *reversed(key_means)], last
+
+
+def _columns(overview: Overview, interval: str) -> dict[str, list[str]]:
+    """Return all columns. `interval` is the format string of an interval after its value."""
+    rows = [overview.cells(row, interval) for row in overview.rows]
+    columns = {}
+    for head, *cells in zip(overview.head, *rows, strict=True):
+        columns[visible(head)] = [visible(cell) for cell in cells]
+    return columns
+
+
+def _dropping(heads: Iterable[str], columns: Columns, width: int) -> dict[str, list[str]]:
+    """Return the columns that are left after dropping those with these `heads` in turn, until the table fits."""
+    remaining = dict(columns)
+    for head in heads:
+        if _width(remaining) > width:
+            remaining.pop(visible(head), None)
+    return remaining
+
+
+def _column_width(head: str, cells: Iterable[str]) -> int:
+    """Return the width that a column needs if its head is wrapped between words."""
+    return max(map(cell_len, [*head.split(), *cells]))
+
+
+def _width(columns: Columns) -> int:
+    return _with_gaps([_column_width(head, cells) for head, cells in columns.items()])
+
+
+def _with_gaps(widths: list[int]) -> int:
+    return sum(widths) + COLUMN_GAP * (len(widths) - 1)

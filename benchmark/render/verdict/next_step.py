@@ -33,8 +33,7 @@ from .more_seeds import (
     time_for,
 )
 from .remedies import remedy
-from .sampler_notes import has_other_noise
-from .words import check_title, more_prompts, number_needed
+from .words import check_title, has_other_noise, more_prompts, number_needed
 
 JUDGE_BY_EYE = "so judge the samples by eye"
 STAYS_GREEN = "the job stays green (exit code 0); pdmd compare --fail-if-undecided fails it"

@@ -14,19 +14,20 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from ...judging.artefact_counts import ArtefactCount
-from ...judging.checks import NOT_MEASURED, UNDECIDED, word
+from ...judging.checks import NOT_MEASURED, UNDECIDED, Check, word
 from ...judging.comparison import Change, ChangeRow, Comparison, ResultOrigin, as_change
 from ...judging.gate_files import NON_INFERIOR
 from ...judging.gates import AT_EQUAL_CONTRAST, MEAN, TYPICAL, Outcome
 from ...judging.paired_tests import MIN_PROMPTS, Ratio
-from ...metrics.table import title
+from ...metrics.table import SUBJECT_MOTION, TABLE_NOUNS, TOPICS, for_each_estimator, title
 from ...samples.speed import SPEED, rounded
 from ...stats import Interval
 from ..result_report.overview import NFE, TYPICAL_LEGEND
 from ..result_report.summary import counted
+from .causes import is_main_metric
 from .key_numbers import is_from_contrast
-from .key_rows import decides, key_metrics
 from .number_format import DIGITS, amount, digits_beside, is_open_ended, number
+from .shares_kept import by_noun
 from .table_notes import unchanged_words
 from .words import check_title, each_count_once, tone_changes, tone_words, with_gate, with_leading_row
 
@@ -285,6 +286,29 @@ def _rule_of_gates(comparison: Comparison) -> str:
     if NON_INFERIOR in requirements:
         sentences.append("A non-inferior gate fails if any part of its range is worse than the allowed change.")
     return " ".join(sentences)
+
+
+# The key rows, which are all that a terminal shows. If a student fails on sharpness in the motion suite, they are the
+# rows of sharpness, which decides the verdict, and of optical flow, which answers the suite's question.
+
+
+def decides(check: Check, comparison: Comparison) -> bool:
+    """Return whether a check is a reason why the student has not passed. Under a failure, only failures are."""
+    return check.blocks_pass and check.status == comparison.verdict
+
+
+def key_metrics(comparison: Comparison) -> set[str]:
+    """Return the names of the metrics whose gates decide the verdict, and of those that answer the suite's question."""
+    metrics = set()
+    for check in comparison.checks:
+        if decides(check, comparison) and not check.since_first:
+            metrics.add(check.name)
+    for change in by_noun(comparison, TABLE_NOUNS).values():
+        if is_main_metric(change.metric, comparison.suite):
+            metrics.add(change.metric)
+    if any(name in comparison.failed for name in TOPICS["motion"]):  # was it the camera's motion or the subject's?
+        metrics.update(for_each_estimator(SUBJECT_MOTION))
+    return metrics
 
 
 # The table of gates.

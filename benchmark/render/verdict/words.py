@@ -14,10 +14,10 @@ from ...judging.comparison import Change, ChangeRow, Comparison, as_change
 from ...judging.gates import AT_EQUAL_CONTRAST, TYPICAL, Outcome
 from ...judging.paired_tests import Ratio
 from ...metrics.table import DIS, title
+from ...results.schema import Result
 from ...samples.speed import SPEED
 from ..result_report.summary import counted
 from .number_format import DIGITS, amount, digits_beside, is_open_ended, number
-from .sampler_notes import SAMPLING, other_sampling
 
 ARTEFACT_CAVEAT = "artefacts also raise motion and diversity"
 SAME_FILES = "both folders hold the same files: was the student's LoRA applied?"
@@ -254,6 +254,34 @@ def is_clear(row: ChangeRow) -> bool:
 
 def tone_words(tone: ChangeRow) -> str:
     return f"{amount(abs(tone.change), Ratio.name, DIGITS)} {'more' if tone.change > 0 else 'less'} {tone.name}"
+
+
+# Differences in sampling. A change in a metric may then come from the sampler, and not from the weights.
+
+#: The name under which these remarks appear among a comparison's answers.
+SAMPLING = "sampling"
+
+
+def other_sampling(base: Result, student: Result) -> list[str]:
+    """Return a remark for each known difference in the sampler, the time shift or the noise that a seed gives.
+
+    These settings are unknown for a user's function and for other programs' files.
+    """
+    remarks = []
+    before, after = base.sampling, student.sampling
+    if before.sampler and after.sampler and before.sampler != after.sampler:
+        remarks.append(f"the samplers differ: {after.sampler}, and {before.sampler} for the base")
+    if before.shift and after.shift and before.shift != after.shift:
+        remarks.append(f"the time shifts differ: {after.shift:.3g}, and {before.shift:.3g} for the base")
+    if has_other_noise(base, student):
+        remarks.append("each seed gave the two other noise, so the samples of a pair are unrelated")
+    return remarks
+
+
+def has_other_noise(base: Result, student: Result) -> bool:
+    """Return whether the same seed is known to give the two models different noise."""
+    before, after = base.sampling.noise, student.sampling.noise
+    return bool(before and after and before != after)
 
 
 # Titles and short phrases.

@@ -21,7 +21,7 @@ from pdmd.benchmark.judging.gates import TYPICAL
 from pdmd.benchmark.metrics.table import spec
 from pdmd.benchmark.render.comparison_report.comparison_reporter import ComparisonReporter
 from pdmd.benchmark.render.formats.reporter import Medium
-from pdmd.benchmark.render.result_report.featured_samples import ORDINARY
+from pdmd.benchmark.render.result_report.prompt_choice import ORDINARY
 from pdmd.benchmark.render.result_report.terminal import show_overview, show_result
 from pdmd.benchmark.render.result_report.visible_artefacts import unpaired_table
 from pdmd.benchmark.render.verdict.words import ROW_WORDS, SAME_FILES

@@ -21,7 +21,7 @@ from pdmd.benchmark.metrics.table import spec
 from pdmd.benchmark.render.formats import charts, embedded_media, markup
 from pdmd.benchmark.render.result_report import prompt_choice
 from pdmd.benchmark.render.result_report import results_page as page
-from pdmd.benchmark.render.result_report.featured_samples import ORDINARY
+from pdmd.benchmark.render.result_report.prompt_choice import ORDINARY
 from pdmd.benchmark.results.saved import labelled, read_saved
 from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.samples.sample_folder import read_media

@@ -13,8 +13,8 @@ from rich.console import Console
 
 import pdmd
 from pdmd.benchmark.render.result_report import tradeoff_plot
-from pdmd.benchmark.render.result_report.featured_samples import ORDINARY
 from pdmd.benchmark.render.result_report.overview import UNRELIABLE
+from pdmd.benchmark.render.result_report.prompt_choice import ORDINARY
 from pdmd.benchmark.render.result_report.terminal import MAX_LINES, show_overview
 from pdmd.benchmark.render.verdict.remedies import remedy
 from pdmd.benchmark.results.schema import load

@@ -20,7 +20,7 @@ from pdmd.benchmark.judging.paired_tests import PairedValues
 from pdmd.benchmark.metrics.common.diagnoses import BURNT
 from pdmd.benchmark.metrics.table import spec, title
 from pdmd.benchmark.render.comparison_report.comparison_page import prompts_to_show
-from pdmd.benchmark.render.result_report.featured_samples import ORDINARY
+from pdmd.benchmark.render.result_report.prompt_choice import ORDINARY
 from pdmd.benchmark.render.verdict import number_format, words
 from pdmd.benchmark.results.stored_user_metrics import NAME_THE_PROMPTS
 from tests.support import wording

@@ -17,7 +17,6 @@ import pytest
 from PIL import Image
 
 import pdmd
-from pdmd.benchmark.same_seed import lossy
 from pdmd.errors import UserError
 from pdmd.media import Codec, read_video, write_png, write_video
 from pdmd.media.writing import Encoder, encode_video
@@ -240,7 +239,7 @@ def test_frames_pass_against_their_own_lossy_file_and_real_damage_fails(name: st
 def test_only_the_second_look_passes_them(monkeypatch) -> None:
     """Otherwise the test above would show nothing."""
     SAVERS["x264.mp4"](Path("clip.mp4"), fresh_frames())
-    monkeypatch.setattr(lossy, "compression_of", lambda sample: None)
+    monkeypatch.setattr("pdmd.benchmark.same_seed.check.compression_of", lambda sample: None)
     assert "causes: noise" in failure(fresh_frames(), "clip.mp4")
 
 

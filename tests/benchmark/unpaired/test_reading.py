@@ -10,8 +10,7 @@ import pytest
 from PIL import Image
 
 from pdmd.benchmark.unpaired import archives
-from pdmd.benchmark.unpaired.artefacts import artefacts_of_nearly_all
-from pdmd.benchmark.unpaired.shared_subjects import share_subjects
+from pdmd.benchmark.unpaired.folders import artefacts_of_nearly_all, share_subjects
 from pdmd.errors import UserError
 from pdmd.media import write_png, write_video
 from tests.support.hostile_inputs import Payload

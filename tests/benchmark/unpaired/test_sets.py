@@ -20,8 +20,8 @@ from pdmd.benchmark.metrics.sets.kernel_distance import kernel_distance
 from pdmd.benchmark.metrics.sets.precision import precision
 from pdmd.benchmark.unpaired.images import ImageSet
 from pdmd.benchmark.unpaired.ladder import Ladder
-from pdmd.benchmark.unpaired.reference import SECOND_DRAW
 from pdmd.benchmark.unpaired.result import KERNEL, PAIRED_KERNEL, SET_METRICS, score_set
+from pdmd.benchmark.unpaired.unconditional import SECOND_DRAW
 from pdmd.errors import UserError
 from pdmd.io.markers import COMPARISON, ownership_of
 from pdmd.media import write_png

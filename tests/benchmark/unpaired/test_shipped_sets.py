@@ -6,8 +6,7 @@ from huggingface_hub import try_to_load_from_cache
 
 from pdmd.benchmark.features import weights
 from pdmd.benchmark.features.dino import Dinov2
-from pdmd.benchmark.unpaired import shipped
-from pdmd.benchmark.unpaired.images import generated
+from pdmd.benchmark.unpaired.images import ShippedSet, find_shipped, generated, sampler_record
 from pdmd.benchmark.unpaired.unconditional import IMAGES
 from pdmd.errors import UserError
 from pdmd.io.progress import no_progress
@@ -25,12 +24,10 @@ PUBLISHED = try_to_load_from_cache(TEACHER, "diffusion_pytorch_model.safetensors
 @pytest.fixture
 def model(tmp_path, monkeypatch) -> Guided:
     """A tiny teacher, for whose first 24 seeds pdmd has embeddings that no encoder would make: all ones."""
-    monkeypatch.setattr(shipped, "FOLDER", tmp_path / "shipped")
+    monkeypatch.setattr("pdmd.benchmark.unpaired.images.SHIPPED_FOLDER", tmp_path / "shipped")
     model = Guided(load_teacher(str(unconditional(tmp_path / "teacher"))), 2)
     pixels = model.generate([""] * 16, range(16))[:, 0]
-    write(
-        "a", shipped.sampler_record(model.identity, "thumbnails", 0), shipped.ShippedSet(np.ones((24, 12)), pixels, {})
-    )
+    write("a", sampler_record(model.identity, "thumbnails", 0), ShippedSet(np.ones((24, 12)), pixels, {}))
     return model
 
 
@@ -56,7 +53,7 @@ def test_a_set_is_tied_to_its_teacher_sampler_seeds_and_encoder(model, tmp_path)
 
 
 def test_a_damaged_set_is_named(model):
-    path = shipped.FOLDER / "a.safetensors"
+    path = tmp_path / "shipped" / "a.safetensors"
     path.write_bytes(path.read_bytes()[:-9])
     with pytest.raises(UserError, match=r"a\.safetensors is damaged: install pdmd again"):
         shipped_rows(model, range(4), Thumbnails())
@@ -67,7 +64,7 @@ def test_a_damaged_set_is_named(model):
 def test_the_published_model_makes_the_last_embedding_of_every_shipped_set_again():
     teacher, encoder = load_teacher(PUBLISHED.rpartition("/")[0]), Dinov2(DINOV2)
     for name, (sampler, first_seed) in sets_of(teacher).items():
-        stored = shipped.find(shipped.sampler_record(sampler.identity, encoder.digest, first_seed))
+        stored = find_shipped(sampler_record(sampler.identity, encoder.digest, first_seed))
         assert stored, name
         assert len(stored.embeddings) >= IMAGES, name
         image = sampler.generate([""], [first_seed + len(stored.embeddings) - 1])[:, 0]
