@@ -170,8 +170,8 @@ def results(folder: Folder, **settings: Any) -> DataFrame:
     if not result_files:
         result_files = _measure_folder(path, settings)
     elif settings:
+        from .compare.by_prompt import checked_metrics
         from .compare.ignored import warn_for_results
-        from .compare.steps import checked_metrics
 
         if settings.get("metrics"):  # a saved result is not measured again, so it must already have the user's metrics
             checked_metrics(settings["metrics"], *result_files)
@@ -181,9 +181,9 @@ def results(folder: Folder, **settings: Any) -> DataFrame:
 
 def _measure_folder(folder: Path, settings: dict[str, Any]) -> list[Path]:
     """Measure a folder of videos or images, and return the paths of the result.json files."""
+    from .compare.by_prompt import results_of
     from .compare.ignored import warn_for_sides
     from .compare.pair.sides import pair
-    from .compare.steps import results_of
     from .judging.gate_files import read_gates
 
     if isinstance(settings.get("gates"), Path):

@@ -20,7 +20,7 @@ from pdmd.io.markers import COMPARISON
 from pdmd.io.outputs import write_output
 
 from .judge import Verdict
-from .render.comparison_report.overview_rows import model_rows, overview_with_sentences, warn_of_fast_base
+from .render.comparison_report.fill_overview import model_rows, overview_with_sentences, warn_of_fast_base
 from .render.formats.reporter import Reporter
 from .render.result_report.contact_sheet import write_picture
 from .render.result_report.markdown import joint, markdown

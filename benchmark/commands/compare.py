@@ -379,7 +379,7 @@ def _report_by_prompt(comparison: Comparison, outputs: Outputs, question: str | 
 
 def _report_same_seed(pairs: SameSeedComparison, outputs: Outputs, page: Path | None) -> None:
     from ..report import write_page
-    from ..same_seed.formats import SameSeedReporter
+    from ..same_seed.report import SameSeedReporter
 
     reporter = SameSeedReporter(pairs)
     outputs.write(reporter)

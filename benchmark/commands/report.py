@@ -61,7 +61,7 @@ def report_on(paths: Sequence[Path], out: Path, base: str | None = None) -> tupl
     Returns the report's files, and its table of verdicts. That table is None if there is only one path. Raises
     UserError if `out` is a file, or if the results cannot be compared.
     """
-    from ..compare.steps import with_flow_of_base
+    from ..compare.by_prompt import with_flow_of_base
     from ..judge import judge_all
     from ..judging.base import with_base_first
     from ..report import overview_of, write_joint_report

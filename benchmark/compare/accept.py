@@ -43,8 +43,8 @@ from ..results.saved import (
     read_saved,
 )
 from ..samples.folder import Folder
+from .by_prompt import checked_metrics, with_flow_of_base
 from .pair.sides import check_not_above_results
-from .steps import checked_metrics, with_flow_of_base
 
 HAS_SAMPLES = (
     "{} has samples, but --accept replaces one result by another; compare without --accept or use pdmd bench --media, "

@@ -28,10 +28,10 @@ from ..same_seed.check import Rule
 from ..same_seed.result import SameSeedComparison
 from ..samples.folder import Folder, read_folders
 from ..suites import DIVERSITY
-from ..unpaired.archives import is_archive
+from .archives import is_archive
+from .by_prompt import compare_sides
 from .ignored import SETS, warn_of_settings
 from .same_seed import compare_samples, is_sample
-from .steps import compare_sides
 
 if TYPE_CHECKING:
     from ..unpaired.result import SetComparison
@@ -184,7 +184,7 @@ def _as_sets(
     `refusal` says why the sides have no pairs. It is None if the user asked for sets, or gave an archive.
     """
     from ..running.request import distinct_names
-    from ..unpaired.folders import compare_folders
+    from .sets import compare_folders
 
     for side in sides:
         if not is_archive(side) and (is_result(side) or not side.is_dir()):

@@ -17,8 +17,8 @@ import av
 import cv2
 import numpy as np
 
+from pdmd.benchmark.compare.by_prompt import results_of
 from pdmd.benchmark.compare.pair.sides import pair
-from pdmd.benchmark.compare.steps import results_of
 from pdmd.benchmark.judge import judge
 from pdmd.benchmark.judging.align.values import align_saved
 from pdmd.benchmark.judging.comparison import Comparison

@@ -7,8 +7,8 @@ from typing import Any
 
 import numpy as np
 
+from pdmd.benchmark.compare.by_prompt import results_of
 from pdmd.benchmark.compare.pair.sides import pair
-from pdmd.benchmark.compare.steps import results_of
 from pdmd.media import write_video
 
 

@@ -22,7 +22,7 @@ from PIL import Image
 from PIL.PngImagePlugin import PngInfo
 from scipy import special
 
-from pdmd.benchmark.compare.steps import compare_sides
+from pdmd.benchmark.compare.by_prompt import compare_sides
 from pdmd.benchmark.judging.align.aligned_results import AlignedResults
 from pdmd.benchmark.judging.votes import (
     QUESTION,

@@ -25,7 +25,7 @@ from pdmd.benchmark.metrics.diversity.prompts_alike import prompts_alike
 from pdmd.benchmark.metrics.quality.content import prompt_discrimination
 from pdmd.benchmark.metrics.quality.dinov3_likeness import likeness
 from pdmd.benchmark.metrics.table import CONTENT
-from pdmd.benchmark.render.comparison_report.overview_rows import differences
+from pdmd.benchmark.render.comparison_report.fill_overview import differences
 from pdmd.benchmark.results import embeddings
 from pdmd.benchmark.results.saved import read_saved
 from pdmd.benchmark.running import networks as scorers

@@ -20,7 +20,7 @@ from PIL import Image
 
 import pdmd
 from pdmd.benchmark.metrics.quality.to_base import psnr, ssim
-from pdmd.benchmark.same_seed.formats import SameSeedReporter
+from pdmd.benchmark.same_seed.report import SameSeedReporter
 from pdmd.errors import UserError
 from pdmd.media import read_video, write_png, write_video
 from pdmd.media.sample_file import write_sample
@@ -322,7 +322,7 @@ def test_the_manual_s_example_runs_without_torch() -> None:
 
 def test_a_page_shows_fewer_pairs_if_their_pictures_would_make_it_too_large(cli, monkeypatch) -> None:
     """Twelve pairs of noisy frames at 720p would take over 20 MB."""
-    monkeypatch.setattr("pdmd.benchmark.same_seed.formats.MEDIA_BYTES", 1)
+    monkeypatch.setattr("pdmd.benchmark.same_seed.report.MEDIA_BYTES", 1)
     for number in range(3):
         write_video(Path("reference", f"{number}.mp4"), film(number), 8)
         write_video(Path("new", f"{number}.mp4"), film(number) // 2, 8)

@@ -9,8 +9,8 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from pdmd.benchmark.unpaired import archives
-from pdmd.benchmark.unpaired.folders import artefacts_of_nearly_all, share_subjects
+from pdmd.benchmark.compare import archives
+from pdmd.benchmark.compare.sets import artefacts_of_nearly_all, share_subjects
 from pdmd.errors import UserError
 from pdmd.media import write_png, write_video
 from tests.support.hostile_inputs import Payload

@@ -28,9 +28,9 @@ from ..judging.checks import FAILED, Check
 from ..metrics.sets.pairs import MAX_IMAGES, MIN_IMAGES, cosine_blocks
 from ..samples.folder import Folder
 from ..samples.manifest import MAX_DAMAGED_SHARE
+from ..unpaired.images import ImageSet, ReadSet, read_set
+from ..unpaired.result import KERNEL, SetComparison, SetScores, score_set
 from .archives import Batch, Zipped, is_archive, open_archive
-from .images import ImageSet, ReadSet, read_set
-from .result import KERNEL, SetComparison, SetScores, score_set
 
 NO_GATE = "No gate judges sets, and nothing here checks that an image shows its prompt."
 SHARED_SUBJECTS = (
