@@ -2,8 +2,8 @@
 
 There are three kinds of comparison:
 
-- As pairs, which is the usual kind. The samples of two folders or results are matched prompt by prompt (steps.py).
-- As sets. Two folders of images that have no pairs are compared by their distributions (../unpaired/).
+- As pairs, which is the usual kind. The samples of two folders or results are matched prompt by prompt (by_prompt.py).
+- As sets. Two folders of images that have no pairs are compared by their distributions (sets.py).
 - From the same seed. Each sample is checked against its reference, which it should nearly equal (same_seed.py).
 """
 

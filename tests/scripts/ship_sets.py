@@ -39,7 +39,7 @@ def sets_of(teacher: Teacher) -> dict[str, tuple[Guided, int]]:
 
 
 def write(name: str, made_by: Mapping[str, Any], images: ShippedSet) -> None:
-    """Save a set in SHIPPED_FOLDER, with its embeddings in float16. `made_by` is the record that `find_shipped` looks for."""
+    """Save a set in SHIPPED_FOLDER, with its embeddings in float16. `made_by` is what `find_shipped` looks for."""
     tensors = {"embeddings": images.embeddings.astype(np.float16), "pixels": images.pixels[:SHOWN_IMAGES]}
     record = json.dumps({"recipe": made_by, "provenance": images.provenance})
     write_bytes(

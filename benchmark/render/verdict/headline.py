@@ -122,7 +122,7 @@ def with_summary(comparison: Comparison) -> Comparison:
 
 
 def failed_gates(comparison: Comparison) -> list[str]:
-    """Return the names of the gates that failed, each once. Failed artefact counts are not included_count."""
+    """Return the names of the gates that failed, each once. Failed artefact counts are left out."""
     return list(dict.fromkeys(check.name for check in comparison.failed_checks if isinstance(check.evidence, Outcome)))
 
 

@@ -52,7 +52,7 @@ def test_a_set_is_tied_to_its_teacher_sampler_seeds_and_encoder(model, tmp_path)
     assert not any(shipped_rows(model, range(100, 104), Thumbnails()))
 
 
-def test_a_damaged_set_is_named(model):
+def test_a_damaged_set_is_named(model, tmp_path):
     path = tmp_path / "shipped" / "a.safetensors"
     path.write_bytes(path.read_bytes()[:-9])
     with pytest.raises(UserError, match=r"a\.safetensors is damaged: install pdmd again"):
