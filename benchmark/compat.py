@@ -24,6 +24,8 @@ if TYPE_CHECKING:
 
 #: The earlier path of a module -> its path today.
 MOVED_MODULES = {
+    "pdmd.benchmark.compare.same_seed_folders": "pdmd.benchmark.compare.same_seed",
+    "pdmd.benchmark.compare.steps": "pdmd.benchmark.compare.by_prompt",
     "pdmd.benchmark.judging.align.missing_values": "pdmd.benchmark.judging.align.paired_values",
     "pdmd.benchmark.judging.align.stored_values": "pdmd.benchmark.judging.align.paired_values",
     "pdmd.benchmark.judging.blind_pairs": "pdmd.benchmark.judging.votes",
@@ -33,8 +35,6 @@ MOVED_MODULES = {
     "pdmd.benchmark.judging.missing_samples": "pdmd.benchmark.judging.artefact_counts",
     "pdmd.benchmark.judging.stored_pairs": "pdmd.benchmark.judging.damaged_pairs",
     "pdmd.benchmark.judging.wrong_starts": "pdmd.benchmark.judging.damaged_pairs",
-    "pdmd.benchmark.compare.same_seed_folders": "pdmd.benchmark.compare.same_seed",
-    "pdmd.benchmark.compare.steps": "pdmd.benchmark.compare.by_prompt",
     "pdmd.benchmark.measuring": "pdmd.benchmark.result",
     "pdmd.benchmark.metric_table": "pdmd.benchmark.metrics.table",
     "pdmd.benchmark.render.answer": "pdmd.benchmark.render.verdict.shares_kept",
