@@ -86,6 +86,7 @@ MOVED_MODULES = {
     "pdmd.benchmark.results.result": "pdmd.benchmark.results.schema",
     "pdmd.benchmark.results.user_metrics": "pdmd.benchmark.results.stored_user_metrics",
     "pdmd.benchmark.running.user_metrics": "pdmd.benchmark.running.load_user_metrics",
+    "pdmd.benchmark.running.without": "pdmd.benchmark.running.like_base",
     "pdmd.benchmark.same_seed.failures": "pdmd.benchmark.same_seed.assertion",
     "pdmd.benchmark.same_seed.formats": "pdmd.benchmark.same_seed.report",
     "pdmd.benchmark.same_seed.lossy": "pdmd.benchmark.same_seed.check",

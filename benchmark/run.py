@@ -7,6 +7,9 @@
     5. judge.py      two results into a verdict                judging/
     6. report.py     results and verdicts into reports         render/
 
+A Request names the models to sample, and any folders of samples that other tools have made. Each of these gets a
+result. The results are judged against one of them, the base, by gates, which say how much of a metric may be lost.
+
 Locks, ranks and rounds are in running/, which also loads the metrics' networks, such as RAFT.
 """
 
@@ -81,6 +84,8 @@ def make_results(request: Request, folders: Sequence[SampleFolder], gates: Gates
                 for folder, bar in session.folders_to_score(work, bars):
                     out = request.out / folder.name
                     with session.scoring(folder, bar) as (scorer, progress):
+                        if request.shard.rank > 0:  # under torchrun, this process has measured its share by now
+                            continue
                         scored = score(folder, scorer, progress)
                         result = make_result(folder, scorer, scored, out, session.base_folder)
                         if request.gates and gates:  # only `pdmd bench` has a file in its request

@@ -11,7 +11,6 @@ import json
 import sys
 from collections.abc import Sequence
 from dataclasses import replace
-from functools import partial
 from itertools import cycle, islice
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -92,16 +91,6 @@ def run_bench(options: Options, call: Call | None = None) -> list[Path]:
     return measured.results
 
 
-def _result_folders(options: Options, suites: Sequence[Suite]) -> list[tuple[Path, str]]:
-    """Return the folders into which the benchmark may write results, each with the name of its suite."""
-    if options.action or options.dry_run:
-        return []
-    names = [suite.name for suite in suites]
-    if not options.suite:  # the models may turn out to take no prompts; their results then go under these names
-        names += [UNCONDITIONAL, MIXTURE]
-    return [(options.folder_of(name), name) for name in names]
-
-
 def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Measured:
     """Find the models, run each suite on them, and return the results. A dry run and the action prepare-i2v stop
     earlier, and return no results."""
@@ -109,7 +98,6 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Meas
     from pdmd.train.students.trained import read_teacher_option, with_each_checkpoint
 
     from ..results import provenance
-    from ..running.networks import run_and_finish_downloads
 
     is_from_python = call is not None
     call = call or Call()
@@ -173,14 +161,93 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Meas
         requests = [replace(request, prompts=file) for request in requests]
 
     # 5. Run the suites one by one.
-    paths = []
-    run_suite = partial(_run, sources=sources) if call.shows_results else _run_silently
-    for index in range(len(requests)):
-        # Only this request is run. The later ones matter if the download of a metric's network fails: their networks
-        # are still downloaded before the error is raised, so that the user has to fetch only one file by hand.
-        this_and_later_requests = requests[index:]
-        paths += run_and_finish_downloads(this_and_later_requests, run_suite)
+    paths = _run_suites(requests, sources, call.shows_results)
     return Measured({str(path): parse_json(path.read_bytes()) for path in paths}, paths)
+
+
+def _run_suites(requests: Sequence[Request], sources: Sequence[ModelSource], shows_results: bool) -> list[Path]:
+    """Run one request after the other, and return the paths of all results."""
+    from ..features.weights import FetchError
+    from ..run import run_benchmark
+    from ..running.networks import finish_downloads
+
+    paths = []
+    for index, request in enumerate(requests):
+        try:
+            paths += _run(request, sources) if shows_results else run_benchmark(request)[0]
+            continue
+        except FetchError as error:  # the weights of a metric's network could not be downloaded
+            failure = error
+        # This stands outside the `except` block, where Python would chain every new error to the failure. pdmd tells
+        # the kind of an error from its whole chain, so it would take the new error for the same kind of failure.
+        finish_downloads(requests[index:], failure)
+        raise failure
+    return paths
+
+
+def _run(request: Request, sources: Sequence[ModelSource]) -> list[Path]:
+    """Run one suite, and return the paths of its results. Print the answer, the numbers, what is missing, and where the
+    reports are."""
+    from ..render.result_report.terminal import show_results
+    from ..results.schema import load
+    from ..run import run_benchmark
+    from .teacher_advice import how_to_compare
+
+    paths, overview = run_benchmark(request)
+    if paths:  # only rank 0 has results
+        show_results(paths, overview, request.out, how_to_compare(request, sources, [load(path) for path in paths]))
+    return paths
+
+
+def _requests(options: Options, suites: Sequence[Suite], command: str, call: Call) -> list[Request]:
+    """Return a Request for each suite, still without models. Raises UserError for bad input."""
+    from pdmd.media import CODEC, LOSSLESS
+
+    from ..generating.generation import BATCH_SIZE
+    from ..generating.shard import ALONE, own_shard
+    from ..running.load_user_metrics import load_metrics
+    from ..running.request import Request  # slow to import, and not needed for a mixture
+
+    shard = ALONE if options.dry_run else call.request.get("shard")
+    # Most options have a field of the same name in a Request. The others are converted below.
+    settings = {name: value for name, value in vars(options).items() if name in Request.__dataclass_fields__}
+    settings |= {
+        "models": (),
+        "batch_size": options.batch_size or BATCH_SIZE,
+        "media": options.media or (),
+        "name_patterns": options.names or (),
+        "without": options.without or (),
+        "codec": LOSSLESS if options.lossless else CODEC,
+        "weights": named_files("--weights", options.weights or []),
+        "shard": shard or own_shard(bool(options.model), options.device),
+        "command": command,
+        "metrics": () if options.dry_run else load_metrics(options.metric or ()),  # a dry run runs no user's code
+        "media_first": _names_media_first() and not (options.with_teacher or options.wants_untrained),
+    }
+    settings |= call.request
+    if lacks_gpu(options):  # a dry run for another machine: the Request would refuse a GPU that is not here
+        settings["device"] = "cpu"
+    return [Request(**settings | {"suite": suite, "out": options.folder_of(suite.name)}) for suite in suites]
+
+
+def _names_media_first() -> bool:
+    """Return whether the command line has --media before --model. It reads sys.argv, because typer does not keep the
+    order of two options."""
+    for word in sys.argv:
+        option = word.partition("=")[0]
+        if option in ("--media", "--model"):
+            return option == "--media"
+    return False
+
+
+def _result_folders(options: Options, suites: Sequence[Suite]) -> list[tuple[Path, str]]:
+    """Return the folders into which the benchmark may write results, each with the name of its suite."""
+    if options.action or options.dry_run:
+        return []
+    names = [suite.name for suite in suites]
+    if not options.suite:  # the models may turn out to take no prompts; their results then go under these names
+        names += [UNCONDITIONAL, MIXTURE]
+    return [(options.folder_of(name), name) for name in names]
 
 
 def _with_length_and_batch_size(
@@ -266,67 +333,6 @@ def _with_folders(requests: list[Request]) -> list[Request]:
     if not first.models and (stored is None or stored.has_clips):  # a base of images needs images
         requests = [replace(request, suite=suite_for_folders(request.suite, folders.values())) for request in requests]
     return [replace(request, folders=folders) for request in requests]
-
-
-def _requests(options: Options, suites: Sequence[Suite], command: str, call: Call) -> list[Request]:
-    """Return a Request for each suite, still without models. Raises UserError for bad input."""
-    from pdmd.media import CODEC, LOSSLESS
-
-    from ..generating.generation import BATCH_SIZE
-    from ..generating.shard import ALONE, own_shard
-    from ..running.load_user_metrics import load_metrics
-    from ..running.request import Request  # slow to import, and not needed for a mixture
-
-    shard = ALONE if options.dry_run else call.request.get("shard")
-    # Most options have a field of the same name in a Request. The others are converted below.
-    settings = {name: value for name, value in vars(options).items() if name in Request.__dataclass_fields__}
-    settings |= {
-        "models": (),
-        "batch_size": options.batch_size or BATCH_SIZE,
-        "media": options.media or (),
-        "name_patterns": options.names or (),
-        "without": options.without or (),
-        "codec": LOSSLESS if options.lossless else CODEC,
-        "weights": named_files("--weights", options.weights or []),
-        "shard": shard or own_shard(bool(options.model), options.device),
-        "command": command,
-        "metrics": () if options.dry_run else load_metrics(options.metric or ()),  # a dry run runs no user's code
-        "media_first": _names_media_first() and not (options.with_teacher or options.wants_untrained),
-    }
-    settings |= call.request
-    if lacks_gpu(options):  # a dry run for another machine: the Request would refuse a GPU that is not here
-        settings["device"] = "cpu"
-    return [Request(**settings | {"suite": suite, "out": options.folder_of(suite.name)}) for suite in suites]
-
-
-def _names_media_first() -> bool:
-    """Return whether the command line has --media before --model. It reads sys.argv, because typer does not keep the
-    order of two options."""
-    for word in sys.argv:
-        option = word.partition("=")[0]
-        if option in ("--media", "--model"):
-            return option == "--media"
-    return False
-
-
-def _run_silently(request: Request) -> list[Path]:
-    from ..run import run_benchmark
-
-    return run_benchmark(request)[0]
-
-
-def _run(request: Request, sources: Sequence[ModelSource]) -> list[Path]:
-    """Run one suite, and return the paths of its results. Print the answer, the numbers, what is missing, and where the
-    reports are."""
-    from ..render.result_report.terminal import show_results
-    from ..results.schema import load
-    from ..run import run_benchmark
-    from .teacher_advice import how_to_compare
-
-    paths, overview = run_benchmark(request)
-    if paths:  # only rank 0 has results
-        show_results(paths, overview, request.out, how_to_compare(request, sources, [load(path) for path in paths]))
-    return paths
 
 
 def _prepare_i2v(model: Model, request: Request, out: Path) -> None:

@@ -31,8 +31,7 @@ def print_cost(options: Options, requests: Sequence[Request], models: Sequence[L
     from pdmd.io.terminal import print_for_people
 
     from ..judging.gate_files import read_gates
-    from ..running.like_base import with_chosen_flow
-    from ..running.without import check_without
+    from ..running.like_base import check_without, with_chosen_flow
     from .dry_run.cost import dry_run
 
     planned = [model.load() for model in models]  # in a dry run this returns a PlannedModel, and reads no weights

@@ -56,7 +56,7 @@ def compare_sides(
     settings["metrics"] = user_metrics
     sides = pair([base, student], gates, same_noise, folders=folders, **settings)
     if sides.request and is_result(base):  # if the base is measured again, it must not lose a metric either
-        from ..running.without import check_keeps_gates_of  # slow to import
+        from ..running.like_base import check_keeps_gates_of  # slow to import
 
         check_keeps_gates_of(read_saved(base), sides.request, gates)
     warn_for_sides(sides, settings)

@@ -1,10 +1,17 @@
-"""Makes sure that a run measures in the same way as the result that it will be compared with.
+"""Makes sure that a run measures in the same way as the result that it will be compared with, its base.
 
-Values can be compared only if they come from the same estimator and the same weights. Throughout, a `flow` is the name
-of an estimator of optical flow: RAFT, or a version of DIS.
+Values can be compared only if they come from the same estimator and the same weights. For example, a base that was
+measured on a laptop has its optical flow from OpenCV's DIS. A student must then be measured by DIS too, even on a
+machine that has RAFT's weights.
 
-So a run uses the estimators of its stored base. Without one, it uses those that the gates' metrics name. Only if
-neither decides does the choice depend on which weights a machine has. Nothing is downloaded here.
+So a run follows its stored base, which is a result of an earlier run. Without one, it follows the gates, each of which
+names a metric and says how much of it may be lost. Only if neither decides do the weights on the machine decide. The
+first three of these functions run before the first sample, and none downloads anything:
+
+    with_chosen_flow     chooses the `flow`, which is the name of an estimator: RAFT, or a version of DIS
+    check_weights        refuses networks that are lacking, or whose weights differ from the base's
+    check_without        refuses a --without that leaves out a gated metric, so that it never turns a failure green
+    keeping_cached_flow  leaves out a metric that the base lacks, if that saves computing the flow again
 """
 
 from __future__ import annotations
@@ -20,9 +27,11 @@ from pdmd.io.terminal import log, show
 
 from ..features.weights import alternative_option, fetch_command, find, missing_reason, with_size
 from ..features.weights_sources import SOURCES
+from ..features.without import option_against
+from ..judging.align.comparable_metrics import can_compare
 from ..judging.align.estimators import RAFT, alternative_in, flow_of, networks_behind, networks_to_match, weights_of
-from ..judging.gate_files import Gate, Gates
-from ..metrics.table import DIS, SUBJECT_MOTION, for_each_estimator, spec, title
+from ..judging.gate_files import Gate, Gates, extended
+from ..metrics.table import CONTENT, DIS, METRICS, SUBJECT_MOTION, for_each_estimator, spec, title
 from ..render.result_report.paper import STAND_INS
 from ..results.saved import SavedResult, read_saved
 from ..samples.sample_folder import SampleFolder
@@ -65,6 +74,19 @@ def with_chosen_flow(request: Request, folders: Sequence[SampleFolder], gates: G
         reason = f"as in {base.path}" if base and base_flow else "which the gates name"
         log(f"flow is measured by {flow}, {reason}")
     return replace(request, flow=flow, flow_chooser="base" if base_flow else "gates")
+
+
+def stored_base_of(request: Request) -> SavedResult | None:
+    """Return the base's earlier result; None if there is no base, or if this run measures the base itself."""
+    file = request.base_file
+    if file is None:
+        return None
+    measures_base_itself = request.base in request.names
+    if measures_base_itself:
+        return None
+    if request.base and suite_in(file.parent) is None:  # the base's folder in `out` holds no readable result
+        return None
+    return read_saved(file)
 
 
 def _refuse_or_warn_of_conflict(request: Request, base: SavedResult, asked_flow: str, base_flow: str) -> None:
@@ -194,18 +216,63 @@ def _how_to_get(names: Sequence[str]) -> str:
     return f"add --fetch or {own_files}, or run: {' && '.join(map(fetch_command, names))}"
 
 
-def base_lacks_subject_motion(request: Request) -> bool:
-    """Return whether the run has a stored base, and that base was measured without the subject's motion."""
-    base = stored_base_of(request)
-    return base is not None and not any(map(base.result.metric, for_each_estimator(SUBJECT_MOTION)))
+def check_without(request: Request, gates: Gates | None) -> None:
+    """Raise UserError if --without leaves out a metric whose gate has to be judged. Also name the further metrics that
+    are left out with the same networks."""
+    if not request.without:
+        return
+    required = list(request.needed)
+    if gates:
+        required += [gate.metric for gate in _all_gates(request, gates).gates if not gate.optional]
+    for metric in required:
+        if option := option_against(metric, request.without):
+            raise UserError(f"there is a gate for {metric!r}; leave out {option}, or make that gate optional")
+    if base := stored_base_of(request):
+        check_keeps_gates_of(base, request, gates)
+
+    further = _further_metrics(request.without)
+    if further and request.shard.rank == 0:
+        log(f"--without also leaves out the other metrics of the same networks: {', '.join(further)}")
 
 
-def reusing_cached_flow(folder: SampleFolder, scorer: Scorer) -> Scorer:
-    """Return a scorer without the subject's motion if some of the folder's clips are cached only without it.
+def check_keeps_gates_of(base: SavedResult, request: Request, gates: Gates | None) -> None:
+    """Raise UserError if --without leaves out a metric that the base has, and that has a gate. The default gates, which
+    None stands for, judge the metrics of every network."""
+    if not request.without:
+        return
+    gated = [gate.metric for gate in _all_gates(request, gates).gates] if gates else list(METRICS)
+    for metric in gated:
+        option = option_against(metric, request.without)
+        if option and can_compare(base, metric):
+            raise UserError(
+                f"{base.path} has {metric}, whose gate would fail with {option}; leave out that option, or measure "
+                "the base with it too"
+            )
+
+
+def _all_gates(request: Request, gates: Gates) -> Gates:
+    return extended(gates, request.suite.name, request.suite.metrics) if gates.extends_default else gates
+
+
+def _further_metrics(without: Sequence[str]) -> list[str]:
+    names = []
+    for name, row in METRICS.items():
+        is_only_for_sets = row.network == "dinov2" and name not in CONTENT
+        if name not in without and not is_only_for_sets and option_against(name, without):
+            names.append(name)
+    return names
+
+
+def keeping_cached_flow(request: Request, folder: SampleFolder, scorer: Scorer) -> Scorer:
+    """Return the scorer, usually unchanged. It loses the metric `subject_motion` if the stored base lacks that metric,
+    and some of the folder's clips are cached only without it.
 
     Version 0.15.0 and earlier cached clips in that way. Their flow, which can take hours, should not be computed again
     for a comparison that cannot use the metric.
     """
+    base = stored_base_of(request)
+    if base is None or any(map(base.result.metric, for_each_estimator(SUBJECT_MOTION))):
+        return scorer
     names = tuple(name for name in scorer.suite.metrics if name != SUBJECT_MOTION)
     without_subject = replace(scorer, suite=replace(scorer.suite, metrics=names))
     caches = []
@@ -219,16 +286,3 @@ def reusing_cached_flow(folder: SampleFolder, scorer: Scorer) -> Scorer:
         if read_score(earlier_cache.place(folder, samples)) and not read_score(cache.place(folder, samples)):
             return without_subject
     return scorer
-
-
-def stored_base_of(request: Request) -> SavedResult | None:
-    """Return the base's earlier result; None if there is no base, or if this run measures the base itself."""
-    file = request.base_file
-    if file is None:
-        return None
-    measures_base_itself = request.base in request.names
-    if measures_base_itself:
-        return None
-    if request.base and suite_in(file.parent) is None:  # the base's folder in `out` holds no readable result
-        return None
-    return read_saved(file)

@@ -1,54 +1,44 @@
-"""Sets up the scoring of a request: loads the metrics' networks, and checks that they can measure its samples.
+"""Loads the networks that a benchmark's metrics need, such as RAFT for optical flow, and makes a Scorer of them.
 
-This happens before the first sample is generated, so that a problem shows before hours of sampling.
+`load_networks` returns them by name, as in {"raft": ..., "dinov2": ...}. `make_scorer` hands them to the Scorer, which
+decides which metrics a folder of samples gets.
 
 The networks for the metrics of the Phased DMD paper are required, so their failure ends the run. All others are
 optional. If an optional network fails, a NetworkError takes its place in `networks`, and the run continues without its
 metrics. A network whose weights are simply absent has no entry.
+
+`media_folders` are folders of samples that other tools have made. A domain says which prompts some samples show: "open"
+for real models, or a test world, which is a built-in toy such as `sprites`.
 """
 
 from __future__ import annotations
 
-import math
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
-
-import numpy as np
+from typing import Any
 
 from pdmd.domains import domain_of
-from pdmd.errors import UserError, first_line, out_of_memory, suggest, warn, without_logged_warnings
+from pdmd.errors import UserError, warn
 from pdmd.io.modes import ordinary_modes
 
 from ..features import load, load_shipped
 from ..features.dis import dis_version
 from ..features.optional import (
     NetworkError,
-    failure_of,
     failures_in,
     guarded,
-    is_optional,
-    lacks_memory,
     warn_of_failure,
 )
 from ..features.weights import FetchError, fetch_command, fetch_missing, missing_reason
 from ..features.weights_sources import SOURCES
 from ..features.without import networks_left_out
-from ..metrics.common.spec import MetricSpec
-from ..metrics.table import spec
 from ..same_seed.check import Rule
 from ..same_seed.pairs import with_metrics
 from ..samples.sample_folder import SampleFolder
 from ..scoring.scorer import GPU_BYTES, Scorer
 from .request import Request
-from .unloaded import can_unload, give_back_memory, unload
-
-if TYPE_CHECKING:
-    from pdmd.sample import Model
-
-#: The height and width of the frames on which the networks are tried, if a model does not state its size.
-UNKNOWN_SIZE = 256, 256
+from .unloaded import give_back_memory
 
 
 @ordinary_modes()
@@ -88,33 +78,6 @@ def load_networks(
 
         networks["dynamic_degree"] = VBench(networks["raft"].path, device)
     return networks | load_shipped(needed, device)  # the networks whose weights come with a package
-
-
-def run_and_finish_downloads(requests: Sequence[Request], run: Callable[[Request], list[Path]]) -> list[Path]:
-    """Run the first of the `requests`, and return the paths that `run` returns. The others are for later suites.
-
-    A failed download ends the command, and the user has to get that file by hand. So that it is the only such file, the
-    remaining networks of all requests are still downloaded before the error is raised.
-    """
-    try:
-        return run(requests[0])
-    except FetchError as error:
-        failure = error
-    # Download outside the `except` block. Inside it, Python would chain every new error to this failure. pdmd tells the
-    # kind of an error from its whole chain, so it would then take the new error for the same kind of failure.
-    needed: set[str | None] = set()
-    for request in requests:
-        if request.shard.rank == 0:  # in a distributed run, only the first process does this
-            needed |= _networks_to_load(request, request.match_media())
-    untried = [name for name in SOURCES if name in needed and name not in failure.tried]
-    try:
-        outcomes = list(fetch_missing(untried, requests[0].weights).values())
-    except UserError as later_error:
-        outcomes = [later_error]
-    for outcome in outcomes:
-        if isinstance(outcome, UserError):
-            warn(str(outcome))
-    raise failure
 
 
 def _networks_to_load(request: Request, media_folders: Sequence[SampleFolder]) -> set[str | None]:
@@ -172,41 +135,59 @@ def _load_network(name: str, users_files: Mapping[str, Path], fetched: Path | Us
     return network
 
 
-@ordinary_modes()
-def try_networks(request: Request, networks: Mapping[str, Any]) -> dict[str, NetworkError]:
-    """Run each network on two random frames of the models' largest size, and return the failures of optional networks.
+def make_scorer(request: Request, networks: Mapping[str, Any], domain: str) -> Scorer:
+    """Return the scorer for a domain's samples. A scorer of clips also gets DIS, which estimates optical flow if RAFT
+    is not loaded. Raises UserError if the suite needs both clips and images."""
+    failures = failures_in(networks)
+    usable = {name: network for name, network in networks.items() if name not in failures}
+    scorer = replace(_scorer_without_networks(request), networks=usable, failures=failures)
+    if not scorer.scores_clips:
+        return scorer
+    if request.suite.compares_seeds:
+        raise UserError(f"suite {request.suite.name} has metrics of optical flow and of seeds; make two suites of it")
+    dis = dis_version(request.flow or domain_of(domain).flow)
+    return replace(scorer, networks={"dis": dis, **usable}, flow_chooser=request.flow_chooser if request.flow else "")
 
-    Raises UserError if a required network fails. A lack of memory gets only a warning, since more memory may be free by
-    the time that the samples are scored.
+
+def _scorer_without_networks(request: Request) -> Scorer:
+    user_metrics = {metric.name: metric for metric in request.metrics}
+    return Scorer(
+        request.suite, {}, request.command, device=request.device, user_metrics=user_metrics, without=request.without
+    )
+
+
+def same_seed_rule(request: Request) -> Rule | None:
+    """Return the rule by which --same-seed compares each sample with the base's sample from the same seed. It includes
+    LPIPS if LPIPS's weights are there. Returns None without that option."""
+    if not request.same_seed:
+        return None
+    bases = [base for base in (request.base, request.stored_base) if base]
+    models_and_bases = {*request.names, *bases}
+    if len(models_and_bases) < 2:
+        warn("--same-seed has no effect without a base; name a second --model or --media")
+    return with_metrics(Rule(), request.weights, request.device, request.fetch, request.without)
+
+
+def finish_downloads(requests: Sequence[Request], failure: FetchError) -> None:
+    """After a download has failed, download the networks of these requests that have not been tried yet.
+
+    The `failure` ends the command, and the user has to get that file by hand. This way it is the only such file.
     """
-    sizes = [_size_of(model) for model in request.models]
-    known_sizes = [size for size in sizes if size]
-    height, width = max(known_sizes, key=math.prod, default=UNKNOWN_SIZE)
-    frames = np.random.default_rng(0).integers(0, 256, (2, height, width, 3), np.uint8)
-    failures = {}
-    for name, network in networks.items():
-        if isinstance(network, NetworkError):
-            continue
-        try:
-            with without_logged_warnings():  # about options that pdmd does not use
-                network.try_on(frames)
-        except Exception as error:
-            title = SOURCES[name].name if name in SOURCES else name
-            if lacks_memory(error):
-                warn(f"there is too little memory for {title} now; it is tried again when the samples are made")
-            elif is_optional(name):
-                failures[name] = failure_of(name, error)
-                warn_of_failure(name, str(failures[name]))
-            else:
-                problem = f"{title} cannot measure frames of {width}x{height}: {first_line(error)}"
-                raise UserError(f"{problem}; run pdmd doctor, or choose another --device") from error
-    return failures
+    needed: set[str | None] = set()
+    for request in requests:
+        if request.shard.rank == 0:  # in a distributed run, only the first process does this
+            needed |= _networks_to_load(request, request.match_media())
+    untried = [name for name in SOURCES if name in needed and name not in failure.tried]
+    try:
+        outcomes = list(fetch_missing(untried, requests[0].weights).values())
+    except UserError as later_error:
+        outcomes = [later_error]
+    for outcome in outcomes:
+        if isinstance(outcome, UserError):
+            warn(str(outcome))
 
 
-def _size_of(model: object) -> tuple[int, int] | None:
-    """Return the height and width of a model's samples, or None if they are not known."""
-    size = getattr(model, "size", None)
-    return size if isinstance(size, tuple) and all(size) else None
+# --- Room on the GPU
 
 
 def has_room(device: str) -> bool:
@@ -228,151 +209,12 @@ def has_free_room(device: str) -> bool:
     return torch.cuda.mem_get_info(device)[0] >= GPU_BYTES
 
 
-def _scorer_without_networks(request: Request) -> Scorer:
-    user_metrics = {metric.name: metric for metric in request.metrics}
-    return Scorer(
-        request.suite, {}, request.command, device=request.device, user_metrics=user_metrics, without=request.without
-    )
-
-
-def make_scorer(request: Request, networks: Mapping[str, Any], domain: str) -> Scorer:
-    """Return the scorer for a domain's samples. A scorer of clips also gets DIS, which estimates optical flow if RAFT
-    is not loaded. Raises UserError if the suite needs both clips and images."""
-    failures = failures_in(networks)
-    usable = {name: network for name, network in networks.items() if name not in failures}
-    scorer = replace(_scorer_without_networks(request), networks=usable, failures=failures)
-    if not scorer.scores_clips:
-        return scorer
-    if request.suite.compares_seeds:
-        raise UserError(f"suite {request.suite.name} has metrics of optical flow and of seeds; make two suites of it")
-    dis = dis_version(request.flow or domain_of(domain).flow)
-    return replace(scorer, networks={"dis": dis, **usable}, flow_chooser=request.flow_chooser if request.flow else "")
-
-
-def check_sizes(request: Request, networks: Mapping[str, Any]) -> None:
-    """Raise UserError if a model of a test world samples at a size at which nothing useful could be measured.
-
-    A world's own metrics rely on its reader, which recognises what a sample shows and takes only one size. At any other
-    size, the run needs some other metric. Metrics that look only at a few key frames, such as sharpness, do not count.
-    """
-    for model in request.models:
-        reader = domain_of(model.domain).reader
-        size = _size_of(model)
-        if reader is None or size in (None, reader.size):
-            continue
-        samples = SampleFolder(request.out / model.name, request.suite.name, model.name, model.domain, ())
-        metrics = make_scorer(request, networks, model.domain).metrics_for(samples)
-        if all(metric.spec.world or metric.spec.key_frames for metric in metrics):
-            raise UserError(
-                f"suite {request.suite.name} can measure {model.name} only at --height {reader.size[0]} --width "
-                f"{reader.size[1]}; sample it at that size, or add --fetch for metrics that take any size"
-            )
-
-
-def check_gated_metrics(request: Request, networks: Mapping[str, Any], folders: Sequence[SampleFolder]) -> None:
-    """Raise UserError if a metric that has a gate cannot be measured on one of the folders or models."""
-    to_check = list(folders)
-    if request.gates or request.metrics:
-        to_check += [_planned_folder(request, model) for model in request.models]
-    for media in to_check:
-        scorer = make_scorer(request, networks, media.domain)
-        _check_user_metrics(request, scorer, media)
-        measured = [metric.name for metric in scorer.metrics_for(media)]
-        # `request.needed` are the metrics with required gates. Each of them must be measured.
-        lacking = [name for name in request.needed if name not in measured]
-        # `request.gated` are the metrics with any gate, even an optional one. A verdict needs at least one of them.
-        if set(request.gated).isdisjoint(measured):
-            lacking += request.gated
-        if lacking:
-            name = lacking[0]
-            network = networks.get(spec(name).network or "")
-            problem = network if isinstance(network, NetworkError) else f"no such metric; {suggest(name, measured)}"
-            raise UserError(f"{media.path}: there is a gate for {name!r}, but {problem}")
-
-
-def _planned_folder(request: Request, model: Model) -> SampleFolder:
-    """Return the folder that a model is going to fill, still without samples."""
-    suite = request.suite
-    path = request.out / model.name
-    return SampleFolder(
-        path, suite.name, model.name, model.domain, (), seeds=len(suite.seeds), clips=suite.frames is None
-    )
-
-
-def warn_of_single_samples(request: Request, folders: Sequence[SampleFolder]) -> None:
-    """Warn of each folder in which the suite finds no seeds to compare."""
-    if not request.reports:  # the request is part of a comparison, which reports the matching itself
-        return
-    for media in folders:
-        if request.suite.compares_seeds and not media.has_seeds:
-            advice = 'use --names, as in "{prompt}_sample{seed}", or "{prompt}/*" with a subfolder for each prompt'
-            warn(f"{media.name}: no two files are known to share a prompt, so no seeds are compared; {advice}")
-
-
-def _check_user_metrics(request: Request, scorer: Scorer, media: SampleFolder) -> None:
-    """Warn of each of the user's own metrics, from --metric, that cannot be measured on a folder.
-
-    Raises UserError instead if the metric has a margin, since its gate could not be judged. A metric that is meant for
-    another suite, such as one of flow in a suite of images, always just warns.
-    """
-    measured_user_metrics = [metric.user for metric in scorer.metrics_for(media)]
-    for metric in request.metrics:
-        if metric in measured_user_metrics:
-            continue
-        problem = f"{metric.source} is not measured for {media.name}: {_why_unfit(metric.spec, request)}"
-        is_for_other_suite = metric.spec.of_seeds if scorer.scores_clips else metric.spec.of_flow
-        if metric.spec.margin and not is_for_other_suite:
-            raise UserError(f"{problem}; its gate could not be judged, so leave it out")
-        warn(problem)
-
-
 def shares_gpu(request: Request) -> bool:
     """Return whether the models and the metrics' networks need the same GPU. The models then have it first, and the
     networks are loaded again once the models have left it."""
     return bool(request.models) and request.device != "cpu"
 
 
-def networks_for_trial(request: Request, folders: Sequence[SampleFolder]) -> dict[str, Any]:
-    """Load the metrics' networks, so that they can be checked before any sample is generated.
-
-    The models leave the GPU meanwhile, if they can be loaded again. If there is still no room, the networks are loaded
-    on the CPU.
-    """
-    if shares_gpu(request) and all(map(can_unload, request.models)):
-        unload(request.models)
-    try:
-        return load_networks(request, folders)
-    except Exception as error:
-        if not (shares_gpu(request) and out_of_memory(error)):
-            raise
-    return load_networks(request, folders, "cpu")
-
-
 def lasting_failures(networks: Mapping[str, Any]) -> dict[str, Any]:
     """Return the failures among the networks, except those that more free memory may cure."""
     return {name: error for name, error in failures_in(networks).items() if not error.lacks_memory}
-
-
-def _why_unfit(metric_spec: MetricSpec, request: Request) -> str:
-    """Return why a user's metric does not apply to a request's samples."""
-    if metric_spec.of_flow:
-        return f"suite {request.suite.name} has no optical flow"
-    if metric_spec.of_seeds:
-        return "it needs a suite of images, and several images of a prompt"
-    return (
-        f"it needs the network {metric_spec.network}"
-        if metric_spec.network
-        else "its `world` does not fit these samples"
-    )
-
-
-def same_seed_rule(request: Request) -> Rule | None:
-    """Return the rule by which --same-seed compares each sample with the base's sample from the same seed. It includes
-    LPIPS if LPIPS's weights are there. Returns None without that option."""
-    if not request.same_seed:
-        return None
-    bases = [base for base in (request.base, request.stored_base) if base]
-    models_and_bases = {*request.names, *bases}
-    if len(models_and_bases) < 2:
-        warn("--same-seed has no effect without a base; name a second --model or --media")
-    return with_metrics(Rule(), request.weights, request.device, request.fetch, request.without)

@@ -1,4 +1,12 @@
-"""The Request, which says what a benchmark run measures, and how. run.py carries it out."""
+"""The Request, which says what a benchmark run measures, and how. run.py carries it out.
+
+For example, `Request(MOTION, [teacher, student], Path("bench/motion"), base=teacher.name)` samples two models on the
+prompts of the suite `motion`, measures the clips, and judges the student against the teacher.
+
+A run has two kinds of input: `models`, whose samples pdmd generates, and `media`, which are folders of samples that
+other tools have made. Each gets a subfolder of `out` with its result.json. The base is the result that the others are
+judged against, and a gate says how much of a metric they may lose.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,10 @@
 
 Each round samples and scores further prompts, and then judges every student that is still undecided. A student's result
 names its round, so any later comparison applies that round's rule, and gives the same verdict.
+
+For example, after the first round of 16 prompts a student that has clearly lost its motion fails, and is sampled no
+further. The others go on to the next round. Here a "student" is any model but the base, against which all are judged.
+run.py loops over `rounds_until_decided`, and does the sampling and scoring that each round asks for.
 """
 
 from __future__ import annotations
@@ -34,9 +38,9 @@ def rounds_until_decided(session: Session, gates: Gates | None) -> Iterator[Work
     """
     request = session.request
     base = str(request.base)
-    students = [name for name in session.generations if name != request.base]
+    students = [name for name in session.models.generations if name != request.base]
     is_base_sampled = len(students) < len(request.models)
-    prompt_count = max(len(generation.prompts.prompts) for generation in session.generations.values())
+    prompt_count = max(len(generation.prompts.prompts) for generation in session.models.generations.values())
     rounds = rounds_of(prompt_count)
     assert request.base_file
     _log(request, _plan(rounds, request.base or str(request.base_file.parent)))
@@ -54,7 +58,7 @@ def rounds_until_decided(session: Session, gates: Gates | None) -> Iterator[Work
         if not students:
             break
     if request.shard.rank == 0 and request.reports:
-        for name in session.generations:
+        for name in session.models.generations:
             with ordinary_modes():  # undoes any global modes that a user's code has set, such as autocast
                 write_report(session.results[name], request.out / name)
 
@@ -73,7 +77,7 @@ def _first_round_of_base(session: Session, rounds: Sequence[Round]) -> Round:
     with session.progress_bars() as bars:
         # Generating sets aside any samples that another model has left in the base's folder, so they are not counted.
         session.generate(Work({name: rounds[0]}), bars)
-    sampled_prompt_count = request.shard.gather(session.sampled_prompt_count(name))[0]
+    sampled_prompt_count = request.shard.gather(session.models.sampled_prompt_count(name))[0]
     for round in reversed(rounds):
         if round.prompts <= sampled_prompt_count:
             return round
