@@ -85,6 +85,7 @@ MOVED_MODULES = {
     "pdmd.benchmark.render.words": "pdmd.benchmark.render.verdict.words",
     "pdmd.benchmark.results.result": "pdmd.benchmark.results.schema",
     "pdmd.benchmark.results.user_metrics": "pdmd.benchmark.results.stored_user_metrics",
+    "pdmd.benchmark.running.one_model": "pdmd.benchmark.running.models",
     "pdmd.benchmark.running.user_metrics": "pdmd.benchmark.running.load_user_metrics",
     "pdmd.benchmark.running.without": "pdmd.benchmark.running.like_base",
     "pdmd.benchmark.same_seed.failures": "pdmd.benchmark.same_seed.assertion",

@@ -43,6 +43,7 @@ from ..scoring.for_comparisons import with_inputs
 from ..scoring.raft_time import flops_of_folder, raft_time
 from ..scoring.scorer import Scorer
 from .like_base import check_without, keeping_cached_flow, with_chosen_flow
+from .models import Models, log_above_bars, rank_note
 from .networks import (
     has_free_room,
     lasting_failures,
@@ -50,7 +51,6 @@ from .networks import (
     make_scorer,
     shares_gpu,
 )
-from .one_model import Models, log_above_bars, rank_note
 from .preparation import prepare_run
 from .ranks import score_on_all_ranks
 from .request import Request
