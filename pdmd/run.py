@@ -42,6 +42,7 @@ from pdmd.io.records import differences
 from pdmd.libraries.installed import version_of
 from pdmd.libraries.requirements import problem_of
 from pdmd.media import contact_sheet, write_png
+from pdmd.run_record.earlier_version import EarlierVersion
 from pdmd.run_record.recorded_teacher import is_same_teacher, remember_place, teacher_differences
 from pdmd.run_record.run_config import (
     VERSION,
@@ -67,9 +68,9 @@ RULES = 2
 class Run:
     """A run's folder, opened by `create` or `reopen`. It is locked until `close`. Only rank 0 writes."""
 
-    def __init__(
-        self, folder: Path, config: Config, content: dict[str, Any] | None = None, writes: bool = True
-    ) -> None:
+    _may_write = True
+
+    def __init__(self, folder: Path, config: Config, content: dict[str, Any] | None = None) -> None:
         self.folder, self.config = folder, config
         #: What config.json holds.
         self.content = content or {
@@ -84,7 +85,7 @@ class Run:
         self.report_to: tuple[str, ...] = ()  # the trackers that the command for resuming has to name again
         self._pending_file = folder / "pending.json"
         self._tensorboard: Any = None
-        self._lock = lock_folder(folder) if writes and processes.rank() == 0 else None
+        self._lock = lock_folder(folder) if self._may_write and processes.rank() == 0 else None
 
     @classmethod
     def create(cls, folder: Path, config: Config, trainer: TrainerRecord | None = None) -> Run:
@@ -107,11 +108,6 @@ class Run:
         run is damaged, in use, or of a newer version.
         """
         return cls(folder, *read_config(folder, teacher=teacher))
-
-    @classmethod
-    def read_only(cls, folder: Path) -> Run:
-        """Open an existing run without locking or changing its folder. Raises UserError as `reopen` does."""
-        return cls(folder, *read_config(folder), writes=False)
 
     @property
     def _is_writer(self) -> bool:
@@ -189,9 +185,14 @@ class Run:
         return self.content.get("made_of") or {}
 
     @property
+    def earlier_version(self) -> EarlierVersion:
+        """How the version of pdmd that began the run differs from this one."""
+        return EarlierVersion.of(self.content)
+
+    @property
     def has_earlier_rules(self) -> bool:
         """Whether version 0.5.0 or an earlier one began the run, which then continues as it began (see RULES)."""
-        return bool(self.begun_with) and "rules" not in self.begun_with
+        return self.earlier_version.has_earlier_rules
 
     def note_or_compare(
         self, teacher: dict[str, Any], prompts: str, pin: str = "", earlier: Iterable[dict[str, Any]] = ()
@@ -424,6 +425,12 @@ class Run:
             self._tensorboard = None
         if self._lock is not None:
             self._lock.close()
+
+
+class ReadOnlyRun(Run):
+    """A run whose folder is neither locked nor changed, for a look at another job's run."""
+
+    _may_write = False
 
 
 def _rounded(value: object) -> object:

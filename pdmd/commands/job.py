@@ -1,19 +1,27 @@
-"""Starts or resumes a training run, for `pdmd train` and `pdmd.distill`. The steps are: choose the settings, check
-them, load the teacher, make the run's folder, and call the training loop. training/ has the details.
+"""Starts or resumes a training run, for `pdmd train` and `pdmd.distill`. The entry point is `run_job`.
+
+A new run chooses its settings, checks them, loads the teacher, makes its folder, and calls the training loop
+(train/loop.py). A resumed run takes its settings from its folder instead. Three objects pass through these steps:
+
+    Job   what the user asks for: the command's options
+    Task  what is loaded to train on: the final settings, the teacher and the encoded prompts
+    Run   the run's folder, with its config.json, log and checkpoints
+
+A teacher is usually a diffusers pipeline. A "module" is a teacher that is the user's own torch network.
 
 Most imports are inside the functions, so that most bad input is refused before torch is loaded.
 """
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Mapping
 from contextlib import closing
 from dataclasses import replace
-from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from pdmd.commands.training import preflight
-from pdmd.commands.training.progress import run_with_progress
+from pdmd.commands.training.progress import UsersCallback, progress_bar
 from pdmd.commands.training.report_to import clients_on_rank_0, warn_of_resumed_trackers
 from pdmd.commands.training.request import Job, warn_on_rank_0
 from pdmd.commands.training.same_teacher import (
@@ -22,6 +30,7 @@ from pdmd.commands.training.same_teacher import (
     record_moved_teacher,
     teacher_of_run,
 )
+from pdmd.errors import Interrupted, Stopped, visible
 from pdmd.io.files import check_new, check_place
 from pdmd.teachers import MODULE
 from pdmd.teachers.sources.model_files import has_student
@@ -77,7 +86,7 @@ def _begin(job: Job) -> tuple[Run, Task]:
     folder = processes.broadcast(job.out or new_folder(choice.config))
     run = Run.create(folder, task.config, job.own_trainer.record)
     run.report_to = job.report_to
-    _train(job, run, task, clients, resume=False, origin=choice.recipe.name)
+    _run_loop(job, run, task, clients, resume=False, origin=choice.recipe.name)
     return run, task
 
 
@@ -91,7 +100,6 @@ def _resume(job: Job) -> tuple[Run, Task | None]:
     from pdmd.distributed import processes
     from pdmd.run import Run
     from pdmd.train.saved_state.checkpoints import last_step
-    from pdmd.train.saved_state.compat import first_expert_warning
     from pdmd.train.saved_state.resume import with_changes
 
     with closing(Run.reopen(folder, changes.get("teacher", ""))) as run:
@@ -118,15 +126,48 @@ def _resume(job: Job) -> tuple[Run, Task | None]:
         task = _load(job, config, teacher_of_run(job, run, config), run, checkpointed)
         if task.teacher.kind == MODULE:
             check_same_teacher(run, task)  # the user's code may have changed, even if the weights have not
-        # Earlier versions could start a student from the wrong one of a teacher's two networks.
-        warning = first_expert_warning(run, task.teacher.bounds) if checkpointed else ""
-        if warning:
+        if checkpointed and (warning := run.earlier_version.first_expert_warning(run.config, task.teacher.bounds)):
             warn_on_rank_0(warning)
 
         # 3. Train.
         origin = f"its own settings, resuming after step {step}" if checkpointed else "its own settings"
-        _train(job, run, task, clients, resume=True, origin=origin)
+        _run_loop(job, run, task, clients, resume=True, origin=origin)
         return run, task
+
+
+def _run_loop(job: Job, run: Run, task: Task, clients: dict[str, Client], resume: bool, origin: str) -> None:
+    """Call the training loop, with a progress bar and the experiment trackers' `clients` around it.
+
+    `origin` says where the run's settings come from. If the user's `on_step` raises an error, the run first saves its
+    state and stops, and only then does the caller get that error.
+    """
+    from pdmd.distributed import processes
+    from pdmd.train import loop
+    from pdmd.train.saved_state.checkpoints import last_step
+
+    config = task.config
+    record_fingerprint(run, task)  # what a module computes, so that a resumed run can notice a change in its code
+    method = f"{config.method} with {task.trainer.__name__}" if job.trainer else config.method
+    job.log(f"training {method} from {config.teacher} into {run.folder}, by {origin}")
+    if config.fake == "full" and config.plan().has_fake:
+        job.log(f"the critic is fully fine-tuned, at a learning rate of {config.fake_lr:g}")
+
+    callback = UsersCallback(job.on_step)
+    with reporting(run, config, clients) as trackers:
+        try:
+            with (
+                progress_bar(config.generator_steps, job.quiet, trackers, callback) as reporter,
+                job.own_trainer.errors_explained(),
+            ):
+                loop.train(run, task, resume, reporter)
+        except (Interrupted, Stopped) as stop:
+            if processes.rank() == 0:
+                where = f"interrupted at step {stop}" if isinstance(stop, Interrupted) else "interrupted"
+                print(visible(f"{where}; resume with: {run.resume_command}"), file=sys.stderr)
+            if not callback.errors:
+                raise Interrupted(last_step(run.checkpoints)) from None
+        if callback.errors:
+            raise callback.errors[0]
 
 
 def _confirm_finished(job: Job, run: Run, config: Config, changes: Mapping[str, Any], checkpointed: bool) -> None:
@@ -164,17 +205,3 @@ def _load(
     task = prepare(checked.config, warn_on_rank_0, prompts_sha256, checkpointed, tuning_log, source)
     preflight.after_loading(job, task, source, checked, is_new)
     return replace(task, trainer=job.own_trainer.cls, autocast=job.autocast)
-
-
-def _train(job: Job, run: Run, task: Task, clients: dict[str, Client], resume: bool, origin: str) -> None:
-    """Train to the end. `origin` says where the run's settings come from."""
-    from pdmd.train import loop
-
-    config = task.config
-    record_fingerprint(run, task)  # what a module computes, so that a resumed run can notice a change in its code
-    method = f"{config.method} with {task.trainer.__name__}" if job.trainer else config.method
-    job.log(f"training {method} from {config.teacher} into {run.folder}, by {origin}")
-    if config.fake == "full" and config.plan().has_fake:
-        job.log(f"the critic is fully fine-tuned, at a learning rate of {config.fake_lr:g}")
-    with reporting(run, config, clients) as trackers:
-        run_with_progress(job, run, config.generator_steps, partial(loop.train, run, task, resume), trackers)

@@ -193,7 +193,7 @@ def train(
         if dry_run and trainer is not None:
             warn_on_rank_0(f"--dry-run leaves out the memory and time that {job.own_trainer.cls.__name__} adds")
         if not dry_run:
-            _train(job, gpus)
+            _run_and_report(job, gpus)
         elif out and job.continues:  # --resume, and `out` holds a run
             _dry_run_of_a_resumed_run(out, job.changes(), gpus, json)
         else:
@@ -210,7 +210,7 @@ def _check_resume(job: Job) -> None:
         raise UserError(f"{job.out} is not a run folder: it has no config.json")
 
 
-def _train(job: Job, gpus: int) -> None:
+def _run_and_report(job: Job, gpus: int) -> None:
     """Run the job, and print what the user can do next."""
     if gpus > 1 and not job.continues:
         from pdmd.memory.gpu_dry_run import processes_advice

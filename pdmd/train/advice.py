@@ -1,4 +1,12 @@
-"""Tells the user what to change after a training run has produced a NaN or run out of memory."""
+"""Tells the user how to continue a training run that has produced a NaN or run out of memory.
+
+The advice ends in a command that resumes the run with a setting changed. For example:
+
+    out of memory during: a training step; continue with: pdmd train --resume --out runs/a --set accumulate=4
+
+The training loop calls `after_nan` for a NaN, and runs inside `memory_advice`. In the settings, `fake` is the critic.
+The "warm start" is an optional first stage of training without a critic, which has a learning rate of its own.
+"""
 
 from __future__ import annotations
 
@@ -22,6 +30,11 @@ LR_DECREASE = 0.5
 #: The advised factor for the student's learning rate if the student hardly learns.
 LR_INCREASE = 4.0
 
+#: Parts of a run name their work with `errors.during`, and an OutOfMemory error has that name as its `activity`.
+TRAINING_STEP, VALIDATION, SAVING = "a training step", "validation", "saving"
+#: The activity of an error outside all those parts, where the run makes its networks and optimisers.
+SETTING_UP = "training"
+
 
 def after_nan(run: Run, task: Task, stage: int) -> str:
     """Return the advice after a NaN in this stage: which checkpoint to go back to, and the command to continue."""
@@ -31,6 +44,7 @@ def after_nan(run: Run, task: Task, stage: int) -> str:
         return f"there is no checkpoint yet; lower the learning rates with: {command}"
     newest = saved[-1]
     # If the user has already resumed from this checkpoint with other settings, the NaN has come back in spite of them.
+    # `run.changes` lists each change of a setting, with the step from which it holds.
     has_tried_other_settings = any(change.step == checkpoints.step_of(newest) for change in run.changes)
     if has_tried_other_settings:
         return f"{newest} may have diverged already; delete it to go further back, and continue with: {command}"
@@ -44,13 +58,9 @@ def lower_rates(task: Task, stage: int) -> dict[str, float]:
     learning rates are both lowered, because a NaN does not show which is too high: the critic's loss also overflows
     first when it is the student that diverges.
     """
-    config = task.config
-    source = task.source or find_model(config.teacher)
-    # The settings that a new run would get with the same method, teacher and kinds of network (LoRA or full).
-    network_settings = f"student={config.student}", f"fake={config.fake}"
-    default = choose(config.method, config.teacher, None, network_settings, lambda _: source).config
+    config, default = task.config, _default_settings(task)
     if stage == WARM_START:
-        current_lr = config.warm_start_lr or config.lr
+        current_lr = config.warm_start_lr or config.lr  # an unset `warm_start_lr` means `lr`
         default_lr = default.warm_start_lr or default.lr
         return {"warm_start_lr": min(LR_DECREASE * current_lr, default_lr)}
     rates = {"lr": min(LR_DECREASE * config.lr, default.lr)}
@@ -59,19 +69,30 @@ def lower_rates(task: Task, stage: int) -> dict[str, float]:
     return rates
 
 
+def _default_settings(task: Task) -> Config:
+    """Return the settings that a new run would get with the same method, teacher and networks (LoRA or full)."""
+    config = task.config
+    teacher = task.source or find_model(config.teacher)
+    networks = f"student={config.student}", f"fake={config.fake}"
+    return choose(config.method, config.teacher, None, networks, lambda _: teacher).config
+
+
 @contextmanager
 def memory_advice(run: Run, kind: str) -> Iterator[None]:
-    """Turn an out-of-memory error in this block into a UserError with a command that continues with less memory."""
+    """Turn an out-of-memory error in this block into a UserError with a command that continues with less memory.
+
+    `kind` is the teacher's kind, such as PIPELINE for a diffusers pipeline, or MODULE for the user's own network.
+    """
     try:
         yield
     except Exception as error:
         if isinstance(error, OutOfMemory):
             activity = error.activity
-        elif out_of_memory(error):
-            activity = "training"
+        elif out_of_memory(error):  # torch's own error
+            activity = SETTING_UP
         else:
             raise
-        if activity == "saving":  # that error has its advice already
+        if activity == SAVING:  # that error has its advice already
             raise
         setting = _setting_that_saves_memory(run.config, kind, activity)
         if setting:
@@ -82,26 +103,29 @@ def memory_advice(run: Run, kind: str) -> Iterator[None]:
 
 
 def _setting_that_saves_memory(config: Config, kind: str, activity: str) -> dict[str, Any]:
-    """Return the next setting to try after running out of memory, such as {"accumulate": 4}; empty if none is left.
+    """Return the first remedy below that the run has not used yet, such as {"accumulate": 4}; empty if none is left."""
+    # 1. Switch validation off, if it was validation that failed.
+    if activity == VALIDATION:
+        return {"probe_every": 0}
 
-    `activity` names what the run was doing, as in `errors.during`.
-    """
+    # 2. Split the batch into twice as many micro-batches. That does not make the networks or optimisers any smaller.
     micro_batch_size = config.rows_at_once(processes.world_size())
-    if activity == "validation":
-        return {"probe_every": 0}  # switches validation off
-    # More and smaller micro-batches help in any activity but "training". Unlike "a training step", that name is only
-    # the fallback for an error outside all named activities. The memory then goes to the networks and their optimisers,
-    # whose size does not depend on the micro-batches.
-    if micro_batch_size > 1 and activity != "training":
+    if micro_batch_size > 1 and activity != SETTING_UP:
+        # With context parallelism, `context` ranks share each sample.
         samples_per_rank = math.ceil(config.batch * config.context / processes.world_size())
         return {"accumulate": min(2 * config.accumulate, samples_per_rank)}
-    if kind == MIXTURE:
+
+    if kind == MIXTURE:  # the built-in toy teacher has none of the settings below
         return {}
-    if activity == "a training step":
+
+    # 3. Keep fewer activations on the device: recompute them in the backward pass, or move them to the host.
+    if activity == TRAINING_STEP:
         if config.keep_attention:
-            return {"keep_attention": False, "tune": False}  # `tune` is what switches `keep_attention` on
+            return {"keep_attention": False, "tune": False}  # `tune` would switch `keep_attention` on again
         if kind != MODULE and not config.checkpointing:
             return {"checkpointing": True}
         if kind == PIPELINE and config.device != "cpu" and not config.offload:
             return {"offload": True}
+
+    # 4. Compute in half precision.
     return {"dtype": "bfloat16"} if config.compute.dtype == "float32" else {}

@@ -1,4 +1,17 @@
-"""Drives the Trainer in a run's folder: logs, validation, checkpoints, signals and resuming. Start with `train`."""
+"""The training loop of `pdmd train`: it makes the trainer's updates, and logs, validates and saves between them.
+
+The distillation itself is `Trainer.update` (pdmd/trainer.py), which `train_step` calls once for each step. This file
+adds what a job of hours or days needs. Read `train`, then `_Loop.all_steps` and `_Loop._step`.
+
+    run     the run's folder: its config.json, its log and its checkpoints
+    task    what is loaded to train on: the settings, the teacher and the encoded prompts
+    stage   a part of training with a critic and optimisers of its own; in Phased DMD, one phase
+    row     the metrics of one step, as they go into the log
+    spare   a checkpoint that is written just before risky work, and that the next checkpoint replaces
+
+Ctrl-C, SIGTERM and a closed terminal do not stop a run at once. `Signals` only notes them, and the loop saves and stops
+at its next chance. A resumed run then reaches the same weights as one that was never stopped.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +33,7 @@ from pdmd.plan import WARM_START
 from pdmd.run import Run
 from pdmd.train import advice
 from pdmd.train.reporter import Reporter
-from pdmd.train.saved_state import checkpoints, compat
+from pdmd.train.saved_state import checkpoints
 from pdmd.train.saved_state.lost_checkpoints import keep_earlier_work
 from pdmd.train.saved_state.retention import is_regular
 from pdmd.train.saved_state.saving import Saver
@@ -45,7 +58,8 @@ GRACE = 15.0
 #: its steps take longer than GRACE, a signal could therefore lose all steps since the last checkpoint. So each such
 #: step is followed by a spare checkpoint, provided that saving takes at most this share of the step's time.
 SAVING_SHARE = 0.05
-HANGUP = getattr(signal, "SIGHUP", None)  # Windows has none
+#: The signal of a closed terminal. Windows has none.
+HANGUP = getattr(signal, "SIGHUP", None)
 
 
 class Diverged(UserError):  # noqa: N818 - says what happened
@@ -58,10 +72,12 @@ def train(run: Run, task: Task, resume: bool, report: Reporter) -> Path:
     Raises Interrupted once the state is saved, Diverged at a NaN or an infinity, and UserError for bad input.
     """
     with closing(run), advice.memory_advice(run, task.teacher.kind):
+        earlier_version = run.earlier_version  # says whether an earlier pdmd began the run, and what that means
+
         # Record the teacher and the prompts of a new run. A resumed run is compared with that record instead. It is
         # refused if they have changed, and warned of other changes, such as new versions of libraries.
         if processes.rank() == 0:
-            corrections = compat.correction_warnings(run, task.source)
+            corrections = earlier_version.correction_warnings(run.config, task.source)
             teacher, prompts = task.teacher, task.batches.sha256
             differences = run.note_or_compare(teacher.identity(), prompts, teacher.pin, teacher.earlier_identities())
             for warning in differences + corrections:
@@ -72,14 +88,14 @@ def train(run: Run, task: Task, resume: bool, report: Reporter) -> Path:
         # Store the present settings in the run's config.json.
         saver = Saver(run, task.config)
         run.adopt(task.config, saver.step)
-        task = replace(task, changes=run.changes, earlier_rules=run.has_earlier_rules)
-        if task.earlier_rules:
-            compat.keep_shift(task.teacher)
+        task = replace(task, changes=run.changes, earlier_rules=earlier_version.has_earlier_rules)
+        earlier_version.restore_shift(task.teacher)
 
+        # Train, and write the student.
         task.batches.bars = report.bars
         trainer = _Loop(run, task, saver, resume, report).all_steps()
         write_student(task, trainer, run.student)
-        report_spread(trainer, report)
+        report_spread(trainer, report)  # takes the place of validation for samples that are not images
         return run.student
 
 
@@ -279,7 +295,7 @@ def _resumed(run: Run, task: Task, saver: Saver) -> RunTrainer:
 
 
 class Signals:
-    """Catches these signals while a run trains, so that the run can finish its step and save its state."""
+    """Notes Ctrl-C, SIGTERM, a scheduler's warning and SIGHUP, so that the run can finish its step and save."""
 
     first_signal_time = math.inf  # by time.monotonic; infinite until a signal comes
 

@@ -92,13 +92,13 @@ def announce_earlier_runs(
 
 def _stopped_runs(folders: Iterable[Path]) -> list[Run]:
     """Return the runs that can be resumed: they are unfinished and readable, and no process is training them."""
-    from pdmd.run import Run
+    from pdmd.run import ReadOnlyRun
 
     runs = []
     for folder in folders:
         try:
             if not (has_student(folder / STUDENT) or is_locked(folder)):
-                runs.append(Run.read_only(folder))
+                runs.append(ReadOnlyRun.reopen(folder))
         except (UserError, OSError):  # whatever is wrong with an earlier run, it must not stop the new run
             continue
     return runs

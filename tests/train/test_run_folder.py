@@ -16,7 +16,6 @@ from pdmd.run import Run
 from pdmd.train.loop import train
 from pdmd.train.preparation import prepare
 from pdmd.train.reporter import Reporter
-from pdmd.train.saved_state.compat import correction_warnings, first_expert_warning
 from tests.support import tiny_pipelines
 
 
@@ -85,9 +84,9 @@ def test_a_run_keeps_the_guidance_that_it_was_begun_with(
 def test_a_run_of_the_first_release_is_warned_of_corrected_formulas(tmp_path, method, settings, warned) -> None:
     run = Run.reopen(edited(tmp_path / "run", *settings, method=method))
     run.note_or_compare({}, "")
-    assert run.note_or_compare({}, "") == correction_warnings(run) == []
+    assert run.note_or_compare({}, "") == run.earlier_version.correction_warnings(run.config) == []
     del run.content["made_of"]["threads"]  # the first release did not note them
-    warnings = correction_warnings(run)
+    warnings = run.earlier_version.correction_warnings(run.config)
     assert [("method tdm" in text and "corrected" in text) for text in warnings] == [True] * warned
     run.close()
 
@@ -110,9 +109,11 @@ def test_a_run_is_warned_if_its_lora_was_merged_in_part(tmp_path) -> None:
         folder = edited(tmp_path / name, config={"teacher_lora": str(tmp_path / f"{name}.safetensors")})
         run = Run.reopen(folder)
         run.note_or_compare({}, "")
-        assert run.note_or_compare({}, "") == correction_warnings(run) == []
+        assert run.note_or_compare({}, "") == run.earlier_version.correction_warnings(run.config) == []
         del run.content["started_in"]
-        assert ["norms.safetensors changes besides" in text for text in correction_warnings(run)] == [True] * warned
+        assert [
+            "norms.safetensors changes besides" in text for text in run.earlier_version.correction_warnings(run.config)
+        ] == [True] * warned
         run.close()
 
 
@@ -151,4 +152,4 @@ def test_a_run_whose_critic_began_as_one_network_continues_with_it(tmp_path) -> 
 def test_a_run_that_began_on_the_low_noise_expert_is_warned(tmp_path, made_by, shift, warns):
     run = Run(tmp_path, make_config("sgts", "mixture", None, [f"shift={shift}"]), {"pdmd": made_by})
     run.close()
-    assert bool(first_expert_warning(run, [0.875])) == warns
+    assert bool(run.earlier_version.first_expert_warning(run.config, [0.875])) == warns

@@ -1,44 +1,36 @@
-"""Shows a run's progress bar while it trains, calls the user's callback after each update, and says how to resume after
-an interruption.
+"""What happens after each update of a training run: its progress bar moves, its experiment trackers are told of the new
+row in the log, and the user's callback is called.
 """
 
 from __future__ import annotations
 
 import signal
-import sys
 import threading
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING
 
-from pdmd.commands.training.request import Job, warn_on_rank_0
-from pdmd.errors import Interrupted, Stopped, visible
+from pdmd.commands.training.request import warn_on_rank_0
 
 if TYPE_CHECKING:
-    from pdmd.run import Run
     from pdmd.train.reporter import Reporter
     from pdmd.train.trackers import Tracker
 
 
-def run_with_progress(
-    job: Job, run: Run, updates: int, train: Callable[[Reporter], object], trackers: Sequence[Tracker] = ()
-) -> None:
-    """Call `train` with a Reporter that moves a progress bar of this many `updates`, notifies the `trackers`, and calls
-    the job's `on_step`.
-
-    Raises Interrupted after a signal such as Ctrl-C. The job's `on_step` is the user's callback. If it raises an error,
-    the run first saves its state and stops, and only then does the caller get that error.
-    """
+@contextmanager
+def progress_bar(updates: int, quiet: bool, trackers: Sequence[Tracker], callback: UsersCallback) -> Iterator[Reporter]:
+    """Show a bar of this many `updates` during the block. Yields the callbacks through which the training loop reports
+    its updates, warnings and messages."""
     from pdmd.distributed import processes
     from pdmd.io.progress import add_joint_bar, log_line, progress_bars
     from pdmd.train.reporter import Reporter
-    from pdmd.train.saved_state.checkpoints import last_step
     from pdmd.train.schedule import stage_name
 
-    with progress_bars(job.quiet or processes.rank() > 0) as progress:
+    with progress_bars(quiet or processes.rank() > 0) as progress:
         bar = progress.add_task("starting", total=updates)
         latest: dict[str, float] = {}  # validation metrics stay on the screen until the next validation
-        callback_errors: list[BaseException] = []
 
         def on_step(step: int, total: int, stage: int, row: dict[str, float]) -> None:
             latest.update(row)
@@ -46,29 +38,9 @@ def run_with_progress(
             progress.update(bar, completed=step, total=total, description=label, metrics=_metric_lines(latest))
             for tracker in trackers:
                 tracker.notify()
-            try:
-                if job.on_step:
-                    job.on_step({"stage": stage, **row}, step)
-            except BaseException as error:
-                # Only the main thread gets signals, so a run in another thread cannot be stopped by the SIGINT below.
-                if threading.current_thread() is not threading.main_thread():
-                    raise
-                callback_errors.append(error)
-                signal.raise_signal(signal.SIGINT)  # the run saves this step and stops, as after Ctrl-C
+            callback.call({"stage": stage, **row}, step)
 
-        report = Reporter(on_step, warn_on_rank_0, partial(log_line, progress), partial(add_joint_bar, progress))
-        try:
-            with job.own_trainer.errors_explained():
-                train(report)
-        except (Interrupted, Stopped) as stop:
-            progress.stop()
-            if processes.rank() == 0:
-                where = f"interrupted at step {stop}" if isinstance(stop, Interrupted) else "interrupted"
-                print(visible(f"{where}; resume with: {run.resume_command}"), file=sys.stderr)
-            if not callback_errors:
-                raise Interrupted(last_step(run.checkpoints)) from None
-        if callback_errors:
-            raise callback_errors[0]
+        yield Reporter(on_step, warn_on_rank_0, partial(log_line, progress), partial(add_joint_bar, progress))
 
 
 def _metric_lines(row: Mapping[str, float]) -> list[str]:
@@ -86,3 +58,23 @@ def _metric_lines(row: Mapping[str, float]) -> list[str]:
     if "probe/fidelity" not in row:
         return [losses]
     return [losses, f"validation: prompt accuracy {row['probe/fidelity']:.2f}  distance {row['probe/distance']:.2f}"]
+
+
+@dataclass
+class UsersCallback:
+    """The `on_step` of `pdmd.distill`. An error in it stops the run as Ctrl-C does, so that the run saves its state."""
+
+    on_step: Callable[[dict[str, float], int], object] | None
+    #: What `on_step` has raised. The caller raises the first error again once the run has stopped.
+    errors: list[BaseException] = field(default_factory=list)
+
+    def call(self, metrics: dict[str, float], step: int) -> None:
+        try:
+            if self.on_step:
+                self.on_step(metrics, step)
+        except BaseException as error:
+            # Only the main thread gets signals, so a run in another thread cannot be stopped by the SIGINT below.
+            if threading.current_thread() is not threading.main_thread():
+                raise
+            self.errors.append(error)
+            signal.raise_signal(signal.SIGINT)

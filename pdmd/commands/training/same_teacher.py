@@ -1,7 +1,15 @@
 """Finds the teacher of a resumed run, and checks that it is the teacher with which the run began.
 
-The user may change a module's code without changing its weights. So a run also records a "fingerprint" of what the
-module computes.
+A student that learnt from two different teachers would be wrong without showing it. So a run records its teacher's
+"identity", the checksums of its weights and its settings, in config.json (`run.begun_with`). There are three cases:
+
+- Usually `pdmd train --resume --out RUN` names no teacher, and the recorded one is loaded again.
+- The teacher has moved, and the user names its new place with --teacher. The checksums show that it is the same model.
+- The teacher is the user's own torch network, a "module". The user must name it again, because pdmd never runs code
+  that only a run's folder names. A module's code can change while its weights stay the same, so the run also records a
+  "fingerprint": what the module returns for fixed inputs.
+
+`job` is the command that resumes the run, and `task` holds the teacher and the prompts once they are loaded.
 """
 
 from __future__ import annotations
@@ -22,8 +30,8 @@ if TYPE_CHECKING:
 
 
 def teacher_of_run(job: Job, run: Run, config: Config) -> ModelSource:
-    """Return the source of the teacher with which a run continues. `config` has the run's settings with the user's
-    changes.
+    """Return where to load the teacher from. `run.config` has the stored settings, and `config` has the same with the
+    user's changes.
 
     Raises UserError if the run trains a module that the user has not named again, or if the user names a module for a
     run that had another teacher.
@@ -31,45 +39,32 @@ def teacher_of_run(job: Job, run: Run, config: Config) -> ModelSource:
     from pdmd.recipes.compat import teacher_as_begun
     from pdmd.run_record.run_config import check_fine_tune_is_there, recorded_teacher, teacher_pin, trains_module
 
-    if job.module and run.begun_with and not trains_module(run.content):
-        raise UserError(f"{run.folder} is a run of {run.config.teacher}, not of your own module; choose another --out")
+    is_run_of_module = trains_module(run.content)
     if job.module:
+        if run.begun_with and not is_run_of_module:
+            raise UserError(
+                f"{run.folder} is a run of {run.config.teacher}, not of your own module; choose another --out"
+            )
         return job.module
-    if trains_module(run.content):
+    if is_run_of_module:
         raise UserError(
             f"{run.folder} trains your own module, and a run's folder alone never runs code; name the teacher "
             f"again: {run.resume_command}"
         )
-    if config.teacher == run.config.teacher:
-        source = find_teacher(config.teacher, recorded_teacher(run.content), run.folder, moved=None)
-    else:  # the user has named a new place, so an error is about that name
-        source = find_model(config.teacher, teacher_pin(run.content)).as_recorded(recorded_teacher(run.content))
+
+    # Find the model. One from the hub is taken at the commit that the run has recorded, its "pin".
+    identity = recorded_teacher(run.content)
+    has_moved = config.teacher != run.config.teacher
+    if has_moved:
+        source = find_model(config.teacher, teacher_pin(run.content)).as_recorded(identity)
+    else:
+        source = find_teacher(config.teacher, identity, run.folder, moved=None)
+
+    # Set it up as the run did: with the same LoRA files merged in at the same scales, and with the default settings
+    # that the run began with.
     check_fine_tune_is_there(run.folder, config)
     source = replace(source, recorded_loras=RecordedLoras.of_run(run.begun_with))
     return teacher_as_begun(source, run.begun_with.get("teacher"))
-
-
-def record_moved_teacher(job: Job, run: Run, config: Config) -> None:
-    """Record in a finished run where its teacher and the teacher's LoRA files have moved to.
-
-    The run may have been copied from another machine, so this works without its prompts and without its GPU. Raises
-    UserError if the teacher at the new place is not the one that the run trained with.
-    """
-    from pdmd.train.task import teacher_for_inference
-
-    source = teacher_of_run(job, run, config)
-    try:
-        check_device(config.device)
-        device = config.device
-    except UserError:
-        device = "cpu"
-    teacher = teacher_for_inference(config, source, device)
-    if run.begun_with:
-        # The recorded checksum of the prompts is passed back in, so that only the teacher is compared.
-        run.check_same(teacher.identity(), run.begun_with.get("prompts", ""), teacher.earlier_identities())
-    moved = replace(run.config, teacher=config.teacher, teacher_lora=config.teacher_lora)
-    run.adopt(moved, last_checkpoint=run.config.generator_steps)  # writes these settings to config.json
-    job.log(f"recorded that the teacher of {run.folder} is {', with '.join([config.teacher, *config.lora_files])}")
 
 
 def check_same_teacher(run: Run, task: Task) -> None:
@@ -81,15 +76,16 @@ def check_same_teacher(run: Run, task: Task) -> None:
     from pdmd.teachers.families.module import ModuleTeacher
     from pdmd.teachers.families.module_fingerprint import FINGERPRINT, SURELY_CHANGED
 
-    teacher = task.teacher
-    file = run.folder / "config.json"
-    if not run.begun_with:
+    if not run.begun_with:  # the run stopped before it recorded anything
         return
+    teacher = task.teacher
     run.check_same(teacher.identity(), task.batches.sha256, teacher.earlier_identities())
     if not isinstance(teacher, ModuleTeacher):
         return
+
+    file = run.folder / "config.json"  # named in the error if the recorded fingerprint is damaged
     change = teacher.fingerprint.change_since(run.content.get(FINGERPRINT), file)
-    if change is None:
+    if change is None:  # the module computes what it did
         return
     # Take a second fingerprint now. If it differs from the one just compared, the module draws random numbers.
     is_random = teacher.take_fingerprint().change_since(asdict(teacher.fingerprint), file) is not None
@@ -106,5 +102,29 @@ def record_fingerprint(run: Run, task: Task) -> None:
     from pdmd.teachers.families.module import ModuleTeacher
     from pdmd.teachers.families.module_fingerprint import FINGERPRINT
 
-    if isinstance(task.teacher, ModuleTeacher) and not (run.begun_with and FINGERPRINT in run.content):
+    has_fingerprint = run.begun_with and FINGERPRINT in run.content
+    if isinstance(task.teacher, ModuleTeacher) and not has_fingerprint:
         run.content[FINGERPRINT] = asdict(task.teacher.fingerprint)
+
+
+def record_moved_teacher(job: Job, run: Run, config: Config) -> None:
+    """Record in a finished run where its teacher and the teacher's LoRA files have moved to.
+
+    The run may have been copied from another machine, so this works without its prompts and without its GPU. Raises
+    UserError if the teacher at the new place is not the one that the run trained with.
+    """
+    from pdmd.train.task import teacher_for_inference
+
+    source = teacher_of_run(job, run, config)
+    try:
+        check_device(config.device)
+        device = config.device
+    except UserError:  # this machine lacks the run's GPU
+        device = "cpu"
+    teacher = teacher_for_inference(config, source, device)
+    if run.begun_with:
+        # The recorded checksum of the prompts is passed back in, so that only the teacher is compared.
+        run.check_same(teacher.identity(), run.begun_with.get("prompts", ""), teacher.earlier_identities())
+    moved = replace(run.config, teacher=config.teacher, teacher_lora=config.teacher_lora)
+    run.adopt(moved, last_checkpoint=run.config.generator_steps)  # writes these settings to config.json
+    job.log(f"recorded that the teacher of {run.folder} is {', with '.join([config.teacher, *config.lora_files])}")

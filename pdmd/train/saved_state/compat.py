@@ -1,17 +1,13 @@
-"""Keeps the checkpoints and run folders of earlier pdmd versions usable.
+"""Reads the checkpoints of earlier pdmd versions, for checkpoints.py.
 
 In earlier versions, a run in one process wrote each checkpoint as a single file, step-N.pt, with its checksum in
 step-N.json. Today's checkpoints are folders.
-
-A run that an earlier version began keeps that version's time shift, and gets warnings about mistakes that have been
-corrected since.
 """
 
 from __future__ import annotations
 
 import json
-import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
@@ -20,12 +16,6 @@ from torch import Tensor
 
 from pdmd.errors import UserError
 from pdmd.io.checksums import sha256
-from pdmd.plan import by_expert, expert_at
-from pdmd.run import Run
-from pdmd.teachers import PIPELINE
-from pdmd.teachers.adapters.student_header import by_transformer
-from pdmd.teachers.sources.model_source import ModelSource
-from pdmd.teachers.sources.published import CLIP
 from pdmd.trainees import Trainee
 
 #: Only checkpoint folders of version 1 have this file. It is pickled, so it is never read.
@@ -87,66 +77,3 @@ def check_not_pickled(checkpoint: Path) -> None:
     if (checkpoint / PICKLED_METADATA).exists():
         advice = "resume the run with commit 151c83d in one process, then press Ctrl-C; this pdmd continues from there"
         raise UserError(f"checkpoint {checkpoint} was made by many processes of an older pdmd; {advice}")
-
-
-def keep_shift(teacher: Any) -> None:
-    """Give the teacher the time shift that Wan had at every size in earlier versions, for a run that began with it."""
-    if teacher.kind == PIPELINE:
-        # That is the shift of Wan's default size, 480 x 832, which CLIP (the settings for a video clip) holds.
-        teacher.set_shift_for(CLIP.height, CLIP.width)
-
-
-def first_expert_warning(run: Run, bounds: Sequence[float]) -> str:
-    """Return a warning if an earlier version started this run's student from the wrong expert; otherwise "".
-
-    The student's first network should start as a copy of the high-noise expert. Up to version 0.6, that was only
-    certain if its first step began at exactly t = 1. Otherwise the noise level in the middle of its steps decided.
-    """
-    first = by_expert(run.config.plan().phases)[0]
-    middle_level = max((first.start + first.end) / 2, first.floor)
-    took_low_noise = first.start != 1 and expert_at(middle_level, bounds) > 0
-    is_up_to_0_6 = re.match(r"0\.[1-6]\.", str(run.content.get("pdmd")))
-    if not (took_low_noise and is_up_to_0_6):
-        return ""
-    return (
-        "begun with an older pdmd, which started the student from the teacher's low-noise expert, where the high-noise "
-        "expert is now used; start the run again with another --out"
-    )
-
-
-def correction_warnings(run: Run, teacher: ModelSource | None = None) -> list[str]:
-    """Return warnings for a resumed run that an earlier version began with formulas or weights that were wrong.
-
-    Such a version is recognised by the keys that the run's config.json lacks.
-    """
-    if not run.begun_with:  # the run has not begun yet
-        return []
-    config = run.config
-    warnings = []
-    from_first_release = "threads" not in run.begun_with
-    if from_first_release and (config.plan().target == "x0" or config.t_shift != 1):
-        warnings.append(
-            "begun with an older pdmd, whose formulas for method tdm, target x0 and t_shift were corrected: the run "
-            "continues with the new formulas; to use them from the first step, start it again with another --out"
-        )
-
-    merged_only_linear_layers = "started_in" not in run.content
-    if config.lora_files and merged_only_linear_layers:
-        from pdmd.teachers.adapters.fine_tune import is_plain  # loads diffusers
-
-        for file in config.lora_files:
-            if not is_plain(Path(file)):
-                warnings.append(
-                    f"begun with an older pdmd, which left out what {file} changes besides linear layers, such as "
-                    "norms: the run continues with the whole file; to use it from the first step, start it again with "
-                    "another --out"
-                )
-
-    if run.has_earlier_rules and teacher:  # begun by version 0.5.0 or earlier
-        files_in_right_order, _ = by_transformer(teacher, config.lora_files, strength=1.0)
-        if files_in_right_order != config.lora_files:
-            warnings.append(
-                "begun with an older pdmd, which merged the files of teacher_lora into the wrong transformers: the run "
-                "continues with the right ones; to use them from the first step, start it again with another --out"
-            )
-    return warnings
