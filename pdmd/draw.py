@@ -1,4 +1,9 @@
-"""Draws everything that is random in a training update: where the rollouts stop, the noise levels t, and the noise."""
+"""Draws everything that is random in a training update: where the rollouts stop, the noise levels t, and the noise.
+
+In an update, the student takes some sampling steps from `start`, which is a "rollout". Noise is added to the result up
+to a level t, from 0 (clean) to 1 (pure noise), and the teacher and the critic are compared there. `draw` returns these
+inputs as a Batch. The `plan` describes the method, and a `phase` is the part of the student's steps that is trained.
+"""
 
 from __future__ import annotations
 
@@ -58,23 +63,16 @@ class Batch:
             yield self[int(rows[0]) : int(rows[-1]) + 1], len(rows) / len(self)
 
 
-class Stream(IntEnum):
-    """What a run draws random numbers for. The numbers are part of the seeds, so they must never change."""
-
-    UPDATE = 0
-    POOL = 1  # the cached samples from which a later phase starts
-    VALIDATION = 2
-    STUDENT_LORA = 3
-    CRITIC_LORA = 4
-    TEACHER_EXPERT = 5  # which of a teacher's several networks an update uses
-    WARM_START = 6
-    DITHER = 7  # stochastic rounding of weights
-
-
-def random_stream(*key: int) -> torch.Generator:
-    """Return the random generator for a key such as (seed, Stream.UPDATE, phase, step). It depends only on the key, so
-    a resumed run gets the same numbers."""
-    return torch.Generator().manual_seed(int(np.random.SeedSequence(key).generate_state(1, np.uint64)[0]) >> 1)
+def draw(
+    plan: Plan,
+    phase: Phase,
+    start: Tensor,
+    cond: Cond,
+    rng: torch.Generator,
+    between: tuple[float, float] = EVERYWHERE,
+) -> Batch:
+    """Draw a batch that begins at `start`, with t `between` two noise levels. Its micro-batches draw nothing new."""
+    return Batch(start, cond, draw_stop(phase, rng), draw_t(plan, phase, start, rng, between), draw_noise(start, rng))
 
 
 def draw_stop(phase: Phase, rng: torch.Generator) -> int:
@@ -116,13 +114,20 @@ def draw_noise(like: Tensor, rng: torch.Generator) -> Tensor:
     return torch.randn(like.shape, generator=rng, device=rng.device).to(like.device)
 
 
-def draw(
-    plan: Plan,
-    phase: Phase,
-    start: Tensor,
-    cond: Cond,
-    rng: torch.Generator,
-    between: tuple[float, float] = EVERYWHERE,
-) -> Batch:
-    """Draw a batch that begins at `start`, with t `between` two noise levels. Its micro-batches draw nothing new."""
-    return Batch(start, cond, draw_stop(phase, rng), draw_t(plan, phase, start, rng, between), draw_noise(start, rng))
+class Stream(IntEnum):
+    """What a run draws random numbers for. The numbers are part of the seeds, so they must never change."""
+
+    UPDATE = 0
+    POOL = 1  # the cached samples from which a later phase starts
+    VALIDATION = 2
+    STUDENT_LORA = 3
+    CRITIC_LORA = 4
+    TEACHER_EXPERT = 5  # which of a teacher's several networks an update uses
+    WARM_START = 6
+    DITHER = 7  # stochastic rounding of weights
+
+
+def random_stream(*key: int) -> torch.Generator:
+    """Return the random generator for a key such as (seed, Stream.UPDATE, phase, step). It depends only on the key, so
+    a resumed run gets the same numbers."""
+    return torch.Generator().manual_seed(int(np.random.SeedSequence(key).generate_state(1, np.uint64)[0]) >> 1)

@@ -16,6 +16,10 @@ student-STEP/    the student that a run had finished before it was given more up
 NAME.earlier     a log, an incomplete checkpoint or a best student from before the run lost its checkpoints
 samples.png      points of a student of the teacher `mixture`
 .lock            held while a process works in the folder
+
+In the methods below, a "step" is one update of the student, and its "row" is the dict of its metrics. A teacher's
+"identity" is a dict with its checksums and settings, by which a resumed run recognises it. run_record/ reads and
+interprets config.json.
 """
 
 from __future__ import annotations
@@ -284,7 +288,7 @@ class Run:
 
         The key "replaced" lists the old values of settings that pdmd's messages advise changing. For example, a user
         raises `accumulate` from 1 to 2 on such advice. A cluster then requeues the job with its original recipe, which
-        still says 1. Since ["accumulate", 1] is in the list, run_config.py knows not to undo the change.
+        still says 1. Since ["accumulate", 1] is in the list, resuming does not undo the change.
         """
         changes = list(earlier_changes)
         old, new = dataclasses.asdict(self.config), dataclasses.asdict(config)

@@ -1,4 +1,13 @@
-"""The networks of an update, and the order in which micro-batches pass through them."""
+"""The networks of an update, and the order in which micro-batches pass through them. step.py trains with these.
+
+    Trainee  a network in training, with its optimiser: the student or the critic
+    Nets     all that an update needs: the frozen teacher and the two trainees
+    Group    micro-batches that pass through one network before the next; `in_groups` splits a batch into these
+    Update   what a student update reports
+
+A large teacher may have several networks, its "experts", each for a range of noise levels. Those that do not fit on the
+GPU are offloaded, and moving one back is slow. Groups exist so that an update moves each expert only once.
+"""
 
 from __future__ import annotations
 

@@ -1,5 +1,8 @@
-"""Lays out the `--help` of each command: examples first, and then the options in groups, with the usual options
-first."""
+"""Lays out the `--help` of each command: examples first, and then the options in groups, with the usual options first.
+
+LAYOUTS has each command's examples and groups, and cli.py gives typer the two classes below it. These classes also
+answer an unknown command or option with a "pointer", a one-line hint at what to type instead.
+"""
 
 from __future__ import annotations
 

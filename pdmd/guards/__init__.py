@@ -1,1 +1,6 @@
-"""TODO: say in a sentence what this folder is for."""
+"""Checks what a user hands to the Trainer, so that a mistake does not train a wrong student in silence.
+
+trainer_checks.py  checks the Trainer's arguments
+overrides.py       calls the methods that a subclass may override, and checks their results
+loss_graph.py      finds the terms of a user's loss that have no gradient
+"""

@@ -2,6 +2,10 @@
 
 The user's code runs in the caller's autocast, which pdmd's own code turns off. A result that would train wrongly raises
 UserError, and code that would silently have no effect gets a warning.
+
+The methods are `loss`, `student_gradient`, `draw_batch` and `make_optimizer`. For example, the Trainer calls
+`overrides.draw_batch(trainer, ...)`, which calls `trainer.draw_batch(...)` and checks what a subclass returns.
+`x_s` is the student's sample, the tensor through which a loss reaches the student's weights.
 """
 
 from __future__ import annotations

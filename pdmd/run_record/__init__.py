@@ -1,1 +1,7 @@
-"""TODO: say in a sentence what this folder is for."""
+"""Reads what a run has recorded in its config.json. pdmd/run.py writes that file. Open run_config.py first.
+
+run_config.py        reads the run's settings, with paths that work from the current directory
+changed_settings.py  finds the settings that a command changes when it resumes the run
+recorded_teacher.py  recognises the run's teacher, and remembers where that teacher has been
+earlier_version.py   says what it means that an earlier version of pdmd began the run
+"""

@@ -1,8 +1,12 @@
-"""Compares a teacher's identity with the identity that a run has recorded.
+"""Recognises the teacher that a run has recorded in its config.json, and remembers where that teacher has been.
 
-Earlier versions of pdmd computed other checksums from the same files, and their runs must still resume. So
-`earlier_identities` lists what these versions would have recorded differently, with one dict for each version, such as
-{"sha256": OLD_CHECKSUM}.
+A run records its teacher's "identity": a dict with the checksums of its weights and LoRA files, and its settings. A
+resumed run must have the same teacher (`is_same_teacher`). Earlier versions of pdmd computed other checksums from the
+same files, so `earlier_identities` lists what each would have recorded differently, such as {"sha256": OLD_CHECKSUM}.
+
+The teacher may move. A job may even name a copy that does not last, such as one on a node's scratch disk. So when a run
+records a new place, the old place goes into the list "earlier_places", newest first. An entry has the two settings
+`teacher` and `teacher_lora`. Reading the run takes the first place that still has the teacher (`place_of_teacher`).
 """
 
 from __future__ import annotations
@@ -29,6 +33,20 @@ from pdmd.teachers.sources.moved_files import EARLIER_PLACES
 from pdmd.teachers.sources.recorded_loras import RecordedLoras
 
 
+def is_same_teacher(
+    begun_with: Mapping[str, Any], identity: Mapping[str, Any], earlier_identities: Iterable[dict[str, Any]]
+) -> bool:
+    """Return whether a run began with the teacher of this identity. `begun_with` is "made_of" in config.json."""
+    current = _as_recorded(identity)
+    for earlier_keys in chain([{}], earlier_identities):  # today's identity first, then that of each earlier version
+        candidate = current | earlier_keys
+        if not begun_with.get("with_configuration"):  # an older run, which has no checksum of the configuration
+            candidate.pop(CONFIGURATION, None)
+        if _without_lora_names(candidate) == _without_lora_names(begun_with.get("teacher")):
+            return True
+    return False
+
+
 def teacher_differences(recorded: object, identity: Mapping[str, Any]) -> str:
     """Return in words the entries of a teacher's identity that have another value in the `recorded` identity."""
     changes = []
@@ -41,20 +59,6 @@ def teacher_differences(recorded: object, identity: Mapping[str, Any]) -> str:
 def _as_recorded(identity: Mapping[str, Any]) -> dict[str, Any]:
     """Return a teacher's identity as config.json holds it: without its path, and with lists for tuples."""
     return dict(json.loads(json.dumps(identity_without_path(identity))))
-
-
-def is_same_teacher(
-    begun_with: Mapping[str, Any], identity: Mapping[str, Any], earlier_identities: Iterable[dict[str, Any]]
-) -> bool:
-    """Return whether a run began with the teacher of this identity. `begun_with` is as in `Run.begun_with`."""
-    current = _as_recorded(identity)
-    for earlier_keys in chain([{}], earlier_identities):  # today's identity first, then that of each earlier version
-        candidate = current | earlier_keys
-        if not begun_with.get("with_configuration"):  # an older run, which has no checksum of the configuration
-            candidate.pop(CONFIGURATION, None)
-        if _without_lora_names(candidate) == _without_lora_names(begun_with.get("teacher")):
-            return True
-    return False
 
 
 def _without_lora_names(identity: Any) -> Any:

@@ -1,4 +1,11 @@
-"""Makes the student's and the critic's networks for RunTrainer: full copies of the teacher, or LoRA adapters on it."""
+"""Makes the student's and the critic's networks: full copies of the teacher's network, or LoRA adapters on it.
+
+The student has a network, an "expert", for each phase of its sampling steps. The teacher may have several experts too,
+as Wan2.2 has one for high noise and one for low noise. So `teacher.network(t)` takes a noise level, and copies the
+teacher's expert for that level. The plan, which describes the distillation method, says which level that is.
+
+The critic starts again from the teacher in each stage of training. In the settings, it is called `fake`.
+"""
 
 from __future__ import annotations
 
@@ -16,23 +23,6 @@ from pdmd.teachers.sources.model_source import ModelSource
 
 #: A network's parameters by name.
 StateDict = dict[str, Tensor]
-
-
-def start_weights(teacher: Teacher, config: Config, source: ModelSource | None = None) -> list[StateDict]:
-    """Return the initial weights of each of the student's experts, taken from an earlier student.
-
-    The setting `start_from` names that earlier student, and `source` is the same student if its name is resolved
-    already. The weights are put together in host memory, because the teacher is not sharded yet. Raises UserError if
-    the earlier student does not fit the new one.
-    """
-    with teacher.copies_on_cpu() if config.student == "full" else nullcontext():
-        experts = first_experts(teacher, config)
-    levels = [config.plan().level(k) for k in range(len(experts))]
-    start_student(config.start_from, teacher, experts, levels, source)  # loads its weights into `experts`
-    weights = []
-    for net in experts:
-        weights.append({name: parameter.detach().cpu() for name, parameter in net.named_parameters()})
-    return weights
 
 
 def first_experts(teacher: Teacher, config: Config) -> list[nn.Module]:
@@ -75,6 +65,23 @@ def critic_lora(config: Config, stage: int) -> Lora | None:
         return None
     seed = random_stream(config.seed, Stream.CRITIC_LORA, stage).initial_seed()
     return Lora("fake", config.fake_rank, config.fake_alpha, seed)
+
+
+def start_weights(teacher: Teacher, config: Config, source: ModelSource | None = None) -> list[StateDict]:
+    """Return the initial weights of each of the student's experts, taken from an earlier student.
+
+    The setting `start_from` names that earlier student, and `source` is the same student if its name is resolved
+    already. The weights are put together in host memory, because the teacher is not sharded yet. Raises UserError if
+    the earlier student does not fit the new one.
+    """
+    with teacher.copies_on_cpu() if config.student == "full" else nullcontext():
+        experts = first_experts(teacher, config)
+    levels = [config.plan().level(k) for k in range(len(experts))]
+    start_student(config.start_from, teacher, experts, levels, source)  # loads its weights into `experts`
+    weights = []
+    for net in experts:
+        weights.append({name: parameter.detach().cpu() for name, parameter in net.named_parameters()})
+    return weights
 
 
 def learning_rate_of(net: nn.Module, lr: float, width: int) -> float:

@@ -1,4 +1,8 @@
-"""Bundles everything that a run trains on into a Task. It also loads the run's teacher, and writes its student."""
+"""Bundles everything that a run trains on into a Task. It also loads the run's teacher, and writes its student.
+
+preparation.py makes the Task, and loop.py trains on it. The student's networks are called "experts": Phased DMD trains
+one for each phase of the sampling steps. The plan, `config.plan()`, has the noise levels of these steps (its `grid`).
+"""
 
 from __future__ import annotations
 

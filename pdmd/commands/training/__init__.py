@@ -6,5 +6,5 @@ dropped_settings.py  names the settings that a new run lacks, although the run o
 resume_notes.py      says what a new learning rate, length or number of processes means for a resumed run
 same_teacher.py      finds the teacher of a resumed run, and checks that it is unchanged
 report_to.py         checks --report-to, and says what resuming means for a run's trackers
-progress.py          shows the progress bar, calls the user's callback, and handles interruptions
+progress.py          shows the progress bar, and calls the user's callback after each update
 """

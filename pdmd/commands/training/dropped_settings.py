@@ -1,7 +1,11 @@
 """Warns if a new run takes its weights from an earlier run (`start_from`), but lacks settings that this run had.
 
+For example, runs/a was trained with `--set prompts=mine.txt`. A new run with only `--set start_from=runs/a` would train
+on the default prompts, so the warning says to add `--set prompts=mine.txt`.
+
 A run stores all its settings, and not which of them its user has chosen. So the chosen settings are worked out: they
-are the fewest that give the run's settings again, together with the teacher's recipe.
+are the fewest that give the run's settings again, together with the teacher's recipe of defaults. In the names of
+settings, `fake` is the critic and `fits` are its updates.
 """
 
 from __future__ import annotations
@@ -30,7 +34,8 @@ NOT_COMPARED = (
 )
 #: No recipe has these paths, and the files may be gone by now.
 PATH_SETTINGS = ("teacher_lora", "prompts", "embeddings")
-#: In a new run, a learning rate that the user sets turns these off, unless they are set too.
+#: These scale a LoRA's learning rate by the model's width. A learning rate that the user sets turns them off, unless
+#: they are set too.
 WIDTH_SETTINGS = ("lr_width", "fake_lr_width")
 #: A setting that means nothing without the value that another setting had.
 DEPENDS_ON = {"size_shares": "sizes", "lr_width": "lr", "fake_lr_width": "fake_lr"}
@@ -50,6 +55,8 @@ def warn_of_dropped_settings(job: Job, choice: Choice) -> None:
     except UserError as error:
         warn_on_rank_0(f"start_from takes only the weights of {folder}, whose settings cannot be read: {error}")
         return
+
+    # What did the user choose then, and not state now, either as an option or in a recipe file?
     chosen = _chosen_settings(old, new.teacher, choice.recipe.teacher)
     options_now = stated_settings(job.method, None, None, job.overrides).options
     stated_now = for_method(choice.recipe.stated, new.method, str(job.recipe)) | options_now
@@ -57,6 +64,8 @@ def warn_of_dropped_settings(job: Job, choice: Choice) -> None:
     dropped = _usable_in(new, differences(asdict(old), asdict(new), left_out_keys))
     if not dropped:
         return
+
+    # Give the options that bring those settings back.
     to_restore = {difference.name: difference.old for difference in dropped}
     if to_restore.keys() & {"lr", "fake_lr"}:
         to_restore |= {key: chosen[key] for key in WIDTH_SETTINGS if key in left_out_keys}

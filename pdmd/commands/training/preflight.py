@@ -1,6 +1,11 @@
 """Checks a training run before its first update, and gives advice. A check raises UserError, and advice is a warning or
 a line in the log.
 
+Loading a large teacher takes minutes, so `before_loading` checks all that the settings and the teacher's configuration
+files show, such as whether the run fits into memory. `after_loading` checks the rest. `job` is what the user asked for,
+`source` says where the teacher is, and `task` holds the loaded teacher and prompts. A "module" is a teacher that is the
+user's own torch network. The setting `probe_every` is the number of steps between validations.
+
 All ranks call these functions, and must reach `broadcast`, `any_rank` and `all_gather` in the same order.
 """
 
@@ -41,21 +46,6 @@ class Checked:
     config: Config
     size: Size | None
     should_tune: bool
-
-
-def check_changes_are_used(folder: Path, config: Config, changes: dict[str, Any], is_finished: bool) -> None:
-    """Warn if the user has changed settings of a resumed run that no remaining update uses. If the run is finished,
-    raise UserError instead."""
-    from pdmd.train.saved_state.resume import unused_changes
-
-    unused = " or ".join(unused_changes(folder, config, changes))
-    if unused and is_finished:
-        raise UserError(
-            f"{folder} is finished, so no update would use {unused}; to train it further, add --set "
-            f"generator_steps=N with N above {config.generator_steps}"
-        )
-    if unused:
-        warn_on_rank_0(f"no remaining update of {folder} uses {unused}")
 
 
 def before_loading(job: Job, config: Config, source: ModelSource, is_new: bool, has_begun: bool) -> Checked:
@@ -109,27 +99,6 @@ def before_loading(job: Job, config: Config, source: ModelSource, is_new: bool, 
     return Checked(config, size, should_tune)
 
 
-def advise_on_training_device(config: Config, quiet: bool = False, is_from_python: bool = False) -> None:
-    """Say on rank 0 if the run would leave a GPU idle, or compute in emulated bfloat16."""
-    from pdmd.distributed import processes
-
-    remedies = ('device="cuda"', 'dtype="float32"') if is_from_python else ("--device cuda", "--set dtype=float32")
-    if processes.rank() == 0:
-        advise_on_device(config.device, config.compute.dtype, *remedies, quiet=quiet)
-
-
-def _teacher_size(config: Config, source: ModelSource) -> Size | None:
-    """Return the teacher's bytes and operations at the resolutions of this run, or None if they are not known."""
-    from pdmd.memory.sizes import read_size, size_of_run
-    from pdmd.train.data.sizes import size_settings
-
-    first_resolution, *other_resolutions = size_settings(config, source)
-    size = read_size(source, warn_on_rank_0, first_resolution)
-    if size and other_resolutions:
-        return size_of_run(source, config)
-    return size
-
-
 def after_loading(job: Job, task: Task, source: ModelSource, checked: Checked, is_new: bool) -> None:
     """Check what only the loaded teacher and prompts show, and tell the teacher whether its experts fit the device."""
     from pdmd.memory import advice
@@ -154,6 +123,27 @@ def after_loading(job: Job, task: Task, source: ModelSource, checked: Checked, i
         job.log(f"the teacher's scheduler puts the student's steps at t = {levels}, whatever shift says")
     if size:
         task.teacher.experts_fit_on_device = advice.fits_all_experts(size, config)
+
+
+def advise_on_training_device(config: Config, quiet: bool = False, is_from_python: bool = False) -> None:
+    """Say on rank 0 if the run would leave a GPU idle, or compute in emulated bfloat16."""
+    from pdmd.distributed import processes
+
+    remedies = ('device="cuda"', 'dtype="float32"') if is_from_python else ("--device cuda", "--set dtype=float32")
+    if processes.rank() == 0:
+        advise_on_device(config.device, config.compute.dtype, *remedies, quiet=quiet)
+
+
+def _teacher_size(config: Config, source: ModelSource) -> Size | None:
+    """Return the teacher's bytes and operations at the resolutions of this run, or None if they are not known."""
+    from pdmd.memory.sizes import read_size, size_of_run
+    from pdmd.train.data.sizes import size_settings
+
+    first_resolution, *other_resolutions = size_settings(config, source)
+    size = read_size(source, warn_on_rank_0, first_resolution)
+    if size and other_resolutions:
+        return size_of_run(source, config)
+    return size
 
 
 def _show_costs(job: Job, config: Config, source: ModelSource, size: Size) -> None:
@@ -243,3 +233,18 @@ def _advise_longer_prompts(task: Task) -> None:
     warning = short_warning(task.batches.main_prompts.prompts.texts)
     if reads_long_captions and warning:
         warn_on_rank_0(warning)
+
+
+def check_changes_are_used(folder: Path, config: Config, changes: dict[str, Any], is_finished: bool) -> None:
+    """Warn if the user has changed settings of a resumed run that no remaining update uses. If the run is finished,
+    raise UserError instead."""
+    from pdmd.train.saved_state.resume import unused_changes
+
+    unused = " or ".join(unused_changes(folder, config, changes))
+    if unused and is_finished:
+        raise UserError(
+            f"{folder} is finished, so no update would use {unused}; to train it further, add --set "
+            f"generator_steps=N with N above {config.generator_steps}"
+        )
+    if unused:
+        warn_on_rank_0(f"no remaining update of {folder} uses {unused}")

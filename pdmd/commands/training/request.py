@@ -1,4 +1,8 @@
-"""Defines Job, which holds what a user asks of `pdmd train` or `pdmd.distill`."""
+"""Defines Job, which holds what a user asks of `pdmd train` or `pdmd.distill`. ../job.py runs a Job.
+
+A "recipe" is a TOML file of default settings. A "module" is a teacher that is the user's own torch network, wrapped in
+a FlowModel. A ModelSource says where a model is and how to load it.
+"""
 
 from __future__ import annotations
 
@@ -78,7 +82,7 @@ class Job:
         """Return the settings in which the job differs from the run that it continues. Raises UserError if one of these
         settings may not change."""
         from pdmd.config import stated_settings
-        from pdmd.run_record.run_config import changed_settings
+        from pdmd.run_record.changed_settings import changed_settings
 
         assert self.out
         find = partial(self._find, find_planned)  # unlike find_model, it downloads nothing for a well-known model

@@ -1,4 +1,9 @@
-"""Says what a command means for the run that it resumes, where that is not what the user might expect."""
+"""Says what a command means for the run that it resumes, where that is not what the user might expect.
+
+For example, updates that are added to a run all go to its last phase. And a recipe may state a LoRA's learning rate for
+a transformer of a reference width, which the run multiplies by sqrt(that width / the model's width). The rate on the
+screen is then not the setting `lr`, and a user who resumes with a new `lr` is told both.
+"""
 
 from __future__ import annotations
 

@@ -15,7 +15,7 @@ from pdmd.io.files import parse_json
 from pdmd.io.hub import HUB_ID
 from pdmd.teachers.interface import EMBEDDED
 
-#: The key of a run's config.json that lists where its teacher was before (train/earlier_places.py).
+#: The key of a run's config.json that lists where its teacher was before (run_record/recorded_teacher.py).
 EARLIER_PLACES = "earlier_places"
 
 

@@ -1,1 +1,9 @@
-"""TODO: say in a sentence what this folder is for."""
+"""The prompts that a run trains on, and the samples that each step starts from. Open batches.py first.
+
+batches.py           makes the samples that a training step starts from
+pool.py              caches the samples of earlier phases, from which a later phase starts
+sizes.py             reads the sizes of the samples, and picks the size that a step trains on
+training_prompts.py  reads the training prompts, and encodes them once
+prompt_images.py     reads the images that come with the prompts, and sets the shape of the samples
+trigger_words.py     says if the prompts lack the trigger word of a teacher's LoRA
+"""

@@ -1,7 +1,12 @@
 """Makes the samples and prompts that each training step starts from.
 
-The first phase starts from noise. A later phase starts from what the earlier experts make of noise, which usually comes
-from the pool.
+Phased DMD splits the student's sampling steps into phases, and trains a network (an "expert") for each in turn. The
+first phase starts from noise. A later phase starts from what the frozen earlier experts make of noise. Sampling that
+anew for each update is slow (`fresh_starts`), so such samples are usually cached in a "pool" (`refill_pool`). A pool
+consists of blocks. Each block has a key, which seeds its noise, and it is sampled again when its key changes.
+
+A run may train on several sizes, and a video model also on single frames ("stills"). A "bucket" is one such shape: a
+number of frames and the index of a size. Each step trains on one bucket, and each bucket has its prompts and its pool.
 """
 
 from __future__ import annotations

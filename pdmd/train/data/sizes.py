@@ -3,6 +3,10 @@
 The setting `sizes` lists them as HEIGHTxWIDTH, and `size_shares` says how often each is used. Without `sizes`, a run
 trains at the teacher's default size. With `sizes`, the teacher is loaded at the first of them, so the run is validated
 at that size, and its student is sampled at that size.
+
+Wan and a few other families have their own code in pdmd, and can train at several sizes. Any other diffusers pipeline
+is a "stock" teacher, and trains at one size. A teacher's folder may have a pdmd.json with its settings, whose key
+"call" holds arguments for the pipeline.
 """
 
 from __future__ import annotations

@@ -1,7 +1,9 @@
-"""Reads the prompts that a run trains on, with their images, and encodes them for batches.py.
+"""Reads the prompts that a run trains on (`prompts_of`), and encodes them once (`encode_prompts`).
 
 The prompts come from the file in the setting `prompts`, or else from the teacher's defaults. A video model may also
-train on single frames, so prompts are returned for each of the `lengths` of a run's samples, in frames.
+train on single frames, so prompts are returned for each of the `lengths` of a run's samples, in frames. A prompt may
+have an image, such as a clip's first frame. Its "condition" is what the network gets for it, such as a text embedding.
+A teacher's "domain" says what its prompts are about: "open" for any text, or the name of a built-in test world.
 
 A run records the checksum of its prompts, and must resume with the same prompts. Earlier versions read files
 differently and had other built-in captions, so a resumed run looks for the variant that has the recorded checksum.
@@ -30,43 +32,6 @@ from pdmd.teachers import MIXTURE, MODULE, UNCONDITIONAL, Cond, Prompts, Teacher
 from pdmd.teachers.input_images import each_image
 from pdmd.teachers.prompt_text import prompt_warnings
 from pdmd.train.data.prompt_images import column_warning, images_for
-
-
-class EncodedPrompts:
-    """Prompts and their conditions.
-
-    If the teacher caches embeddings on disk, `conditions` is None, and they are read batch by batch, because all of
-    them together may not fit into host memory. Otherwise `conditions` holds them all.
-    """
-
-    def __init__(self, teacher: Teacher, prompts: Prompts, progress: Update | None = None) -> None:
-        self.teacher, self.prompts = teacher, prompts
-        with during("encoding the prompts"):
-            cached = teacher.store(prompts.texts, prompts.images, progress)
-            self.conditions: Cond | None = None if cached else teacher.encode(prompts.texts, prompts.images)
-
-    def read(self, rows: Tensor) -> Cond:
-        """Return the conditions of the prompts with the indices `rows`, on the teacher's device."""
-        if self.conditions is not None:
-            return self.conditions[rows].to(self.teacher.device)
-        selected = self.prompts[rows.tolist()]
-        with during("encoding the prompts"):
-            cond: Cond = self.teacher.encode(selected.texts, selected.images)
-        return cond.to(self.teacher.device)
-
-
-@dataclass(frozen=True)
-class LazyConditions:
-    """Stands in for the conditions of the prompts with the indices `rows`, and reads them only when it is indexed.
-
-    So each rank reads only the conditions of its share of a batch.
-    """
-
-    prompts: EncodedPrompts
-    rows: Tensor
-
-    def __getitem__(self, index: Any) -> Cond:
-        return self.prompts.read(self.rows[index])
 
 
 def prompts_of(
@@ -200,6 +165,43 @@ def encode_prompts(teacher: Teacher, prompts: Prompts, show_progress: bool) -> E
             update_bar(done, total)
 
         return EncodedPrompts(teacher, prompts, progress if show_progress else None)
+
+
+class EncodedPrompts:
+    """Prompts and their conditions.
+
+    If the teacher caches embeddings on disk, `conditions` is None, and they are read batch by batch, because all of
+    them together may not fit into host memory. Otherwise `conditions` holds them all.
+    """
+
+    def __init__(self, teacher: Teacher, prompts: Prompts, progress: Update | None = None) -> None:
+        self.teacher, self.prompts = teacher, prompts
+        with during("encoding the prompts"):
+            cached = teacher.store(prompts.texts, prompts.images, progress)
+            self.conditions: Cond | None = None if cached else teacher.encode(prompts.texts, prompts.images)
+
+    def read(self, rows: Tensor) -> Cond:
+        """Return the conditions of the prompts with the indices `rows`, on the teacher's device."""
+        if self.conditions is not None:
+            return self.conditions[rows].to(self.teacher.device)
+        selected = self.prompts[rows.tolist()]
+        with during("encoding the prompts"):
+            cond: Cond = self.teacher.encode(selected.texts, selected.images)
+        return cond.to(self.teacher.device)
+
+
+@dataclass(frozen=True)
+class LazyConditions:
+    """Stands in for the conditions of the prompts with the indices `rows`, and reads them only when it is indexed.
+
+    So each rank reads only the conditions of its share of a batch.
+    """
+
+    prompts: EncodedPrompts
+    rows: Tensor
+
+    def __getitem__(self, index: Any) -> Cond:
+        return self.prompts.read(self.rows[index])
 
 
 def checksum(prompt_sets: Iterable[Prompts]) -> str:

@@ -1,1 +1,6 @@
-"""TODO: say in a sentence what this folder is for."""
+"""Adapts a run's settings to its teacher and to the machine, for ../preparation.py.
+
+checks.py   checks that the settings suit the teacher, in training and in a dry run
+experts.py  gives the student a network for each of the teacher's experts
+tuner.py    chooses the fastest attention backend, and whether to compile
+"""

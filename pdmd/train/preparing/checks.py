@@ -1,4 +1,13 @@
-"""Checks that a run's settings suit its teacher, and adapts the settings that the teacher decides."""
+"""Checks that a run's settings suit its teacher, and adapts the settings that the teacher decides.
+
+A run calls `check_samples` and `fit_to_teacher` once the teacher is loaded. `pdmd train --dry-run` loads no weights, so
+it calls `check_without_weights`, which makes the same checks as far as the teacher's configuration files allow.
+
+    grid     the noise levels at which the student takes its steps
+    context  the number of processes that share the tokens of one sample (context parallelism)
+    family   the class that runs a kind of teacher. Some, such as Wan, have their own code in pdmd. Any other pipeline
+             is run through diffusers' own call, and `teacher.proof` then says that both were found to agree
+"""
 
 from __future__ import annotations
 

@@ -13,6 +13,9 @@ Trainer adds a file for each rank (subclass_state.py).
 
 A checkpoint is "complete" if it has its list of checksums, and "intact" if its files match that list. Earlier versions
 wrote a checkpoint as a single file step-N.pt, which compat.py reads.
+
+Start with `save` and `load`. A "trainee" is a network in training with its optimiser, and a "pool" holds cached samples
+from which a later phase starts. The "spare" checkpoint is one that a run writes before risky work, into a subfolder.
 """
 
 from __future__ import annotations
@@ -53,7 +56,8 @@ SPARE = ".spare"
 #: A key in NOTE. An update consists of several optimiser steps of the critic and one of the student. If a checkpoint
 #: was written in the middle of an update, this key says how many of its steps the critic had taken.
 CRITIC_STEPS = "critic_steps"
-#: A key in NOTE: whether the checkpoint counts towards `keep` (retention.py).
+#: A key in NOTE: whether the settings asked for this checkpoint, and not a signal or the clock. Only such a checkpoint
+#: counts towards the setting `keep` (retention.py).
 REGULAR = "regular"
 #: The approximate size of a safetensors file. Each file is assembled in host memory before it is written.
 FILE_BYTES = 2**30
@@ -71,157 +75,7 @@ def _without_needless_warnings() -> Iterator[None]:
         yield
 
 
-def list_checkpoints(folder: Path) -> list[Path]:
-    """Return the complete checkpoints in a folder, oldest first."""
-    paths = [path for path in folder.glob("step-*") if CHECKPOINT_NAME.fullmatch(path.name)]
-    return sorted((path for path in paths if _is_complete(path)), key=step_of)
-
-
-def incomplete_after(folder: Path, step: int) -> list[Path]:
-    """Return the checkpoints after a step that lack their checksums. pdmd writes a checkpoint whole or not at all, so
-    these were damaged later, for example by a copy that broke off."""
-    paths = [path for path in sorted(folder.glob("step-*")) if CHECKPOINT_NAME.fullmatch(path.name)]
-    return [path for path in paths if step_of(path) > step and not _is_complete(path)]
-
-
-def _is_single_file(checkpoint: Path) -> bool:
-    return bool(checkpoint.suffix)
-
-
-def _is_complete(checkpoint: Path) -> bool:
-    """Return whether a checkpoint has its checksums, which are written last and removed first."""
-    if _is_single_file(checkpoint):
-        return compat.checksum_file(checkpoint).exists()
-    return (checkpoint / SUMS).exists()
-
-
-def find_checkpoint(path: Path, warn: Log) -> Path:
-    """Return the checkpoint that the user means by `path`.
-
-    That is `path` itself if it is a checkpoint. For a run or its folder of checkpoints, it is the newest checkpoint,
-    and `warn` says so. Raises UserError if there is no complete checkpoint, or if its version cannot be read.
-    """
-    if not CHECKPOINT_NAME.fullmatch(path.name):
-        complete = list_checkpoints(path) or list_checkpoints(path / CHECKPOINTS)
-        if not complete:
-            raise UserError(f"{path} has no complete checkpoint; wait for one, or continue the run with --resume")
-        warn(f"{path} is not a finished student; using its newest checkpoint, {complete[-1].name}")
-        path = complete[-1]
-    elif not _is_complete(path):
-        raise UserError(f"checkpoint {path} is incomplete: it has no checksums; take another checkpoint")
-    _check_version(path)
-    return path
-
-
-def step_of(checkpoint: Path) -> int:
-    """Return the step after which a checkpoint was written, such as 50 for step-000050."""
-    return int(checkpoint.stem.removeprefix("step-"))
-
-
-def last_step(folder: Path) -> int:
-    """Return the step of the newest complete checkpoint, which may be the spare one; 0 if there is none."""
-    complete = list_checkpoints(folder) + list_checkpoints(folder / SPARE)
-    return max(map(step_of, complete), default=0)
-
-
-def last_process_count(folder: Path) -> int:
-    """Return how many processes have written the newest complete checkpoint; 1 if there is none."""
-    complete = list_checkpoints(folder) + list_checkpoints(folder / SPARE)
-    files = max(complete, key=step_of).glob("shard-*") if complete else []
-    matches = [RANK_IN_NAME.match(file.name) for file in files]
-    return max((int(match[1]) for match in matches if match), default=1)
-
-
-def newest(folder: Path) -> Path:
-    """Return the newest checkpoint in a folder, after verifying its checksums. All ranks must call this.
-
-    Raises UserError if there is no checkpoint, if the newest is damaged, or if its version cannot be read.
-    """
-    complete = list_checkpoints(folder)
-    if not complete:
-        raise UserError(f"nothing to resume: {folder} has no checkpoint")
-    path = complete[-1]
-    damaged_file = damaged_file_by_rank_0(path)
-    if damaged_file:
-        advice = _advice_after_damage(complete[:-1])
-        raise UserError(f"checkpoint {damaged_file} is damaged: its checksum does not match; {advice}")
-    _check_version(path)
-    return path
-
-
-def _advice_after_damage(older_checkpoints: list[Path]) -> str:
-    """Return what to do if the newest checkpoint is damaged: go back to the newest intact one, or start again."""
-    for checkpoint in reversed(older_checkpoints):
-        if not damaged_file_by_rank_0(checkpoint):
-            return f"delete those after {checkpoint.name}, which is whole, and use --resume"
-    return "start the run again"
-
-
-def _check_version(path: Path) -> None:
-    """Raise UserError if a checkpoint has a version that this pdmd cannot read."""
-    compat.check_not_pickled(path)
-    try:
-        is_newer = json.loads((path / NOTE).read_bytes())["version"] > VERSION
-    except (OSError, ValueError, KeyError, TypeError):
-        is_newer = False  # the note is damaged, or of an earlier version, which wrote none
-    if is_newer:
-        raise UserError(f"checkpoint {path} was made by a newer pdmd; upgrade pdmd")
-
-
-def check_intact(checkpoint: Path, groups: Collection[str] = ()) -> None:
-    """Raise UserError if a checkpoint is damaged or has been removed. With `groups`, only those tensors count.
-
-    Call this after reading a checkpoint of a run that may still be going. The run may have removed the checkpoint
-    meanwhile, and torch does not notice that the shards of some ranks are missing.
-    """
-    if groups and not _is_single_file(checkpoint):
-        damaged_file = damaged_file_of_groups(checkpoint, groups)
-    else:
-        damaged_file = first_damaged_file(checkpoint)
-    if not damaged_file:
-        return
-    if not _is_complete(checkpoint):
-        raise UserError(
-            f"checkpoint {checkpoint} was removed while it was being read; take a newer one, or raise the run's keep"
-        )
-    raise UserError(f"checkpoint {damaged_file} is damaged: its checksum does not match; take another checkpoint")
-
-
-def prune(folder: Path, keep: int, config: Config | None = None) -> None:
-    """Remove the checkpoints that retention.py does not keep, and what a killed process left half-written."""
-    if processes.rank() > 0:
-        return
-    complete = list_checkpoints(folder)
-    kept_steps = retention.steps_to_keep({step_of(path): recorded_as_regular(path) for path in complete}, keep, config)
-    for path in list(folder.glob("step-*")):
-        if CHECKPOINT_NAME.fullmatch(path.name) and not (path in complete and step_of(path) in kept_steps):
-            remove(path)
-
-
-def recorded_as_regular(checkpoint: Path) -> bool | None:
-    """Return whether a checkpoint is regular; None if its note is damaged, or is that of an earlier version."""
-    try:
-        return bool(json.loads((checkpoint / NOTE).read_bytes())[REGULAR])
-    except (OSError, ValueError, KeyError, TypeError):
-        return None
-
-
-def remove(checkpoint: Path) -> None:
-    """Remove a checkpoint. Its checksums go first, so that a half-removed checkpoint does not count as complete."""
-    if _is_single_file(checkpoint):
-        compat.remove(checkpoint)
-    else:
-        (checkpoint / SUMS).unlink(missing_ok=True)
-        shutil.rmtree(checkpoint, ignore_errors=True)
-
-
-def critic_steps_in(checkpoint: Path) -> int:
-    """Return how many optimiser steps of the next update the critic in an intact checkpoint has taken already.
-
-    This is 0 unless the checkpoint was written in the middle of an update (saving.py).
-    """
-    note = checkpoint / NOTE
-    return int(json.loads(note.read_bytes()).get(CRITIC_STEPS, 0)) if note.is_file() else 0
+# Saving and loading
 
 
 @_without_needless_warnings()
@@ -428,10 +282,167 @@ def _cause(error: BaseException) -> str:
     return first_line(first_failure[0])
 
 
+# Finding, checking and removing checkpoints
+
+
+def list_checkpoints(folder: Path) -> list[Path]:
+    """Return the complete checkpoints in a folder, oldest first."""
+    paths = [path for path in folder.glob("step-*") if CHECKPOINT_NAME.fullmatch(path.name)]
+    return sorted((path for path in paths if _is_complete(path)), key=step_of)
+
+
+def incomplete_after(folder: Path, step: int) -> list[Path]:
+    """Return the checkpoints after a step that lack their checksums. pdmd writes a checkpoint whole or not at all, so
+    these were damaged later, for example by a copy that broke off."""
+    paths = [path for path in sorted(folder.glob("step-*")) if CHECKPOINT_NAME.fullmatch(path.name)]
+    return [path for path in paths if step_of(path) > step and not _is_complete(path)]
+
+
+def _is_single_file(checkpoint: Path) -> bool:
+    return bool(checkpoint.suffix)
+
+
+def _is_complete(checkpoint: Path) -> bool:
+    """Return whether a checkpoint has its checksums, which are written last and removed first."""
+    if _is_single_file(checkpoint):
+        return compat.checksum_file(checkpoint).exists()
+    return (checkpoint / SUMS).exists()
+
+
+def find_checkpoint(path: Path, warn: Log) -> Path:
+    """Return the checkpoint that the user means by `path`.
+
+    That is `path` itself if it is a checkpoint. For a run or its folder of checkpoints, it is the newest checkpoint,
+    and `warn` says so. Raises UserError if there is no complete checkpoint, or if its version cannot be read.
+    """
+    if not CHECKPOINT_NAME.fullmatch(path.name):
+        complete = list_checkpoints(path) or list_checkpoints(path / CHECKPOINTS)
+        if not complete:
+            raise UserError(f"{path} has no complete checkpoint; wait for one, or continue the run with --resume")
+        warn(f"{path} is not a finished student; using its newest checkpoint, {complete[-1].name}")
+        path = complete[-1]
+    elif not _is_complete(path):
+        raise UserError(f"checkpoint {path} is incomplete: it has no checksums; take another checkpoint")
+    _check_version(path)
+    return path
+
+
+def step_of(checkpoint: Path) -> int:
+    """Return the step after which a checkpoint was written, such as 50 for step-000050."""
+    return int(checkpoint.stem.removeprefix("step-"))
+
+
+def last_step(folder: Path) -> int:
+    """Return the step of the newest complete checkpoint, which may be the spare one; 0 if there is none."""
+    complete = list_checkpoints(folder) + list_checkpoints(folder / SPARE)
+    return max(map(step_of, complete), default=0)
+
+
+def last_process_count(folder: Path) -> int:
+    """Return how many processes have written the newest complete checkpoint; 1 if there is none."""
+    complete = list_checkpoints(folder) + list_checkpoints(folder / SPARE)
+    files = max(complete, key=step_of).glob("shard-*") if complete else []
+    matches = [RANK_IN_NAME.match(file.name) for file in files]
+    return max((int(match[1]) for match in matches if match), default=1)
+
+
+def newest(folder: Path) -> Path:
+    """Return the newest checkpoint in a folder, after verifying its checksums. All ranks must call this.
+
+    Raises UserError if there is no checkpoint, if the newest is damaged, or if its version cannot be read.
+    """
+    complete = list_checkpoints(folder)
+    if not complete:
+        raise UserError(f"nothing to resume: {folder} has no checkpoint")
+    path = complete[-1]
+    damaged_file = damaged_file_by_rank_0(path)
+    if damaged_file:
+        advice = _advice_after_damage(complete[:-1])
+        raise UserError(f"checkpoint {damaged_file} is damaged: its checksum does not match; {advice}")
+    _check_version(path)
+    return path
+
+
+def _advice_after_damage(older_checkpoints: list[Path]) -> str:
+    """Return what to do if the newest checkpoint is damaged: go back to the newest intact one, or start again."""
+    for checkpoint in reversed(older_checkpoints):
+        if not damaged_file_by_rank_0(checkpoint):
+            return f"delete those after {checkpoint.name}, which is whole, and use --resume"
+    return "start the run again"
+
+
+def _check_version(path: Path) -> None:
+    """Raise UserError if a checkpoint has a version that this pdmd cannot read."""
+    compat.check_not_pickled(path)
+    try:
+        is_newer = json.loads((path / NOTE).read_bytes())["version"] > VERSION
+    except (OSError, ValueError, KeyError, TypeError):
+        is_newer = False  # the note is damaged, or of an earlier version, which wrote none
+    if is_newer:
+        raise UserError(f"checkpoint {path} was made by a newer pdmd; upgrade pdmd")
+
+
+def check_intact(checkpoint: Path, groups: Collection[str] = ()) -> None:
+    """Raise UserError if a checkpoint is damaged or has been removed. With `groups`, only those tensors count.
+
+    Call this after reading a checkpoint of a run that may still be going. The run may have removed the checkpoint
+    meanwhile, and torch does not notice that the shards of some ranks are missing.
+    """
+    if groups and not _is_single_file(checkpoint):
+        damaged_file = damaged_file_of_groups(checkpoint, groups)
+    else:
+        damaged_file = first_damaged_file(checkpoint)
+    if not damaged_file:
+        return
+    if not _is_complete(checkpoint):
+        raise UserError(
+            f"checkpoint {checkpoint} was removed while it was being read; take a newer one, or raise the run's keep"
+        )
+    raise UserError(f"checkpoint {damaged_file} is damaged: its checksum does not match; take another checkpoint")
+
+
+def prune(folder: Path, keep: int, config: Config | None = None) -> None:
+    """Remove the checkpoints that retention.py does not keep, and what a killed process left half-written."""
+    if processes.rank() > 0:
+        return
+    complete = list_checkpoints(folder)
+    kept_steps = retention.steps_to_keep({step_of(path): recorded_as_regular(path) for path in complete}, keep, config)
+    for path in list(folder.glob("step-*")):
+        if CHECKPOINT_NAME.fullmatch(path.name) and not (path in complete and step_of(path) in kept_steps):
+            remove(path)
+
+
+def recorded_as_regular(checkpoint: Path) -> bool | None:
+    """Return whether a checkpoint is regular; None if its note is damaged, or is that of an earlier version."""
+    try:
+        return bool(json.loads((checkpoint / NOTE).read_bytes())[REGULAR])
+    except (OSError, ValueError, KeyError, TypeError):
+        return None
+
+
+def remove(checkpoint: Path) -> None:
+    """Remove a checkpoint. Its checksums go first, so that a half-removed checkpoint does not count as complete."""
+    if _is_single_file(checkpoint):
+        compat.remove(checkpoint)
+    else:
+        (checkpoint / SUMS).unlink(missing_ok=True)
+        shutil.rmtree(checkpoint, ignore_errors=True)
+
+
+def critic_steps_in(checkpoint: Path) -> int:
+    """Return how many optimiser steps of the next update the critic in an intact checkpoint has taken already.
+
+    This is 0 unless the checkpoint was written in the middle of an update (saving.py).
+    """
+    note = checkpoint / NOTE
+    return int(json.loads(note.read_bytes()).get(CRITIC_STEPS, 0)) if note.is_file() else 0
+
+
 # Finding the files that do not match their checksums
 
 
 def damaged_file_by_rank_0(path: Path) -> Path | None:
+    """Return `first_damaged_file` on all ranks, although only rank 0 reads the files."""
     return processes.broadcast(first_damaged_file(path) if processes.rank() == 0 else None)
 
 

@@ -8,6 +8,9 @@ user's subclass of Trainer is saved as it was before the update.
 Sometimes a run cannot save when it stops: validation may kill the process, and an update without a critic changes the
 student several times. So the run writes a spare checkpoint beforehand. It goes into a separate folder, because it may
 have diverged, and must not replace a good checkpoint yet.
+
+The training loop makes each update inside `Saver.watching`, and calls `Saver.save` between updates or after a signal.
+`trainer.done` is the number of finished updates. A "timed" checkpoint is one that the loop writes every half hour.
 """
 
 from __future__ import annotations

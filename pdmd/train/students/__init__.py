@@ -1,1 +1,6 @@
-"""TODO: say in a sentence what this folder is for."""
+"""Finds a student and its teacher after training, for `pdmd sample`, `bench` and `export`. Open trained.py first.
+
+trained.py             finds the model that a name means, and reads the option --teacher
+checkpoint_student.py  extracts the student from a checkpoint
+origin.py              finds the teacher that a student was trained from, or the base of a LoRA
+"""

@@ -2,6 +2,9 @@
 
 The student is written into a temporary folder, and is then loaded like any other student. So a benchmark can go on
 after the run has removed the checkpoint. The run's folder is only read.
+
+A checkpoint has weights but no architecture, so the run's teacher is loaded to make the student's networks, which are
+called "experts". `content` is the run's parsed config.json, whose key "made_of" describes the teacher as it was then.
 """
 
 from __future__ import annotations

@@ -11,6 +11,11 @@ That model is called the "origin", and there are two cases:
 If a student still lies in its run, the run's config.json says where the teacher and its fine-tune are. A student that
 has left its run records only names and checksums, so its teacher is looked for on the hub, in the working folder, and
 beside the student. In both cases the user can name the teacher's new place with --teacher.
+
+The entry point is `origin_of`. It takes and returns a ModelSource, which says where a model is and how to sample it,
+but holds no weights. Its `layers` are sets of sampling options, of which later ones override earlier ones. Each layer
+is labelled with where its options came from, such as `Origin.TRAINING`. That label has nothing to do with the origin
+of a model.
 """
 
 from __future__ import annotations

@@ -1,7 +1,14 @@
-"""Finds the model that a name on the command line means, where the name may also be a checkpoint or an unfinished run.
+"""Finds the model that `pdmd sample`, `bench` or `export` is given, if it may be a student, and that student's teacher.
 
-The student in a checkpoint has to be extracted first (checkpoint_student.py), which needs torch. That import is lazy,
-so other names load no torch, and bad input is refused at once.
+`find_trained` resolves the model's name. Besides a finished student, the name may mean a checkpoint or an unfinished
+run. The student in a checkpoint has to be extracted first, which needs torch. That import is lazy, so other names load
+no torch, and bad input is refused at once.
+
+`read_teacher_option` reads the option --teacher, which is needed in two cases. The teacher may be the user's own
+module, given as FILE.py:FUNCTION or as a FlowModel in Python, because a run never stores that code. Or the teacher has
+moved since training. A student records the checksum of its teacher's weights, by which a moved teacher is recognised.
+
+A ModelSource says where a model is and how to load it. Its field `student` is set if pdmd has trained the model.
 """
 
 from __future__ import annotations

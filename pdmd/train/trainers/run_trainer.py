@@ -1,4 +1,16 @@
-"""RunTrainer gives the Trainer a run's networks and batches, by overriding the hooks of pdmd/trainer.py."""
+"""Defines RunTrainer, the Trainer that `pdmd train` uses. It keeps the method of pdmd/trainer.py, and overrides the
+hooks for networks and batches, to add what large models need:
+
+- The student and the critic may be LoRA adapters. They are sharded over the processes, and idle networks are offloaded.
+- A run may train on several sizes and lengths. The shape of an update's samples is its "bucket".
+- A later phase starts from a "pool" of cached samples of the earlier phases, instead of sampling them for each update.
+- A teacher such as Wan2.2 has several "experts", which take turns at the noise levels in `teacher.bounds`. With the
+  setting `fake_experts`, the critic has a network for each. An update then draws all its t from one expert's range, so
+  that no other expert has to be loaded.
+
+The student's networks, one for each phase, are called experts too (`self.experts`). A Trainee is a network with its
+optimiser. `task` holds the run's settings (`config`), its teacher and its batches. In names, "fake" is the critic.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""Checks that the optimisers of a user's subclass of Trainer suit a run, and finds how their settings have changed."""
+"""Checks that the optimisers of a user's subclass of Trainer suit a run, and finds how their settings have changed.
+
+A subclass may override `make_optimizer` to return any optimiser. But a run has to save that optimiser, and may shard
+its weights, so `watch_optimizer` refuses one with which that would fail. A scheduler may also change an optimiser's
+settings, such as its learning rate. `group_changes` finds these changes, so that a checkpoint can store them.
+"""
 
 from __future__ import annotations
 
@@ -17,37 +22,6 @@ from pdmd.trainees import Trainee
 
 #: The settings of one of an optimiser's parameter groups, such as "lr", without its parameters.
 GroupSettings = dict[str, Any]
-
-
-def group_settings(optimizer: Optimizer) -> list[GroupSettings]:
-    return [_plain_copy({**group, "params": None}) for group in optimizer.param_groups]
-
-
-def _plain_copy(value: Any) -> Any:
-    """Return a deep copy of a setting, with Python's numbers and lists in place of numpy's."""
-    if isinstance(value, dict):
-        return {key: _plain_copy(item) for key, item in value.items()}
-    if type(value) in (list, tuple):
-        return type(value)(map(_plain_copy, value))
-    if isinstance(value, Tensor):
-        return value.detach().clone()
-    return value.tolist() if isinstance(value, np.generic | np.ndarray) else value
-
-
-def group_changes(optimizer: Optimizer, earlier: Sequence[GroupSettings]) -> list[GroupSettings]:
-    """Return for each parameter group the settings that differ from the `earlier` result of `group_settings`."""
-    changes = []
-    for index, group in enumerate(group_settings(optimizer)):
-        before = earlier[index] if index < len(earlier) else {}
-        changed = [key for key in group if key not in before or not _is_same(group[key], before[key])]
-        changes.append({key: group[key] for key in changed})
-    return changes
-
-
-def _is_same(value: object, other: object) -> bool:
-    if isinstance(value, Tensor) and isinstance(other, Tensor):  # repr would round them
-        return torch.equal(value, other)
-    return value is other or repr(value) == repr(other)
 
 
 def watch_optimizer(trainee: Trainee) -> None:
@@ -147,3 +121,37 @@ def _tiny_parameters(optimizer: Optimizer, sharded: bool) -> dict[int, Any]:
                 kinds_with_gradient.add(kind)
                 stand_ins[id(weights)].grad = ones.clone()
     return stand_ins
+
+
+# The settings of an optimiser's parameter groups
+
+
+def group_settings(optimizer: Optimizer) -> list[GroupSettings]:
+    return [_plain_copy({**group, "params": None}) for group in optimizer.param_groups]
+
+
+def _plain_copy(value: Any) -> Any:
+    """Return a deep copy of a setting, with Python's numbers and lists in place of numpy's."""
+    if isinstance(value, dict):
+        return {key: _plain_copy(item) for key, item in value.items()}
+    if type(value) in (list, tuple):
+        return type(value)(map(_plain_copy, value))
+    if isinstance(value, Tensor):
+        return value.detach().clone()
+    return value.tolist() if isinstance(value, np.generic | np.ndarray) else value
+
+
+def group_changes(optimizer: Optimizer, earlier: Sequence[GroupSettings]) -> list[GroupSettings]:
+    """Return for each parameter group the settings that differ from the `earlier` result of `group_settings`."""
+    changes = []
+    for index, group in enumerate(group_settings(optimizer)):
+        before = earlier[index] if index < len(earlier) else {}
+        changed = [key for key in group if key not in before or not _is_same(group[key], before[key])]
+        changes.append({key: group[key] for key in changed})
+    return changes
+
+
+def _is_same(value: object, other: object) -> bool:
+    if isinstance(value, Tensor) and isinstance(other, Tensor):  # repr would round them
+        return torch.equal(value, other)
+    return value is other or repr(value) == repr(other)

@@ -10,6 +10,9 @@ rank's rows of the batches. The files are read with `weights_only`, and hold:
     has_late_schedule  present if the subclass has a late schedule (see below)
     rate_factors       with a late schedule: by role, the factor by which the last update changed each group's rate
 
+A "role" says whose optimiser is meant: "expert" for the student's, and "fake" for the critic's. `trainer.task.trainer`
+is the user's class, and attributes that begin with `_pdmd_` are the run's own notes on the trainer.
+
 A group's "base rate" is its learning rate when the optimiser was made, before any scheduler's first factor.
 
 A "late schedule" is a scheduler that the subclass makes in its first update, and does not save. It makes that scheduler
@@ -46,44 +49,6 @@ RATES = ("lr", "initial_lr")
 GPUS = ("mps", "mps:0", *(f"cuda:{index}" for index in range(128)))
 #: What torch raises for a value that it cannot write, or does not read with `weights_only`.
 NOT_STORABLE = (pickle.PickleError, AttributeError, TypeError, RuntimeError)
-
-
-def file_name(rank: int) -> str:
-    return f"trainer-{rank:05d}.pt"
-
-
-def has_state_dict(trainer: RunTrainer) -> bool:
-    return trainer.task.trainer.state_dict is not Trainer.state_dict
-
-
-@contextmanager
-def _without_base_state(trainer: RunTrainer) -> Iterator[None]:
-    """Make Trainer's own `state_dict` and `load_state_dict` skip the networks in this block.
-
-    A subclass calls these methods through `super()`, but checkpoints.py stores the networks already.
-    """
-    trainer._pdmd_saves_subclass_only = True
-    try:
-        yield
-    finally:
-        trainer._pdmd_saves_subclass_only = False
-
-
-def added_state(trainer: RunTrainer) -> dict[str, Any]:
-    """Return the subclass's `state_dict()`, in which Trainer's own part is only the counters `done` and `stage`.
-
-    The result is empty if the subclass does not override that method. Raises UserError if the method returns no dict.
-    """
-    if not has_state_dict(trainer):
-        return {}
-    with _without_base_state(trainer):
-        state: object = trainer.state_dict()
-    if not isinstance(state, Mapping):
-        raise UserError(
-            f"{type(trainer).__name__}.state_dict returned a {type(state).__name__}; return super().state_dict() with "
-            "your own keys added"
-        )
-    return dict(state)
 
 
 # Saving
@@ -339,3 +304,44 @@ def _is_same_rate(rate: Any, other: Any) -> bool:
 def _base_rate(group: GroupSettings) -> Any:
     """Return a new parameter group's learning rate, before a scheduler has applied its first factor."""
     return group.get("initial_lr", group.get("lr"))
+
+
+# For both saving and loading
+
+
+def added_state(trainer: RunTrainer) -> dict[str, Any]:
+    """Return the subclass's `state_dict()`, in which Trainer's own part is only the counters `done` and `stage`.
+
+    The result is empty if the subclass does not override that method. Raises UserError if the method returns no dict.
+    """
+    if not has_state_dict(trainer):
+        return {}
+    with _without_base_state(trainer):
+        state: object = trainer.state_dict()
+    if not isinstance(state, Mapping):
+        raise UserError(
+            f"{type(trainer).__name__}.state_dict returned a {type(state).__name__}; return super().state_dict() with "
+            "your own keys added"
+        )
+    return dict(state)
+
+
+def has_state_dict(trainer: RunTrainer) -> bool:
+    return trainer.task.trainer.state_dict is not Trainer.state_dict
+
+
+@contextmanager
+def _without_base_state(trainer: RunTrainer) -> Iterator[None]:
+    """Make Trainer's own `state_dict` and `load_state_dict` skip the networks in this block.
+
+    A subclass calls these methods through `super()`, but checkpoints.py stores the networks already.
+    """
+    trainer._pdmd_saves_subclass_only = True
+    try:
+        yield
+    finally:
+        trainer._pdmd_saves_subclass_only = False
+
+
+def file_name(rank: int) -> str:
+    return f"trainer-{rank:05d}.pt"

@@ -1,7 +1,11 @@
 """Validates the student during a run: decides when that is due, warns of problems, and keeps the best student so far.
 
+The training loop makes a `StageMonitor` for each stage, which is a part of training with a critic of its own. The
+monitor sees every step. When it says that validation is due, the loop calls `validate`, which samples the student on
+fixed prompts and noise (the `validation_set`).
+
 The teacher's metrics on the same prompts are the "reference", and a student's "gap" says how far its metrics are from
-the reference.
+the reference. In the settings and in the log, "probe" means validation, and "fake" means the critic.
 """
 
 from __future__ import annotations
