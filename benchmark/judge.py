@@ -25,14 +25,14 @@ from pdmd.errors import UserError, warn_once
 
 from .judging.align.aligned_results import AlignedResults
 from .judging.align.values import Aligned, align_saved, with_first_baseline
-from .judging.artefact_counts import check_missing
 from .judging.caveats import SAME_VERSION, WITHOUT_FIRST_BASELINE, caveats_of
 from .judging.changes import changes_of, tone_of
 from .judging.checks import FAILED, UNDECIDED, WORST_FIRST, Caveat, Check
 from .judging.comparison import SCHEMA_VERSION, Comparison, origin_of
-from .judging.damaged_pairs import judge_pairs, with_repeats_marked
-from .judging.decaying_clips import check_artefacts
-from .judging.distance import coverage_of, distance_to_base
+from .judging.counts.artefact_counts import check_missing
+from .judging.counts.damaged_pairs import judge_pairs, with_repeats_marked
+from .judging.counts.decaying_clips import check_artefacts
+from .judging.distributions import coverage_of, distance_to_base
 from .judging.gate_caveats import failures_by_default, other_gates_than_benchmark, turned_off_gates, unapplied_gates
 from .judging.gate_files import NOT_WORSE, Gates, for_small_frames
 from .judging.gate_fit import check_gates, gates_for, unjudged_gates, with_user_gates, without_idle_subject_gates

@@ -10,7 +10,7 @@ from typing import Any
 from pdmd.errors import warn
 
 from ..features.weights_sources import SOURCES
-from ..judging.align.comparable_metrics import can_compare
+from ..judging.align.availability import can_compare
 from ..judging.align.estimators import flow_of
 from ..metrics.table import spec
 from ..results.causes import causes_of

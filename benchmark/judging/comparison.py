@@ -21,9 +21,9 @@ from ..samples.rounds import Round
 from ..samples.speed import Speedup
 from ..stats import Interval, PValue
 from .align.aligned_results import AlignedResults
-from .artefact_counts import ArtefactCount
 from .checks import FAILED, UNDECIDED, Caveat, CheckedResult, worst
-from .distance import Coverage
+from .counts.artefact_counts import ArtefactCount
+from .distributions import Coverage
 from .gates import MEAN, Outcome
 from .thumbnails import NEEDS_NETWORK
 from .votes import Preference

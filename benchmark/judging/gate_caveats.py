@@ -12,10 +12,10 @@ from ..artefacts.faults import names_of_counts
 from ..metrics.table import DIS, UNKNOWN_METRIC, for_each_estimator, spec, title
 from ..results.recorded_gates import recorded_gates
 from ..results.schema import Result
-from .artefact_counts import ArtefactCount
 from .caveats import why_skipped
 from .checks import NOT_MEASURED, PASSED, Caveat
 from .comparison import Comparison
+from .counts.artefact_counts import ArtefactCount
 from .gate_files import EXTENDS, SMALL_FRAMES, Gate, Gates, default_gates
 from .gates import Outcome
 

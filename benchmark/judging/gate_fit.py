@@ -28,7 +28,7 @@ from ..results.judging import is_custom, judging_of
 from ..results.saved import SavedResult
 from ..results.stored_user_metrics import MetricCode, advice_to_measure_again, code_difference, user_metrics_of
 from .align.aligned_results import AlignedResults
-from .align.comparable_metrics import option_for
+from .align.availability import option_for
 from .align.values import Aligned
 from .gate_files import Gate, Gates, check_margin, default_gates, extended
 

@@ -16,9 +16,9 @@ from ..results.judging import is_custom
 from ..results.stored_user_metrics import gate_spec_in
 from ..stats import sign_test
 from .align.aligned_results import AlignedResults
-from .artefact_counts import ArtefactCount
 from .checks import UNDECIDED, Check
 from .comparison import Change, ChangeRow
+from .counts.artefact_counts import ArtefactCount
 from .gates import MEAN, is_inflated
 
 #: A student may restore the motion that its base had lost. So up to the factor MAX_RESTORED, more flow is only

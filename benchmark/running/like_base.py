@@ -28,7 +28,7 @@ from pdmd.io.terminal import log, show
 from ..features.weights import alternative_option, fetch_command, find, missing_reason, with_size
 from ..features.weights_sources import SOURCES
 from ..features.without import option_against
-from ..judging.align.comparable_metrics import can_compare
+from ..judging.align.availability import can_compare
 from ..judging.align.estimators import RAFT, alternative_in, flow_of, networks_behind, networks_to_match, weights_of
 from ..judging.gate_files import Gate, Gates, extended
 from ..metrics.table import CONTENT, DIS, METRICS, SUBJECT_MOTION, for_each_estimator, spec, title

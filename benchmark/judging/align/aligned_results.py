@@ -24,7 +24,7 @@ from ...samples.frame_format import format_of, how_to_match, nearly
 from ...samples.manifest import grouped
 from ...samples.matching.pairing import JointTable, without_common_seed
 from ..gate_files import SMALL_FRAMES
-from .comparable_metrics import Availability, availability_of
+from .availability import Availability, availability_of
 from .pair_checks import format_pairs, formats_of
 
 T = TypeVar("T")

@@ -31,7 +31,7 @@ from ...results.embeddings import Embeddings
 from ...results.saved import Key, SavedResult, key_of
 from ..paired_tests import PairedValues
 from .aligned_results import AlignedResults
-from .comparable_metrics import embeddings_file, has_dinov2
+from .availability import embeddings_file, has_dinov2
 
 ROUNDING = 1e-4  # tolerance for a mean that is computed twice
 MIN_CONTENT_PROMPTS = 3  # the metrics on content compare prompts with each other

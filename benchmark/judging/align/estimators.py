@@ -15,7 +15,7 @@ from ...features.weights_sources import RELEASED_TRUNKS, SOURCES, VGG, WeightsSo
 from ...metrics.table import FLOW, METRICS, spec
 from ...results.saved import SavedResult
 from ..gate_files import Gates
-from .comparable_metrics import can_compare
+from .availability import can_compare
 
 RAFT = "RAFT"  # what `flow_of` returns for RAFT, in place of the name of a version of DIS
 

@@ -11,9 +11,9 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from ...artefacts.faults import BLANK, STATIC
-from ...judging.artefact_counts import ArtefactCount
 from ...judging.checks import FAILED
 from ...judging.comparison import Comparison
+from ...judging.counts.artefact_counts import ArtefactCount
 from ...results.saved import SavedResult
 from ..result_report.visible_artefacts import ArtefactTable, ModelCount, is_read_exactly, unpaired_table
 from .base_ids import ids_in_base

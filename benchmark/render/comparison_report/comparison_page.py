@@ -19,10 +19,10 @@ from pdmd.errors import visible
 
 from ...artefacts.decay import TIMES
 from ...artefacts.faults import DRIFTING, MISSING, MOTION_ARTEFACTS, find_artefacts
-from ...judging.artefact_counts import ArtefactCount
 from ...judging.checks import UNDECIDED, Check, word
 from ...judging.comparison import Change, Comparison
-from ...judging.decaying_clips import decaying, duration_of, has_decay_curves
+from ...judging.counts.artefact_counts import ArtefactCount
+from ...judging.counts.decaying_clips import decaying, duration_of, has_decay_curves
 from ...judging.paired_tests import Ratio
 from ...metrics.table import SUBJECT_MOTION, TOPICS, for_each_estimator, title
 from ...results.stored_user_metrics import gate_spec_in, spec_in

@@ -9,9 +9,9 @@ from typing import Any, ClassVar
 from pdmd.errors import listed
 
 from ...artefacts.faults import MISSING
-from ...judging.artefact_counts import ArtefactCount
 from ...judging.checks import FAILED, NOT_MEASURED, UNDECIDED, Check
 from ...judging.comparison import Change, Comparison, PromptChange
+from ...judging.counts.artefact_counts import ArtefactCount
 from ...judging.gates import Outcome
 from ...metrics.table import title
 from ...samples.speed import SPEED

@@ -15,7 +15,7 @@ from typing import Any
 
 from pdmd.errors import UserError
 
-from ...judging.decaying_clips import duration_of
+from ...judging.counts.decaying_clips import duration_of
 from ...metrics.table import title
 from ...results.saved import SavedResult
 from ...results.schema import Result

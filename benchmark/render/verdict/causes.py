@@ -13,9 +13,9 @@ import math
 
 from ...artefacts.faults import MISSING, TOTAL_FAILURES
 from ...judging.align.paired_values import contrast_gain
-from ...judging.artefact_counts import HEADLINE_RISE, ArtefactCount
 from ...judging.checks import Check
 from ...judging.comparison import Change, Comparison
+from ...judging.counts.artefact_counts import HEADLINE_RISE, ArtefactCount
 from ...judging.gates import AT_EQUAL_CONTRAST, MEAN, Outcome
 from ...metrics.table import DIS, FLOW, SHARPNESS, SIMILARITY, SUBJECT_MOTION, TOPICS, compares_seeds
 from ...suites import DIVERSITY, FIRST_FRAMES, MOTION

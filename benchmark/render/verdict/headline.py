@@ -12,10 +12,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
-from ...judging.artefact_counts import ArtefactCount
 from ...judging.caveats import missing_parts
 from ...judging.checks import FAILED, PASSED, UNDECIDED, Check, word
 from ...judging.comparison import Comparison
+from ...judging.counts.artefact_counts import ArtefactCount
 from ...judging.gates import Outcome
 from ...samples.speed import SPEED
 from ..formats.markup import COMMAND

@@ -13,9 +13,9 @@ from dataclasses import dataclass, replace
 
 from ...artefacts.faults import BLANK, INFLATED, MISSING, NOISY, STATIC
 from ...judging.align.paired_values import statistic_by_prompt
-from ...judging.artefact_counts import ArtefactCount
 from ...judging.checks import FAILED, PASSED, UNDECIDED
 from ...judging.comparison import Change, Comparison
+from ...judging.counts.artefact_counts import ArtefactCount
 from ...judging.gates import TYPICAL, exceeds_sound_rises
 from ...metrics.motion.subject_motion import CAMERA
 from ...metrics.table import (

@@ -13,9 +13,9 @@ from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
-from ...judging.artefact_counts import ArtefactCount
 from ...judging.checks import NOT_MEASURED, UNDECIDED, Check, word
 from ...judging.comparison import Change, ChangeRow, Comparison, ResultOrigin, as_change
+from ...judging.counts.artefact_counts import ArtefactCount
 from ...judging.gate_files import NON_INFERIOR
 from ...judging.gates import AT_EQUAL_CONTRAST, MEAN, TYPICAL, Outcome
 from ...judging.paired_tests import MIN_PROMPTS, Ratio

@@ -7,10 +7,10 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
 from ...artefacts.faults import MISSING
-from ...judging.artefact_counts import ArtefactCount
 from ...judging.caveats import about_unreadable_samples
 from ...judging.checks import FAILED, NOT_MEASURED, PASSED, UNDECIDED, Check
 from ...judging.comparison import Change, ChangeRow, Comparison, as_change
+from ...judging.counts.artefact_counts import ArtefactCount
 from ...judging.gates import AT_EQUAL_CONTRAST, TYPICAL, Outcome
 from ...judging.paired_tests import Ratio
 from ...metrics.table import DIS, title

@@ -21,7 +21,7 @@ from pdmd.benchmark.compare import compare
 from pdmd.benchmark.judge import judge
 from pdmd.benchmark.judging.align.comparable import with_same_ids
 from pdmd.benchmark.judging.align.values import align
-from pdmd.benchmark.judging.artefact_counts import count_artefacts
+from pdmd.benchmark.judging.counts.artefact_counts import count_artefacts
 from pdmd.benchmark.judging.gate_files import default_gates
 from pdmd.benchmark.results.saved import read_saved
 from pdmd.errors import UserError

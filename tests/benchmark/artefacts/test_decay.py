@@ -8,7 +8,7 @@ import pytest
 
 from pdmd.benchmark.artefacts.clip_statistics import ClipStatistics
 from pdmd.benchmark.artefacts.detectors import Samples
-from pdmd.benchmark.judging.decaying_clips import decaying
+from pdmd.benchmark.judging.counts.decaying_clips import decaying
 from tests.support.film_clips import LENGTH, Change, film, unchanged
 from tests.support.viewer_students import levels
 

@@ -12,7 +12,7 @@ import pytest
 import pdmd
 from pdmd.benchmark import score
 from pdmd.benchmark.features.dis import Dis
-from pdmd.benchmark.judging.align.comparable_metrics import NO_SUBJECT
+from pdmd.benchmark.judging.align.availability import NO_SUBJECT
 from pdmd.benchmark.judging.comparison import Comparison
 from pdmd.benchmark.render.comparison_report.comparison_page import opening_evidence
 from pdmd.benchmark.scoring.single_metric import subject_motion

@@ -14,9 +14,9 @@ from rich.console import Console
 
 import pdmd
 from pdmd.benchmark.artefacts.faults import FAULTS, TITLES
-from pdmd.benchmark.judging import artefact_counts
 from pdmd.benchmark.judging.comparison import Comparison
-from pdmd.benchmark.judging.count_rules import PairedCounts
+from pdmd.benchmark.judging.counts import artefact_counts
+from pdmd.benchmark.judging.counts.count_rules import PairedCounts
 from pdmd.benchmark.render.comparison_report.comparison_reporter import ComparisonReporter
 from pdmd.benchmark.render.formats import charts, markup
 from pdmd.benchmark.render.formats.reporter import Medium

@@ -11,10 +11,10 @@ import pytest
 
 import pdmd
 from pdmd.benchmark.artefacts.faults import FAULTS
-from pdmd.benchmark.judging import decaying_clips
-from pdmd.benchmark.judging.artefact_counts import ArtefactCount
 from pdmd.benchmark.judging.checks import FAILED, PASSED, UNDECIDED
 from pdmd.benchmark.judging.comparison import Comparison
+from pdmd.benchmark.judging.counts import decaying_clips
+from pdmd.benchmark.judging.counts.artefact_counts import ArtefactCount
 from pdmd.benchmark.render.comparison_report.comparison_page import opening_evidence
 from pdmd.benchmark.render.verdict.causes import doubtful_prompts, ranked_failures
 from pdmd.benchmark.render.verdict.headline import MAX_WORDS, headline_of

@@ -16,7 +16,7 @@ from pdmd.benchmark.compare.accept import accept
 from pdmd.benchmark.generating.shard import own_shard
 from pdmd.benchmark.judge import for_round
 from pdmd.benchmark.judging.checks import FAILED, PASSED, UNDECIDED
-from pdmd.benchmark.judging.count_rules import PairedCounts, decide_artefacts, decide_majority
+from pdmd.benchmark.judging.counts.count_rules import PairedCounts, decide_artefacts, decide_majority
 from pdmd.benchmark.judging.gate_files import NON_INFERIOR, Gate, Gates
 from pdmd.benchmark.judging.gates import decide
 from pdmd.benchmark.judging.paired_tests import PairedValues

@@ -11,16 +11,16 @@ from itertools import compress
 
 import numpy as np
 
-from ..artefacts.decay import COLOUR, DECAYS, FADING, TIMES, Decay, colour_changes
-from ..artefacts.detectors import ItemRow, Samples, blank, pure_noise, still
-from ..artefacts.faults import DRIFTING, SOFT
-from ..metrics.table import FLOW
-from ..samples.frame_format import format_of
-from .align.aligned_results import AlignedResults
+from ...artefacts.decay import COLOUR, DECAYS, FADING, TIMES, Decay, colour_changes
+from ...artefacts.detectors import ItemRow, Samples, blank, pure_noise, still
+from ...artefacts.faults import DRIFTING, SOFT
+from ...metrics.table import FLOW
+from ...samples.frame_format import format_of
+from ..align.aligned_results import AlignedResults
+from ..checks import FAILED, PASSED, Check
+from ..gate_files import Gates
 from .artefact_counts import HEADLINE_PROMPTS, HEADLINE_RISE, count_artefacts, count_of
-from .checks import FAILED, PASSED, Check
 from .count_rules import decide_majority
-from .gate_files import Gates
 
 #: A clip that moves more than its partner shows more new things. So its limits grow with the ratio of the two optical
 #: flows, to the power MOTION_POWER. They grow by at most the factor MAX_ALLOWANCE, since decay causes optical flow too.

@@ -35,11 +35,11 @@ from functools import cached_property
 
 import numpy as np
 
-from ..artefacts.detectors import MIN_SAMPLES, of_nearly_all
-from ..artefacts.faults import BRIGHT, STILL_START, TOTAL_FAILURES, detectors
-from ..stats import ROUNDING, at_most, sign_test
-from .checks import FAILED, PASSED, UNDECIDED, WORST_FIRST, worst
-from .gate_files import Gates
+from ...artefacts.detectors import MIN_SAMPLES, of_nearly_all
+from ...artefacts.faults import BRIGHT, STILL_START, TOTAL_FAILURES, detectors
+from ...stats import ROUNDING, at_most, sign_test
+from ..checks import FAILED, PASSED, UNDECIDED, WORST_FIRST, worst
+from ..gate_files import Gates
 
 #: The share of the samples with an artefact may rise by ALLOWED_RISE, or by ALLOWED_GROWTH times the base's share if
 #: that is more, because what a base often shows is a part of its style. For example, a share of 0 may become 0.05, and

@@ -23,24 +23,24 @@ import numpy as np
 from pdmd.errors import listed
 from pdmd.io.files import is_pointer
 
-from ..artefacts.alignment import align, similarity
-from ..artefacts.cells import LUMA
-from ..artefacts.detectors import STOPS_EARLY, ItemRow
-from ..artefacts.differences import differences_of_signatures
-from ..artefacts.faults import DAMAGED, FAULTS, MIRRORED, SCENE, SHIFTED, WRONG_START
-from ..artefacts.same_sample import MAX_REDRAWN, Damage, damage_of, redrawn
-from ..artefacts.signature import Signature
-from ..results import signatures
-from ..samples.black import is_black
-from ..samples.preview import evenly
-from ..suites import FIRST_FRAMES
-from .align.aligned_results import AlignedResults
+from ...artefacts.alignment import align, similarity
+from ...artefacts.cells import LUMA
+from ...artefacts.detectors import STOPS_EARLY, ItemRow
+from ...artefacts.differences import differences_of_signatures
+from ...artefacts.faults import DAMAGED, FAULTS, MIRRORED, SCENE, SHIFTED, WRONG_START
+from ...artefacts.same_sample import MAX_REDRAWN, Damage, damage_of, redrawn
+from ...artefacts.signature import Signature
+from ...results import signatures
+from ...samples.black import is_black
+from ...samples.preview import evenly
+from ...suites import FIRST_FRAMES
+from ..align.aligned_results import AlignedResults
+from ..checks import FAILED, PASSED, UNDECIDED, Caveat, Check, worst
+from ..gate_files import Gates
 from .artefact_counts import ArtefactCount, count_of
-from .checks import FAILED, PASSED, UNDECIDED, Caveat, Check, worst
 from .count_rules import decide_majority
 from .framing import shared_parts
-from .gate_files import Gates
-from .sound_changes import changed_cells, stuck_cells, with_things_in_place, with_tone_of
+from .harmless_changes import changed_cells, stuck_cells, with_things_in_place, with_tone_of
 
 #: The causes of damage that are ignored here, because the gates on motion judge them.
 JUDGED_ELSEWHERE = ("speed",)

@@ -15,10 +15,10 @@ from dataclasses import dataclass
 import cv2
 import numpy as np
 
-from ..artefacts.alignment import similarity
-from ..artefacts.cells import DETAIL, DOUBLING, FINE_DETAIL, LUMA
-from ..artefacts.same_sample import MAX_SHIFT
-from ..artefacts.signature import Signature
+from ...artefacts.alignment import similarity
+from ...artefacts.cells import DETAIL, DOUBLING, FINE_DETAIL, LUMA
+from ...artefacts.same_sample import MAX_SHIFT
+from ...artefacts.signature import Signature
 
 ZOOMS = np.geomspace(1 / 1.7, 1.7, 19).tolist()  # the search tries these, and then refines the best
 MIN_SHARED = 1 / 3  # of each picture's area

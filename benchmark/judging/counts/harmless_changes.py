@@ -12,8 +12,8 @@ import cv2
 import numpy as np
 from scipy.spatial.distance import cdist
 
-from ..artefacts.cells import CHROMA, DETAIL, DOUBLING, LUMA
-from ..artefacts.signature import Signature
+from ...artefacts.cells import CHROMA, DETAIL, DOUBLING, LUMA
+from ...artefacts.signature import Signature
 
 MAX_GAIN = 1.5  # the largest factor of contrast or colour that is undone
 NEUTRAL = 128  # the chroma of grey

@@ -18,14 +18,14 @@ import numpy as np
 
 from pdmd.errors import listed
 
-from ..artefacts.detectors import Detector, Samples
-from ..artefacts.faults import BRIGHT, DRIFTING, FAULTS, MISSING, TITLES, detectors, find_artefacts
-from ..samples.manifest import MAX_DAMAGED_SHARE
-from ..stats import ROUNDING, sign_test
-from .align.aligned_results import AlignedResults
-from .checks import FAILED, PASSED, Check
+from ...artefacts.detectors import Detector, Samples
+from ...artefacts.faults import BRIGHT, DRIFTING, FAULTS, MISSING, TITLES, detectors, find_artefacts
+from ...samples.manifest import MAX_DAMAGED_SHARE
+from ...stats import ROUNDING, sign_test
+from ..align.aligned_results import AlignedResults
+from ..checks import FAILED, PASSED, Check
+from ..gate_files import Gates
 from .count_rules import ALLOWED_GROWTH, ALLOWED_RISE, PairedCounts, decide_artefacts, decide_with_groups
-from .gate_files import Gates
 
 #: A detector that compares partners also fires by chance. So its count is only listed up to this p-value, which four
 #: worse prompts and no better one give.
