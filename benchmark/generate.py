@@ -1,44 +1,51 @@
-"""Step 2 of a benchmark, generate: a model makes a file for each prompt and seed. Scoring reads only these files.
+"""Step 2 of a benchmark (run.py): a model makes a file for each prompt and seed. Scoring reads only these files.
 
-    media/ID-SEED.mp4   a file for each sample, written under a temporary name, then renamed
+    media/ID-SEED.mp4   a file for each sample, or a .png for an image
     manifest.jsonl      which file shows which prompt and seed
     generation.json     what made them: model, settings, prompt file, and the timesteps that the network got
 
 Generation is deterministic to the last bit. The other samples in a batch can change a sample's last digits, so each
 batch is a fixed slice of the suite's samples, and the last batch is padded. Another batch size gives other samples.
 
-A sample's identity is the hash of all that determines it (generating/generation.py). Samples that the folder already
-holds are reused, so a run can resume after any of them (generating/resume.py). A GPU does not wait while its
-samples are encoded (generating/writer.py).
+A sample's "identity" is a hash of all that determines it: the model, its settings, the prompt and the seed. A sample
+whose identity is in the folder's manifest is reused, so an interrupted run loses nothing.
+
+The model is usually a teacher, a student or a diffusers pipeline. It may also be a user's Python function, whose
+weights pdmd cannot see. Such a function needs extra care before its old samples are reused.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
-from functools import partial
+from inspect import signature
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
 import numpy as np
 
+from pdmd.errors import OptionError
 from pdmd.io.progress import Update, no_progress
-from pdmd.prompt_files.prompt_set import Prompt
-from pdmd.teachers.sources.model_source import FUNCTION
+from pdmd.media import read_video
+from pdmd.prompt_files.prompt_set import FirstFrame, Prompt
+from pdmd.teachers import Pictured, References
+from pdmd.teachers.input_images import only_image
 
-from .generating.calls import call_model, check_length, print_outlook, texts_of
 from .generating.earlier import FILES, set_aside
 from .generating.generation import Generation, record_schedule
-from .generating.resume import finish_on_all_ranks, look_alike, merge_manifests, resume_on_all_ranks
+from .generating.resume import check_same_model, finish_on_all_ranks, merge_manifests, resume
 from .generating.shard import ALONE, Shard
 from .generating.writer import NewSample, SampleWriter, save_sample
-from .samples.manifest import Sample
+from .samples.manifest import Sample, read_manifest
+from .suites import DIVERSITY, Suite
 
 #: How many batches have their prompts encoded together.
 BATCHES_ENCODED_AHEAD = 16
 #: How many of a function's old samples are made again, to check that it still gives the same pictures.
 REDRAWN_SAMPLES = 3
+#: The mean difference in grey levels that still counts as the same, because another kernel rounds differently.
+MAX_REDRAW_DIFFERENCE = 4
 
 
 def generate(
@@ -54,25 +61,30 @@ def generate(
 
     In a distributed run, each rank (`shard`) generates a share of the batches, and only rank 0 returns all samples.
 
-    `continues` says that this process has run an earlier round of --until-decided. A model that `is_warm` needs no
-    warm-up before it is timed.
+    With --until-decided, this is called once for each round of further prompts, and `continues` is true from the
+    second round on. A model that `is_warm` needs no warm-up before it is timed.
 
-    A model may be a user's Python function. Its old samples are checked before they are reused, unless this call
-    `continues`. Raises UserError if a file cannot be written.
+    Raises UserError if a file cannot be written.
     """
     model: Any = generation.model
-    is_function = model.identity.get("kind") == FUNCTION
+    is_function = generation.abilities.is_function
     if is_function:
         # pdmd recognises a function partly by the first sample that it returns. So that sample has to be made before
         # the samples' identities are computed. It also shows whether the function makes clips or images.
         call_model(model.warm_up, generation, generation.samples()[:1])
-        check_length(generation, getattr(model, "first_length", 0))
+        check_length(generation, generation.abilities.first_length)
 
     # Find what is missing. Each key is a sample's identity.
     planned = {generation.identity(prompt, seed): (prompt, seed) for prompt, seed in generation.samples()}
     due_this_round = {key: (prompt, seed) for key, (prompt, seed) in planned.items() if generation.is_in_round(prompt)}
-    check_old = partial(check_old_samples, generation, out, planned, log) if is_function and not continues else None
-    existing = resume_on_all_ranks(generation, out, planned, shard, check_old)
+    if shard.rank == 0:  # it prepares the folder while the other ranks wait
+        old = resume(generation, out, planned)
+        if old and is_function and not continues:
+            _check_old_samples(generation, out, planned, log, old)
+    shard.wait()
+    if shard.rank > 0:
+        check_same_model(generation, out, shard.rank)
+    existing = {str(sample.identity): sample for sample in read_manifest(out / "manifest.jsonl")}
     missing = due_this_round.keys() - existing.keys()
     batches = shard.own_batches(list(planned), missing, generation.batch_size)
 
@@ -81,10 +93,11 @@ def generate(
     total = done + sum(len(missing.intersection(batch)) for batch in batches)
     progress(done, total)
     if shard.rank == 0 and batches:
-        print_outlook(generation, generation.batch_size * len(batches))
-    inputs = []
-    for batch in batches:
-        inputs.append([planned[key] for key in batch])
+        from pdmd.memory.sampling import outlook  # imports torch
+
+        if how_long_it_takes := outlook(model, generation.batch_size * len(batches), generation.suite.frames):
+            print(how_long_it_takes)
+    inputs = [[planned[key] for key in batch] for batch in batches]
     with SampleWriter(generation, out, shard.rank) as writer:
         outputs = generate_batches(generation, inputs, is_warm, without_copy=is_function)
         for batch, videos in zip(batches, outputs, strict=True):
@@ -118,12 +131,12 @@ def generate_batches(
     for batch in batches:
         padding = [batch[-1]] * (generation.batch_size - len(batch))
         padded.append([*batch, *padding])
-    if padded and not is_warm and getattr(model, "stopwatch", None):  # only a model that is timed has a stopwatch
+    if padded and not is_warm and generation.abilities.is_being_timed:
         call_model(model.warm_up, generation, padded[0])
     for number, (batch, full_batch) in enumerate(zip(batches, padded, strict=True)):
-        if number % BATCHES_ENCODED_AHEAD == 0 and hasattr(model, "encode_ahead"):  # pdmd's own models have it
+        if number % BATCHES_ENCODED_AHEAD == 0 and generation.abilities.can_encode_ahead:
             upcoming = padded[number : number + BATCHES_ENCODED_AHEAD]
-            model.encode_ahead([texts_of(upcoming_batch) for upcoming_batch in upcoming])
+            model.encode_ahead([[prompt.text for prompt, _ in rows] for rows in upcoming])
         videos = call_model(method, generation, full_batch)
         if videos.ndim != 5 or videos.dtype != np.uint8 or len(videos) != len(full_batch):
             raise ValueError(f"{model.name} returned {videos.dtype} {videos.shape} for {len(full_batch)} prompts")
@@ -131,7 +144,45 @@ def generate_batches(
         yield videos[: len(batch)]
 
 
-def check_old_samples(
+def call_model(method: Callable[..., Any], generation: Generation, rows: Sequence[tuple[Prompt, int]]) -> Any:
+    """Call a model's `method` for these prompts and seeds, and return its result. The method takes the arguments of
+    `Model.generate`, as `warm_up` does too."""
+    texts = [prompt.text for prompt, _ in rows]
+    seeds = [seed for _, seed in rows]
+    images = [_read_images(prompt.first_frame) for prompt, _ in rows if prompt.first_frame]
+    if not images:
+        return method(texts, seeds, generation.suite.frames)
+    if "images" in signature(method).parameters:
+        return method(texts, seeds, generation.suite.frames, images=images)
+    # A model that was written for version 0.1.0 expects each image to be attached to its text.
+    name = generation.model.name
+    pictured = [Pictured(text, only_image(image, name)) for text, image in zip(texts, images, strict=True)]
+    return method(pictured, seeds, generation.suite.frames)
+
+
+def _read_images(files: FirstFrame) -> References:
+    """Return a prompt's first frame, uint8 (H, W, 3), or a tuple of images if an edit has several references."""
+    images = [read_video(path).frames[0] for path in (files.path, *files.further)]
+    return tuple(images) if files.further else images[0]
+
+
+def check_length(generation: Generation, frames: int) -> None:
+    """Raise UserError if the suite needs clips, but the model has made a sample whose number of `frames` is 1.
+
+    This check concerns only a model that does not state its length. Other models are checked before they are sampled.
+    """
+    model, suite = generation.model, generation.suite
+    suite_needs_clips = suite.frames is None
+    if suite_needs_clips and frames == 1 and model.frames == 0:
+        raise OptionError(needs_clips_message(model.name, suite))
+
+
+def needs_clips_message(model_name: str, suite: Suite) -> str:
+    advice = "leave out --clips" if suite.name == DIVERSITY.name else f"use --suite {DIVERSITY.name}"
+    return f"model {model_name} makes single images, but suite {suite.name} needs clips; {advice}"
+
+
+def _check_old_samples(
     generation: Generation,
     out: Path,
     planned: Mapping[str, tuple[Prompt, int]],
@@ -152,7 +203,7 @@ def check_old_samples(
     redrawn = [NewSample(key, *planned[key], batch[0]) for key, batch in zip(keys, batches, strict=True)]
     with TemporaryDirectory() as folder:  # so that old and new have the same loss from compression
         new_files = {new.identity: Path(folder, save_sample(generation, Path(folder), new).file) for new in redrawn}
-        is_unchanged = all(look_alike(new_files[key], out / old[key].file) for key in keys)
+        is_unchanged = all(_look_alike(new_files[key], out / old[key].file) for key in keys)
     if is_unchanged:
         log(
             f"{name}: reusing {len(old)} samples of an earlier run, since its code is the same and the first "
@@ -163,3 +214,12 @@ def check_old_samples(
     for new in redrawn:
         save_sample(generation, out, new)
     merge_manifests(out, planned)
+
+
+def _look_alike(file: Path, other: Path) -> bool:
+    """Return whether two files have the same shape, and nearly the same pixels on average."""
+    first, second = read_video(file).frames, read_video(other).frames
+    if first.shape != second.shape:
+        return False
+    difference = np.maximum(first, second) - np.minimum(first, second)  # uint8 has no negative values
+    return bool(difference.mean() <= MAX_REDRAW_DIFFERENCE)

@@ -24,8 +24,7 @@ from pdmd.prompt_files.prompt_file import read_rows
 from pdmd.prompt_files.prompt_set import FirstFrame, PromptSet
 from pdmd.teachers.sources.model_source import FUNCTION, Outline
 
-from ..generate import generate
-from ..generating.calls import call_model
+from ..generate import call_model, generate
 from ..generating.earlier import MANIFESTS, RECORD, record_in, set_aside
 from ..generating.generation import Generation
 from ..running import first_frames

@@ -1,15 +1,11 @@
-"""Protects what is already in a model's result folder, `out`, when a benchmark writes into that folder again.
+"""Protects the samples that are already in a model's folder, `out`, when a benchmark writes into that folder again.
 
-Samples can take hours, so they are never thrown away. If the folder holds the samples of another model, sampler or
-prompt file, `make_room` moves them into out/earlier/SAMPLER-HASH/, together with their result. They are restored when
-that model is run again.
+Samples can take hours, so they are never thrown away. Suppose that a model was benchmarked with 4 steps, and now runs
+with 8. `make_room` moves the old samples and their result into out/earlier/SAMPLER-HASH/, and says why. If the model is
+later run with 4 steps again, they move back and are reused.
 
-A baseline, and any files of the user's that are named like those of a result, are moved into earlier/ too. They are
-never restored.
-
-A teacher's folder can have two names. Usually it is the teacher's NAME, but if another model of the benchmark is called
-NAME too, such as its student, the folder is NAME-teacher. So the samples may exist already under the other name. They
-are then copied and not moved, because the user's jobs may read both folders.
+A "record" is the content of a folder's generation.json, which says how its samples were made. A "series" is all samples
+of one model with the same settings and the same file of prompts. `out` holds one series at a time.
 """
 
 from __future__ import annotations
@@ -37,7 +33,7 @@ RECORD = "generation.json"
 #: The record's key for the timesteps and the guidance with which the network was called.
 SCHEDULE = "schedule"
 #: FILES is all that a benchmark writes beside the record: the result, the manifests that list the samples, and last the
-#: samples themselves. Anything else in the folder is the user's.
+#: samples themselves, in media/. Anything else in the folder is the user's.
 RESULT_FILES = (
     *("result.json", "stale.txt", "report.md", "report.html", "clips.png", "seeds.png"),
     *("items.csv", "prompts.csv", "embeddings.npz", "dinov[23].npz", "signatures.npz"),
@@ -60,6 +56,124 @@ ENTRY_NAMES = {
 MOST_DIFFERENCES = 4
 
 
+def make_room(out: Path, record: Mapping[str, Any]) -> None:
+    """Prepare `out` for the samples that `record`, the new generation.json, describes.
+
+    Other samples are moved aside. Matching samples are restored from earlier/, or else copied from the teacher's other
+    folder. Raises UserError if files cannot be moved.
+    """
+    try:
+        previous = record_in(out)
+        if previous is None:
+            set_aside(out, (RECORD, *MANIFESTS), "files", "lists of samples that are not pdmd's")
+        elif _series_name(previous) != _series_name(record) and _has_samples(out):
+            _set_samples_aside(out, previous, record)
+        if not _has_samples(out):
+            _bring_back(out, out / EARLIER / _series_name(record))
+        if not _has_samples(out):
+            _copy_from_other_name(out, record)
+    except OSError as error:
+        raise UserError(f"cannot move the earlier samples in {out}: {error.strerror}; give another --out") from error
+
+
+def _series_name(record: Mapping[str, Any]) -> str:
+    """Return SAMPLER-HASH, which names a record's series of samples, and its folder in earlier/.
+
+    The hash does not cover --limit, so a run with more prompts can reuse the samples of a run with fewer.
+    """
+    model, media, prompts, first_frames = _series(record)
+    sampler = re.sub(r"\W+", "-", str(model.get("sampler") or model.get("kind")))
+    checksum = json_sha256([model, media, (prompts, first_frames)], sort_keys=True)
+    return f"{sampler}-{checksum[:8]}"
+
+
+def _series(record: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any], str | None, list[Any]]:
+    """Return what defines a series: the model, the files' format, the prompts' checksum and the first input image.
+
+    It reads the raw record, so that a damaged one raises an error.
+    """
+    model = {
+        key: value
+        for key, value in identity_without_path(record["model"]).items()
+        if key not in ("name", "domain", PIN)
+    }
+    media = {key: record["media"].get(key) for key in ("fps", "video", "batch_size")}
+    if autocast := record.get("computed", {}).get("autocast"):
+        media["autocast"] = autocast
+    first_frames = list(record.get("first_frames", {}).get("of", {}).values())
+    # For image-to-video, `first_frames` lists each prompt's input image. Only the first is hashed, since the list's
+    # length depends on --limit.
+    return model, media, record["prompts"].get("sha256"), first_frames[:1]
+
+
+def record_in(folder: Path) -> Mapping[str, Any] | None:
+    """Return the folder's generation.json, or None if it is missing or damaged. The samples' model is then unknown."""
+    try:
+        record = parse_json((folder / RECORD).read_bytes())
+        _series_name(record)  # raises if a part of the record is missing or has the wrong type
+    except (OSError, ValueError, KeyError, TypeError, AttributeError):
+        return None
+    return record
+
+
+def _has_samples(folder: Path) -> bool:
+    return any((folder / "media").glob("[!.]*"))
+
+
+def make_room_for_result(out: Path) -> None:
+    """Set aside what a new result must not overwrite: a baseline, or a user's files with the same names.
+
+    A baseline is a result that the user has accepted as the standard for later ones. Neither is ever restored.
+    """
+    earlier = earlier_result(out)
+    if earlier and earlier.is_baseline:
+        set_aside(out, RESULT_FILES, "baseline", "a baseline")
+    elif not earlier and not has_own_items(out):  # pdmd has left neither a result nor an unfinished one
+        set_aside(out, RESULT_FILES, "files", "files that are named like those of a result")
+
+
+def earlier_result(out: Path) -> Result | None:
+    """Return the result that a folder holds, or None if it holds no readable result."""
+    try:
+        return load(out / "result.json")
+    except UserError:
+        return None
+
+
+# Moving and copying
+
+
+def _set_samples_aside(out: Path, previous: Mapping[str, Any], record: Mapping[str, Any]) -> None:
+    """Move the samples in `out`, which `previous` describes, into earlier/ with their result. Warn of what differs in
+    the new `record`."""
+    # An existing folder is used again if it has no samples, as after an interrupted move.
+    place = free_place(out / EARLIER / _series_name(previous), may_go=lambda place: not (place / "media").exists())
+    _move_samples_and_result(out, place)
+    changes = differences(_what_decides(previous), _what_decides(record))
+    warn(f"{out} had other samples: {listed(changes)}; they are now in {place}; {way_back(changes)}")
+
+
+def _bring_back(out: Path, place: Path) -> None:
+    """Move the samples and the result that were set aside in `place` back into `out`, if there are any."""
+    if place.is_dir():
+        _move_samples_and_result(place, out)
+        if not any(place.iterdir()):
+            place.rmdir()
+
+
+def _move_samples_and_result(folder: Path, to: Path) -> None:
+    """Move a folder's samples and its result into the folder `to`.
+
+    The samples move last, and both folders have the record until then. So if the move is interrupted, the next run can
+    complete it.
+    """
+    to.mkdir(parents=True, exist_ok=True)
+    if (folder / RECORD).is_file():
+        shutil.copyfile(folder / RECORD, to / RECORD)
+    move_aside({entry: to / entry.name for entry in _matching_paths(folder, FILES)})
+    (folder / RECORD).unlink(missing_ok=True)
+
+
 def set_aside(out: Path, patterns: Sequence[str], name: str, what: str) -> None:
     """Move the files in `out` that match the glob `patterns` into a new folder earlier/NAME. `what` describes the files
     in the warning. Raises UserError if they cannot be moved."""
@@ -78,72 +192,19 @@ def _matching_paths(folder: Path, patterns: Sequence[str]) -> list[Path]:
     return entries
 
 
-def make_room(out: Path, record: Mapping[str, Any]) -> None:
-    """Prepare `out` for the samples that `record`, the new generation.json, describes.
-
-    Other samples are moved aside. Matching samples are restored from earlier/, or else copied from the teacher's other
-    folder. Raises UserError if files cannot be moved.
-    """
-    try:
-        previous = record_in(out)
-        if previous is None:
-            set_aside(out, (RECORD, *MANIFESTS), "files", "lists of samples that are not pdmd's")
-        elif _archive_name(previous) != _archive_name(record) and _has_samples(out):
-            _set_samples_aside(out, previous, record)
-        if not _has_samples(out):
-            _bring_back(out, out / EARLIER / _archive_name(record))
-        if not _has_samples(out):
-            _copy_from_other_name(out, record)
-    except OSError as error:
-        raise UserError(f"cannot move the earlier samples in {out}: {error.strerror}; give another --out") from error
-
-
-def _has_samples(folder: Path) -> bool:
-    return any((folder / "media").glob("[!.]*"))
-
-
-def under_other_name(out: Path) -> Path:
-    """Return the other folder that a teacher's samples may be in: NAME for NAME-teacher, and the reverse."""
-    if out.name.endswith(TEACHER_SUFFIX):
-        return out.parent / out.name.removesuffix(TEACHER_SUFFIX)
-    return out.parent / (out.name + TEACHER_SUFFIX)
-
-
-def folders_with_samples(out: Path) -> list[Path]:
-    """Return the existing folders from which a benchmark could take a model's samples: its folder under either name,
-    and what was set aside there."""
-    folders = []
-    for folder in out, under_other_name(out):
-        if folder.is_dir():
-            folders += [folder, *sorted(folder.glob(f"{EARLIER}/*"))]
-    return folders
-
-
-def earlier_batch_sizes(out: Path, record: Mapping[str, Any]) -> list[int]:
-    """Return the batch sizes of existing samples that differ from `record` in nothing else, with most samples first."""
-    counts: Counter[int] = Counter()
-    for folder in folders_with_samples(out):
-        previous = record_in(folder)
-        batch_size = previous["media"].get("batch_size") if previous else None
-        if not previous or not isinstance(batch_size, int) or batch_size < 1:
-            continue
-        rebatched = {**record, "media": record["media"] | {"batch_size": batch_size}}
-        has_same_length = previous["media"].get("frames") == record["media"]["frames"]
-        if has_same_length and _archive_name(previous) == _archive_name(rebatched):
-            counts[batch_size] = max(counts[batch_size], len(list(folder.glob("media/[!.]*"))))
-    return [batch_size for batch_size, count in counts.most_common() if count]
-
-
 def _copy_from_other_name(out: Path, record: Mapping[str, Any]) -> None:
     """Copy the samples that `record` describes into `out`, if the same model has made them under its other name.
+
+    A teacher's folder is usually called NAME, but NAME-teacher if another model of the benchmark has that name too. The
+    samples are not moved, because the user's jobs may read both folders.
 
     The result is not copied, because it contains that other name. If the copying is interrupted, the checksums in the
     manifests expose the incomplete files.
     """
     other_folder = under_other_name(out)
-    for folder in (other_folder, other_folder / EARLIER / _archive_name(record)):
+    for folder in (other_folder, other_folder / EARLIER / _series_name(record)):
         previous = record_in(folder)
-        if previous and _archive_name(previous) == _archive_name(record) and _has_samples(folder):
+        if previous and _series_name(previous) == _series_name(record) and _has_samples(folder):
             (out / "media").mkdir(parents=True, exist_ok=True)
             for file in _matching_paths(folder, (RECORD, *MANIFESTS)):
                 shutil.copyfile(file, out / file.name)
@@ -153,79 +214,18 @@ def _copy_from_other_name(out: Path, record: Mapping[str, Any]) -> None:
             return
 
 
-def warn_of_other_libraries(out: Path) -> None:
-    """Warn if reused samples were made with other library versions, since the next result records today's versions."""
-    try:
-        recorded = dict(parse_json((out / "result.json").read_bytes())["provenance"]["packages"])
-    except (OSError, ValueError, KeyError, TypeError):  # a run that was killed has no result yet
-        return
-    changed = [f"{name} {recorded[name]}" for name in SAMPLING if recorded.get(name) not in (None, version_of(name))]
-    if changed:
-        warn(f"{out} has samples from {', '.join(changed)}, which are reused; to make them anew, give another --out")
+def under_other_name(out: Path) -> Path:
+    """Return the other folder that a teacher's samples may be in: NAME for NAME-teacher, and the reverse."""
+    if out.name.endswith(TEACHER_SUFFIX):
+        return out.parent / out.name.removesuffix(TEACHER_SUFFIX)
+    return out.parent / (out.name + TEACHER_SUFFIX)
 
 
-def recorded_schedule(out: Path, record: Mapping[str, Any]) -> dict[str, Any]:
-    """Return {SCHEDULE: ...} from the folder's generation.json, so that reused samples keep their recorded schedule.
-
-    The dict is empty if that file has no schedule, or describes other samples than the new `record`.
-    """
-    previous = record_in(out)
-    if previous is None or SCHEDULE not in previous:
-        return {}
-    is_same = _archive_name(previous) == _archive_name(record) and previous["media"] == record["media"]
-    return {SCHEDULE: previous[SCHEDULE]} if is_same else {}
-
-
-def record_in(folder: Path) -> Mapping[str, Any] | None:
-    """Return the folder's generation.json, or None if it is missing or damaged. The samples' model is then unknown."""
-    try:
-        record = parse_json((folder / RECORD).read_bytes())
-        _archive_name(record)  # raises if a part of the record is missing or has the wrong type
-    except (OSError, ValueError, KeyError, TypeError, AttributeError):
-        return None
-    return record
-
-
-def _archive_name(record: Mapping[str, Any]) -> str:
-    """Return SAMPLER-HASH, the name of the folder in earlier/ for the samples that a record describes.
-
-    Two records with the same name describe the same series of samples. The hash covers the model, its settings and the
-    prompt file. It does not cover --limit, so a run with more prompts can reuse the samples of a run with fewer.
-    """
-    model, media, prompts, first_frames = _series(record)
-    sampler = re.sub(r"\W+", "-", str(model.get("sampler") or model.get("kind")))
-    checksum = json_sha256([model, media, (prompts, first_frames)], sort_keys=True)
-    return f"{sampler}-{checksum[:8]}"
-
-
-def _series(record: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any], str | None, list[Any]]:
-    """Return what makes a series of samples: the model, the media, the prompts' checksum and the first input image."""
-    model = {
-        key: value
-        for key, value in identity_without_path(record["model"]).items()
-        if key not in ("name", "domain", PIN)
-    }
-    media = {key: record["media"].get(key) for key in ("fps", "video", "batch_size")}
-    if autocast := record.get("computed", {}).get("autocast"):
-        media["autocast"] = autocast
-    first_frames = list(record.get("first_frames", {}).get("of", {}).values())
-    # For image-to-video, `first_frames` lists each prompt's input image. Only the first is hashed, since the list's
-    # length depends on --limit.
-    return model, media, record["prompts"].get("sha256"), first_frames[:1]
-
-
-def _set_samples_aside(out: Path, previous: Mapping[str, Any], record: Mapping[str, Any]) -> None:
-    """Move the samples in `out`, which `previous` describes, into earlier/ with their result. Warn of what differs in
-    the new `record`."""
-    # An existing folder is used again if it has no samples, as after an interrupted move.
-    place = free_place(out / EARLIER / _archive_name(previous), may_go=lambda place: not (place / "media").exists())
-    _move_samples_and_result(out, place)
-    changes = differences(_what_decides(previous), _what_decides(record))
-    warn(f"{out} had other samples: {listed(changes)}; they are now in {place}; {way_back(changes)}")
+# Telling the user what has changed
 
 
 def _what_decides(record: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the entries of a record that `_archive_name` covers, under the names that messages use."""
+    """Return the entries of a record that `_series_name` covers, under the names that messages use."""
     model, media, prompts, first_frames = _series(record)
     entries = {ENTRY_NAMES.get(key, key): value for key, value in model.items()}
     entries |= record.get("computed", {})  # has the dtype and the device even if they are the defaults
@@ -250,39 +250,52 @@ def way_back(changes: Sequence[Difference]) -> str:
     return "to reuse them, repeat the command that made them, with the same files"
 
 
-def _bring_back(out: Path, place: Path) -> None:
-    """Move the samples and the result that were set aside in `place` back into `out`, if there are any."""
-    if place.is_dir():
-        _move_samples_and_result(place, out)
-        if not any(place.iterdir()):
-            place.rmdir()
+# Asking about samples that may be reused
 
 
-def _move_samples_and_result(folder: Path, to: Path) -> None:
-    """Move a folder's samples and its result into the folder `to`.
+def folders_with_samples(out: Path) -> list[Path]:
+    """Return the existing folders from which a benchmark could take a model's samples: its folder under either name,
+    and what was set aside there."""
+    folders = []
+    for folder in out, under_other_name(out):
+        if folder.is_dir():
+            folders += [folder, *sorted(folder.glob(f"{EARLIER}/*"))]
+    return folders
 
-    The samples move last, and both folders have the record until then. So if the move is interrupted, the next run can
-    complete it.
+
+def earlier_batch_sizes(out: Path, record: Mapping[str, Any]) -> list[int]:
+    """Return the batch sizes of existing samples that differ from `record` in nothing else, with most samples first."""
+    counts: Counter[int] = Counter()
+    for folder in folders_with_samples(out):
+        previous = record_in(folder)
+        batch_size = previous["media"].get("batch_size") if previous else None
+        if not previous or not isinstance(batch_size, int) or batch_size < 1:
+            continue
+        rebatched = {**record, "media": record["media"] | {"batch_size": batch_size}}
+        has_same_length = previous["media"].get("frames") == record["media"]["frames"]
+        if has_same_length and _series_name(previous) == _series_name(rebatched):
+            counts[batch_size] = max(counts[batch_size], len(list(folder.glob("media/[!.]*"))))
+    return [batch_size for batch_size, count in counts.most_common() if count]
+
+
+def recorded_schedule(out: Path, record: Mapping[str, Any]) -> dict[str, Any]:
+    """Return {SCHEDULE: ...} from the folder's generation.json, so that reused samples keep their recorded schedule.
+
+    The dict is empty if that file has no schedule, or describes other samples than the new `record`.
     """
-    to.mkdir(parents=True, exist_ok=True)
-    if (folder / RECORD).is_file():
-        shutil.copyfile(folder / RECORD, to / RECORD)
-    move_aside({entry: to / entry.name for entry in _matching_paths(folder, FILES)})
-    (folder / RECORD).unlink(missing_ok=True)
+    previous = record_in(out)
+    if previous is None or SCHEDULE not in previous:
+        return {}
+    is_same = _series_name(previous) == _series_name(record) and previous["media"] == record["media"]
+    return {SCHEDULE: previous[SCHEDULE]} if is_same else {}
 
 
-def make_room_for_result(out: Path) -> None:
-    """Set aside what a new result must not overwrite: a baseline, or a user's files with the same names."""
-    earlier = earlier_result(out)
-    if earlier and earlier.is_baseline:
-        set_aside(out, RESULT_FILES, "baseline", "a baseline")
-    elif not earlier and not has_own_items(out):  # pdmd has left neither a result nor an unfinished one
-        set_aside(out, RESULT_FILES, "files", "files that are named like those of a result")
-
-
-def earlier_result(out: Path) -> Result | None:
-    """Return the result that a folder holds, or None if it holds no readable result."""
+def warn_of_other_libraries(out: Path) -> None:
+    """Warn if reused samples were made with other library versions, since the next result records today's versions."""
     try:
-        return load(out / "result.json")
-    except UserError:
-        return None
+        recorded = dict(parse_json((out / "result.json").read_bytes())["provenance"]["packages"])
+    except (OSError, ValueError, KeyError, TypeError):  # a run that was killed has no result yet
+        return
+    changed = [f"{name} {recorded[name]}" for name in SAMPLING if recorded.get(name) not in (None, version_of(name))]
+    if changed:
+        warn(f"{out} has samples from {', '.join(changed)}, which are reused; to make them anew, give another --out")

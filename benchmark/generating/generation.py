@@ -1,4 +1,12 @@
-"""Describes everything that determines a model's samples: the suite, the prompts, the model and the file format."""
+"""The job that generate.py carries out: which model is to make which samples, and in which format.
+
+    generation = Generation(suite, prompts, model, batch_size=8)
+    generation.samples()               # [(prompt, seed), ...]
+    generation.identity(prompt, seed)  # a hash by which a later run recognises this sample, and reuses its file
+    generation.record()                # the content of generation.json, which is saved beside the samples
+
+A model has an identity too, which is a dict with the checksum of its weights and its sampling settings.
+"""
 
 from __future__ import annotations
 
@@ -14,6 +22,7 @@ from pdmd.io.modes import autocast_dtypes
 from pdmd.media import CODEC, Codec, as_fraction, codec_record
 from pdmd.prompt_files.prompt_set import Prompt, PromptSet, first_frames_record, prompts_record
 from pdmd.teachers.sources.model_files import pin_record
+from pdmd.teachers.sources.model_source import FUNCTION
 
 from ..samples.rounds import PLANNED
 from ..suites import ONLY_SAMPLES, SEED_BLOCK, Suite
@@ -21,6 +30,7 @@ from .earlier import RECORD, SCHEDULE
 
 if TYPE_CHECKING:
     from pdmd.sample import Model
+    from pdmd.sample.schedule import Schedule
 
 BATCH_SIZE = 8
 #: How a model's networks ran, unless its identity says otherwise.
@@ -31,8 +41,10 @@ DEFAULT_COMPUTE = {"device": "cpu", "dtype": "float32"}
 class Generation:
     """Everything that determines the samples of one model. There is a sample for each prompt and each of its seeds.
 
-    With --until-decided, a benchmark samples its prompts in several rounds. `round_ids` then has the ids of the prompts
-    of all rounds so far. It is None if all prompts are sampled at once.
+    suite      the kind of benchmark, such as motion or diversity. It fixes the seeds and the number of frames
+    codec      how clips are encoded
+    round_ids  with --until-decided, which samples in rounds until the verdict is clear: the ids of the prompts of all
+               rounds so far. None if all prompts are sampled at once
     """
 
     suite: Suite
@@ -42,11 +54,15 @@ class Generation:
     codec: Codec = CODEC
     round_ids: frozenset[str] | None = None
 
+    @property
+    def abilities(self) -> Abilities:
+        return Abilities(self.model)
+
     def samples(self) -> list[tuple[Prompt, int]]:
         """Return the prompt and the seed of each sample, in the order in which they are cut into batches.
 
         The usual order is prompt by prompt. The further seeds that --seeds adds come after all of the suite's own
-        seeds, so that the batches of an earlier run with fewer seeds stay the same.
+        seeds, so that the batches of an earlier run with fewer seeds stay the same, and its samples can be reused.
         """
         samples = []
         for prompt in self.prompts.prompts:
@@ -76,13 +92,13 @@ class Generation:
         return json_sha256(content, sort_keys=True)
 
     def record(self) -> dict[str, Any]:
-        """Return the content of generation.json."""
-        suite, model = self.suite, self.model
+        """Return the content of generation.json. samples/record.py explains its keys, and reads them back."""
+        suite, model, abilities = self.suite, self.model, self.abilities
         computed = {key: model.identity.get(key, default) for key, default in DEFAULT_COMPUTE.items()}
         if autocast := autocast_dtypes():
             computed["autocast"] = autocast
         model_record = {"name": model.name, "domain": model.domain, **model.identity}
-        model_record |= pin_record(getattr(model, "pin", ""))  # its commit on the hub
+        model_record |= pin_record(abilities.pin)
         record: dict[str, Any] = {
             "suite": {
                 "name": suite.name,
@@ -105,16 +121,80 @@ class Generation:
             record[ONLY_SAMPLES] = True
         if self.round_ids is not None:
             record["prompts"] |= {"n": len(self.round_ids), PLANNED: len(self.prompts.prompts)}
-        return record | first_frames_record(self.prompts) | _noise_and_teacher(model)
+        record |= first_frames_record(self.prompts)
+        if abilities.states_noise_order:
+            record["noise"] = abilities.model.noise_order
+        if teacher := abilities.teacher:
+            record["teacher"] = {key: teacher.get(key) for key in ("name", "sha256", "fine_tune", "network_calls")}
+        return record
 
 
-def _noise_and_teacher(model: Any) -> dict[str, Any]:
-    """Return the record's entries on how a model draws its noise, and on a student's teacher. Comparisons need them. An
-    entry is left out if the model does not state it."""
-    record = {"noise": model.noise_order} if hasattr(model, "noise_order") else {}
-    if teacher := getattr(model, "distilled_from", None):
-        record["teacher"] = {key: teacher.get(key) for key in ("name", "sha256", "fine_tune", "network_calls")}
-    return record
+@dataclass(frozen=True)
+class Abilities:
+    """What a model can do or tell beyond the protocol `Model`, which asks for little more than `generate`.
+
+    pdmd's own models have most of these members, and a user's object may have none. The model is asked anew each time,
+    because some answers change while it samples.
+    """
+
+    model: Any
+
+    @property
+    def is_function(self) -> bool:
+        """Whether it wraps a user's Python function."""
+        return bool(self.model.identity.get("kind") == FUNCTION)
+
+    @property
+    def first_length(self) -> int:
+        """The number of frames in a function's first sample; 0 before it has made one."""
+        return getattr(self.model, "first_length", 0)
+
+    @property
+    def is_from_pdmd(self) -> bool:
+        """Whether pdmd has trained or shipped it, so that its way of sampling need not be reported."""
+        return getattr(self.model, "is_from_pdmd", False)
+
+    @property
+    def pin(self) -> str:
+        """The commit of its files on the Hugging Face hub; empty if that is not known."""
+        return getattr(self.model, "pin", "")
+
+    @property
+    def teacher(self) -> Mapping[str, Any] | None:
+        """For a student, the identity of the teacher that it was distilled from."""
+        return getattr(self.model, "distilled_from", None)
+
+    @property
+    def schedule(self) -> Schedule | None:
+        """The timesteps and the guidance of its last batch; None if it does not tell them."""
+        from pdmd.sample.schedule import Schedule  # imports torch
+
+        schedule = getattr(self.model, "schedule", None)
+        return schedule if isinstance(schedule, Schedule) else None
+
+    @property
+    def states_noise_order(self) -> bool:
+        """Whether it has `noise_order`, the order in which a seed's random numbers fill a latent."""
+        return hasattr(self.model, "noise_order")
+
+    @property
+    def can_be_timed(self) -> bool:
+        """Whether it takes a `stopwatch`, as all of pdmd's own classes do. It then has `device` and `warm_up` too."""
+        return hasattr(self.model, "stopwatch")
+
+    @property
+    def is_being_timed(self) -> bool:
+        return bool(getattr(self.model, "stopwatch", None))
+
+    @property
+    def can_encode_ahead(self) -> bool:
+        """Whether it has `encode_ahead`, which runs the text encoder for several batches in one go."""
+        return hasattr(self.model, "encode_ahead")
+
+    @property
+    def has_earlier_identities(self) -> bool:
+        """Whether it has `earlier_identities`, which tells how earlier versions of pdmd identified it."""
+        return hasattr(self.model, "earlier_identities")
 
 
 def write_record(out: Path, record: Mapping[str, Any]) -> None:
@@ -127,11 +207,8 @@ def record_schedule(generation: Generation, out: Path, log: Callable[[str], obje
     For a model that is not from pdmd, the schedule is logged too. Does nothing if the model has no Schedule, as with a
     user's function. `reused` says that the batch was made only to time it, and that no sample is new.
     """
-    from pdmd.sample.schedule import Schedule  # imports torch
-
-    schedule = getattr(generation.model, "schedule", None)
-    if isinstance(schedule, Schedule):
-        if not getattr(generation.model, "is_from_pdmd", False):
+    if (schedule := generation.abilities.schedule) is not None:
+        if not generation.abilities.is_from_pdmd:
             name = generation.model.name
             log(f"reused the samples of {name}, made at {schedule}" if reused else f"sampled {name} at {schedule}")
         write_record(out, generation.record() | {SCHEDULE: asdict(schedule)})

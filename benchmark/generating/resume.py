@@ -1,13 +1,15 @@
-"""Lets a run resume after any sample. It finds the files of a folder that are still valid, and keeps them listed.
+"""Lets an interrupted benchmark resume: finds the samples in a model's folder that are still valid, and lists them.
 
-`wanted` maps the identity of each sample that the run asks for to its prompt and seed.
+A sample's "identity" is a hash of all that determines it: the model, its settings, the prompt and the seed. A
+"manifest" has a line for each finished sample, with its identity, its file and the file's checksum. A sample is reused
+if the run asks for its identity, and its file still has that checksum. The folder has up to three kinds of manifests:
 
-A manifest has a line for each sample, with its identity, its file and the file's checksum. The folder holds:
+    manifest.jsonl      the samples that the run asks for; written before the first is generated and after the last
+    manifest-K.jsonl    while process (rank) K works: the samples that it has completed
+    others.jsonl        the samples that the run does not ask for, so that a run of fewer prompts does not lose them
 
-manifest-K.jsonl    while rank K works: the samples whose files this rank has completed
-manifest.jsonl      all wanted samples; written before the first is generated and after the last
-others.jsonl        the samples that this run does not ask for, so that a run of fewer prompts does not lose them
-earlier/            what other models of the same name have left (earlier.py)
+generate.py calls `resume` first, `note_finished` after each file, and `finish_on_all_ranks` last. Everywhere, `out` is
+the folder, and `wanted` maps the identity of each sample that the run asks for to its prompt and seed.
 """
 
 from __future__ import annotations
@@ -20,8 +22,6 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-import numpy as np
-
 from pdmd.errors import UserError, warn
 from pdmd.io.checksums import digest
 from pdmd.io.files import PART, identity_without_path, parse_json, temporary_path, write_text
@@ -31,44 +31,21 @@ from pdmd.media import read_video
 from pdmd.prompt_files.prompt_file import count
 from pdmd.prompt_files.prompt_set import Prompt
 from pdmd.teachers.interface import CONFIGURATION
-from pdmd.teachers.sources.model_source import FUNCTION
 
 from ..samples.manifest import OTHER_SAMPLES, RANK_MANIFESTS, Sample, grouped, is_file, manifest_line, read_manifest
+from ..samples.record import GenerationRecord
 from .earlier import RECORD, make_room, record_in, recorded_schedule, warn_of_other_libraries
 from .generation import Generation, write_record
 from .shard import Shard
 
-#: The mean difference in grey levels that `look_alike` allows, because another kernel rounds differently.
-MAX_REDRAW_DIFFERENCE = 4
-
-
-def resume_on_all_ranks(
-    generation: Generation,
-    out: Path,
-    wanted: Mapping[str, tuple[Prompt, int]],
-    shard: Shard,
-    check_old: Callable[[dict[str, Sample]], None] | None,
-) -> dict[str, Sample]:
-    """Return the `wanted` samples that a folder already holds, by identity. All ranks must call this.
-
-    Rank 0 prepares the folder while the other ranks wait. `check_old` is for a model that is a user's function, whose
-    output can change although its identity does not. It makes a few of the old samples again, and sets all old samples
-    aside if the new ones differ.
-    """
-    if shard.rank == 0:
-        old = resume(generation, out, wanted)
-        if old and check_old:
-            check_old(old)
-    shard.wait()
-    if shard.rank > 0:
-        check_same_model(generation, out, shard.rank)
-    return {str(sample.identity): sample for sample in read_manifest(out / "manifest.jsonl")}
-
 
 def resume(generation: Generation, out: Path, wanted: Mapping[str, tuple[Prompt, int]]) -> dict[str, Sample]:
     """Prepare a folder for the `wanted` samples, and return the intact samples that it already holds, by identity.
-    Another model's samples are moved aside. Only rank 0 calls this."""
-    _adopt_earlier_samples(generation, out, wanted)
+
+    Another model's samples are moved aside. Only rank 0 calls this.
+    """
+    # In two rare cases a sample is still good although its identity has changed. It then gets the new identity.
+    _follow_upgrade(generation, out, wanted)
     _follow_edited_list(generation, out, wanted)
     record = generation.record()
     has_wanted_samples = any(sample.identity in wanted for sample in _listed_samples(out))
@@ -154,6 +131,15 @@ def _samples_by_identity(manifests: Sequence[Path]) -> dict[str, Sample]:
     return samples
 
 
+def _is_intact(out: Path, sample: Sample) -> bool:
+    return is_file(out, sample.file) and digest(out / sample.file) == sample.sha256
+
+
+def _listed_samples(out: Path) -> list[Sample]:
+    manifest = out / "manifest.jsonl"
+    return read_manifest(manifest, torn_tail=True) if manifest.is_file() else []
+
+
 def _write_manifest(path: Path, samples: Iterable[Sample]) -> None:
     write_text(path, "".join(map(manifest_line, samples)))
 
@@ -174,16 +160,10 @@ def check_same_model(generation: Generation, out: Path, rank: int) -> None:
         )
 
 
-def look_alike(file: Path, other: Path) -> bool:
-    """Return whether two files have the same shape, and nearly the same pixels on average."""
-    first, second = read_video(file).frames, read_video(other).frames
-    if first.shape != second.shape:
-        return False
-    difference = np.maximum(first, second) - np.minimum(first, second)  # uint8 has no negative values
-    return bool(difference.mean() <= MAX_REDRAW_DIFFERENCE)
+# Samples from an earlier version of pdmd
 
 
-def _adopt_earlier_samples(generation: Generation, out: Path, wanted: Mapping[str, tuple[Prompt, int]]) -> None:
+def _follow_upgrade(generation: Generation, out: Path, wanted: Mapping[str, tuple[Prompt, int]]) -> None:
     """Give today's identities to the samples that an earlier version of pdmd has made, so that they are reused.
 
     Earlier versions computed a model's identity differently, so after an upgrade its samples would look like another
@@ -194,7 +174,7 @@ def _adopt_earlier_samples(generation: Generation, out: Path, wanted: Mapping[st
     """
     model: Any = generation.model
     samples = _listed_samples(out)
-    had_other_identities = CONFIGURATION in model.identity and hasattr(model, "earlier_identities")
+    had_other_identities = CONFIGURATION in model.identity and generation.abilities.has_earlier_identities
     if not had_other_identities or all(sample.identity in wanted for sample in samples):
         return
     new_identities = _new_identities_by_old(generation, wanted)
@@ -217,13 +197,13 @@ def _new_identities_by_old(generation: Generation, wanted: Mapping[str, tuple[Pr
     model: Any = generation.model
     new_identities = {}
     has_peft_configs = "peft_configs" in (model.identity.get("fine_tune") or {})
-    # An old identity may differ from today's in two ways: some entries had other values, or the configuration was left
-    # out. Both are tried. The loop starts with {}, for an old identity that only lacked the configuration.
+    # The model's identity is a dict. `earlier_identities` yields the entries that had other values in some version.
+    # Each variant is tried with and without the entry CONFIGURATION, and so is today's identity, which is the {}.
     for earlier_values in ({}, *model.earlier_identities()):
         model_identity = model.identity | earlier_values
         without_configuration = {key: value for key, value in model_identity.items() if key != CONFIGURATION}
-        # Without the record of PEFT's configuration, this is also today's identity of a LoRA whose configuration is
-        # missing. Those samples have another scale.
+        # Earlier versions did not record a LoRA's PEFT configuration. Today the same identity stands for that LoRA
+        # without its configuration file, which is applied at another scale. Its samples must not be adopted.
         may_have_other_scale = has_peft_configs and "fine_tune" in earlier_values
         for new_identity, (prompt, seed) in wanted.items():
             if not may_have_other_scale:
@@ -232,22 +212,36 @@ def _new_identities_by_old(generation: Generation, wanted: Mapping[str, tuple[Pr
     return new_identities
 
 
+def _sample_shape(generation: Generation) -> tuple[int, ...]:
+    """Return the frames, height and width of the samples. The model must be of one of pdmd's own classes."""
+    model: Any = generation.model
+    return generation.suite.frames or model.frames, *model.teacher.size
+
+
+# Samples from before an edit of the file of prompts
+
+
 def _follow_edited_list(generation: Generation, out: Path, wanted: Mapping[str, tuple[Prompt, int]]) -> None:
     """After an edit of the file of prompts, keep the samples of the unchanged lines, or say why that is impossible.
 
-    A sample's identity and its file's name have its prompt's id, which is usually the prompt's number in the list.
+    A sample's identity and its file's name have its prompt's id, which is usually the prompt's number in the list. So
+    deleting the first line changes the id of every prompt, and their files have to be renamed.
     """
-    previous = record_in(out)
-    if previous is None or previous["prompts"].get("sha256") == generation.prompts.sha256:
+    previous = GenerationRecord.read(record_in(out))
+    if not previous.stored or previous.prompts.sha256 == generation.prompts.sha256:
         return
     listed = _samples_by_identity([out / OTHER_SAMPLES, out / "manifest.jsonl", *sorted(out.glob(RANK_MANIFESTS))])
-    unwanted = grouped([sample for key, sample in listed.items() if key not in wanted], lambda sample: sample.prompt)
-    old_model = _model_before_edit(generation, previous["model"], _listed_samples(out))
+    unwanted = [sample for key, sample in listed.items() if key not in wanted]
+    unwanted_by_text = grouped(unwanted, lambda sample: sample.prompt)
+    old_model = _model_before_edit(generation, previous.model.stored, _listed_samples(out))
 
+    # For each sample that is missing, look for an old one that differs only in its prompt's id.
     moves: dict[str, Sample] = {}  # the new line in the manifest, by the old identity
-    with_other_seed = set()
+    with_other_seed = set()  # the ids of the prompts whose old samples have seeds that are no longer asked for
     for key, (prompt, seed) in wanted.items():
-        for old in [] if key in listed else unwanted.get(prompt.text, []):
+        if key in listed:
+            continue
+        for old in unwanted_by_text.get(prompt.text, []):
             has_same_inputs = generation.identity(replace(prompt, id=old.id), old.seed, old_model) == old.identity
             if not has_same_inputs or old.identity in moves:
                 continue
@@ -259,9 +253,11 @@ def _follow_edited_list(generation: Generation, out: Path, wanted: Mapping[str, 
                 break
     if moves:
         _move_samples(out, listed, moves)
+
+    # If each prompt has seeds of its own, they follow from its line, so a prompt that has moved needs new samples.
     with_other_seed -= {sample.id for sample in moves.values()}
-    seeds_followed_position = previous.get("suite", {}).get("own_noise") and not generation.suite.shares_seeds
-    if with_other_seed and seeds_followed_position and previous["suite"].get("seeds") == list(generation.suite.seeds):
+    seeds_followed_position = previous.suite.own_noise and not generation.suite.shares_seeds
+    if with_other_seed and seeds_followed_position and previous.suite.seeds == list(generation.suite.seeds):
         prompts = count(len(with_other_seed), "unchanged prompt")
         or_option = ", or always give --seed" if generation.suite.only_samples else ""
         warn(
@@ -281,7 +277,7 @@ def _model_before_edit(
     identity = generation.model.identity
     prompt, seed = generation.samples()[0]
     has_other_start = bool(samples) and (samples[0].prompt, samples[0].seed) != (prompt.text, seed)
-    if identity.get("kind") == FUNCTION and has_other_start:
+    if generation.abilities.is_function and has_other_start:
         return {**identity, "first_sample": recorded.get("first_sample")}
     return identity
 
@@ -299,18 +295,3 @@ def _move_samples(out: Path, listed: Mapping[str, Sample], moves: Mapping[str, S
     _write_manifest(out / "manifest.jsonl", [moves.get(key, sample) for key, sample in listed.items()])
     for manifest in out / OTHER_SAMPLES, *out.glob(RANK_MANIFESTS):
         manifest.unlink(missing_ok=True)
-
-
-def _is_intact(out: Path, sample: Sample) -> bool:
-    return is_file(out, sample.file) and digest(out / sample.file) == sample.sha256
-
-
-def _listed_samples(out: Path) -> list[Sample]:
-    manifest = out / "manifest.jsonl"
-    return read_manifest(manifest, torn_tail=True) if manifest.is_file() else []
-
-
-def _sample_shape(generation: Generation) -> tuple[int, ...]:
-    """Return the frames, height and width of the samples. The model must be of one of pdmd's own classes."""
-    model: Any = generation.model
-    return generation.suite.frames or model.frames, *model.teacher.size

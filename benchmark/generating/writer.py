@@ -1,4 +1,8 @@
-"""Writes samples to files in a thread, so that a model can make the next batch while the last batch is encoded.
+"""Writes samples to files in a thread, so that a GPU can make the next batch while the last one is encoded as video.
+
+    with SampleWriter(generation, out, rank) as writer:
+        for batch in batches:  # the model makes each batch here
+            writer.save(batch)
 
 Writing overlaps with sampling only if the model leaves the CPU free. If the model is a user's Python function, pdmd
 does not know on which device it computes, so it measures how busy the CPU is during a call.
@@ -14,7 +18,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from pathlib import Path
 from threading import Event
-from typing import Any, Self
+from typing import Self
 
 import numpy as np
 
@@ -23,46 +27,13 @@ from pdmd.io.checksums import digest
 from pdmd.io.outputs import keeping_earlier
 from pdmd.media import write_png, write_video
 from pdmd.prompt_files.prompt_set import Prompt
-from pdmd.teachers.sources.model_source import FUNCTION
 
 from ..samples.manifest import Sample
-from .generation import Generation
+from .generation import Abilities, Generation
 from .resume import note_finished
 
 #: A function computes on the CPU if this process and its children are busy for more than this share of a call.
 MAX_IDLE_CPU_SHARE = 0.25
-
-
-@dataclass(frozen=True)
-class NewSample:
-    """A sample that has no file yet. `video` is uint8 (frames, H, W, 3).
-
-    Its `identity` includes the autocast state of the model's thread, so the writing thread cannot compute it.
-    """
-
-    identity: str
-    prompt: Prompt
-    seed: int
-    video: np.ndarray
-
-
-def save_sample(generation: Generation, out: Path, new: NewSample, rank: int = 0) -> Sample:
-    """Write a sample's file, and its line in this rank's manifest, which lists the finished samples.
-
-    Raises UserError if either cannot be written.
-    """
-    prompt = new.prompt
-    is_image = len(new.video) == 1
-    suffix = ".png" if is_image else generation.codec.suffix
-    file = f"media/{prompt.id}-{new.seed}{suffix}"
-    with keeping_earlier(out / file) as path:
-        if is_image:
-            write_png(path, new.video[0])
-        else:
-            write_video(path, new.video, generation.model.fps, generation.codec)
-    sample = Sample(prompt.id, prompt.text, new.seed, file, digest(out / file), new.identity)
-    note_finished(out, sample, rank)
-    return sample
 
 
 class SampleWriter:
@@ -90,9 +61,9 @@ class SampleWriter:
         """
         # Decide whether to overlap. A yes is final, because from then on the CPU time also includes the encoder's.
         if not self._is_overlapping:
-            self._is_overlapping = _can_run_meanwhile(self.generation.model, self._cpu_share())
+            self._is_overlapping = _can_run_meanwhile(self.generation.abilities, self._cpu_share())
         self._wait()
-        if self._is_overlapping and _is_function(self.generation.model):  # its next call may draw into the same array
+        if self._is_overlapping and self.generation.abilities.is_function:  # it may draw into the same array again
             batch = [self._copied(new, place) for place, new in enumerate(batch)]
         self._pending = self._thread.submit(self._write, batch)
         if not self._is_overlapping:
@@ -141,29 +112,58 @@ class SampleWriter:
         return (cpu - cpu_before) / max(wall - wall_before, 1e-9)
 
 
-def _clocks() -> tuple[float, float]:
-    """Return the wall clock, and the CPU time of this process and of its finished children, both in seconds."""
-    times = os.times()
-    return time.perf_counter(), time.process_time() + times.children_user + times.children_system
+@dataclass(frozen=True)
+class NewSample:
+    """A sample that has no file yet. `video` is uint8 (frames, H, W, 3).
+
+    Its `identity` is the hash by which a later run recognises it. That hash includes the autocast state of the model's
+    thread, so the writing thread cannot compute it.
+    """
+
+    identity: str
+    prompt: Prompt
+    seed: int
+    video: np.ndarray
 
 
-def _is_function(model: Any) -> bool:
-    return bool(model.identity.get("kind") == FUNCTION)
+def save_sample(generation: Generation, out: Path, new: NewSample, rank: int = 0) -> Sample:
+    """Write a sample's file, and its line in this rank's manifest, which lists the finished samples.
+
+    Raises UserError if either cannot be written.
+    """
+    prompt = new.prompt
+    is_image = len(new.video) == 1
+    suffix = ".png" if is_image else generation.codec.suffix
+    file = f"media/{prompt.id}-{new.seed}{suffix}"
+    with keeping_earlier(out / file) as path:
+        if is_image:
+            write_png(path, new.video[0])
+        else:
+            write_video(path, new.video, generation.model.fps, generation.codec)
+    sample = Sample(prompt.id, prompt.text, new.seed, file, digest(out / file), new.identity)
+    note_finished(out, sample, rank)
+    return sample
 
 
-def _can_run_meanwhile(model: Any, cpu_share: float) -> bool:
+def _can_run_meanwhile(abilities: Abilities, cpu_share: float) -> bool:
     """Return whether a model may make a batch while the last batch is written.
 
     A model that computes on the CPU may not, because the encoder would slow it down, and its recorded speed would be
     wrong. A function whose device is the CPU may really compute elsewhere, which shows in its low `cpu_share`.
     """
-    is_of_unknown_class = not hasattr(model, "stopwatch")
+    is_of_unknown_class = not abilities.can_be_timed
     if is_of_unknown_class:  # it might overwrite the array of its last batch while that batch is written
         return False
-    if model.device.type != "cpu":
+    if abilities.model.device.type != "cpu":
         return True
-    if not _is_function(model):
+    if not abilities.is_function:
         return False
     # A function that uses CUDA can have a high `cpu_share` too, because waiting for CUDA keeps a thread busy.
     chose_gpu_itself = sys.modules["torch"].cuda.is_initialized()
     return chose_gpu_itself or cpu_share < MAX_IDLE_CPU_SHARE
+
+
+def _clocks() -> tuple[float, float]:
+    """Return the wall clock, and the CPU time of this process and of its finished children, both in seconds."""
+    times = os.times()
+    return time.perf_counter(), time.process_time() + times.children_user + times.children_system

@@ -43,8 +43,7 @@ from pdmd.prompt_files.prompt_set import FirstFrame, Prompt, PromptSet
 from pdmd.teachers.input_images import aspect_ratio, shape_warning
 from pdmd.teachers.sources.published import HUB_IDS, TI2V_ADVICE
 
-from ..generate import generate
-from ..generating.calls import needs_clips_message
+from ..generate import generate, needs_clips_message
 from ..generating.generation import Generation
 from ..generating.shard import ALONE, Shard
 from ..samples.clips_and_images import all_images

@@ -20,7 +20,7 @@ from pdmd.benchmark.commands.bench_options import Options
 from pdmd.benchmark.commands.compare import compare
 from pdmd.benchmark.commands.in_memory import REQUEST_SETTINGS
 from pdmd.benchmark.compare import ignored
-from pdmd.benchmark.generating.calls import needs_clips_message
+from pdmd.benchmark.generate import needs_clips_message
 from pdmd.benchmark.generating.shard import ALONE
 from pdmd.benchmark.running.request import Request
 from pdmd.benchmark.suites import DIVERSITY, MOTION, get_suite

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from pdmd.benchmark.generating.calls import _read_images
+from pdmd.benchmark.generate import _read_images
 from pdmd.benchmark.running.first_frames import named_files
 from pdmd.errors import UserError
 from pdmd.media import write_png
