@@ -26,8 +26,8 @@ if TYPE_CHECKING:
 MOVED_MODULES = {
     "pdmd.benchmark.compare.same_seed_folders": "pdmd.benchmark.compare.same_seed",
     "pdmd.benchmark.compare.steps": "pdmd.benchmark.compare.by_prompt",
-    "pdmd.benchmark.judging.align.comparable_metrics": "pdmd.benchmark.judging.align.availability",
     "pdmd.benchmark.generating.calls": "pdmd.benchmark.generate",
+    "pdmd.benchmark.judging.align.comparable_metrics": "pdmd.benchmark.judging.align.availability",
     "pdmd.benchmark.judging.align.missing_values": "pdmd.benchmark.judging.align.paired_values",
     "pdmd.benchmark.judging.align.stored_values": "pdmd.benchmark.judging.align.paired_values",
     "pdmd.benchmark.judging.artefact_counts": "pdmd.benchmark.judging.counts.artefact_counts",
