@@ -28,6 +28,7 @@ MOVED_MODULES = {
     "pdmd.benchmark.compare.steps": "pdmd.benchmark.compare.by_prompt",
     "pdmd.benchmark.generating.calls": "pdmd.benchmark.generate",
     "pdmd.benchmark.judging.align.comparable_metrics": "pdmd.benchmark.judging.align.availability",
+    "pdmd.benchmark.judging.align.libraries": "pdmd.benchmark.judging.align.estimators",
     "pdmd.benchmark.judging.align.missing_values": "pdmd.benchmark.judging.align.paired_values",
     "pdmd.benchmark.judging.align.stored_values": "pdmd.benchmark.judging.align.paired_values",
     "pdmd.benchmark.judging.artefact_counts": "pdmd.benchmark.judging.counts.artefact_counts",

@@ -1,4 +1,12 @@
-"""Chooses which of several results is the base. The natural base of a student is its teacher."""
+"""Chooses which of several results is the base, against which the others are judged.
+
+The natural base of a student is its teacher. So `pdmd report student/ teacher/` takes the teacher for the base,
+although it is named second. `is_teacher_of` also lets a comparison warn that base and student seem swapped.
+
+A teacher is recognised by what the results record: the checksum of its weights, the LoRAs that were merged into it or
+added to it, and its network calls for a sample (NFE). An "undistilled" result is the teacher itself, sampled with a
+student's few steps. Its record says `untrained`.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,12 @@
 """Works out what a verdict does not cover, and why, as in "passed, but 3 of 220 prompts were not judged".
 
-Each private generator looks for one kind of gap, and yields nothing if there is none. `judged` names the metrics whose
-gates got a status other than "not measured".
+A verdict comes from gates, each of which limits the student's loss against its base in one metric. A pass means less if
+some gates or samples were skipped, so the user gets a `Caveat` for each such gap: a claim and its cause. A caveat never
+changes the verdict.
+
+`caveats_of` lists all kinds of gap. Each kind has a function that can be read alone, and that yields nothing if there
+is no such gap. In these functions, `results` are the base and the student with their samples paired, and `judged` names
+the metrics whose gates were applied.
 """
 
 from __future__ import annotations
@@ -43,6 +48,7 @@ UNREADABLE_PAIRS = "no pair of their samples can be read"
 
 
 def caveats_of(aligned: Aligned, gates: Gates, outcomes: Sequence[Outcome]) -> tuple[Caveat, ...]:
+    """Return the caveats on a comparison. `outcomes` are what the `gates` have decided."""
     results = aligned.results
     judged = [outcome.metric for outcome in outcomes if outcome.status != NOT_MEASURED]
     return (
@@ -106,7 +112,7 @@ def _missing_frames(results: AlignedResults) -> Iterator[Caveat]:
 
 
 def _unmeasured_decay(results: AlignedResults) -> Iterator[Caveat]:
-    """Yield a caveat if only one result has measured how its clips decay over time."""
+    """Yield a caveat if only one result has measured whether its clips lose colour or detail as they go on."""
     in_base, in_student = results.base_samples.has(COLOUR.column), results.student_samples.has(COLOUR.column)
     are_clips = all((side.column("frames") > 2).any() for side in results.samples)
     if in_base != in_student and are_clips:
@@ -128,7 +134,10 @@ def _roughly_judged_noise(results: AlignedResults) -> Iterator[Caveat]:
 
 
 def _uncounted_sliding_stills(results: AlignedResults, gates: Gates) -> Iterator[Caveat]:
-    """Yield a caveat if the student has sliding stills, and an older base cannot show whether it has them too."""
+    """Yield a caveat if the student has sliding stills, and an older base cannot show whether it has them too.
+
+    A sliding still is a frozen scene that only the camera moves over. Gates files call that artefact "dead".
+    """
     student = results.student_samples
     if gates.allows("dead") or "dead" in results.base.inapplicable_artefacts or results.same_files:
         return
@@ -286,7 +295,8 @@ def _changed_definitions(aligned: Aligned, judged: Sequence[str]) -> Iterator[Ca
 def _different_definition(
     results: AlignedResults, values: PairedValues, in_base: Judging, in_student: Judging, is_judged: bool
 ) -> Iterator[Caveat]:
-    """Yield a caveat if the two results record different code, versions or scales for a metric."""
+    """Yield a caveat if the two results record different code, versions or scales for a metric. The scale says whether
+    values are compared by their difference or by their ratio."""
     metric, name = values.metric, title(values.metric)
     is_user_metric = values.user_spec is not None
     if is_user_metric and results.availability(metric).has_other_code:

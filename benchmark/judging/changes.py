@@ -1,6 +1,11 @@
-"""Describes how each metric and the tone (contrast, colour and brightness) changed from the base to the student.
+"""Describes for the reports how each metric changed from the base to the student, as in "optical flow: -25 %".
 
-The gates work with losses, but the reports show changes. `level` is a confidence, such as 0.95.
+The gates have already judged each metric's loss, which is positive if the student is worse. The reports show a change
+instead, which is always student minus base. `changes_of` makes that conversion, and adds the change of each prompt.
+`tone_of` does the same for contrast, colour and brightness, which have no gate.
+
+A "row" is one way of measuring a metric's change. Most metrics have one. Optical flow has two: MEAN compares the means
+over all prompts, and TYPICAL compares the geometric means. `level` is a confidence, such as 0.95.
 """
 
 from __future__ import annotations
@@ -25,6 +30,16 @@ TONE_COLUMNS = {"contrast": CONTRAST, "colour": "colour", "brightness": "grey_me
 #: Less than this many grey levels can hardly be seen, such as the colour of a grey picture.
 LEAST_VISIBLE = 4.0
 NEGLIGIBLE = 5e-7  # a change by a smaller share of the values is a rounding error
+
+
+def changes_of(aligned: Aligned, outcomes: tuple[Outcome, ...], level: float) -> tuple[Change, ...]:
+    """Return the change of every metric that both results have, each with the changes of its prompts."""
+    outcome_of = {outcome.metric: outcome for outcome in outcomes}
+    changes = []
+    for values in aligned.values:
+        change = change_of(values, level, outcome_of.get(values.metric))
+        changes.append(replace(change, prompts=tuple(prompt_changes(values, aligned.results))))
+    return tuple(changes)
 
 
 def change_of(values: PairedValues, level: float, outcome: Outcome | None = None) -> Change:
@@ -170,13 +185,3 @@ def prompt_changes(values: PairedValues, results: AlignedResults) -> Iterator[Pr
             base_file=base_files.get(key, ""),
             student_file=student_files.get(key, ""),
         )
-
-
-def changes_of(aligned: Aligned, outcomes: tuple[Outcome, ...], level: float) -> tuple[Change, ...]:
-    """Return the change of every metric that both results have, each with the changes of its prompts."""
-    outcome_of = {outcome.metric: outcome for outcome in outcomes}
-    changes = []
-    for values in aligned.values:
-        change = change_of(values, level, outcome_of.get(values.metric))
-        changes.append(replace(change, prompts=tuple(prompt_changes(values, aligned.results))))
-    return tuple(changes)

@@ -1,4 +1,8 @@
-"""The finished comparison of two results, as data. `pdmd.compare` returns it, and the reports are made from it.
+"""The finished comparison of a student with its base, as data. `pdmd.compare` returns it, and the reports show it.
+
+A `Comparison` has a verdict, which is the worst status among its `checks`. A check comes from a gate, which limits the
+loss in one metric (see `outcomes`), or from a count of faulty samples (see `faults`). The comparison also has a
+`Change` for each metric, with or without a gate, which says how far the student's values are from the base's.
 
 The properties `old`, `new` and `odd` are earlier names for `base`, `student` and `faults`.
 """
@@ -29,6 +33,162 @@ from .thumbnails import NEEDS_NETWORK
 from .votes import Preference
 
 SCHEMA_VERSION = 1
+
+
+@dataclass(frozen=True, repr=False)
+class Comparison(CheckedResult):
+    """Everything that a report of a comparison needs.
+
+    gates    where the gates came from, such as the name of their file
+    level    the confidence of all gates together
+    changes  how each metric changed
+    results  the two results that were compared, with their samples paired
+    """
+
+    schema_version: int
+    suite: str
+    base: ResultOrigin
+    student: ResultOrigin
+    gates: str
+    level: float
+    changes: tuple[Change, ...]
+    results: AlignedResults
+    summary: tuple[str, ...] = ()  # the outcome in words, then each metric's
+    #: The comparison with the first baseline that was ever accepted, if that is not the base. It reveals a series of
+    #: small losses. Its checks are among this comparison's `checks` too, marked as `since_first`.
+    first: Comparison | None = None
+    same_files: bool = False  # both results were measured on the same files
+    people: tuple[Preference, ...] = ()  # human preference, by question
+    coverage: Coverage | None = None  # how much of the base's distribution the student reaches; has no gate
+    speedup: Speedup | None = None  # if both models were timed
+    distance: Estimate | None = None  # to the base, by DINOv2; has no gate
+    background: tuple[str, ...] = ()  # those `notes` that do not change the answer
+    tone: tuple[ChangeRow, ...] = ()  # contrast, colour and brightness; they have no gate
+    follows_its_base: bool = False  # the student draws nearly the base's frames, as a model with a cache does
+    shares_first_frames: bool = False  # only the clips' beginnings agree, as in image-to-video
+    to_html: Callable[[Comparison], str] | None = None  # renders the comparison in a notebook
+    short_caveats: tuple[str, ...] = ()  # the `caveats` without their causes, for the headline
+
+    old, new = property(attrgetter("base")), property(attrgetter("student"))
+    odd = property(attrgetter("faults"))
+
+    def __str__(self) -> str:
+        return "\n".join(self.summary)
+
+    __repr__ = __str__
+
+    def _repr_html_(self) -> str | None:
+        return self.to_html(self) if self.to_html else None
+
+    def with_caveats(self, *caveats: Caveat) -> Comparison:
+        """Return a copy with these caveats added, as plain strings that callers can store."""
+        texts = *self.caveats, *map(str, caveats)
+        claims = *self.short_caveats, *(caveat.claim for caveat in caveats)
+        return replace(self, caveats=texts, short_caveats=claims)
+
+    @property
+    def base_label(self) -> str:
+        """The base's name in a headline. A base with the student's name is called by its folder, such as "baseline"."""
+        if self.base.model != self.student.model:
+            return self.base.model
+        return Path(self.base.path).parent.name or self.base.model
+
+    @cached_property
+    def outcomes(self) -> tuple[Outcome, ...]:
+        """What each gate decided against the base."""
+        return tuple(outcome for _, outcome in self.with_evidence(Outcome))
+
+    @cached_property
+    def faults(self) -> tuple[ArtefactCount, ...]:
+        """How many samples of the base and the student have each artefact or other fault, such as being missing.
+
+        Each count takes the status of its check, which is "passed" if the user's gates allow the fault.
+        """
+        return tuple(replace(count, status=check.status) for check, count in self.with_evidence(ArtefactCount))
+
+    @property
+    def round(self) -> Round | None:
+        """The round after which the student is judged; None unless it was sampled with --until-decided."""
+        return self.results.student.result.round
+
+    @property
+    def is_unfinished(self) -> bool:
+        """Whether the student needs another round. No round can make up for a missing network."""
+        statuses = [check.status for check in self.checks if check.decides and check.name != NEEDS_NETWORK.name]
+        return worst(statuses) == UNDECIDED and self.results.student.result.stopped_early
+
+    @property
+    def needs_network(self) -> bool:
+        """Whether the student cannot pass because only thumbnails have judged its diversity."""
+        return any(check.name == NEEDS_NETWORK.name for check in self.checks)
+
+    @property
+    def has_prompts(self) -> bool:
+        return self.results.base.result.has_prompts
+
+    @property
+    def units(self) -> str:
+        """The word for what the two results are paired by: "prompts" or "groups of samples"."""
+        return self.results.base.result.units
+
+    @property
+    def fails_on_quality(self) -> bool:
+        """Whether the samples are so bad that more motion or diversity must not be reported as a gain.
+
+        That is so if a count of artefacts failed, or the gate of a "guard": a metric whose low values mean bad samples.
+        """
+        artefacts = [count for count in self.faults if count.status == FAILED and count.name != MISSING]
+        failed = [outcome.metric for outcome in self.outcomes if outcome.status == FAILED]
+        return bool(artefacts) or any(spec_in(self.results.student.result, metric).is_guard for metric in failed)
+
+    @property
+    def scales(self) -> dict[str, str]:
+        """The scale of each metric that was compared."""
+        return {change.metric: change.scale for change in self.changes}
+
+    @property
+    def statuses(self) -> dict[str, str]:
+        """The status of each gate and each count, by its name."""
+        return {check.name: check.status for check in self.checks if not check.since_first}
+
+    @property
+    def lost(self) -> set[str]:
+        """The names of everything that failed, and of the metrics with a significant loss."""
+        significant = []
+        for change in self.changes:
+            least_loss, _ = change.losses
+            if least_loss > 0:
+                significant.append(change.metric)
+        return {*self.failed, *significant}
+
+    @property
+    def undecided(self) -> list[Outcome]:
+        """The undecided gates that keep the verdict from being "passed".
+
+        These include gates against the first baseline, but only those whose loss is significant.
+        """
+        checks = [check for check in self.checks if check.decides and check.status == UNDECIDED]
+        return [check.evidence for check in checks if isinstance(check.evidence, Outcome)]
+
+    @property
+    def prompts_needed(self) -> int:
+        """How many prompts will probably decide the verdict; 0 if that is not known.
+
+        Each undecided gate estimates the prompts `needed` to decide it. Suppose that two gates need 20 and 50. To pass,
+        both have to be decided, so the answer is 50. But one gate is enough to fail. So if the first gate looks like
+        failing, the answer is 20. A gate looks like failing if its estimated loss exceeds the margin, and its interval
+        shows some loss.
+        """
+        to_fail, to_pass = [], []
+        for outcome in self.undecided:
+            if not outcome.needed:
+                continue
+            shows_some_loss = outcome.bound is not None and outcome.bound > 0  # the interval's end that the gate tests
+            worst_row = outcome.rows[0]
+            if worst_row.loss > outcome.margin and shows_some_loss:
+                to_fail.append(outcome.needed)
+            to_pass.append(outcome.needed)
+        return min(to_fail) if to_fail else max(to_pass, default=0)
 
 
 def as_change(loss: float, direction: str) -> float:
@@ -187,162 +347,6 @@ class ResultOrigin:
     created: str
     commit: str
     settings: str
-
-
-@dataclass(frozen=True, repr=False)
-class Comparison(CheckedResult):
-    """Everything that a report of a comparison needs.
-
-    gates    where the gates came from, such as the name of their file
-    level    the confidence of all gates together
-    changes  how each metric changed
-    results  the two results that were compared, with their samples paired
-    """
-
-    schema_version: int
-    suite: str
-    base: ResultOrigin
-    student: ResultOrigin
-    gates: str
-    level: float
-    changes: tuple[Change, ...]
-    results: AlignedResults
-    summary: tuple[str, ...] = ()  # the outcome in words, then each metric's
-    #: The comparison with the first baseline that was ever accepted, if that is not the base. It reveals a series of
-    #: small losses. Its checks are among this comparison's `checks` too, marked as `since_first`.
-    first: Comparison | None = None
-    same_files: bool = False  # both results were measured on the same files
-    people: tuple[Preference, ...] = ()  # human preference, by question
-    coverage: Coverage | None = None  # how much of the base's distribution the student reaches; has no gate
-    speedup: Speedup | None = None  # if both models were timed
-    distance: Estimate | None = None  # to the base, by DINOv2; has no gate
-    background: tuple[str, ...] = ()  # those `notes` that do not change the answer
-    tone: tuple[ChangeRow, ...] = ()  # contrast, colour and brightness; they have no gate
-    follows_its_base: bool = False  # the student draws nearly the base's frames, as a model with a cache does
-    shares_first_frames: bool = False  # only the clips' beginnings agree, as in image-to-video
-    to_html: Callable[[Comparison], str] | None = None  # renders the comparison in a notebook
-    short_caveats: tuple[str, ...] = ()  # the `caveats` without their causes, for the headline
-
-    old, new = property(attrgetter("base")), property(attrgetter("student"))
-    odd = property(attrgetter("faults"))
-
-    def __str__(self) -> str:
-        return "\n".join(self.summary)
-
-    __repr__ = __str__
-
-    def _repr_html_(self) -> str | None:
-        return self.to_html(self) if self.to_html else None
-
-    def with_caveats(self, *caveats: Caveat) -> Comparison:
-        """Return a copy with these caveats added, as plain strings that callers can store."""
-        texts = *self.caveats, *map(str, caveats)
-        claims = *self.short_caveats, *(caveat.claim for caveat in caveats)
-        return replace(self, caveats=texts, short_caveats=claims)
-
-    @property
-    def base_label(self) -> str:
-        """The base's name in a headline. A base with the student's name is called by its folder, such as "baseline"."""
-        if self.base.model != self.student.model:
-            return self.base.model
-        return Path(self.base.path).parent.name or self.base.model
-
-    @cached_property
-    def outcomes(self) -> tuple[Outcome, ...]:
-        """What each gate decided against the base."""
-        return tuple(outcome for _, outcome in self.with_evidence(Outcome))
-
-    @cached_property
-    def faults(self) -> tuple[ArtefactCount, ...]:
-        """How many samples of the base and the student have each artefact or other fault, such as being missing.
-
-        Each count takes the status of its check, which is "passed" if the user's gates allow the fault.
-        """
-        return tuple(replace(count, status=check.status) for check, count in self.with_evidence(ArtefactCount))
-
-    @property
-    def round(self) -> Round | None:
-        """The round after which the student is judged; None unless it was sampled with --until-decided."""
-        return self.results.student.result.round
-
-    @property
-    def is_unfinished(self) -> bool:
-        """Whether the student needs another round. No round can make up for a missing network."""
-        statuses = [check.status for check in self.checks if check.decides and check.name != NEEDS_NETWORK.name]
-        return worst(statuses) == UNDECIDED and self.results.student.result.stopped_early
-
-    @property
-    def needs_network(self) -> bool:
-        """Whether the student cannot pass because only thumbnails have judged its diversity."""
-        return any(check.name == NEEDS_NETWORK.name for check in self.checks)
-
-    @property
-    def has_prompts(self) -> bool:
-        return self.results.base.result.has_prompts
-
-    @property
-    def units(self) -> str:
-        """The word for what the two results are paired by: "prompts" or "groups of samples"."""
-        return self.results.base.result.units
-
-    @property
-    def fails_on_quality(self) -> bool:
-        """Whether the samples are so bad that more motion or diversity must not be reported as a gain.
-
-        That is so if a count of artefacts failed, or the gate of a "guard": a metric whose low values mean bad samples.
-        """
-        artefacts = [count for count in self.faults if count.status == FAILED and count.name != MISSING]
-        failed = [outcome.metric for outcome in self.outcomes if outcome.status == FAILED]
-        return bool(artefacts) or any(spec_in(self.results.student.result, metric).is_guard for metric in failed)
-
-    @property
-    def scales(self) -> dict[str, str]:
-        """The scale of each metric that was compared."""
-        return {change.metric: change.scale for change in self.changes}
-
-    @property
-    def statuses(self) -> dict[str, str]:
-        """The status of each gate and each count, by its name."""
-        return {check.name: check.status for check in self.checks if not check.since_first}
-
-    @property
-    def lost(self) -> set[str]:
-        """The names of everything that failed, and of the metrics with a significant loss."""
-        significant = []
-        for change in self.changes:
-            least_loss, _ = change.losses
-            if least_loss > 0:
-                significant.append(change.metric)
-        return {*self.failed, *significant}
-
-    @property
-    def undecided(self) -> list[Outcome]:
-        """The undecided gates that keep the verdict from being "passed".
-
-        These include gates against the first baseline, but only those whose loss is significant.
-        """
-        checks = [check for check in self.checks if check.decides and check.status == UNDECIDED]
-        return [check.evidence for check in checks if isinstance(check.evidence, Outcome)]
-
-    @property
-    def prompts_needed(self) -> int:
-        """How many prompts will probably decide the verdict; 0 if that is not known.
-
-        Each undecided gate estimates the prompts `needed` to decide it. Suppose that two gates need 20 and 50. To pass,
-        both have to be decided, so the answer is 50. But one gate is enough to fail. So if the first gate looks like
-        failing, the answer is 20. A gate looks like failing if its estimated loss exceeds the margin, and its interval
-        shows some loss.
-        """
-        to_fail, to_pass = [], []
-        for outcome in self.undecided:
-            if not outcome.needed:
-                continue
-            shows_some_loss = outcome.bound is not None and outcome.bound > 0  # the interval's end that the gate tests
-            worst_row = outcome.rows[0]
-            if worst_row.loss > outcome.margin and shows_some_loss:
-                to_fail.append(outcome.needed)
-            to_pass.append(outcome.needed)
-        return min(to_fail) if to_fail else max(to_pass, default=0)
 
 
 def origin_of(saved: SavedResult) -> ResultOrigin:

@@ -1,4 +1,16 @@
-"""The caveats on gates that may not be the gates that the user meant. They leave the verdict alone."""
+"""Warns if the gates that were applied may not be the gates that the user meant. The verdict stays as it is.
+
+A gate limits the student's loss in one metric, and that limit is its margin. Each suite has default gates, and a user's
+file for --gates changes them (with `extends = "default"`) or replaces them. judge.py asks for four kinds of caveat:
+
+turned_off_gates            the file turns a gate off
+failures_by_default         the default gates, which the file replaces, would have failed the student
+other_gates_than_benchmark  the student was benchmarked with one file, and is now compared with another
+unapplied_gates             a gate of the file was skipped, or was applied with another margin
+
+`gates.tables` holds what the file says under each [gate.METRIC]. A metric of optical flow has a name for each of the
+two estimators, such as "optical_flow" (RAFT) and "optical_flow_dis" (DIS), so a file can name the one that did not run.
+"""
 
 from __future__ import annotations
 
@@ -66,17 +78,18 @@ def other_gates_than_benchmark(student: Result, gates: Gates) -> Iterator[Caveat
 def unapplied_gates(comparison: Comparison, gates: Gates) -> Iterator[Caveat]:
     """Yield a caveat for each gate that the user has set, if it was not judged, or was judged with another margin."""
     defaults = _default_gates_by_metric(comparison.suite)
-    own_margins = _own_margins(gates, defaults)
+    with_users_margin = _own_margins(gates, defaults)
     judged = {outcome.metric: outcome for outcome in comparison.outcomes if outcome.status != NOT_MEASURED}
     for gate in gates.gates:
-        if gate.metric not in gates.tables:
+        if gate.metric not in gates.tables:  # the user's file does not mention it
             continue
+        # The outcome of this gate, or of its twin for the other estimator of optical flow.
         applied = next((judged[name] for name in for_each_estimator(gate.metric) if name in judged), None)
         if applied is None:
             yield from _skipped_gate(gate, defaults.get(gate.metric), comparison, gates)
-        elif gate.metric in own_margins:
-            has_its_own_margin = applied.metric != gate.metric and applied.metric in own_margins
-            if not has_its_own_margin:
+        elif gate.metric in with_users_margin:
+            user_set_the_twin_too = applied.metric != gate.metric and applied.metric in with_users_margin
+            if not user_set_the_twin_too:
                 yield from _other_margin(gate, defaults.get(gate.metric), applied)
 
 

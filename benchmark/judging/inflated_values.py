@@ -1,8 +1,11 @@
-"""Finds metrics that have risen too far to be believed.
+"""Finds metrics that have risen too far to be believed, as in "3.5 times the base's sharpness".
 
 Artefacts can look like gains: blotches multiply the sharpness, and boiling (texture that churns from frame to frame)
-multiplies the optical flow. A rise beyond `MetricSpec.max_sound_rise` is "inflated", and is reported as undecided and
-not as an improvement.
+multiplies the optical flow. So such a metric states the largest rise that good students show, its `max_sound_rise`. A
+rise beyond that is "inflated", and is reported as undecided and not as an improvement.
+
+The input is each metric's `Change` from the base to the student. A metric's name ends in DIS if OpenCV's estimator has
+measured the optical flow.
 """
 
 from __future__ import annotations

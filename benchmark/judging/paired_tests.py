@@ -1,8 +1,10 @@
 """The statistics of a paired comparison: how much the student has lost against the base, with a confidence interval.
 
-A scale (`Difference` and its subclasses) turns two arrays of values into a loss and its interval. It averages each
-prompt's "drop", and converts that average into the loss that users see. On the scale `Ratio`, for example, a fall from
-10 to 8 is the drop log(10 / 8), and the loss 0.2.
+`PairedValues` holds one metric's value for each prompt, in the base and in the student. Its property `losses` puts them
+on the metric's scale, from which a gate reads `loss` and `interval(...)`.
+
+A scale (`Difference` and its subclasses) averages each prompt's "drop", and converts that average into the loss that
+users see. On the scale `Ratio`, for example, a fall from 10 to 8 is the drop log(10 / 8), and the loss 0.2.
 """
 
 from __future__ import annotations
@@ -27,6 +29,110 @@ VISIBLE_SHARE = 0.1
 #: The fewest prompts that get an interval. With fewer, all prompts lose too often by chance.
 MIN_PROMPTS = 4
 MAX_GAIN = 1e6  # as a factor: keeps the intervals of very uneven prompts finite
+
+
+@dataclass(frozen=True)
+class PairedValues:
+    """A metric's values in the base and the student, float64 (n,), for the prompts `ids` that have a value in both.
+
+    direction            which values are better: "higher" or "lower"
+    same_files           whether both results were measured on the same files, so that there is no loss at all
+    problem              why the metric cannot be judged, such as prompts without a pair of values; None if it can
+    left_out             notes on damaged samples that were left out without causing a `problem`
+    base_against_itself  whether the base's values come from comparing each of its samples with itself
+    nearly_still         the prompts whose clips at most drift slowly, in both models (artefacts/slow_drift.py)
+    moving_visibly       the prompts whose motion is visible in at least one model, even if their flow is low
+    scale_name           the scale that the results record for the metric
+    contrast_gain        for sharpness: the student's contrast over the base's (n,), if both results have it
+    user_spec            the description that the results record for a user's metric (--metric)
+    """
+
+    metric: str
+    direction: str
+    base: np.ndarray
+    student: np.ndarray
+    ids: tuple[str, ...] = ()
+    unit: str = ""
+    same_files: bool = False
+    problem: str | None = None
+    left_out: tuple[str, ...] = ()
+    base_against_itself: bool = False
+    nearly_still: frozenset[str] = frozenset()
+    moving_visibly: frozenset[str] = frozenset()
+    scale_name: str = ""
+    contrast_gain: np.ndarray | None = None
+    user_spec: MetricSpec | None = None
+
+    @property
+    def is_secondary(self) -> bool:
+        """Whether the metric is a side check, and not the main subject of the benchmark's suite."""
+        return (self.user_spec or gate_spec(self.metric)).secondary
+
+    @property
+    def wording(self) -> tuple[str, str]:
+        """The words for a better and for a worse value."""
+        metric_spec = self.user_spec or spec(self.metric)
+        return metric_spec.better, metric_spec.worse
+
+    @property
+    def is_flow(self) -> bool:
+        return self.metric.removesuffix(DIS) == FLOW  # DIS is the suffix of OpenCV's estimator of flow
+
+    @cached_property
+    def scale(self) -> type[Difference]:
+        scale = scale_of(self.metric, self.base, self.student, self.scale_name)
+        return RisingRatio if issubclass(scale, Ratio) and self.direction == "lower" else scale
+
+    @cached_property
+    def losses(self) -> Difference:
+        """The scale, filled with both models' values, from which callers read the student's `loss` and its interval."""
+        base = self.base
+        student = np.where(self._is_among(self.nearly_still), base, self.student)  # slow drift is no loss and no gain
+        if self.is_flow:
+            # A frozen clip has a flow near zero, so its ratio to a moving clip would be huge and arbitrary. So both
+            # flows are raised to a floor: the least visible flow, or VISIBLE_SHARE of the larger flow if that is more.
+            # A fall from 5 to 0.0001 pixels a frame then counts as a fall from 5 to 0.5.
+            floor = np.maximum(self._least_visible_flow, VISIBLE_SHARE * np.maximum(base, student))
+            # Prompts that stand still in both models are left out. If the base never moves, all prompts count.
+            counted = self.is_visible if self.base_moves else None
+            return self.scale(np.maximum(base, floor), np.maximum(student, floor), counted)
+        if self.direction == "higher":
+            return self.scale(base, student)
+        return self.scale(student, base)
+
+    @cached_property
+    def is_visible(self) -> np.ndarray:
+        """For optical flow: which prompts move visibly in at least one model, bool (n,)."""
+        return (np.maximum(self.base, self.student) > self._least_visible_flow) & ~self._is_among(self.nearly_still)
+
+    @property
+    def base_moves(self) -> bool:
+        """For optical flow: whether the base has any visible motion to lose."""
+        return bool((self.is_visible & (self.base > self._least_visible_flow)).any())
+
+    @property
+    def stopped(self) -> int:
+        """How many more prompts stand still in the student than in the base; 0 for metrics other than optical flow."""
+        if not self.is_flow:
+            return 0
+        still_in_student, still_in_base = self.student <= FLOW_FLOOR, self.base <= FLOW_FLOOR
+        return int(still_in_student[self.is_visible].sum() - still_in_base[self.is_visible].sum())
+
+    @cached_property
+    def _least_visible_flow(self) -> np.ndarray:
+        """The flow above which each prompt counts as moving (n,), in pixels a frame.
+
+        A clip looks still beside clips that move much faster. So the limit is VISIBLE_SHARE of the base's mean flow,
+        clipped to lie between FLOW_FLOOR and MAX_SLOW_DRIFT. The prompts in `moving_visibly` are known to move although
+        their flow may be low, so their limit is only FLOW_FLOOR.
+        """
+        mean = self.base.mean() if len(self.base) else 0.0
+        usual_limit = np.clip(VISIBLE_SHARE * mean, FLOW_FLOOR, MAX_SLOW_DRIFT)
+        return np.where(self._is_among(self.moving_visibly), FLOW_FLOOR, usual_limit)
+
+    def _is_among(self, ids: frozenset[str]) -> np.ndarray:
+        """Return which prompts have one of these ids, bool (n,)."""
+        return np.array([key in ids for key in self.ids]) if self.ids else np.zeros(len(self.base), bool)
 
 
 class Difference:
@@ -204,106 +310,3 @@ def scale_of(metric: str, first: np.ndarray, second: np.ndarray, scale_name: str
     if scale is Ratio and not is_flow and _floor_below(values) < FLOW_FLOOR:
         return SmallRatio
     return scale
-
-
-@dataclass(frozen=True)
-class PairedValues:
-    """A metric's values in the base and the student, float64 (n,), for the prompts `ids` that have a value in both.
-
-    direction            which values are better: "higher" or "lower"
-    problem              why the metric cannot be judged, such as prompts without a pair of values; None if it can
-    left_out             notes on damaged samples that were left out without causing a `problem`
-    base_against_itself  whether the base's values come from comparing each of its samples with itself
-    nearly_still         the prompts whose clips at most drift slowly, in both models (artefacts/slow_drift.py)
-    moving_visibly       the prompts whose motion is visible in at least one model, even if their flow is low
-    scale_name           the scale that the results record for the metric
-    contrast_gain        for sharpness: the student's contrast over the base's (n,), if both results have it
-    user_spec            the description that the results record for a user's metric (--metric)
-    """
-
-    metric: str
-    direction: str
-    base: np.ndarray
-    student: np.ndarray
-    ids: tuple[str, ...] = ()
-    unit: str = ""
-    same_files: bool = False
-    problem: str | None = None
-    left_out: tuple[str, ...] = ()
-    base_against_itself: bool = False
-    nearly_still: frozenset[str] = frozenset()
-    moving_visibly: frozenset[str] = frozenset()
-    scale_name: str = ""
-    contrast_gain: np.ndarray | None = None
-    user_spec: MetricSpec | None = None
-
-    @property
-    def is_secondary(self) -> bool:
-        """Whether the metric is a side check, and not the main subject of the benchmark's suite."""
-        return (self.user_spec or gate_spec(self.metric)).secondary
-
-    @property
-    def wording(self) -> tuple[str, str]:
-        """The words for a better and for a worse value."""
-        metric_spec = self.user_spec or spec(self.metric)
-        return metric_spec.better, metric_spec.worse
-
-    @property
-    def is_flow(self) -> bool:
-        return self.metric.removesuffix(DIS) == FLOW  # DIS is the suffix of OpenCV's estimator of flow
-
-    @cached_property
-    def scale(self) -> type[Difference]:
-        scale = scale_of(self.metric, self.base, self.student, self.scale_name)
-        return RisingRatio if issubclass(scale, Ratio) and self.direction == "lower" else scale
-
-    @cached_property
-    def losses(self) -> Difference:
-        """The scale, filled with both models' values, from which callers read the student's `loss` and its interval."""
-        base = self.base
-        student = np.where(self._is_among(self.nearly_still), base, self.student)  # slow drift is no loss and no gain
-        if self.is_flow:
-            # A frozen clip has a flow near zero, so its ratio to a moving clip would be huge and arbitrary. So both
-            # flows are raised to a floor: the least visible flow, or VISIBLE_SHARE of the larger flow if that is more.
-            # A fall from 5 to 0.0001 pixels a frame then counts as a fall from 5 to 0.5.
-            floor = np.maximum(self._least_visible_flow, VISIBLE_SHARE * np.maximum(base, student))
-            # Prompts that stand still in both models are left out. If the base never moves, all prompts count.
-            counted = self.is_visible if self.base_moves else None
-            return self.scale(np.maximum(base, floor), np.maximum(student, floor), counted)
-        if self.direction == "higher":
-            return self.scale(base, student)
-        return self.scale(student, base)
-
-    @cached_property
-    def is_visible(self) -> np.ndarray:
-        """For optical flow: which prompts move visibly in at least one model, bool (n,)."""
-        return (np.maximum(self.base, self.student) > self._least_visible_flow) & ~self._is_among(self.nearly_still)
-
-    @property
-    def base_moves(self) -> bool:
-        """For optical flow: whether the base has any visible motion to lose."""
-        return bool((self.is_visible & (self.base > self._least_visible_flow)).any())
-
-    @property
-    def stopped(self) -> int:
-        """How many more prompts stand still in the student than in the base; 0 for metrics other than optical flow."""
-        if not self.is_flow:
-            return 0
-        still_in_student, still_in_base = self.student <= FLOW_FLOOR, self.base <= FLOW_FLOOR
-        return int(still_in_student[self.is_visible].sum() - still_in_base[self.is_visible].sum())
-
-    @cached_property
-    def _least_visible_flow(self) -> np.ndarray:
-        """The flow above which each prompt counts as moving (n,), in pixels a frame.
-
-        A clip looks still beside clips that move much faster. So the limit is VISIBLE_SHARE of the base's mean flow,
-        clipped to lie between FLOW_FLOOR and MAX_SLOW_DRIFT. The prompts in `moving_visibly` are known to move although
-        their flow may be low, so their limit is only FLOW_FLOOR.
-        """
-        mean = self.base.mean() if len(self.base) else 0.0
-        usual_limit = np.clip(VISIBLE_SHARE * mean, FLOW_FLOOR, MAX_SLOW_DRIFT)
-        return np.where(self._is_among(self.moving_visibly), FLOW_FLOOR, usual_limit)
-
-    def _is_among(self, ids: frozenset[str]) -> np.ndarray:
-        """Return which prompts have one of these ids, bool (n,)."""
-        return np.array([key in ids for key in self.ids]) if self.ids else np.zeros(len(self.base), bool)

@@ -1,6 +1,9 @@
 """Estimates what a gate could have shown with its prompts, and how many prompts it would need to be decided.
 
-These estimates are advice for the user, and decide nothing.
+A gate compares the confidence interval of the student's loss in one metric with a margin, the loss that is allowed. An
+ordinary ("not-worse") gate fails if the interval lies beyond the margin, passes if it lies within, and is otherwise
+undecided. This file is the power analysis of that test. It gives advice such as "about 80 prompts would decide", and
+decides nothing itself.
 """
 
 from __future__ import annotations

@@ -1,5 +1,13 @@
-"""Keeps a student from passing on thumbnails alone. They can prove that its diversity has collapsed, but cannot rule
-that out: one scene in several crops looks diverse to them."""
+"""Keeps a student from passing if nothing but thumbnails has judged its diversity between seeds.
+
+Diversity is best measured by a network such as LPIPS or DINOv3, whose weights `--fetch` downloads. Without them, only
+the metric PICTURES_ALIKE is left, which compares tiny thumbnails. Thumbnails can prove that the diversity has
+collapsed, but cannot rule that out: one scene in several crops looks diverse to them. So the comparison gets the
+undecided check NEEDS_NETWORK.
+
+The exception is a student whose samples nearly equal their "partners", the base's samples for the same prompt and seed.
+That is tested on their signatures: coarse grids of cells with mean colours, which each result stores.
+"""
 
 from __future__ import annotations
 
@@ -8,7 +16,6 @@ from collections.abc import Sequence
 import numpy as np
 
 from ..artefacts.cells import TONE
-from ..artefacts.detectors import ItemRow
 from ..artefacts.signature import Signature
 from ..metrics.table import PICTURES_ALIKE, compares_seeds
 from ..results import signatures
@@ -24,15 +31,6 @@ NEEDS_NETWORK = Check("diversity between seeds", UNDECIDED, "a collapse cannot b
 #: nearest other seed, or if no cell differs by more than ROUNDING_LEVELS.
 NEAR_SHARE, ROUNDING_LEVELS = 0.2, 2
 MAX_UNLIKE_SHARE = 0.05  # of the pairs, since a good engine draws another scene now and then
-
-
-def only_thumbnails_judged(results: AlignedResults, judged: Sequence[str]) -> bool:
-    """Return whether PICTURES_ALIKE is the only one of the `judged` metrics that has compared a prompt's seeds."""
-    return results.has_seeds and PICTURES_ALIKE in judged and not any(map(_is_better_than_thumbnails, judged))
-
-
-def _is_better_than_thumbnails(metric: str) -> bool:
-    return metric == "seeds_alike" or compares_seeds(metric)
 
 
 def needs_network(results: AlignedResults, gates: Gates, outcomes: Sequence[Outcome]) -> bool:
@@ -54,11 +52,23 @@ def needs_network(results: AlignedResults, gates: Gates, outcomes: Sequence[Outc
     return not _repeats_the_base(results)
 
 
+def only_thumbnails_judged(results: AlignedResults, judged: Sequence[str]) -> bool:
+    """Return whether PICTURES_ALIKE is the only one of the `judged` metrics that has compared a prompt's seeds."""
+    return results.has_seeds and PICTURES_ALIKE in judged and not any(map(_is_better_than_thumbnails, judged))
+
+
+def _is_better_than_thumbnails(metric: str) -> bool:
+    return metric == "seeds_alike" or compares_seeds(metric)
+
+
 def _repeats_the_base(results: AlignedResults) -> bool:
     """Return whether nearly all of the student's samples nearly equal their partners, as after a conversion to another
     engine or format. The student is then as diverse as the base."""
     student = results.student_samples
-    pairs = [pair for pair in zip(student.partners, student.rows, strict=True) if _is_judged(pair[1], results)]
+    pairs = []  # the base's row and the student's
+    for partner, row in zip(student.partners, student.rows, strict=True):
+        if key_of(row) not in results.skipped_pairs:
+            pairs.append((partner, row))
     misses = 0
     with (
         signatures.reader(results.base.path.with_name(signatures.FILE), Signature.from_bytes) as read_base,
@@ -71,10 +81,6 @@ def _repeats_the_base(results: AlignedResults) -> bool:
             if misses > MAX_UNLIKE_SHARE * len(pairs):
                 return False
     return bool(pairs)
-
-
-def _is_judged(row: ItemRow, results: AlignedResults) -> bool:
-    return key_of(row) not in results.skipped_pairs
 
 
 def _count_unlike_pairs(in_base: Sequence[Signature | None], in_student: Sequence[Signature | None]) -> int:

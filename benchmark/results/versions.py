@@ -14,6 +14,7 @@ from statistics import fmean
 
 from pdmd.domains import domain_of
 
+from ..metrics.table import CONTENT, MISSING_REASON_FROM
 from ..metrics.world.factor_diversity import open_entropies
 from .judging import JUDGING
 from .saved import SavedResult
@@ -99,6 +100,19 @@ def skips_black_images(result: Result) -> bool:
     Results up to 0.6.0 averaged them in. They are the results that lack the key JUDGING.
     """
     return JUDGING in result.provenance
+
+
+def knew_metric(saved: SavedResult, metric: str) -> bool:
+    """Return whether the release of pdmd that wrote this result already had the metric.
+
+    If it did, the result either has the metric or records why it is missing. That test is not enough for the metrics
+    of CONTENT, which a comparison computes from two results. They were added in the same release as the column `look`
+    of items.csv, so a result with that column counts too.
+    """
+    stored_name = MISSING_REASON_FROM.get(metric, metric)
+    if saved.result.metric(stored_name) or any(entry.metric == stored_name for entry in saved.result.missing):
+        return True
+    return stored_name in CONTENT and bool(saved.items) and "look" in saved.items[0]
 
 
 @dataclass(frozen=True)

@@ -1,6 +1,12 @@
-"""Two saved results with their samples paired. Says which samples can be compared, and which must be left out.
+"""Two saved results, a base and a student, with their samples paired. Says which samples can be compared.
 
-It works on the rows of items.csv, and opens no sample. An unreadable sample has "0" in the column `frames`.
+Every rule of a comparison asks `AlignedResults` for its samples, so all rules leave out the same ones: those that are
+unreadable, that only one side has, or that differ in size.
+
+No sample is opened. A result's items.csv has a row for each sample, whose values are all strings: the prompt's `id`,
+the `seed`, the `file`, the number of `frames` ("0" if the file is unreadable), and statistics such as `look`, a tiny
+thumbnail. A sample's `Key` is (prompt id, seed), and its "partner" is the other side's sample with that key. Wherever
+a tuple has both sides, the base comes first.
 """
 
 from __future__ import annotations

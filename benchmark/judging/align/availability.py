@@ -4,8 +4,9 @@ The answer is an `Availability`, which the gates, the caveats and the reports re
 For example, if only the student was measured with LPIPS, `in_base` is False, and `why_one_sided()` says "the base was
 measured without it".
 
-Most metrics are stored in each result. A few, such as "content", are not, because a comparison computes them from the
-image embeddings of both results. A result "has" such a metric if it has the file of embeddings.
+Most metrics are stored in each result. A few are not, because a comparison computes them from the image embeddings of
+both results: those of CONTENT from DINOv2's, and LIKENESS from DINOv3's. A result "has" such a metric if it has the
+file of embeddings. A user's metric is a function that the user gave to `pdmd bench --metric`.
 """
 
 from __future__ import annotations
@@ -26,6 +27,7 @@ from ...results.stored_user_metrics import (
     lacked_prompts,
     user_metrics_of,
 )
+from ...results.versions import knew_metric
 
 NO_SUBJECT = "too few of the base's clips have a subject that moves"
 
@@ -134,7 +136,7 @@ def availability_of(metric: str, base: SavedResult, student: SavedResult) -> Ava
         why_lacking=why_lacking,
         error=errors.get(name, ""),
         why_student_failed=reasons_of(student.result, failed_in_student).get(name, ""),
-        student_could_have_it=is_custom(base.result, metric) or _version_knew_metric(student, metric),
+        student_could_have_it=is_custom(base.result, metric) or knew_metric(student, metric),
     )
 
 
@@ -169,18 +171,3 @@ def embeddings_file(saved: SavedResult, metric: str) -> Path:
 def option_for(metric: str) -> str:
     """Return the option of pdmd bench that measures a user's metric."""
     return f"--metric FILE.py:{metric.removesuffix(DIS)}"
-
-
-def _version_knew_metric(saved: SavedResult, metric: str) -> bool:
-    """Return whether the version of pdmd that wrote this result already had the metric.
-
-    If it did, the result either has the metric or records why it is missing. That test is not enough for the metrics
-    of CONTENT, for which a single result never has a value. They were added in the same version as the column `look`
-    of the result's items.csv, so a result with that column counts too.
-    """
-    stored_name = MISSING_REASON_FROM.get(metric, metric)
-    measured = {entry.name for entry in saved.result.metrics}
-    missing = {entry.metric for entry in saved.result.missing}
-    if stored_name in measured or stored_name in missing:
-        return True
-    return stored_name in CONTENT and bool(saved.items) and "look" in saved.items[0]

@@ -1,7 +1,12 @@
 """Pairs the samples of two saved results, and refuses results that did not measure the same thing.
 
-Each group of properties has a function that yields `Agreement`s. The first agreement whose two values differ becomes an
-error, which names both values and says what to do.
+A base and a student can only be compared if they had the same prompts, seeds and size of frames, and were measured by
+the same estimators. Each group of such properties has a function here that yields `Agreement`s: a property with its
+value on each side. The first agreement whose two values differ becomes an error that says what to do, such as:
+
+    not comparable: seeds differs, [0, 1] in BASE, [2, 3] in STUDENT; benchmark both models with the same --seeds
+
+A result records how its samples were made in `generation`, and how they were measured in `provenance`.
 """
 
 from __future__ import annotations
@@ -29,8 +34,7 @@ from ...samples.matching.file_names import compact, words
 from ...samples.matching.pairing import joint_table, paired_before
 from ...samples.record import GenerationRecord
 from .aligned_results import AlignedResults
-from .estimators import RAFT, flow_of, weights_of
-from .libraries import VERSION_KEYS, estimator_versions
+from .estimators import RAFT, VERSION_KEYS, estimator_versions, flow_of, weights_of
 from .pair_checks import check_formats, check_pairs, format_pairs, formats_of
 
 #: The settings that two results must share: the name in messages -> the section and the key in generation.json. A
@@ -51,34 +55,6 @@ SETTINGS = {
 #: The keys of an estimator's provenance that may differ: the device, the paths of its weights, and a wrong checksum
 #: that earlier versions recorded. The weights themselves are compared by the key "sha256".
 INCIDENTAL = ("device", "weights", "trunk_weights", "earlier_sha256")
-
-
-class Agreement(NamedTuple):
-    """A property that must be equal in both results. `topic` chooses the advice that the error gives."""
-
-    what: str
-    in_base: Any
-    in_student: Any
-    topic: Literal["", "format", "seeds", "prompts", "metric", "flow", "weights", "judge"] = ""
-
-
-Agreements = Iterator[Agreement]
-
-
-def with_same_ids(base: SavedResult, student: SavedResult) -> AlignedResults:
-    """Pair the samples of two results, so that paired samples have the same id and comparable seeds.
-
-    Another tool's samples may be known only by their file names. If an earlier comparison has paired such files, those
-    pairs are kept, together with its notes on how it interpreted the names.
-    """
-    table = paired_before(base.samples, student.samples)
-    if table:
-        stored_notes = student.result.made.model.paired
-        table = replace(table, readings=[str(note) for note in stored_notes])
-    else:
-        table = joint_table(base.samples, student.samples)
-    base_samples, student_samples = table.sides
-    return AlignedResults(base.with_samples(base_samples), student.with_samples(student_samples), table)
 
 
 def check_comparable(
@@ -114,6 +90,34 @@ def check_comparable(
     _require(_metrics(base, student), base, student)
     _require(_estimators(base, student), base, student)
     return results
+
+
+class Agreement(NamedTuple):
+    """A property that must be equal in both results. `topic` chooses the advice that the error gives."""
+
+    what: str
+    in_base: Any
+    in_student: Any
+    topic: Literal["", "format", "seeds", "prompts", "metric", "flow", "weights", "judge"] = ""
+
+
+Agreements = Iterator[Agreement]
+
+
+def with_same_ids(base: SavedResult, student: SavedResult) -> AlignedResults:
+    """Pair the samples of two results, so that paired samples have the same id and comparable seeds.
+
+    Another tool's samples may be known only by their file names. If an earlier comparison has paired such files, those
+    pairs are kept, together with its notes on how it interpreted the names.
+    """
+    table = paired_before(base.samples, student.samples)
+    if table:
+        stored_notes = student.result.made.model.paired
+        table = replace(table, readings=[str(note) for note in stored_notes])
+    else:
+        table = joint_table(base.samples, student.samples)
+    base_samples, student_samples = table.sides
+    return AlignedResults(base.with_samples(base_samples), student.with_samples(student_samples), table)
 
 
 def check_planned(base: SavedResult, generation: Mapping[str, Any], folder: Path) -> None:

@@ -1,7 +1,11 @@
-"""Compares the optical flow of two clips at equal noise levels, because estimators measure noise as motion too.
+"""Compares the motion of two clips at equal noise levels, because estimators of optical flow take noise for motion.
 
-Otherwise a grainy student would seem to move more than its base. If a clip is noisier than its partner, noise is added
-to the partner, and the partner's flow is measured again with DIS.
+Otherwise a grainy student would seem to move more than its base. Each clip has a "partner": the other model's clip for
+the same prompt and seed. If a clip is noisier than its partner, noise is added to the partner, and the partner is
+measured again with OpenCV's estimator, DIS.
+
+`under_equal_noise` corrects the mean optical flow in this way, and `subjects_under_equal_noise` corrects the motion of
+the subject. Both take and return a `PairedValues`, which has each prompt's value in the base and in the student.
 """
 
 from __future__ import annotations
@@ -63,28 +67,6 @@ class PairedClip:
     partner: ItemRow
     is_pure_noise: bool
     extra_noise: float
-
-
-class NoisyFrames:
-    """A clip's frames with added `noise`, in grey levels (SD), the same for red, green and blue. Iterating raises
-    UserError if the noise is too strong for DIS to see the motion."""
-
-    def __init__(self, frames: Frames, noise: float) -> None:
-        self.frames, self.noise = frames, noise
-
-    def __len__(self) -> int:
-        return len(self.frames)
-
-    def __iter__(self) -> Iterator[np.ndarray]:
-        rng = np.random.default_rng(0)
-        grains: list[np.ndarray] = []
-        for grain_index, frame in zip(cycle(range(NOISE_IMAGES)), self.frames, strict=False):
-            if len(grains) < NOISE_IMAGES:
-                grain = rng.normal(0, self.noise, frame.shape[:2]).astype(np.float32)
-                if halved(grain).std() > MAX_NOISE:
-                    raise UserError("noise hides the motion")
-                grains.append(cv2.merge([grain.round().astype(np.int16)] * 3))
-            yield cv2.add(frame, grains[grain_index], dtype=cv2.CV_8U)
 
 
 def under_equal_noise(paired: PairedValues, results: AlignedResults) -> tuple[PairedValues, list[str]]:
@@ -237,6 +219,28 @@ def _mostly_blank(row: ItemRow, metric: str) -> bool:
     """
     corrected = without_blank_frames(row, metric)
     return corrected is not None and corrected < float(row[metric]) / 2
+
+
+class NoisyFrames:
+    """A clip's frames with added `noise`, in grey levels (SD), the same for red, green and blue. Iterating raises
+    UserError if the noise is too strong for DIS to see the motion."""
+
+    def __init__(self, frames: Frames, noise: float) -> None:
+        self.frames, self.noise = frames, noise
+
+    def __len__(self) -> int:
+        return len(self.frames)
+
+    def __iter__(self) -> Iterator[np.ndarray]:
+        rng = np.random.default_rng(0)
+        grains: list[np.ndarray] = []
+        for grain_index, frame in zip(cycle(range(NOISE_IMAGES)), self.frames, strict=False):
+            if len(grains) < NOISE_IMAGES:
+                grain = rng.normal(0, self.noise, frame.shape[:2]).astype(np.float32)
+                if halved(grain).std() > MAX_NOISE:
+                    raise UserError("noise hides the motion")
+                grains.append(cv2.merge([grain.round().astype(np.int16)] * 3))
+            yield cv2.add(frame, grains[grain_index], dtype=cv2.CV_8U)
 
 
 def _with_noise(metric: str, path: Path, size: Size, noise: float, estimator: FlowEstimator) -> float:

@@ -1,23 +1,36 @@
-"""Reads from a stored result which estimator of optical flow, and which networks' weights, have measured it.
+"""Reads from a stored result what has measured it: the estimator of optical flow, the networks, and the libraries.
 
 Values from different estimators or weights cannot be compared, so a student has to be measured like its stored base.
-A `record` is one network's entry in a result's provenance.
+For example, if RAFT measured the base's optical flow, the student must not fall back on OpenCV's DIS. Other versions of
+libraries matter less, and only get a note.
+
+A result's provenance has an entry for each network, here called its `record`, such as {"name": "raft_large",
+"sha256": "..."}. SOURCES lists the networks whose weights pdmd can download.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any
+
+from pdmd.libraries.installed import OPENCV, SAMPLING
 
 from ...features.dino import RELEASED
 from ...features.dis import VERSIONS
 from ...features.weights_sources import RELEASED_TRUNKS, SOURCES, VGG, WeightsSource
 from ...metrics.table import FLOW, METRICS, spec
 from ...results.saved import SavedResult
+from ...results.schema import Result
 from ..gate_files import Gates
 from .availability import can_compare
 
 RAFT = "RAFT"  # what `flow_of` returns for RAFT, in place of the name of a version of DIS
+#: The keys of an estimator's provenance that hold a library's version. A key is usually the library's name. The key
+#: "package" is for an estimator that is a package itself, so the library has the estimator's name.
+VERSION_KEYS = ("opencv", "timm", "rapidocr", "package")
+#: The packages that read samples, and those that run the metrics' networks.
+READING = ("av", "pillow", OPENCV)
+MEASURING = ("torch", "torchvision", "transformers")
 
 
 def flow_of(saved: SavedResult) -> str | None:
@@ -79,3 +92,39 @@ def networks_to_match(base: SavedResult, gates: Gates | None) -> set[str]:
         metrics = [metric for metric in metrics if not gates.is_off(metric)]
     gated = {spec(metric).network for metric in metrics if can_compare(base, metric)}
     return networks_behind(base).keys() & {"raft", *gated}
+
+
+def other_libraries(base: Result, student: Result) -> Iterator[str]:
+    """Yield one note that names all libraries whose versions differ and can change a metric's values, if any do."""
+    in_base, in_student = _library_versions(base), _library_versions(student)
+    names = [name for name in sorted(in_base.keys() & in_student.keys()) if in_base[name] != in_student[name]]
+    if names:
+        versions = ", ".join(f"{name} {in_base[name]} and {in_student[name]}" for name in names)
+        yield f"other libraries can change values ({versions}); in doubt, benchmark both models in one environment"
+
+
+def _library_versions(result: Result) -> dict[str, str]:
+    """Return the version of each library that can have affected a result's values, by the library's name."""
+    packages = list(READING)
+    if any(spec(metric.name).network for metric in result.metrics):
+        packages += MEASURING
+    was_sampled_by_pdmd = not result.made.model.is_media
+    if was_sampled_by_pdmd:
+        packages += SAMPLING
+    recorded = result.measured.packages or {}
+    versions = {}
+    for package in packages:
+        if recorded.get(package):
+            name = "opencv" if package == OPENCV else package
+            versions[name] = str(recorded[package]).partition("+")[0]  # a suffix such as +cu130 only names the build
+    return versions | estimator_versions(result)
+
+
+def estimator_versions(result: Result) -> dict[str, str]:
+    """Return the versions that the estimators' own records state, by library, such as {"opencv": "4.10.0"}."""
+    versions = {}
+    for name, record in result.measured.estimators.items():
+        for key in record.keys() & VERSION_KEYS:
+            library = name if key == "package" else key
+            versions[library] = str(record[key])
+    return versions

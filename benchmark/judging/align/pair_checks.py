@@ -1,5 +1,9 @@
 """Checks that two folders or results have samples that can be compared in pairs.
 
+The samples have already been paired by prompt or by file name, into a `JointTable`. Its `sides` are the base's and the
+student's samples, its `pairs` are the prompts that both have, and `alone` has each side's other prompts. A sample's
+"format" is its size and frame rate.
+
 The errors have classes of their own, so that `pdmd compare` can tell when the two sides might still be compared as
 unpaired sets.
 """
@@ -35,30 +39,29 @@ class OnlyCountersError(NoPairsError):
     """The files are merely numbered, and the images that share a number differ in size."""
 
 
-def formats_of(saved: SavedResult) -> Formats:
-    """Return a function that looks up a sample's format by its file's name, and gives None for an unreadable file."""
-    format_by_file = {row["file"]: format_of(row) for row in saved.items}
-    return format_by_file.get
+def check_pairs(pairs: JointTable, paths: Sequence[Path], same_noise: bool = True) -> None:
+    """Raise UserError if the two sides have no pair. With `same_noise`, also raise it if most prompts have no seed in
+    common."""
+    check_any_pair(pairs, paths)
+    other_noise = without_common_seed(*pairs.sides) if same_noise else []
+    if other_noise:
+        prompt = other_noise[0]
+        base_seeds, student_seeds = (_seeds_of(prompt, side) for side in pairs.sides)
+        raise UserError(
+            f"not comparable: the seeds of prompt {prompt} differ, {base_seeds} and {student_seeds}; "
+            "allow it with --other-noise"
+        )
 
 
-def format_pairs(pairs: JointTable, formats: Sequence[Formats], step: int = 1) -> FormatPairs:
-    """Return the formats of the base's and the student's first sample, for every `step`-th paired prompt.
-
-    `formats` has each side's function that looks up a format. A pair with an unreadable file is left out.
-    """
-    readable = []
-    for base, student in pairs.pairs[::step]:
-        base_format = formats[0](base.samples[0].file)
-        student_format = formats[1](student.samples[0].file)
-        if base_format and student_format:
-            readable.append((base_format, student_format))
-    return readable
-
-
-def some_format_pairs(pairs: JointTable, formats: Sequence[Formats]) -> FormatPairs:
-    """Return up to CHECKED_PAIRS evenly spaced `format_pairs`. This saves time, since a file that is not measured yet
-    has to be decoded to find its format."""
-    return format_pairs(pairs, formats, step=1 + len(pairs.pairs) // CHECKED_PAIRS)
+def check_any_pair(pairs: JointTable, paths: Sequence[Path]) -> None:
+    """Raise NoPairsError if the two sides have no pair at all."""
+    if not pairs.pairs:
+        why = f"; {UNCOUNTABLE}" if pairs.is_uncountable else ""
+        base_ids, student_ids = map(_first_ids, pairs.alone)
+        raise NoPairsError(
+            f"not comparable: no prompt or file name is in both; {paths[0]} starts with {base_ids}, "
+            f"{paths[1]} with {student_ids}{why}. Use --names, or name the files alike (docs/measure.md)"
+        )
 
 
 def check_enough_pairs(pairs: JointTable) -> None:
@@ -93,31 +96,6 @@ def check_more_than_counters(pairs: JointTable, folders: Sequence[Path], formats
         raise OnlyCountersError(f"not comparable: the files share only their numbers; {visible(example)}")
 
 
-def check_any_pair(pairs: JointTable, paths: Sequence[Path]) -> None:
-    """Raise NoPairsError if the two sides have no pair at all."""
-    if not pairs.pairs:
-        why = f"; {UNCOUNTABLE}" if pairs.is_uncountable else ""
-        base_ids, student_ids = map(_first_ids, pairs.alone)
-        raise NoPairsError(
-            f"not comparable: no prompt or file name is in both; {paths[0]} starts with {base_ids}, "
-            f"{paths[1]} with {student_ids}{why}. Use --names, or name the files alike (docs/measure.md)"
-        )
-
-
-def check_pairs(pairs: JointTable, paths: Sequence[Path], same_noise: bool = True) -> None:
-    """Raise UserError if the two sides have no pair. With `same_noise`, also raise it if most prompts have no seed in
-    common."""
-    check_any_pair(pairs, paths)
-    other_noise = without_common_seed(*pairs.sides) if same_noise else []
-    if other_noise:
-        prompt = other_noise[0]
-        base_seeds, student_seeds = (_seeds_of(prompt, side) for side in pairs.sides)
-        raise UserError(
-            f"not comparable: the seeds of prompt {prompt} differ, {base_seeds} and {student_seeds}; "
-            "allow it with --other-noise"
-        )
-
-
 def check_formats(pairs: FormatPairs, folders: Sequence[Path]) -> str:
     """Return a warning if some pairs differ in size or frame rate, and an empty string if none does.
 
@@ -131,6 +109,32 @@ def check_formats(pairs: FormatPairs, folders: Sequence[Path]) -> str:
     if len(differing) == len(pairs):
         raise OtherFormatError(f"not comparable: no pair has the same size and frame rate; {remedy}")
     return f"{len(differing)} of {len(pairs)} pairs will be left out for another size or frame rate: {remedy}"
+
+
+def formats_of(saved: SavedResult) -> Formats:
+    """Return a function that looks up a sample's format by its file's name, and gives None for an unreadable file."""
+    format_by_file = {row["file"]: format_of(row) for row in saved.items}
+    return format_by_file.get
+
+
+def format_pairs(pairs: JointTable, formats: Sequence[Formats], step: int = 1) -> FormatPairs:
+    """Return the formats of the base's and the student's first sample, for every `step`-th paired prompt.
+
+    `formats` has each side's function that looks up a format. A pair with an unreadable file is left out.
+    """
+    readable = []
+    for base, student in pairs.pairs[::step]:
+        base_format = formats[0](base.samples[0].file)
+        student_format = formats[1](student.samples[0].file)
+        if base_format and student_format:
+            readable.append((base_format, student_format))
+    return readable
+
+
+def some_format_pairs(pairs: JointTable, formats: Sequence[Formats]) -> FormatPairs:
+    """Return up to CHECKED_PAIRS evenly spaced `format_pairs`. This saves time, since a file that is not measured yet
+    has to be decoded to find its format."""
+    return format_pairs(pairs, formats, step=1 + len(pairs.pairs) // CHECKED_PAIRS)
 
 
 def _first_ids(groups: Sequence[PromptGroup]) -> str:

@@ -1,5 +1,14 @@
-"""The first step of a comparison: reads two results, lines up each metric's values prompt by prompt, and writes the
-notes on how the samples were paired and which were left out."""
+"""The first step of a comparison: reads two results, and lines up each metric's values prompt by prompt.
+
+`align` returns an `Aligned`, which is all that judge.py needs. The steps are in `align_saved`:
+
+1. Pair the samples of the base and the student, and refuse results that did not measure the same thing.
+2. Pair each metric's values. The metrics of motion are then corrected for grain, which would count as motion.
+3. Write the notes that tell the user how the samples were paired, and which were left out.
+
+A project's base is often its last accepted result, the baseline. A baseline also keeps the first one that was ever
+accepted. The student is lined up with that "first baseline" too, since small losses can add up.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +28,7 @@ from ..paired_tests import PairedValues
 from .aligned_results import AlignedResults
 from .comparable import check_comparable
 from .equal_noise import under_equal_noise
-from .libraries import other_libraries
+from .estimators import other_libraries
 from .paired_values import pair_all
 from .subjects import of_subjects
 

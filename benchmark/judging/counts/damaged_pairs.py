@@ -195,7 +195,7 @@ class _PartnerComparison:
     def _damage_of_pair(self, base: Signature, student: Signature, allowed: Collection[str]) -> list[Damage]:
         """Return a pair's damage apart from the `allowed` causes, or an empty list if harmless changes explain it.
 
-        Two harmless changes are undone (sound_changes.py), and the pair is judged again after each:
+        Two harmless changes are undone (harmless_changes.py), and the pair is judged again after each:
 
         - Things are in other places. A model's input may fix the background, but not where things go.
         - The tone (brightness, contrast and amount of colour) differs. The report shows the tone separately. This

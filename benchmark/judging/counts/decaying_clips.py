@@ -1,7 +1,13 @@
 """Counts the student's clips that decay: they change colour or lose detail as they go on.
 
-Good clips change too, so a clip only counts if it decays clearly more than its partner. The difference is called the
-excess. It is divided by the limit for that kind of decay, so a clip decays if its excess is above 1.
+Autoregressive video models often do, as in "12 of 20 clips darken after about 2 seconds". Each result has stored curves
+of every clip's colour and detail over time, for the two kinds of decay: COLOUR and FADING.
+
+Good clips change too, so a clip only counts if it decays clearly more than its "partner", the base's clip for the same
+prompt and seed. The difference is called the excess. It is divided by the limit for that kind of decay, so a clip
+decays if its excess is above 1. `Samples` holds one model's clips (`rows`) with their `partners`.
+
+The entry point, `check_artefacts`, returns the check of decay together with the counts of all other artefacts.
 """
 
 from __future__ import annotations
@@ -31,6 +37,38 @@ MOTION_POWER, MAX_ALLOWANCE, SLOW = 0.5, 2.0, 0.004
 GROSS = 2
 #: The student must have this many times as many decaying clips as the base, since cuts and fades occur in both.
 MIN_LEAD = 3
+
+
+def check_artefacts(results: AlignedResults, gates: Gates) -> tuple[Check, ...]:
+    """Return the checks of all counts of artefacts, including the check of decay.
+
+    Drift is detected in two ways: by the check of decay, and by the count of colour casts among the other artefacts.
+    Both checks are named DRIFTING, so only one of them is returned. That is usually the check of decay.
+
+    The exception is if the colour casts fail and the decay does not. Decay fails only if most clips have it, whereas a
+    cast is so rare in good clips that a minority of the clips is proof enough.
+    """
+    if not has_decay_curves(results):
+        return tuple(count.as_check() for count in count_artefacts(results, gates))
+    decay = decaying(results.student_samples)
+    is_decaying = decay.excess > 0 if decay else np.zeros(1, bool)  # a single False broadcasts to all clips
+    counts = count_artefacts(results, gates, is_decaying)
+    checks = tuple(count.as_check() for count in counts)
+    decay_check = _check_decay(decay, results, gates) if decay else None
+    if decay_check is None:
+        return checks
+    colour_cast_fails = any(check.name == DRIFTING and check.status == FAILED for check in checks)
+    if colour_cast_fails and decay_check.status != FAILED:
+        return checks
+    # Other artefacts may owe their status to a joint count with the colour casts. If the decay fails, that count would
+    # report the same fault again with another number, so people are only shown the decay.
+    joint = next((count.joint for count in counts if count.name == DRIFTING), None)
+    other_checks = []
+    for count in counts:
+        if count.name != DRIFTING:
+            repeats_decay = joint is not None and count.joint is joint and decay_check.status == FAILED
+            other_checks.append(replace(count.as_check(), is_repeat=repeats_decay))
+    return decay_check, *other_checks
 
 
 @dataclass(frozen=True)
@@ -96,38 +134,6 @@ def _in_words(student: Samples, discolours: np.ndarray, fades: np.ndarray) -> st
     if shared_changes:
         return " and ".join(shared_changes[:2])
     return either if fades.any() else COLOUR.description
-
-
-def check_artefacts(results: AlignedResults, gates: Gates) -> tuple[Check, ...]:
-    """Return the checks of all counts of artefacts, including the check of decay.
-
-    Drift is detected in two ways: by the check of decay, and by the count of colour casts among the other artefacts.
-    Both checks are named DRIFTING, so only one of them is returned. That is usually the check of decay.
-
-    The exception is if the colour casts fail and the decay does not. Decay fails only if most clips have it, whereas a
-    cast is so rare in good clips that a minority of the clips is proof enough.
-    """
-    if not has_decay_curves(results):
-        return tuple(count.as_check() for count in count_artefacts(results, gates))
-    decay = decaying(results.student_samples)
-    is_decaying = decay.excess > 0 if decay else np.zeros(1, bool)  # a single False broadcasts to all clips
-    counts = count_artefacts(results, gates, is_decaying)
-    checks = tuple(count.as_check() for count in counts)
-    decay_check = _check_decay(decay, results, gates) if decay else None
-    if decay_check is None:
-        return checks
-    colour_cast_fails = any(check.name == DRIFTING and check.status == FAILED for check in checks)
-    if colour_cast_fails and decay_check.status != FAILED:
-        return checks
-    # Other artefacts may owe their status to a joint count with the colour casts. If the decay fails, that count would
-    # report the same fault again with another number, so people are only shown the decay.
-    joint = next((count.joint for count in counts if count.name == DRIFTING), None)
-    other_checks = []
-    for count in counts:
-        if count.name != DRIFTING:
-            repeats_decay = joint is not None and count.joint is joint and decay_check.status == FAILED
-            other_checks.append(replace(count.as_check(), is_repeat=repeats_decay))
-    return decay_check, *other_checks
 
 
 def _check_decay(decay: Decaying, results: AlignedResults, gates: Gates) -> Check | None:

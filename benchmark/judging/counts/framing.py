@@ -4,7 +4,8 @@ Another framing is a shift and a zoom that is the same in both directions, so it
 damage, and damaged_pairs.py judges the shared part instead. A stretched or turned picture is not merely reframed, and
 neither is a picture with an empty border.
 
-The functions work on signatures (artefacts/signature.py), so lengths are in cells.
+The functions work on a sample's stored `Signature`, and not on pixels. Its `cells` are a coarse grid over a few key
+frames, uint8 (key frames, rows, columns, channels), with each cell's luma, chroma and detail. So lengths are in cells.
 """
 
 from __future__ import annotations

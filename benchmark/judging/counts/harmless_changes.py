@@ -1,7 +1,10 @@
-"""Undoes the harmless changes that a good ("sound") student may make to the base's scene.
+"""Undoes the harmless changes that a good student may make to the base's scene, so that they do not count as damage.
 
-A student may change the tone (brightness, contrast and amount of colour), and it may put things in other places. The
-functions work on signatures, not on pixels. A cell's "look" is its luma, its two chroma values and its detail.
+A student may change the tone, which is the brightness, the contrast and the amount of colour (`with_tone_of`). It may
+also put things in other places (`with_things_in_place`).
+
+The functions work on a sample's stored `Signature`, and not on pixels. Its `cells` are a coarse grid over a few key
+frames, uint8 (key frames, rows, columns, channels). A cell's "look" is its luma, its two chroma values and its detail.
 """
 
 from __future__ import annotations

@@ -1,4 +1,11 @@
-"""Writes the notes below the table of a comparison: what limits the verdict, and what was not measured."""
+"""Writes the notes below the table that compares a student with its base.
+
+`notes` affect the answer, such as "too few prompts". `background` lines do not, such as "--fetch would add LPIPS", so
+short reports leave them out.
+
+A gate limits the student's loss in one metric, and `comparison.outcomes` has what each gate decided. A gate is
+NOT_MEASURED if the results lack its metric, often because the metric's network has not been downloaded with --fetch.
+"""
 
 from __future__ import annotations
 
