@@ -9,6 +9,9 @@
 
 The built-in recipe adapts to the user's settings, for example with a shorter warm start for a shorter run. An unknown
 key or a wrong value is an error.
+
+A recipe is a TOML file of settings. In their names, `fake` is the critic, `fits` are its updates, and `generator_steps`
+is the number of the student's updates. The "warm start" is an optional first part of training without a critic.
 """
 
 from __future__ import annotations
@@ -134,10 +137,8 @@ def _defaults_for(recipe: Recipe, method: str, user_settings: Mapping[str, Any])
     defaults = _with_learning_rates_for(defaults, user_settings)
     defaults = _with_warm_start_for(defaults, user_settings)
     defaults = recipe.with_accumulate_for(defaults, user_settings)
-    if user_settings.keys() & {
-        "steps",
-        "phases",
-    }:  # a recipe's boundary holds only for its own numbers of steps and phases
+    # `boundary` counts the steps of the first phase. It holds only for the recipe's own steps and phases.
+    if user_settings.keys() & {"steps", "phases"}:
         defaults.pop("boundary", None)
     if "sizes" in user_settings:  # likewise, a recipe's shares hold only for its own sizes
         defaults.pop("size_shares", None)

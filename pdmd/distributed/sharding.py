@@ -24,6 +24,55 @@ from pdmd.errors import UserError, explained
 QUERY_KEY_NORMS = ("norm_q", "norm_k", "norm_added_q", "norm_added_k")
 
 
+def shard(net: nn.Module, device: torch.device, context: int = 1) -> nn.Module:
+    """Shard a network in place with FSDP2, and return it. With `context` above 1, also enable context parallelism.
+
+    Each block is sharded by itself: its parameters are gathered while it runs, and the backward pass averages the
+    gradients. A network with the attribute `shards_as_one`, such as a user's own module, is gathered as a whole.
+    """
+    from torch.distributed.fsdp import fully_shard
+
+    if world_size() == 1 or is_sharded(net):
+        return net
+    # FSDP warns that an output which is a view must not be modified in place. pdmd never does that.
+    warnings.filterwarnings("ignore", message="FSDP2-wrapped module .* returned a view")
+    # With context parallelism, diffusers gathers tokens through a deprecated function of torch.
+    warnings.filterwarnings("ignore", message=".*all_gather_tensor. is deprecated")
+    # diffusers' transformers have this method. An adapter does not need it, because it uses the context parallelism of
+    # its base network.
+    if context > 1 and hasattr(net, "enable_parallelism"):
+        _enable_context_parallelism(net, device, context)
+    if not getattr(net, "shards_as_one", False):
+        for block in blocks_of(net):
+            fully_shard(block, mesh=_mesh(device.type))
+    # FSDP refuses scalar parameters, which a user's own network may have. `explained` turns that into a UserError.
+    with explained("the network cannot be sharded over several processes"):
+        fully_shard(net, mesh=_mesh(device.type), reshard_after_forward=True)
+    return net
+
+
+def is_sharded(net: nn.Module) -> bool:
+    if world_size() == 1:
+        return False
+    from torch.distributed.fsdp import FSDPModule
+
+    return isinstance(net, FSDPModule)
+
+
+def blocks_of(net: nn.Module) -> list[nn.Module]:
+    """Return the repeated blocks of a transformer.
+
+    diffusers usually names their classes. Otherwise the blocks are the ModuleList with the most parameters.
+    """
+    if names := getattr(net, "_repeated_blocks", None):
+        return [module for module in net.modules() if type(module).__name__ in names]
+    module_lists = [module for module in net.modules() if isinstance(module, nn.ModuleList)]
+    if not module_lists:
+        return []
+    largest = max(module_lists, key=lambda blocks: sum(p.numel() for p in blocks.parameters()))
+    return list(largest)
+
+
 @cache
 def _mesh(device: str) -> Any:
     """Return the device mesh of all ranks, over which FSDP shards."""
@@ -101,55 +150,6 @@ def _enable_context_parallelism(net: Any, device: torch.device, context: int) ->
         return (_SumGradients.apply(args[0], group), *args[1:])
 
     net.register_forward_pre_hook(sum_gradients_of_input)
-
-
-def is_sharded(net: nn.Module) -> bool:
-    if world_size() == 1:
-        return False
-    from torch.distributed.fsdp import FSDPModule
-
-    return isinstance(net, FSDPModule)
-
-
-def blocks_of(net: nn.Module) -> list[nn.Module]:
-    """Return the repeated blocks of a transformer.
-
-    diffusers usually names their classes. Otherwise the blocks are the ModuleList with the most parameters.
-    """
-    if names := getattr(net, "_repeated_blocks", None):
-        return [module for module in net.modules() if type(module).__name__ in names]
-    module_lists = [module for module in net.modules() if isinstance(module, nn.ModuleList)]
-    if not module_lists:
-        return []
-    largest = max(module_lists, key=lambda blocks: sum(p.numel() for p in blocks.parameters()))
-    return list(largest)
-
-
-def shard(net: nn.Module, device: torch.device, context: int = 1) -> nn.Module:
-    """Shard a network in place with FSDP2, and return it. With `context` above 1, also enable context parallelism.
-
-    Each block is sharded by itself: its parameters are gathered while it runs, and the backward pass averages the
-    gradients. A network with the attribute `shards_as_one`, such as a user's own module, is gathered as a whole.
-    """
-    from torch.distributed.fsdp import fully_shard
-
-    if world_size() == 1 or is_sharded(net):
-        return net
-    # FSDP warns that an output which is a view must not be modified in place. pdmd never does that.
-    warnings.filterwarnings("ignore", message="FSDP2-wrapped module .* returned a view")
-    # With context parallelism, diffusers gathers tokens through a deprecated function of torch.
-    warnings.filterwarnings("ignore", message=".*all_gather_tensor. is deprecated")
-    # diffusers' transformers have this method. An adapter does not need it, because it uses the context parallelism of
-    # its base network.
-    if context > 1 and hasattr(net, "enable_parallelism"):
-        _enable_context_parallelism(net, device, context)
-    if not getattr(net, "shards_as_one", False):
-        for block in blocks_of(net):
-            fully_shard(block, mesh=_mesh(device.type))
-    # FSDP refuses scalar parameters, which a user's own network may have. `explained` turns that into a UserError.
-    with explained("the network cannot be sharded over several processes"):
-        fully_shard(net, mesh=_mesh(device.type), reshard_after_forward=True)
-    return net
 
 
 def sharded_copy(net: Any, device: torch.device) -> nn.Module:

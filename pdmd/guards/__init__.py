@@ -2,5 +2,4 @@
 
 trainer_checks.py  checks the Trainer's arguments
 overrides.py       calls the methods that a subclass may override, and checks their results
-loss_graph.py      finds the terms of a user's loss that have no gradient
 """

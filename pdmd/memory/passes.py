@@ -9,7 +9,7 @@ import numpy as np
 from pdmd.config import Config
 from pdmd.plan import Phase, Plan
 from pdmd.regression import warm_start_plan
-from pdmd.train.data.pool import has_pool
+from pdmd.train.data.batches import has_pool
 from pdmd.train.schedule import stage_name
 
 #: A backward pass in full fine-tuning costs this many forward passes.

@@ -92,24 +92,6 @@ class Recipe:
         return FOR_IMAGES, f"the method is {FOR_IMAGES}, the default for image teachers{note}"
 
 
-def recipe_of(teacher: ModelSource, user_keys: Collection[str] = ()) -> str:
-    """Return the name of the built-in recipe for a teacher. `user_keys` are the settings that the user has set.
-
-    The recipe `vectors` is for small modules whose samples are vectors. Its learning rates for the student (`lr`) and
-    the critic (`fake_lr`) work only together, so that recipe is not chosen if the user sets either of them.
-    """
-    if teacher.name in EMBEDDED and not teacher.module:  # a built-in teacher has a recipe of the same name
-        return teacher.name
-    if teacher.module and "domain" in teacher.settings:  # a module of one of pdmd's toy worlds gets that world's recipe
-        return str(teacher.settings["domain"])
-    sets_learning_rates = "lr" in user_keys or "fake_lr" in user_keys
-    if teacher.module and suits_vector_recipe(teacher.module) and not sets_learning_rates:
-        return "vectors"
-    if not teacher.takes_prompts:  # each kind of teacher without prompts has a recipe of the same name
-        return teacher.kind
-    return "stable-diffusion" if teacher.pipeline.predicts_noise else "default"
-
-
 def find_recipe(
     recipe: Path | None,
     teacher: str | None,
@@ -149,6 +131,24 @@ def find_recipe(
     if compat.is_complete(stated, base) and not model.module and not chosen_name:
         return Recipe(f"{recipe}, a complete recipe", model, compat.complete_recipe_defaults(stated), stated)
     return Recipe(f"{recipe} over the recipe {name}", model, base, stated, for_images, micro_batch, is_of_paper)
+
+
+def recipe_of(teacher: ModelSource, user_keys: Collection[str] = ()) -> str:
+    """Return the name of the built-in recipe for a teacher. `user_keys` are the settings that the user has set.
+
+    The recipe `vectors` is for small modules whose samples are vectors. Its learning rates for the student (`lr`) and
+    the critic (`fake_lr`) work only together, so that recipe is not chosen if the user sets either of them.
+    """
+    if teacher.name in EMBEDDED and not teacher.module:  # a built-in teacher has a recipe of the same name
+        return teacher.name
+    if teacher.module and "domain" in teacher.settings:  # a module of one of pdmd's toy worlds gets that world's recipe
+        return str(teacher.settings["domain"])
+    sets_learning_rates = "lr" in user_keys or "fake_lr" in user_keys
+    if teacher.module and suits_vector_recipe(teacher.module) and not sets_learning_rates:
+        return "vectors"
+    if not teacher.takes_prompts:  # each kind of teacher without prompts has a recipe of the same name
+        return teacher.kind
+    return "stable-diffusion" if teacher.pipeline.predicts_noise else "default"
 
 
 def _read_recipe_option(recipe: Path | None) -> tuple[dict[str, Any], str | None]:

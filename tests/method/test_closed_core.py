@@ -12,7 +12,7 @@ import pdmd
 
 CORE = "trainer plan step rollout loss flow".split()
 CORE += "draw experts trainees protocol regression".split()
-CORE += "guards.__init__ guards.overrides guards.loss_graph guards.trainer_checks".split()
+CORE += "guards.__init__ guards.overrides guards.trainer_checks".split()
 CORE += "errors spelling wrapping".split()
 LIBRARIES = {"numpy", "torch", *sys.stdlib_module_names}
 

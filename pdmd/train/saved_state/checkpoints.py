@@ -39,7 +39,7 @@ from pdmd.errors import UserError, first_line
 from pdmd.io.checksums import SUMS, cached_sha256, changed_file, sums
 from pdmd.prompt_files.prompt_file import Log
 from pdmd.teachers.sources.run_layout import CHECKPOINT_NAME, CHECKPOINTS
-from pdmd.train.data.pool import Pool
+from pdmd.train.data.batches import Pool
 from pdmd.train.data.sizes import Bucket
 from pdmd.train.saved_state import compat, retention
 from pdmd.train.trainers import subclass_state

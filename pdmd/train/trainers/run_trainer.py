@@ -29,7 +29,7 @@ from pdmd.draw import EVERYWHERE, Batch, Stream, draw, draw_t, random_stream
 from pdmd.guards.overrides import check_noise_levels, learning_rates_of
 from pdmd.plan import WARM_START, Phase, Plan, expert_at
 from pdmd.teachers import Teacher
-from pdmd.train.data.pool import Pool, has_pool
+from pdmd.train.data.batches import Pool, has_pool
 from pdmd.train.data.sizes import Bucket
 from pdmd.train.data.training_prompts import LazyConditions
 from pdmd.train.networks import first_critic, first_experts, learning_rate_of, reference_width

@@ -1,7 +1,10 @@
 """Samples and measures the student on fixed prompts and noise, the validation set, at intervals during a run.
 
-Until the last stage, the student cannot make a whole sample. So it runs the phases that are trained so far, and the
-teacher finishes the samples with CFG.
+The entry point is `ValidationSet.student_metrics`. The teacher is measured once on the same set, as the "reference".
+
+Phased DMD trains the student's sampling steps in phases, usually one phase in each "stage" of training. So until the
+last stage, the student cannot make a whole sample. It runs the phases that are trained so far, and the teacher finishes
+the samples with CFG. The teacher may have several networks, "experts", which take turns at the levels `teacher.bounds`.
 
 Validation can take long, so it often checks for signals with `split.before_part`, which raises if the run is to stop.
 All ranks must check equally often.
