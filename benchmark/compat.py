@@ -24,6 +24,13 @@ if TYPE_CHECKING:
 
 #: The earlier path of a module -> its path today.
 MOVED_MODULES = {
+    "pdmd.benchmark.commands.added_teacher": "pdmd.benchmark.commands.models",
+    "pdmd.benchmark.commands.bench_dry_run": "pdmd.benchmark.commands.dry_run.cost",
+    "pdmd.benchmark.commands.dry_run.sources": "pdmd.benchmark.commands.dry_run.planned",
+    "pdmd.benchmark.commands.earlier_answers": "pdmd.benchmark.commands.compare_pages",
+    "pdmd.benchmark.commands.named_rows": "pdmd.benchmark.commands.models",
+    "pdmd.benchmark.commands.rows": "pdmd.benchmark.commands.models",
+    "pdmd.benchmark.commands.single_images": "pdmd.benchmark.commands.teacher_advice",
     "pdmd.benchmark.compare.same_seed_folders": "pdmd.benchmark.compare.same_seed",
     "pdmd.benchmark.compare.steps": "pdmd.benchmark.compare.by_prompt",
     "pdmd.benchmark.generating.calls": "pdmd.benchmark.generate",

@@ -1,7 +1,14 @@
 """The command `pdmd bench`, which samples models, measures the samples and prints the results.
 
-It turns the options into a Request for each suite, and hands the requests to ../run.py. Read `_bench` for the steps in
-order.
+It turns the options into a Request for each suite, and hands the requests to ../run.py. A suite is a set of prompts
+with its metrics, such as `motion`. `_bench` has the steps in order, and benching/ has their details.
+
+For example, `pdmd bench --model my-student --with-teacher` becomes one Request for `motion` with two models. The
+teacher is the base, which is the result that the others are judged against.
+
+A model appears in two forms. A ModelSource is what the model's name stands for, and holds no loaded weights. A
+LazyModel is a row of the result table, and loads its weights when its turn comes. A "module" is the user's own network,
+wrapped in a FlowModel. Most imports stand inside the functions, so that `pdmd --help` starts quickly.
 """
 
 from __future__ import annotations
@@ -37,13 +44,11 @@ from ..suites import (
     load_prompts,
     suites_for,
 )
-from .bench_checks import advise_on_bench_device, check_models_exist, checked_suites
-from .bench_dry_run import lacks_gpu, print_cost
+from .bench_checks import check_models_exist, checked_suites
 from .bench_ignored import warn_for_requests
-from .bench_models import Call, chosen_compute, find_models, models_to_measure, newest_model, table_name
-from .bench_options import Options
+from .bench_models import chosen_compute, find_models, models_to_measure, newest_model, table_name
+from .bench_options import Call, Options
 from .bench_without_prompts import WITHOUT_PROMPTS, Measured
-from .single_images import warn_of_single_images
 
 if TYPE_CHECKING:
     from pdmd.sample import Model
@@ -131,6 +136,8 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Meas
             return bench_of_kind(options, sources_of_kind)
 
     # 3. Make a request for each suite, and load the models.
+    from .teacher_advice import advise_on_bench_device, warn_of_single_images  # slow to import
+
     requests = _requests(options, suites, command, call)  # refuses bad input before a model is loaded
     if sources and requests[0].shard.rank == 0:
         advise_on_bench_device(options, sources, chosen_compute(options).dtype, is_from_python)
@@ -154,6 +161,8 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Meas
     warn_for_requests(options, call.request, requests, sources)
     warn_of_single_images(requests, sources)
     if options.dry_run:
+        from .dry_run.cost import print_cost  # imports torch
+
         print_cost(options, requests, models)
         return Measured({}, [])
     if call.prompts:  # written this late, so that a refused call leaves no file
@@ -225,7 +234,7 @@ def _requests(options: Options, suites: Sequence[Suite], command: str, call: Cal
         "media_first": _names_media_first() and not (options.with_teacher or options.wants_untrained),
     }
     settings |= call.request
-    if lacks_gpu(options):  # a dry run for another machine: the Request would refuse a GPU that is not here
+    if options.lacks_gpu:  # a dry run for another machine: the Request would refuse a GPU that is not here
         settings["device"] = "cpu"
     return [Request(**settings | {"suite": suite, "out": options.folder_of(suite.name)}) for suite in suites]
 

@@ -1,5 +1,8 @@
 """Resolves and checks the options --base, --gates and --until-decided of `pdmd bench`.
 
+The base is the result that the other models are judged against, usually the teacher's. A gate says how much of a metric
+they may lose. A "row" is a model or a folder of samples in the table of results.
+
 Once the base is resolved, it is one of three things:
 
 a row of this run                       `request.base` is the row's name

@@ -7,8 +7,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from pdmd.errors import UserError, check_known, check_number, nearest, warn
-from pdmd.teachers.device_advice import advise_on_device
-from pdmd.teachers.sources.model_source import ModelSource
 
 from ..suites import ALL, MOTION, SUITES, UNTRAINED_SOLVERS, Suite, get_suite, load_prompts
 from .bench_options import Options
@@ -159,11 +157,3 @@ def check_models_exist(options: Options, in_memory: Sequence[str] = ()) -> None:
         if name not in in_memory:
             with working_on(name):
                 check_sampled(name)
-
-
-def advise_on_bench_device(options: Options, sources: Sequence[ModelSource], dtype: str, is_from_python: bool) -> None:
-    """Say if the models would be sampled beside an idle GPU, or in emulated bfloat16. `dtype` is the benchmark's
-    precision, which a module follows only if the user has asked for it."""
-    dtypes = {source.module.dtype if source.module and not options.dtype else dtype for source in sources}
-    remedies = ('device="cuda"', 'dtype="float32"') if is_from_python else ("--device cuda", "--dtype float32")
-    advise_on_device(options.device, "bfloat16" if "bfloat16" in dtypes else "float32", *remedies, quiet=options.quiet)

@@ -1,4 +1,9 @@
-"""Which options of `pdmd bench` and `pdmd.bench` each kind of input ignores (../running/ignored_options.py)."""
+"""Warns of the options of `pdmd bench` and `pdmd.bench` that have no effect on the given input.
+
+For example, `pdmd bench --media clips/ --batch-size 4` samples nothing, and prints "--batch-size has no effect, since
+the samples of --media are already there". Each such kind of input is a Case, and the table IGNORED lists the cases of
+every option. `warn_for_requests` finds out which cases apply, and ../../running/ignored_options.py prints the lines.
+"""
 
 from __future__ import annotations
 
@@ -114,7 +119,7 @@ def _are_loaded(sources: Sequence[ModelSource]) -> bool:
     """Return whether there are models, and all were passed to `pdmd.bench` ready to sample."""
     if not sources:
         return False
-    from .rows import LOADED  # imports torch, which folders of media do not need
+    from .models import LOADED  # imports torch, which folders of media do not need
 
     return all(source.kind == LOADED for source in sources)
 

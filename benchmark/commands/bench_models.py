@@ -1,57 +1,30 @@
-"""Finds the models that the options of `pdmd bench` name, and has them loaded with the options for sampling."""
+"""Finds the models that the options of `pdmd bench` name. bench.py calls two functions, in this order:
+
+1. `find_models` looks up each --model, such as "runs/my-run" or "make.py:make". It returns a ModelSource for each,
+   which says where the model's files are, and holds no loaded weights.
+2. `models_to_measure` has these sources loaded with the options for sampling, such as --steps. It returns a LazyModel
+   for each row of the result table, which loads its weights again when its turn comes.
+
+A "module" is the user's own network, wrapped in a FlowModel. `call` holds what only a caller in Python can pass, such
+as models that are in memory.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Any
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import TYPE_CHECKING
 
 from pdmd.errors import UserError, visible
-from pdmd.flow_model import FlowModel
 from pdmd.io.function_name import FUNCTION_NAME
 from pdmd.teachers import Compute, compute_in
 from pdmd.teachers.sources.model_source import FUNCTION, ModelSource, MovedTeacher
 from pdmd.teachers.sources.sampling import spacing_options
 
-from .bench_dry_run import lacks_gpu
-from .bench_options import Options
+from .bench_options import Call, Options
 
 if TYPE_CHECKING:
     from ..running.unloaded import LazyModel
-
-
-@dataclass(frozen=True)
-class Call:
-    """The arguments of `pdmd.bench` that the command's options cannot express.
-
-    in_memory       the sources of the models that are Python objects, by their placeholder names in `options.model`
-    teacher         the user's own teacher as a Python object; the command line gives it as --teacher FILE.py:FUNCTION
-    prompts         a list of prompts; `options.prompts` is then a temporary file with the same prompts
-    request         fields of the Request, which override the values from the options and the command line
-    shows_results   whether the table is printed
-    """
-
-    in_memory: Mapping[str, ModelSource] = field(default_factory=dict)
-    teacher: FlowModel | None = None
-    prompts: Sequence[str] = ()
-    request: Mapping[str, Any] = field(default_factory=dict)
-    shows_results: bool = True
-
-    @property
-    def modules(self) -> list[FlowModel]:
-        """Return the FlowModels that were passed to `pdmd.bench`, whether as the teacher or among the models."""
-        modules = [self.teacher, *(source.module for source in self.in_memory.values())]
-        return [module for module in modules if module is not None]
-
-
-def chosen_compute(options: Options) -> Compute:
-    """Return the device and the precision in which the models run. Raises UserError for an unknown device or dtype.
-
-    A dry run may name a GPU that this machine lacks, since the estimate may be for another machine.
-    """
-    if lacks_gpu(options):
-        return replace(compute_in("cpu", options.dtype or "bfloat16"), device=options.device)
-    return compute_in(options.device, options.dtype)
 
 
 def find_models(
@@ -106,7 +79,7 @@ def _find_model(
     from pdmd.train.students.trained import find_trained
 
     if options.dry_run:
-        from .dry_run.sources import find_without_weights  # loads torch
+        from .dry_run.planned import find_without_weights  # loads torch
 
         return find_without_weights(name, moved_teacher)
     if own_teacher and name == own_teacher.name and FUNCTION_NAME.fullmatch(name):
@@ -119,13 +92,6 @@ def _find_model(
     return find_trained(name, options.device, module=own_teacher.module)
 
 
-def table_name(source: ModelSource) -> str:
-    """Return a model's name in the result table, provided that the model is sampled in only one way."""
-    if source.module and not source.student:
-        return source.module.name
-    return f"{source.folder.stem}-{source.spec}" if source.kind == FUNCTION else source.short_name
-
-
 def models_to_measure(
     options: Options, sources: Sequence[ModelSource], call: Call, is_from_python: bool
 ) -> list[LazyModel]:
@@ -133,8 +99,7 @@ def models_to_measure(
     options ask for. Print how each model is sampled."""
     from pdmd.io.terminal import show
 
-    from .models import plan_models
-    from .rows import SamplingOptions, UndistilledTeachers
+    from .models import SamplingOptions, UndistilledTeachers, plan_models
 
     overrides = SamplingOptions(
         compute=chosen_compute(options),
@@ -159,6 +124,23 @@ def models_to_measure(
         if not options.quiet and model.sampling and not is_undistilled:
             show(f"{model.name}: {model.sampling}")
     return models
+
+
+def chosen_compute(options: Options) -> Compute:
+    """Return the device and the precision in which the models run. Raises UserError for an unknown device or dtype.
+
+    A dry run may name a GPU that this machine lacks, since the estimate may be for another machine.
+    """
+    if options.lacks_gpu:
+        return replace(compute_in("cpu", options.dtype or "bfloat16"), device=options.device)
+    return compute_in(options.device, options.dtype)
+
+
+def table_name(source: ModelSource) -> str:
+    """Return a model's name in the result table, provided that the model is sampled in only one way."""
+    if source.module and not source.student:
+        return source.module.name
+    return f"{source.folder.stem}-{source.spec}" if source.kind == FUNCTION else source.short_name
 
 
 def newest_model(teacher_function: str | None) -> str:

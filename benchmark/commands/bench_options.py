@@ -1,4 +1,4 @@
-"""The options of `pdmd bench`, with their help.
+"""The options of `pdmd bench`, with their help, and the further arguments of the function `pdmd.bench`.
 
 A help text may end with its default in brackets, after two spaces. pdmd/commands/help.py prints that as
 "[default: ...]".
@@ -6,15 +6,20 @@ A help text may end with its default in brackets, after two spaces. pdmd/command
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
 from pdmd.commands import shared_options as shared
 
 from ..suites import ALL
+
+if TYPE_CHECKING:
+    from pdmd.flow_model import FlowModel
+    from pdmd.teachers.sources.model_source import ModelSource
 
 
 @dataclass(frozen=True)
@@ -243,6 +248,15 @@ class Options:
         named = len(self.model or ()) + len(self.media or ())
         return named > 1 or bool(self.base) or self.with_teacher or self.wants_untrained or self.has_sweep
 
+    @property
+    def lacks_gpu(self) -> bool:
+        """Return whether this is a dry run for a GPU, on a machine that has no GPU."""
+        if not (self.dry_run and self.device.partition(":")[0] == "cuda"):
+            return False
+        import torch
+
+        return not torch.cuda.is_available()
+
     def folder_of(self, suite: str) -> Path:
         """Return the folder for a suite's results: --out, or by default bench/SUITE. With --suite all, each suite gets
         a subfolder of --out."""
@@ -255,3 +269,27 @@ class Options:
         """Return the last value of --steps, or None without that option. Benchmarks of models that take no prompts
         cannot sweep over steps, so they use only this value."""
         return self.steps[-1] if self.steps else None
+
+
+@dataclass(frozen=True)
+class Call:
+    """The arguments of `pdmd.bench` that the command's options cannot express.
+
+    in_memory       the sources of the models that are Python objects, by their placeholder names in `options.model`
+    teacher         the user's own teacher as a Python object; the command line gives it as --teacher FILE.py:FUNCTION
+    prompts         a list of prompts; `options.prompts` is then a temporary file with the same prompts
+    request         fields of the Request, which override the values from the options and the command line
+    shows_results   whether the table is printed
+    """
+
+    in_memory: Mapping[str, ModelSource] = field(default_factory=dict)
+    teacher: FlowModel | None = None
+    prompts: Sequence[str] = ()
+    request: Mapping[str, Any] = field(default_factory=dict)
+    shows_results: bool = True
+
+    @property
+    def modules(self) -> list[FlowModel]:
+        """Return the FlowModels that were passed to `pdmd.bench`, whether as the teacher or among the models."""
+        modules = [self.teacher, *(source.module for source in self.in_memory.values())]
+        return [module for module in modules if module is not None]

@@ -25,8 +25,7 @@ from pdmd.io.files import is_device, named_files
 from pdmd.io.outputs import check_output, json_output
 
 from ..suites import SUITES
-from .compare_pages import Pages
-from .earlier_answers import remove_answers
+from .compare_pages import Pages, remove_answers
 
 if TYPE_CHECKING:
     from ..judging.comparison import Comparison

@@ -1,33 +1,54 @@
-"""Builds the list of models that `pdmd bench` measures. Start with `plan_models`.
+"""Turns the models that the user has named into the rows of `pdmd bench`'s table, and loads each once to check it.
 
-The list has the models that the user has named. The options may add their teacher, a sweep over steps or LoRA
-strengths, and undistilled teachers. Each model is first planned as a `Row` of the result table, and then loaded once to
-check it.
+Usually each --model is one row. Options add further rows:
+
+    --model my-student --with-teacher          first the student's teacher, sampled as in training, then the student
+    --model wan --steps 4 --steps 8            a sweep: wan-4-steps and wan-8-steps
+    --model wan --lora ink.safetensors         wan-ink; several --lora-strength make a sweep too
+    --model my-student --with-untrained        also the undistilled teachers, which are the teacher with fewer steps
+
+A model goes through three forms. A ModelSource is what its name stands for, with any options for sampling, but without
+loaded weights. A Row is a source with its place in the table. A LazyModel has been loaded once, and loads its weights
+again when its turn comes.
+
+A source is of one of these kinds:
+
+    pipeline  a diffusers pipeline, which takes any number of steps. So does a "module", the user's own network
+    student   a distilled model, whose steps are fixed
+    function  the user's own make(prompt, seed), or a model that a Python caller has loaded. Neither takes options
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import chain
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from pdmd.errors import OptionError
+from pdmd.errors import OptionError, UserError
 from pdmd.io.checksums import json_sha256
 from pdmd.io.files import identity_without_path
 from pdmd.io.modes import sampling_modes
-from pdmd.teachers import MODULE, Compute
+from pdmd.io.terminal import log
+from pdmd.teachers import MODULE, PIPELINE, Compute, compute_in
+from pdmd.teachers.sources.lora_files import short_name
 from pdmd.teachers.sources.model_source import FUNCTION, ModelSource
+from pdmd.teachers.sources.pipeline_folder import PipelineFolder
+from pdmd.teachers.sources.sampling import EULER, SAMPLING_KEYS, Origin
+from pdmd.train.students.origin import origin_of, run_of
 
 from ..generating.earlier import TEACHER_SUFFIX
 from ..results.stale import working_on
 from ..running.unloaded import Group, LazyModel, Memory
-from .added_teacher import sized_like_first_student, teacher_row, with_euler_steps, with_euler_steps_if_teacher
-from .named_rows import rows_of_named_models
-from .rows import LOADED, InMemory, Row, SamplingOptions, UndistilledTeachers
 
-if TYPE_CHECKING:  # folders of media need no torch
+if TYPE_CHECKING:
+    from pdmd.flow_model import FlowModel
     from pdmd.sample import Model
+
+#: The `kind` of a model that the caller of `pdmd.bench` has loaded already.
+LOADED = "loaded"
 
 
 def plan_models(
@@ -39,8 +60,9 @@ def plan_models(
     """Return the models in the order of the result table. Only the first model stays in memory. With `with_teacher`,
     the teacher comes first, and the others are judged against it.
 
-    The `untrained` rows are made from the teacher, and follow it in the table. So asking for them implies
-    `with_teacher` if there are students or LoRAs. If no teacher is added, they are made from the first named model.
+    `untrained` asks for the undistilled teachers. They are made from the teacher, and follow it in the table. So asking
+    for them implies `with_teacher` if there are students or LoRAs. If no teacher is added, they are made from the first
+    named model.
 
     Each model is loaded once here, so that none fails after hours of sampling the others. Raises UserError if a model
     cannot be loaded, if an override fits no model, or if the teacher cannot be found.
@@ -60,7 +82,7 @@ def plan_models(
         rows[0] = with_euler_steps(rows[0])
 
     # Load the models from last to first, so that the first is still in memory when its turn comes.
-    memory = Memory()
+    memory = Memory()  # holds one row's weights at a time
     models_by_row: list[list[LazyModel]] = []
     for row in reversed(rows):
         serves_as_teacher = row is rows[0] and not teacher
@@ -71,6 +93,347 @@ def plan_models(
         models = _teacher_first(_load_row_once(teacher, memory, overrides, untrained), models)
     _give_functions_a_domain(models)
     return models
+
+
+# --- The records
+
+
+@dataclass(frozen=True)
+class Row:
+    """A row of the result table, before its model is loaded.
+
+    source  the model, with all its settings
+    sweep   numbers of steps; if there are several, this row becomes a row for each number
+    name    replaces the model's name, unless it is empty
+    suffix  is appended to the name, such as "-4-steps"
+    """
+
+    source: ModelSource
+    sweep: Sequence[int] = ()
+    name: str = ""
+    suffix: str = ""
+
+    def matching(self, **options: Any) -> Row:
+        """Return the row with further options that the user has not stated, but that it needs to match the other
+        models."""
+        return replace(self, source=self.source.with_options(Origin.OTHER_MODELS, **options))
+
+
+@dataclass(frozen=True)
+class SamplingOptions:
+    """How the command line overrides the models' settings. None, or an empty collection, keeps a model's setting.
+
+    compute     the device and the precision in which models run
+    steps       the numbers of sampling steps; several make a sweep
+    strengths   the strengths of the LoRAs; several make a sweep
+    spacing     the settings from --shift or --timesteps
+    dtype       the precision, if the user has stated one
+    in_place    the modules that were passed to `pdmd.bench`, which run on the device where they already are
+    dry_run     whether each model is only planned from its configuration files, and not loaded
+    """
+
+    compute: Compute
+    steps: Sequence[int] = ()
+    guidance: float | None = None
+    negative_prompt: str | None = None
+    lora: Sequence[str] = ()
+    strengths: Sequence[float] = ()
+    scheduler: str | None = None
+    spacing: Mapping[str, Any] = field(default_factory=dict)
+    height: int | None = None
+    width: int | None = None
+    dtype: str | None = None
+    in_place: Sequence[FlowModel] = ()
+    is_from_python: bool = False
+    dry_run: bool = False
+
+    @property
+    def changes_sampling(self) -> bool:
+        """Return whether any option is set that a model may refuse."""
+        values = self.guidance, self.negative_prompt, self.scheduler, self.height, self.width
+        collections = self.steps, self.lora, self.strengths, self.spacing
+        return any(collections) or any(value is not None for value in values)
+
+    def compute_of(self, source: ModelSource) -> Compute:
+        """Return the device and the precision for a model. A module and its students run in the module's precision by
+        default, as they do in training."""
+        module = source.module
+        if module is None:
+            return self.compute
+        device = module.device if module in self.in_place else self.compute.device
+        return compute_in(device, self.dtype or module.dtype)
+
+    def applied_to(self, source: ModelSource) -> Row:
+        """Return a row for the model with the user's steps, guidance and negative prompt. Several numbers of steps
+        become the row's sweep."""
+        steps = self.steps[0] if len(set(self.steps)) == 1 else None
+        source = source.with_options(steps=steps, guidance=self.guidance, negative_prompt=self.negative_prompt)
+        return Row(source, sweep=self.steps)
+
+
+@dataclass(frozen=True)
+class UndistilledTeachers:
+    """The undistilled teachers that the user asks for: their NFE (`calls`) and their `solvers`. An empty sequence
+    stands for the defaults."""
+
+    calls: Sequence[int] = ()
+    solvers: Sequence[str] = ()
+
+
+@dataclass(frozen=True)
+class InMemory(ModelSource):
+    """The source of a `model` that is passed to `pdmd.bench` in Python: a function, or a model that is loaded."""
+
+    model: Any = field(default=None, compare=False)
+
+    @staticmethod
+    def of(model: Any, name: str, kind: str) -> InMemory:
+        """Return the source of a Python object, which has no files. `kind` is FUNCTION or LOADED."""
+        return InMemory(name, name, kind, PipelineFolder(Path(), (), {}), model=model)
+
+
+# --- The rows of the named models
+
+
+def rows_of_named_models(
+    sources: Sequence[ModelSource], overrides: SamplingOptions, teacher_takes_overrides: bool
+) -> list[Row]:
+    """Return a row for each named model, and for each LoRA strength of a pipeline.
+
+    The height and width apply to all models. The other overrides, such as --steps, only suit pipelines and modules.
+    With a student and a pipeline, for example, `--steps 8` changes the pipeline, and the student keeps its steps.
+    `teacher_takes_overrides` says that a teacher will be added later, and that the overrides are meant for it too.
+
+    --lora changes the pipelines if any is named, and otherwise the students.
+
+    With neither a pipeline nor such a teacher, --steps would be ignored in silence. So the students and functions then
+    get the overrides, and loading them raises an error that explains why they take none.
+    """
+    sources = [source.with_options(height=overrides.height, width=overrides.width) for source in sources]
+    pipelines = [source for source in sources if is_pipeline(source)]
+    students = [source for source in sources if source.student]
+    if overrides.strengths and not overrides.lora and not any(source.loras for source in pipelines or students):
+        raise UserError("--lora-strength needs a LoRA: add --lora FILE, or leave it out")
+    if overrides.lora:
+        _say_who_gets_lora(sources, pipelines or students)
+    if not pipelines and overrides.scheduler:
+        raise UserError("--scheduler changes a pipeline, but no student or function; name one with --model")
+    if not pipelines and overrides.spacing:
+        raise UserError("--shift and --timesteps change a pipeline, but no student or function; name one with --model")
+    rows = []
+    for source in sources:
+        if is_pipeline(source) and source.kind == MODULE:
+            rows += [replace(row, name="") for row in _rows_of_pipeline(source, overrides)]  # a module keeps its name
+        elif is_pipeline(source):
+            rows += _rows_of_pipeline(_with_shared_noise_or_size(source, sources, overrides.is_from_python), overrides)
+        elif pipelines:  # a student or function; the overrides are for another model
+            rows.append(Row(source))
+        else:  # unless the teacher takes the overrides, loading this model will refuse any that are set
+            own_rows = _rows_with_lora(source, overrides) if source.student else [Row(source)]
+            if not teacher_takes_overrides:
+                own_rows = [replace(overrides.applied_to(row.source), name=row.name) for row in own_rows]
+            rows += own_rows
+    return rows
+
+
+def _say_who_gets_lora(sources: Sequence[ModelSource], takers: Sequence[ModelSource]) -> None:
+    """Name the models that get --lora, unless all do. Raises UserError if none does."""
+    if not takers:
+        raise UserError(
+            "--lora changes a pipeline or a student, but no function or loaded model; name one with --model"
+        )
+    if len(takers) < len(sources):
+        names = ", ".join(source.name for source in takers)
+        has_plain_student = any(source.student for source in sources) and not takers[0].student
+        advice = "; a student and its teacher get it only if --model names no pipeline" if has_plain_student else ""
+        log(f"--lora applies only to {names}{advice}")
+
+
+def is_pipeline(source: ModelSource) -> bool:
+    """Return whether pdmd can sample a model in any number of steps. That holds for modules too."""
+    return not source.student and source.kind not in (FUNCTION, LOADED)
+
+
+def _rows_of_pipeline(source: ModelSource, overrides: SamplingOptions) -> list[Row]:
+    """Return the pipeline with the overrides, as one row for each LoRA strength."""
+    if overrides.lora or source.loras:  # record the base, which --with-teacher may add later
+        source = replace(source, alias_of=source.without_alias)
+    source = source.with_options(scheduler=overrides.scheduler, **overrides.spacing)
+    return [replace(overrides.applied_to(row.source), name=row.name) for row in _rows_with_lora(source, overrides)]
+
+
+def _rows_with_lora(source: ModelSource, overrides: SamplingOptions) -> list[Row]:
+    """Return the model with the --lora files, as one row for each strength. A row is named after the model and these
+    files. In a sweep of strengths, the name ends in "-strength-0.5" or the like."""
+    source = source.with_options(lora=overrides.lora or None)
+    name = name_with_loras(source, overrides.lora)
+    strengths: list[float | None] = list(dict.fromkeys(overrides.strengths)) if source.loras else []
+    rows = []
+    for strength in strengths or [None]:
+        suffix = f"-strength-{strength:g}" if len(strengths) > 1 else ""
+        rows.append(Row(source.with_options(lora_strength=strength), name=name + suffix))
+    return rows
+
+
+def name_with_loras(source: ModelSource, loras: Sequence[str]) -> str:
+    """Return a name such as "wan-ink". It is empty for a student without LoRAs, which keeps the name that it has."""
+    if source.is_sampled_as_student and not loras:
+        return ""
+    return "-".join([source.short_name, *dict.fromkeys(map(short_name, loras))])
+
+
+def _with_shared_noise_or_size(
+    pipeline: ModelSource, sources: Sequence[ModelSource], is_from_python: bool
+) -> ModelSource:
+    """Return the pipeline with the noise or the size of the other models, so that their samples can be compared.
+
+    Usually nothing has to change. There are two exceptions.
+
+    Noise: pdmd may arrange a seed's random numbers in another order than diffusers does. But a function on the command
+    line probably calls diffusers itself, so a pipeline next to it keeps diffusers' order. This rule is skipped if there
+    are students, and in a call from Python.
+
+    Size: a student that edits images makes them in the size of its training images. A pipeline of the same class takes
+    that size too, unless it states a size.
+    """
+    student_pipelines = [source.pipeline for source in sources if source.student]
+    has_function = any(source.kind == FUNCTION for source in sources)
+    if pipeline.kind == PIPELINE and has_function and not student_pipelines and not is_from_python:
+        return pipeline.with_options(Origin.OTHER_MODELS, noise="pipeline")
+
+    settings = pipeline.pipeline.settings
+    stated_keys = {*settings, *(settings.get("call") or {}), *pipeline.options}
+    if "height" in stated_keys or "width" in stated_keys:
+        return pipeline
+    for student in student_pipelines:
+        edits_images = student.settings.get("image") and student.settings.get("frames") == 1
+        if edits_images and student.files.class_name == pipeline.pipeline.files.class_name:
+            height, width = student.settings.get("height"), student.settings.get("width")
+            return pipeline.with_options(Origin.OTHER_MODELS, height=height, width=width)
+    return pipeline
+
+
+# --- The row that --with-teacher adds
+
+
+def teacher_row(rows: Sequence[Row], overrides: SamplingOptions) -> Row:
+    """Return the row that --with-teacher adds, which is the students' teacher. Without students, it is the base to
+    which the other models add a LoRA or other settings.
+
+    Raises UserError if the models have different teachers or bases.
+    """
+    students = [row.source for row in rows if row.source.student]
+    if students:
+        return _teacher_of_students(students, overrides)
+    first, *others = [row.source for row in rows if row.source.alias_of]
+    for other in others:
+        if other.spec != first.spec:
+            advice = "name one first with --model instead"
+            raise UserError(f"{first.name} and {other.name} have different bases; {advice}")
+    return Row(origin_of(first))  # the origin of a model that is not a student is its base
+
+
+def _teacher_of_students(students: Sequence[ModelSource], overrides: SamplingOptions) -> Row:
+    """Return the row of the students' common teacher. A LoRA that is added to the students is added to it too."""
+    added_loras = _common_added_loras(students)
+    teacher = _common_teacher(students, _overrides_for_teacher(overrides, added_loras))
+    # A student that has been moved out of its training run's folder may have no record of the guidance.
+    if "guidance" not in teacher.source.options and not run_of(students[0]):
+        log(f"{students[0].name} does not record its teacher's guidance: using the default, or add --guidance W")
+    if not added_loras.files:
+        return teacher
+    name = name_with_loras(teacher.source, added_loras.files)
+    source = teacher.source.with_options(lora=added_loras.files, lora_strength=added_loras.strength)
+    return replace(teacher, source=source, name=name)
+
+
+@dataclass(frozen=True)
+class _AddedLoras:
+    files: list[str] | None
+    strength: Any
+
+
+def _common_added_loras(students: Sequence[ModelSource]) -> _AddedLoras:
+    """Raises UserError if the students differ in their LoRAs or in the strength."""
+    first, *others = [
+        _AddedLoras(source.options.get("lora"), source.options.get("lora_strength")) for source in students
+    ]
+    if any(other != first for other in others):
+        raise UserError(
+            "--with-teacher gives the teacher the students' LoRA, but they differ in it or in its strength; measure "
+            "one at a time, or leave out --with-teacher"
+        )
+    return first
+
+
+def _overrides_for_teacher(command_line: SamplingOptions, students_loras: _AddedLoras) -> SamplingOptions:
+    """If --lora has gone to a pipeline, the overrides are meant for that pipeline, and not for the teacher."""
+    lora_went_to_a_pipeline = bool(command_line.lora) and not students_loras.files
+    return SamplingOptions(command_line.compute) if lora_went_to_a_pipeline else command_line
+
+
+def _common_teacher(students: Sequence[ModelSource], overrides: SamplingOptions) -> Row:
+    """Return the teacher's row, with the fine-tune and the CFG of the students' training.
+
+    Raises UserError if the students differ in their teacher's weights, fine-tune, settings or guidance.
+    """
+    first, *others = students
+    teacher = overrides.applied_to(origin_of(first))  # a student's origin is its teacher
+    traits = _teacher_traits(first, teacher, overrides)
+    for other in others:
+        other_teacher = overrides.applied_to(origin_of(other))
+        if _teacher_traits(other, other_teacher, overrides) != traits:
+            raise UserError(
+                f"{first.name} and {other.name} differ in their teacher, its fine-tune or its guidance; "
+                "measure one at a time, or name a teacher with --model in place of --with-teacher"
+            )
+    return teacher
+
+
+def _teacher_traits(source: ModelSource, teacher: Row, overrides: SamplingOptions) -> dict[str, Any]:
+    assert source.student
+    recorded_in_training = source.student.teacher
+    traits = {key: recorded_in_training.get(key) for key in ("sha256", "fine_tune", "settings")}
+    if overrides.negative_prompt is None:
+        traits["negative_prompt"] = recorded_in_training.get("negative_prompt")
+    traits["guidance"] = teacher.source.options.get("guidance")
+    return traits
+
+
+def sized_like_first_student(teacher: Row, rows: Sequence[Row], models_by_row: Sequence[Sequence[LazyModel]]) -> Row:
+    """Return the teacher's row with the size, length and frame rate of the first student, if there is a student."""
+    if teacher.source.kind == MODULE:  # a module has only one size
+        return teacher
+    for row, models in zip(rows, models_by_row, strict=True):
+        if row.source.student:
+            student = models[0]
+            height, width = student.size
+            return teacher.matching(height=height, width=width, frames=student.frames, fps=student.fps)
+    return teacher
+
+
+def with_euler_steps_if_teacher(teacher: ModelSource, row: Row) -> Row:
+    """Return the row with Euler steps if it is the students' teacher itself. Any other row is returned unchanged.
+
+    The user may both name the teacher with --model and add it with --with-teacher. The added teacher takes Euler steps,
+    as in training, whereas the named one would use its own scheduler. With Euler steps the two rows are equal, so that
+    the duplicate is dropped later. A row that is meant to differ, such as by its scheduler or a LoRA, is kept.
+    """
+    if row.source.spec != teacher.spec or not is_pipeline(row.source):  # `spec` says which model a source is
+        return row
+    is_sampled_differently = row.source.options.keys() & SAMPLING_KEYS or teacher.loras
+    return row if is_sampled_differently else with_euler_steps(row)
+
+
+def with_euler_steps(row: Row) -> Row:
+    """Return a pipeline's row with the Euler steps that pdmd uses in training and for the undistilled teachers. A row
+    that states a scheduler keeps it."""
+    if row.source.kind != PIPELINE or row.source.options.get("scheduler"):
+        return row
+    return row.matching(scheduler=EULER)
+
+
+# --- Loading each row once
 
 
 def _load_row_once(

@@ -1,4 +1,11 @@
-"""Tells the user how to compare a student that was measured without its teacher."""
+"""The three pieces of advice that `pdmd bench` may give on its models. None of them stops the command.
+
+    advise_on_bench_device  before loading: a GPU is idle, or the precision is slow on this device
+    warn_of_single_images   before sampling: a student that has learnt only clips is about to be judged on images
+    how_to_compare          after the results: a student was measured without its teacher
+
+A ModelSource is what a model's name stands for, without loaded weights. A Request is the run of one suite.
+"""
 
 from __future__ import annotations
 
@@ -7,16 +14,76 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from pdmd.errors import UserError
+from pdmd.domains import domain_of
+from pdmd.errors import UserError, warn
 from pdmd.memory.machine import duration
+from pdmd.teachers.device_advice import advise_on_device
 from pdmd.teachers.sources.model_source import ModelSource
 
 from ..results.schema import Result, is_teacher, is_undistilled, load
 from ..results.stale import why_stale
 from ..running.request import Request
+from ..suites import DIVERSITY
+from .bench_options import Options
 
 #: The network calls of a teacher's sample if its student does not record them: 40 steps with guidance.
 DEFAULT_TEACHER_CALLS = 80
+
+
+def advise_on_bench_device(options: Options, sources: Sequence[ModelSource], dtype: str, is_from_python: bool) -> None:
+    """Say if the models would be sampled beside an idle GPU, or in emulated bfloat16. `dtype` is the benchmark's
+    precision, which a module follows only if the user has asked for it."""
+    dtypes = {source.module.dtype if source.module and not options.dtype else dtype for source in sources}
+    remedies = ('device="cuda"', 'dtype="float32"') if is_from_python else ("--device cuda", "--dtype float32")
+    advise_on_device(options.device, "bfloat16" if "bfloat16" in dtypes else "float32", *remedies, quiet=options.quiet)
+
+
+def warn_of_single_images(requests: Sequence[Request], sources: Sequence[ModelSource]) -> None:
+    """Name --clips if a suite of images is about to sample a video student that was not trained on images."""
+    of_images = [request for request in requests if request.suite.frames == 1]
+    if not of_images or of_images[0].shard.rank > 0:
+        return
+    students = [model for model in of_images[0].models if model.identity.get("kind") == "student"]
+    if not any(model.frames > 1 for model in students):
+        return
+    # A student that has left its run has no record. Only the recipes of the built-in worlds train on images by default.
+    is_likely_without_record = not all(domain_of(model.domain).is_world for model in students)
+    for source in filter(_is_student, sources):
+        only_clips = _learnt_only_clips(source)
+        if only_clips:
+            problem = f"{source.name} was trained only on clips"
+        elif only_clips is None and is_likely_without_record:
+            problem = f"{source.name} was trained only on clips, unless its run set image_every"
+        else:
+            continue
+        suites = " and suite ".join(request.suite.name for request in of_images)
+        advice = "add --clips" if len(requests) == 1 and suites == DIVERSITY.name else "use --suite diversity --clips"
+        warn(f"{problem}, but suite {suites} will judge its single images; to compare its clips, {advice}")
+        return
+
+
+def _is_student(source: ModelSource) -> bool:
+    return bool(source.student) or _identity_in_memory(source).get("kind") == "student"
+
+
+def _identity_in_memory(source: ModelSource) -> dict[str, object]:
+    """Return the identity of a loaded model that was passed to `pdmd.bench`, and {} for any other source."""
+    return getattr(getattr(source, "model", None), "identity", {})
+
+
+def _learnt_only_clips(source: ModelSource) -> bool | None:
+    """Return whether a video student's run had no updates on single images, or None if the run cannot be found."""
+    from pdmd.run_record.run_config import read_config
+    from pdmd.train.students.origin import run_of
+
+    run = run_of(source) if source.student else Path(str(_identity_in_memory(source).get("path"))).parent
+    if run is None:
+        return None
+    try:
+        config, _ = read_config(run, check_plan=False)
+    except UserError:  # the student can be sampled without its run
+        return None
+    return config.image_every == 0 and config.frames != 1
 
 
 def how_to_compare(request: Request, sources: Sequence[ModelSource], results: Sequence[Result]) -> str:

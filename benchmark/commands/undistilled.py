@@ -1,6 +1,8 @@
-"""Makes the undistilled teachers of `pdmd bench --with-untrained`. `calls` always means the NFE.
+"""Makes the undistilled teachers of `pdmd bench --with-untrained`. They are the teacher with fewer steps, and so
+show what a student has to beat at its NFE. Each becomes a row of the result table, such as wan-euler-8-calls.
 
-The solvers are "euler", "pc" (a predictor-corrector), and "unguided", which is Euler without CFG.
+The solvers are "euler", "pc" (a predictor-corrector), and "unguided", which is Euler without CFG. `calls` always means
+the NFE. `Guided` is pdmd's sampler for a teacher with CFG.
 """
 
 from __future__ import annotations
@@ -22,39 +24,6 @@ from ..unpaired.ladder import rung
 DEFAULT_CALLS = (4, 8, 16, 32)
 
 
-class Unguided(Guided):
-    """The teacher's Euler steps without CFG. That is what a student samples before its first update."""
-
-    @property
-    def guidance(self) -> float:
-        return 1.0
-
-    @property
-    def network_calls(self) -> int:
-        return self.steps
-
-    def flow(self, x: Tensor, cond: Cond) -> Tensor:
-        """Return the samples for the noise `x`. Each step uses the teacher's expert for its noise level."""
-        teacher = self.teacher
-        grid = teacher.grid(self.steps)
-        experts = [expert_at(t, teacher.bounds) for t in grid[:-1]]
-        return expert_flow(teacher, teacher.experts, experts, teacher.from_noise(x, grid[0]), cond, grid, self.progress)
-
-    def short_flow(self, x: Tensor, cond: Cond) -> Tensor:
-        """Sample with at most WARM_UP_STEPS steps, which warms the networks up before they are timed."""
-        return Unguided(self.teacher, min(WARM_UP_STEPS, self.steps)).flow(x, cond)
-
-
-@dataclass(frozen=True)
-class UntrainedRow:
-    """The plan of one undistilled teacher: `steps` steps of a `solver`. `calls` is the NFE of these steps."""
-
-    name: str
-    solver: str
-    steps: int
-    calls: int
-
-
 def untrained_rows(teacher: Guided, calls: Sequence[int] = (), solvers: Sequence[str] = ()) -> list[Guided]:
     """Return a sampler for each undistilled teacher that `plan_rows` plans.
 
@@ -70,6 +39,16 @@ def untrained_rows(teacher: Guided, calls: Sequence[int] = (), solvers: Sequence
         model.prompt_suffix = teacher.prompt_suffix
         models.append(model)
     return models
+
+
+@dataclass(frozen=True)
+class UntrainedRow:
+    """The plan of one undistilled teacher: `steps` steps of a `solver`. `calls` is the NFE of these steps."""
+
+    name: str
+    solver: str
+    steps: int
+    calls: int
 
 
 def plan_rows(
@@ -127,3 +106,26 @@ def _steps_within(nfe_of_steps: Callable[[int], int], calls: int) -> int:
     if nfe_of_steps(steps) < calls:
         log(f"--untrained-calls {calls}: a step with CFG takes 2 NFE, so the rows with CFG have {nfe_of_steps(steps)}")
     return steps
+
+
+class Unguided(Guided):
+    """The teacher's Euler steps without CFG. That is what a student samples before its first update."""
+
+    @property
+    def guidance(self) -> float:
+        return 1.0
+
+    @property
+    def network_calls(self) -> int:
+        return self.steps
+
+    def flow(self, x: Tensor, cond: Cond) -> Tensor:
+        """Return the samples for the noise `x`. Each step uses the teacher's expert for its noise level."""
+        teacher = self.teacher
+        grid = teacher.grid(self.steps)
+        experts = [expert_at(t, teacher.bounds) for t in grid[:-1]]
+        return expert_flow(teacher, teacher.experts, experts, teacher.from_noise(x, grid[0]), cond, grid, self.progress)
+
+    def short_flow(self, x: Tensor, cond: Cond) -> Tensor:
+        """Sample with at most WARM_UP_STEPS steps, which warms the networks up before they are timed."""
+        return Unguided(self.teacher, min(WARM_UP_STEPS, self.steps)).flow(x, cond)

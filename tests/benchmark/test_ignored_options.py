@@ -15,10 +15,11 @@ import pytest
 
 import pdmd
 from pdmd.benchmark import api
-from pdmd.benchmark.commands import bench_ignored, single_images
+from pdmd.benchmark.commands import bench_ignored
 from pdmd.benchmark.commands.bench_options import Options
 from pdmd.benchmark.commands.compare import compare
 from pdmd.benchmark.commands.in_memory import REQUEST_SETTINGS
+from pdmd.benchmark.commands.teacher_advice import warn_of_single_images
 from pdmd.benchmark.compare import ignored
 from pdmd.benchmark.generate import needs_clips_message
 from pdmd.benchmark.generating.shard import ALONE
@@ -125,7 +126,7 @@ def test_a_student_of_clips_is_not_judged_on_images_in_silence(
     monkeypatch.setattr("pdmd.run_record.run_config.read_config", read_config)
     model = SimpleNamespace(identity={"kind": "student", "path": "run/student"}, frames=frames, domain="open")
     request = SimpleNamespace(suite=suite, models=[model], shard=ALONE)
-    single_images.warn_of_single_images([request], [SimpleNamespace(name="run", student=None, model=model)])
+    warn_of_single_images([request], [SimpleNamespace(name="run", student=None, model=model)])
     assert ("--clips" in capsys.readouterr().err) == warns
 
 

@@ -1,8 +1,9 @@
-"""Estimates the samples, time, price and disk space of a benchmark. Start with `dry_run`, which returns the lines that
-`pdmd bench --dry-run` prints.
+"""Prints what `pdmd bench --dry-run` estimates: the samples, time, price, downloads and disk space of a benchmark.
 
-A model's time is the operations (FLOPs) of its missing samples, divided by a GPU's speed. That does not hold for a
-small model, such as `sprites`, so its time is left out.
+Each suite gets a table with a row for each model: its NFE, how many samples it needs, how many of them exist, and what
+the rest would cost. A model's time is the operations (FLOPs) of its missing samples, divided by a GPU's speed. That
+does not hold for a small model, such as `sprites`, so its time is left out. Each model is a PlannedModel here, which is
+described by its configuration files and has no weights.
 
 With --until-decided, a benchmark samples its prompts in rounds, and may stop after the first. So the tables show the
 cost of the first round as well as that of all prompts.
@@ -13,21 +14,28 @@ from __future__ import annotations
 import math
 from collections import Counter
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from fractions import Fraction
 from typing import cast
 
-from pdmd.errors import listed
+from rich.text import Text
+
+from pdmd.errors import listed, visible
+from pdmd.io.terminal import print_for_people
 from pdmd.memory.machine import GPU, GPUS, HOUR, device_in_words, duration, read_gpus, size_in_words, typical_gpu
 from pdmd.memory.sampling import sample_flops
 
 from ...features.weights import find
 from ...generating.generation import Generation
+from ...judging.gate_files import read_gates
+from ...running.like_base import check_without, with_chosen_flow
 from ...running.networks import networks_of_metrics
 from ...running.request import Request
+from ...running.unloaded import LazyModel
 from ...samples.rounds import EARLY_ROUNDS, ids_in, rounds_of
 from ...scoring.raft_time import flops_of_folder, raft_flops, raft_time
 from ...suites import Suite, load_prompts
+from ..bench_options import Options
 from .downloads import Download, downloads
 from .existing import existing_samples
 from .planned import PlannedModel
@@ -41,6 +49,47 @@ NAME_WIDTH = 40
 #: The number of prompts in the first round.
 FIRST_ROUND = EARLY_ROUNDS[0]
 BYTES_PER_PIXEL = 3
+
+
+def print_cost(options: Options, requests: Sequence[Request], models: Sequence[LazyModel]) -> None:
+    """Print the samples, time, price, downloads and disk space that the requests would take with these models."""
+    planned = [model.load() for model in models]  # in a dry run this returns a PlannedModel, and reads no weights
+    gates = read_gates(options.gates) if options.gates else None
+    planned_requests = []
+    for request in requests:  # the estimator of optical flow decides whether RAFT's time and download count
+        check_without(request, gates)
+        folders = request.match_media()
+        planned_requests.append(with_chosen_flow(replace(request, models=planned), folders, gates))
+        request.announce(folders)
+    for line in dry_run(planned_requests, options.device, options.dtype or "bfloat16"):
+        print_for_people(Text(visible(line)))
+
+
+def dry_run(requests: Sequence[Request], device: str, dtype: str) -> list[str]:
+    """Return the lines that `pdmd bench --dry-run` prints. The times are for GPUs that compute in `dtype`.
+
+    There is one request for each suite, and all have the same models and media.
+    """
+    models = cast(Sequence[PlannedModel], requests[0].models)
+    lines = []
+    works: list[Work] = []
+    if models:
+        suites = [work_of(request) for request in requests]
+        has_price = any(work.flops is not None for work in suites[0].whole)
+        for suite in suites:
+            lines += [*_table_of_models(suite, dtype, has_price), ""]
+            works += suite.whole
+        if has_price:
+            lines += [*_table_of_gpus(suites, dtype), ""]
+        lines += _notes_on_unknowns(suites[0].whole, device)
+    if requests[0].media:
+        lines.append("The folders of --media need no sampling. Only RAFT's time to measure them is estimated.")
+    if time := raft_time(sum(map(_flops_of_raft, requests)), device):
+        lines.append(time)
+    needed = downloads(requests, models, device)
+    lines.append("Downloads:" if needed else "Downloads: none")
+    lines += [f"  {download.description}" for download in needed]
+    return lines + _disk_lines(needed, works)
 
 
 @dataclass(frozen=True)
@@ -108,33 +157,6 @@ def _work_for_prompts(model: PlannedModel, suite: Suite, ids: frozenset[str], ex
     pixels = (suite.frames or model.frames) * math.prod(model.size)  # 0 if the length or the size is not known
     reused = None if existing is None else sum(existing[prompt_id] for prompt_id in ids)
     return Work(model, len(ids) * len(suite.seeds), reused, flops, pixels or None)
-
-
-def dry_run(requests: Sequence[Request], device: str, dtype: str) -> list[str]:
-    """Return the lines that `pdmd bench --dry-run` prints. The times are for GPUs that compute in `dtype`.
-
-    There is one request for each suite, and all have the same models and media.
-    """
-    models = cast(Sequence[PlannedModel], requests[0].models)
-    lines = []
-    works: list[Work] = []
-    if models:
-        suites = [work_of(request) for request in requests]
-        has_price = any(work.flops is not None for work in suites[0].whole)
-        for suite in suites:
-            lines += [*_table_of_models(suite, dtype, has_price), ""]
-            works += suite.whole
-        if has_price:
-            lines += [*_table_of_gpus(suites, dtype), ""]
-        lines += _notes_on_unknowns(suites[0].whole, device)
-    if requests[0].media:
-        lines.append("The folders of --media need no sampling. Only RAFT's time to measure them is estimated.")
-    if time := raft_time(sum(map(_flops_of_raft, requests)), device):
-        lines.append(time)
-    needed = downloads(requests, models, device)
-    lines.append("Downloads:" if needed else "Downloads: none")
-    lines += [f"  {download.description}" for download in needed]
-    return lines + _disk_lines(needed, works)
 
 
 def _flops_of_raft(request: Request) -> float:
