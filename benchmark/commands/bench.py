@@ -44,11 +44,11 @@ from ..suites import (
     load_prompts,
     suites_for,
 )
-from .bench_checks import check_models_exist, checked_suites
-from .bench_ignored import warn_for_requests
-from .bench_models import chosen_compute, find_models, models_to_measure, newest_model, table_name
-from .bench_options import Call, Options
-from .bench_without_prompts import WITHOUT_PROMPTS, Measured
+from .benching.checks import check_models_exist, checked_suites
+from .benching.find_models import chosen_compute, find_models, models_to_measure, newest_model, table_name
+from .benching.ignored import warn_for_requests
+from .benching.options import Call, Options
+from .benching.without_prompts import WITHOUT_PROMPTS, Measured
 
 if TYPE_CHECKING:
     from pdmd.sample import Model
@@ -136,7 +136,7 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Meas
             return bench_of_kind(options, sources_of_kind)
 
     # 3. Make a request for each suite, and load the models.
-    from .teacher_advice import advise_on_bench_device, warn_of_single_images  # slow to import
+    from .benching.advice import advise_on_bench_device, warn_of_single_images  # slow to import
 
     requests = _requests(options, suites, command, call)  # refuses bad input before a model is loaded
     if sources and requests[0].shard.rank == 0:
@@ -161,7 +161,7 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Meas
     warn_for_requests(options, call.request, requests, sources)
     warn_of_single_images(requests, sources)
     if options.dry_run:
-        from .dry_run.cost import print_cost  # imports torch
+        from .benching.dry_run.cost import print_cost  # imports torch
 
         print_cost(options, requests, models)
         return Measured({}, [])
@@ -200,7 +200,7 @@ def _run(request: Request, sources: Sequence[ModelSource]) -> list[Path]:
     from ..render.result_report.terminal import show_results
     from ..results.schema import load
     from ..run import run_benchmark
-    from .teacher_advice import how_to_compare
+    from .benching.advice import how_to_compare
 
     paths, overview = run_benchmark(request)
     if paths:  # only rank 0 has results
@@ -320,7 +320,7 @@ def _with_default_batch_size(request: Request, models: Sequence[LazyModel]) -> R
 
 def _with_base(request: Request, sources: Sequence[ModelSource], is_dry_run: bool) -> Request:
     """Return the request with its base resolved. Raises UserError if there is no such base, or if it does not fit."""
-    from .bench_base import with_base  # slow to import
+    from .benching.base import with_base  # slow to import
 
     return with_base(request, {Path(source.name): table_name(source) for source in sources}, is_dry_run)
 

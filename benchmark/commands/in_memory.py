@@ -60,7 +60,7 @@ def bench(
     """
     from ..generating.shard import ALONE
     from .bench import prompt_file, run_bench
-    from .bench_options import Call, Options
+    from .benching.options import Call, Options
 
     # Sort the settings into the command's options, the fields of the Request, and a teacher that is a FlowModel.
     option_names = [field.name for field in fields(Options) if field.name not in ("model", "metric")]
@@ -117,7 +117,7 @@ def _source_of(model: Any) -> ModelSource:
     """
     from pdmd.teachers.sources.model_source import FUNCTION, of_module
 
-    from .models import LOADED, InMemory
+    from .benching.rows import LOADED, InMemory
 
     if hasattr(model, "generate") and hasattr(model, "identity"):
         return InMemory.of(model, model.name, LOADED)

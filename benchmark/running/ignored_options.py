@@ -1,8 +1,8 @@
 """Names the options that have no effect on a command's input. They are never refused, since scripts pass them.
 
 Each command has a table of all its options, with the cases in which each is ignored: compare/ignored.py and
-commands/bench_ignored.py. An option has no case if it always takes effect or is refused. Options go by their names in
-Python, such as `batch_size`.
+commands/benching/ignored.py. An option has no case if it always takes effect or is refused. Options go by their names
+in Python, such as `batch_size`.
 """
 
 from __future__ import annotations

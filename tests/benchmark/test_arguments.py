@@ -22,7 +22,7 @@ from PIL import Image
 
 import pdmd
 from pdmd.benchmark import api
-from pdmd.benchmark.commands.bench_options import Options
+from pdmd.benchmark.commands.benching.options import Options
 from pdmd.benchmark.features import raft
 from pdmd.benchmark.run import Request
 from pdmd.benchmark.running.settings import CONVERTERS

@@ -15,11 +15,11 @@ import pytest
 
 import pdmd
 from pdmd.benchmark import api
-from pdmd.benchmark.commands import bench_ignored
-from pdmd.benchmark.commands.bench_options import Options
+from pdmd.benchmark.commands.benching import ignored as bench_ignored
+from pdmd.benchmark.commands.benching.advice import warn_of_single_images
+from pdmd.benchmark.commands.benching.options import Options
 from pdmd.benchmark.commands.compare import compare
 from pdmd.benchmark.commands.in_memory import REQUEST_SETTINGS
-from pdmd.benchmark.commands.teacher_advice import warn_of_single_images
 from pdmd.benchmark.compare import ignored
 from pdmd.benchmark.generate import needs_clips_message
 from pdmd.benchmark.generating.shard import ALONE

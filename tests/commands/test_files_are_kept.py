@@ -26,7 +26,7 @@ import typer.main
 
 import pdmd
 from pdmd.__main__ import main
-from pdmd.benchmark.commands.bench_options import Options
+from pdmd.benchmark.commands.benching.options import Options
 from pdmd.benchmark.results.saved import saved_in
 from pdmd.benchmark.run import run_suite
 from pdmd.benchmark.running.request import Request

@@ -17,7 +17,7 @@ import pytest
 import torch
 from torch import Tensor, nn
 
-from pdmd.benchmark.commands.undistilled import untrained_rows
+from pdmd.benchmark.commands.benching.undistilled import untrained_rows
 from pdmd.benchmark.generate import generate
 from pdmd.benchmark.generating.generation import Generation
 from pdmd.benchmark.suites import MOTION, load_prompts

@@ -7,8 +7,8 @@ import re
 import numpy as np
 import pytest
 
-from pdmd.benchmark.commands.models import _teacher_first
-from pdmd.benchmark.commands.undistilled import untrained_rows
+from pdmd.benchmark.commands.benching.rows import _teacher_first
+from pdmd.benchmark.commands.benching.undistilled import untrained_rows
 from pdmd.benchmark.results.schema import load
 from pdmd.errors import UserError
 from pdmd.sample import load_model

@@ -15,7 +15,7 @@ import pytest
 import torch
 from safetensors.torch import save_file
 
-from pdmd.benchmark.commands.bench_options import Options
+from pdmd.benchmark.commands.benching.options import Options
 from pdmd.benchmark.features import weights, weights_file, weights_sources
 from pdmd.benchmark.features.dino import Dinov3
 from pdmd.benchmark.features.lpips import Lpips

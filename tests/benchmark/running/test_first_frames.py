@@ -10,7 +10,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from pdmd.benchmark.commands.dry_run.planned import find_without_weights, plan_model
+from pdmd.benchmark.commands.benching.dry_run.planned import find_without_weights, plan_model
 from pdmd.benchmark.generating.generation import Generation
 from pdmd.benchmark.results import schema
 from pdmd.benchmark.run import Request, run_suite

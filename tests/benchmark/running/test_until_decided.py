@@ -11,7 +11,7 @@ import pytest
 
 import pdmd
 from pdmd.benchmark import score
-from pdmd.benchmark.commands import models
+from pdmd.benchmark.commands.benching import rows as models
 from pdmd.benchmark.compare.accept import accept
 from pdmd.benchmark.generating.shard import own_shard
 from pdmd.benchmark.judge import for_round

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 import pdmd
-from pdmd.benchmark.commands.undistilled import untrained_rows
+from pdmd.benchmark.commands.benching.undistilled import untrained_rows
 from pdmd.sample import Sampler, load_model
 
 DIGITS_EXAMPLE = Path(__file__).parents[3] / "examples" / "digits.py"

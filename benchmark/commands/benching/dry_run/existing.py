@@ -24,12 +24,12 @@ from pdmd.teachers.sources.lora_files import local_lora_file
 from pdmd.teachers.sources.model_files import PIN
 from pdmd.teachers.sources.sampling import LEVELS, uses_guidance
 
-from ...generating.earlier import MANIFESTS, SCHEDULE, folders_with_samples, listed, record_in, way_back
-from ...generating.generation import Generation
-from ...running.batch_size import fits
-from ...running.first_frames import named_files, with_first_frames
-from ...running.request import Request
-from ...samples.manifest import Sample, is_file, read_manifest
+from ....generating.earlier import MANIFESTS, SCHEDULE, folders_with_samples, listed, record_in, way_back
+from ....generating.generation import Generation
+from ....running.batch_size import fits
+from ....running.first_frames import named_files, with_first_frames
+from ....running.request import Request
+from ....samples.manifest import Sample, is_file, read_manifest
 from .planned import PlannedModel
 
 #: The arguments that pdmd may add to a pipeline's call, besides those that stand for a setting.

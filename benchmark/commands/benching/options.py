@@ -15,7 +15,7 @@ import typer
 
 from pdmd.commands import shared_options as shared
 
-from ..suites import ALL
+from ...suites import ALL
 
 if TYPE_CHECKING:
     from pdmd.flow_model import FlowModel

@@ -21,10 +21,10 @@ from pdmd.teachers import Compute, compute_in
 from pdmd.teachers.sources.model_source import FUNCTION, ModelSource, MovedTeacher
 from pdmd.teachers.sources.sampling import spacing_options
 
-from .bench_options import Call, Options
+from .options import Call, Options
 
 if TYPE_CHECKING:
-    from ..running.unloaded import LazyModel
+    from ...running.unloaded import LazyModel
 
 
 def find_models(
@@ -41,7 +41,7 @@ def find_models(
     from pdmd.train.run_names import warn_of_newer_runs
     from pdmd.train.students.trained import check_is_used
 
-    from ..results.stale import working_on
+    from ...results.stale import working_on
 
     sources = []
     for name in options.model or []:
@@ -99,7 +99,7 @@ def models_to_measure(
     options ask for. Print how each model is sampled."""
     from pdmd.io.terminal import show
 
-    from .models import SamplingOptions, UndistilledTeachers, plan_models
+    from .rows import SamplingOptions, UndistilledTeachers, plan_models
 
     overrides = SamplingOptions(
         compute=chosen_compute(options),
@@ -151,7 +151,7 @@ def newest_model(teacher_function: str | None) -> str:
     """
     from pdmd.run import newest_finished
 
-    from ..generating.shard import own_shard
+    from ...generating.shard import own_shard
 
     newest = newest_finished()
     fallback = teacher_function or "sprites"

@@ -24,14 +24,14 @@ from typing import TYPE_CHECKING
 from pdmd.errors import UserError, suggest
 from pdmd.teachers.sources.model_source import FUNCTION
 
-from ..generating.generation import Generation
-from ..judging.align.comparable import check_planned
-from ..judging.gate_files import default_gates, extended, read_gates, required_metrics
-from ..judging.gate_fit import check_planned_gates
-from ..results.saved import SavedResult, is_result, locate, read_saved
-from ..running.request import Request, suite_in
-from ..samples.frame_format import format_of
-from ..suites import load_prompts
+from ...generating.generation import Generation
+from ...judging.align.comparable import check_planned
+from ...judging.gate_files import default_gates, extended, read_gates, required_metrics
+from ...judging.gate_fit import check_planned_gates
+from ...results.saved import SavedResult, is_result, locate, read_saved
+from ...running.request import Request, suite_in
+from ...samples.frame_format import format_of
+from ...suites import load_prompts
 
 if TYPE_CHECKING:
     from pdmd.sample import Model

@@ -8,8 +8,8 @@ from collections.abc import Sequence
 
 from pdmd.errors import UserError, check_known, check_number, nearest, warn
 
-from ..suites import ALL, MOTION, SUITES, UNTRAINED_SOLVERS, Suite, get_suite, load_prompts
-from .bench_options import Options
+from ...suites import ALL, MOTION, SUITES, UNTRAINED_SOLVERS, Suite, get_suite, load_prompts
+from .options import Options
 
 
 def checked_suites(options: Options) -> list[Suite]:
@@ -30,8 +30,8 @@ def checked_suites(options: Options) -> list[Suite]:
 def _default_suite(options: Options) -> str:
     """Return motion, or the suite that fits a folder of `pdmd sample` if only --media is measured."""
     if options.media and not options.model:
-        from ..generating.earlier import record_in  # slow to import
-        from ..samples.record import GenerationRecord
+        from ...generating.earlier import record_in  # slow to import
+        from ...samples.record import GenerationRecord
 
         for folder in options.media:
             made = GenerationRecord.read(record_in(folder))
@@ -126,11 +126,11 @@ def _check_inputs(options: Options, suite: Suite) -> None:
     if options.prompts:
         read_rows(options.prompts, warn)  # warns of anything in the file that is left out
     if options.gates:
-        from ..judging.gate_files import read_gates  # slow to import
+        from ...judging.gate_files import read_gates  # slow to import
 
         read_gates(options.gates)
     for metric in options.metric or ():
-        from ..running.load_user_metrics import file_and_name  # slow to import
+        from ...running.load_user_metrics import file_and_name  # slow to import
 
         if isinstance(metric, str):
             file_and_name(metric)
@@ -144,7 +144,7 @@ def check_models_exist(options: Options, in_memory: Sequence[str] = ()) -> None:
     """
     from pdmd.teachers.sources.name_checks import check_sampled
 
-    from ..results.stale import working_on
+    from ...results.stale import working_on
 
     for folder in options.media or ():
         with working_on(folder):

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 from pdmd.io.files import named_files
 
-from ..running.ignored_options import (
+from ...running.ignored_options import (
     MANIFESTS,
     NO_FLOW,
     Case,
@@ -22,13 +22,13 @@ from ..running.ignored_options import (
     warn_of_ignored,
     warn_of_ignored_weights,
 )
-from ..suites import DIVERSITY, FIRST_FRAMES
-from .bench_options import Options
+from ...suites import DIVERSITY, FIRST_FRAMES
+from .options import Options
 
 if TYPE_CHECKING:
     from pdmd.teachers.sources.model_source import ModelSource
 
-    from ..running.request import Request
+    from ...running.request import Request
 
 ONLY_MEDIA = Case("the samples of --media are already there")
 NO_MEDIA = Case("there is no folder of --media")
@@ -98,7 +98,7 @@ def warn_for_requests(
 
 
 def _cases_of(requests: Sequence[Request], sources: Sequence[ModelSource]) -> list[Case]:
-    from ..running.unloaded import takes_no_batches
+    from ...running.unloaded import takes_no_batches
 
     first = requests[0]
     has_one_row = len(first.names) == 1 and not first.stored_base and first.base in (None, *first.names)
@@ -119,7 +119,7 @@ def _are_loaded(sources: Sequence[ModelSource]) -> bool:
     """Return whether there are models, and all were passed to `pdmd.bench` ready to sample."""
     if not sources:
         return False
-    from .models import LOADED  # imports torch, which folders of media do not need
+    from .rows import LOADED  # imports torch, which folders of media do not need
 
     return all(source.kind == LOADED for source in sources)
 
@@ -127,9 +127,9 @@ def _are_loaded(sources: Sequence[ModelSource]) -> bool:
 def _usable_networks(requests: Sequence[Request]) -> set[str | None]:
     """Return the networks that the requests' metrics may use. The folders of --media are not read yet, so they count as
     samples of a real model, with several seeds."""
-    from ..running.networks import networks_of_metrics
-    from ..same_seed.pairs import LPIPS_TRUNK
-    from ..samples.sample_folder import SampleFolder
+    from ...running.networks import networks_of_metrics
+    from ...same_seed.pairs import LPIPS_TRUNK
+    from ...samples.sample_folder import SampleFolder
 
     networks: set[str | None] = set()
     for request in requests:

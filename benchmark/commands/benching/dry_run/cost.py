@@ -25,17 +25,17 @@ from pdmd.io.terminal import print_for_people
 from pdmd.memory.machine import GPU, GPUS, HOUR, device_in_words, duration, read_gpus, size_in_words, typical_gpu
 from pdmd.memory.sampling import sample_flops
 
-from ...features.weights import find
-from ...generating.generation import Generation
-from ...judging.gate_files import read_gates
-from ...running.like_base import check_without, with_chosen_flow
-from ...running.networks import networks_of_metrics
-from ...running.request import Request
-from ...running.unloaded import LazyModel
-from ...samples.rounds import EARLY_ROUNDS, ids_in, rounds_of
-from ...scoring.raft_time import flops_of_folder, raft_flops, raft_time
-from ...suites import Suite, load_prompts
-from ..bench_options import Options
+from ....features.weights import find
+from ....generating.generation import Generation
+from ....judging.gate_files import read_gates
+from ....running.like_base import check_without, with_chosen_flow
+from ....running.networks import networks_of_metrics
+from ....running.request import Request
+from ....running.unloaded import LazyModel
+from ....samples.rounds import EARLY_ROUNDS, ids_in, rounds_of
+from ....scoring.raft_time import flops_of_folder, raft_flops, raft_time
+from ....suites import Suite, load_prompts
+from ..options import Options
 from .downloads import Download, downloads
 from .existing import existing_samples
 from .planned import PlannedModel

@@ -20,10 +20,10 @@ from pdmd.teachers import compute_in, faster_dtype
 from pdmd.teachers.device_advice import advise_on_device
 from pdmd.teachers.sources.model_source import ModelSource
 
-from ..running.ignored_options import Case, warn_of_ignored
-from ..suites import MIXTURE, UNCONDITIONAL
-from . import bench_ignored
-from .bench_options import Options
+from ...running.ignored_options import Case, warn_of_ignored
+from ...suites import MIXTURE, UNCONDITIONAL
+from . import ignored
+from .options import Options
 
 #: The options that only make sense for models with prompts.
 PROMPT_OPTIONS = (
@@ -43,13 +43,13 @@ class Measured(NamedTuple):
 @ordinary_modes()
 def bench_unconditional(options: Options, sources: Sequence[ModelSource]) -> Measured:
     """Compare unconditional models with their teacher, print the answer and write the reports."""
-    from .. import features
-    from ..features.without import check_keeps_dinov2
-    from ..generating.generation import BATCH_SIZE
-    from ..generating.shard import own_shard
-    from ..metrics.sets.pairs import MAX_IMAGES, MIN_IMAGES
+    from ... import features
+    from ...features.without import check_keeps_dinov2
+    from ...generating.generation import BATCH_SIZE
+    from ...generating.shard import own_shard
+    from ...metrics.sets.pairs import MAX_IMAGES, MIN_IMAGES
 
-    _check_options(options, [source.name for source in sources], "without prompts", bench_ignored.UNCONDITIONAL)
+    _check_options(options, [source.name for source in sources], "without prompts", ignored.UNCONDITIONAL)
     check_number("--limit", options.limit, MIN_IMAGES, MAX_IMAGES)
     out = options.folder_of(UNCONDITIONAL)
     weights = named_files("--weights", options.weights or [])
@@ -60,7 +60,7 @@ def bench_unconditional(options: Options, sources: Sequence[ModelSource]) -> Mea
         raise UserError(f"{out} holds the result of a suite; give another --out")
     if own_shard().rank > 0:  # in a distributed run, rank 0 does all the work
         return Measured({}, [])
-    from ..unpaired import report, unconditional
+    from ...unpaired import report, unconditional
 
     # On CUDA the default is bfloat16 even where it is emulated, as in the benchmark of any other model.
     default_dtype = "bfloat16" if options.device.startswith("cuda") else faster_dtype(options.device)
@@ -87,12 +87,12 @@ def bench_mixtures(options: Options, sources: Sequence[ModelSource]) -> Measured
     in the wrong mode, and plot the weights of the modes. The returned numbers are keyed by model name."""
     from pdmd.sample import load_model, load_source, modes
 
-    from ..results.stale import working_on
-    from ..unpaired.points import measure_points
-    from ..unpaired.saving import result_folders, save
+    from ...results.stale import working_on
+    from ...unpaired.points import measure_points
+    from ...unpaired.saving import result_folders, save
 
     names = [source.name for source in sources]
-    _check_options(options, names, "of the teacher mixture", bench_ignored.MIXTURE)
+    _check_options(options, names, "of the teacher mixture", ignored.MIXTURE)
 
     # Load the models. With --with-teacher, --steps is meant for the teacher that is added.
     steps = None if options.with_teacher else options.last_steps
@@ -140,13 +140,13 @@ def _check_options(options: Options, names: Sequence[str], kind: str, case: Case
     has_other_models = len(names) < len(options.model or [])
     if has_other_models:
         raise UserError(f"{names[0]} is {kind}: leave out all other models")
-    changed = bench_ignored.changed_options(options)
+    changed = ignored.changed_options(options)
     refused = [_as_typed(options, name) for name in changed if name in PROMPT_OPTIONS]
     if refused:
         raise UserError(f"{names[0]} is {kind}: leave out {', '.join(refused)}")
     if len(options.steps or ()) > 1:
         print_message(f"note: models {kind} make no sweep; only --steps {options.last_steps} is used")
-    warn_of_ignored(bench_ignored.IGNORED, changed, [case])
+    warn_of_ignored(ignored.IGNORED, changed, [case])
 
 
 def _as_typed(options: Options, name: str) -> str:

@@ -39,9 +39,9 @@ from pdmd.teachers.sources.pipeline_folder import PipelineFolder
 from pdmd.teachers.sources.sampling import EULER, SAMPLING_KEYS, Origin
 from pdmd.train.students.origin import origin_of, run_of
 
-from ..generating.earlier import TEACHER_SUFFIX
-from ..results.stale import working_on
-from ..running.unloaded import Group, LazyModel, Memory
+from ...generating.earlier import TEACHER_SUFFIX
+from ...results.stale import working_on
+from ...running.unloaded import Group, LazyModel, Memory
 
 if TYPE_CHECKING:
     from pdmd.flow_model import FlowModel

@@ -58,8 +58,8 @@ from pdmd.teachers.sources.run_layout import names_checkpoint, run_of_checkpoint
 from pdmd.teachers.sources.sampling import EULER, LEVELS, RequestedSettings
 from pdmd.train.saved_state import checkpoints
 
-from ...running.first_frames import UNKNOWN_PARAMETERS
-from ...suites import PREDICTOR_CORRECTOR, UNGUIDED
+from ....running.first_frames import UNKNOWN_PARAMETERS
+from ....suites import PREDICTOR_CORRECTOR, UNGUIDED
 from ..undistilled import plan_rows
 
 

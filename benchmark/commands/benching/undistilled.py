@@ -17,8 +17,8 @@ from pdmd.io.terminal import log
 from pdmd.sample import WARM_UP_STEPS, Guided, expert_flow
 from pdmd.teachers import Cond, expert_at
 
-from ..suites import SOLVERS, UNGUIDED, UNTRAINED_SOLVERS
-from ..unpaired.ladder import rung
+from ...suites import SOLVERS, UNGUIDED, UNTRAINED_SOLVERS
+from ...unpaired.ladder import rung
 
 #: The default NFE of the undistilled teachers. Only the values below the teacher's NFE are used.
 DEFAULT_CALLS = (4, 8, 16, 32)

@@ -20,11 +20,11 @@ from pdmd.memory.machine import duration
 from pdmd.teachers.device_advice import advise_on_device
 from pdmd.teachers.sources.model_source import ModelSource
 
-from ..results.schema import Result, is_teacher, is_undistilled, load
-from ..results.stale import why_stale
-from ..running.request import Request
-from ..suites import DIVERSITY
-from .bench_options import Options
+from ...results.schema import Result, is_teacher, is_undistilled, load
+from ...results.stale import why_stale
+from ...running.request import Request
+from ...suites import DIVERSITY
+from .options import Options
 
 #: The network calls of a teacher's sample if its student does not record them: 40 steps with guidance.
 DEFAULT_TEACHER_CALLS = 80

@@ -13,10 +13,10 @@ from pdmd.memory.sizes import Size
 from pdmd.teachers.sources.lora_files import local_lora_file
 from pdmd.teachers.sources.model_source import ModelSource
 
-from ...features.weights import local_weights, option_without, source_of
-from ...features.weights_sources import SOURCES, WeightsSource
-from ...running.networks import has_room, networks_of_metrics
-from ...running.request import Request
+from ....features.weights import local_weights, option_without, source_of
+from ....features.weights_sources import SOURCES, WeightsSource
+from ....running.networks import has_room, networks_of_metrics
+from ....running.request import Request
 from .planned import PlannedModel
 
 #: The bytes of the units in which the networks of the metrics state their sizes.
