@@ -1,6 +1,9 @@
 """Says on the screen where another program would not run an export as it was trained, and names the way that works.
 
 A warning means that a program makes wrong samples with the export, or none. A note is for an export that works.
+
+For example, a student may have several networks, or "experts", and most of diffusers' pipelines would load only the
+first. There is one function for each form of export. The "base" is the model that a student's LoRA files apply to.
 """
 
 from __future__ import annotations

@@ -1,6 +1,11 @@
-"""Exports a student as a diffusers pipeline, LoRA files or ONNX graphs. docs/export.md describes the formats.
+"""Exports a student for other programs, as `pdmd export runs/mine DIR --format lora` does.
 
-The new folder appears whole or not at all.
+diffusers  a pipeline folder, with any LoRA merged into its weights
+lora       the student's LoRA files, in the layer names of diffusers, PEFT and ComfyUI
+onnx       graphs for browsers and other runtimes
+
+`export` checks the request and chooses the writer. The new folder appears whole or not at all.
+docs/export.md describes the formats.
 """
 
 from __future__ import annotations
@@ -32,61 +37,6 @@ if TYPE_CHECKING:
 FORMATS = ("diffusers", "lora", "onnx")
 
 
-def check(spec: str, to: Path, form: str) -> None:
-    """Check a request to export the model named `spec` in the format `form`, without loading torch.
-
-    Raises UserError for an unknown model or format, and if the folder `to` exists already.
-    """
-    check_name(spec)
-    check_known(f"--format {form}", form, FORMATS)
-    if form == "onnx" and not find_spec("onnxscript"):
-        raise UserError("--format onnx needs onnxscript: pip install onnxscript")
-    if to.exists():
-        raise UserError(f"{to} already exists; name a new folder")
-    check_place("DIR", to, folder=True)
-
-
-def not_a_pipeline(name: str) -> UserError:
-    """Return the refusal of a student whose teacher is a plain module."""
-    return UserError(
-        f"{name} cannot be exported, because its teacher is not a diffusers pipeline; "
-        "give its run folder to pdmd sample or pdmd.load_student (docs/python.md)"
-    )
-
-
-def find_measured(source: ModelSource, path: Path, measured: Sequence[Mapping[str, Any]]) -> int:
-    """Return which of the models in the benchmark result at `path` is the student `source`, as an index.
-
-    `measured` has the "identity" of each of these models, which is the dict that the result records about it. The first
-    model is chosen whose identity has the student's sha256, or no sha256 at all. Raises UserError if there is none.
-    """
-    files = source.downloaded().files
-    for index, identity in enumerate(measured):
-        sha256 = identity.get("sha256")
-        if not sha256 or files.has_sha256(sha256):
-            return index
-    if earlier := _measured_earlier_student(files.path, measured):
-        advice = f"the run has been trained further since, so benchmark it again, or export {earlier}"
-    else:
-        advice = "their weights differ, so run pdmd bench on this student, or leave out --result"
-    raise UserError(
-        f"--result {path}: it measured another model, {measured[0].get('name')}, not the student in {source.name}; "
-        f"{advice}"
-    )
-
-
-def _measured_earlier_student(student: Path, measured: Sequence[Mapping[str, Any]]) -> Path | None:
-    """Return the folder student-STEP beside a run's `student` that is one of the `measured` models, or None."""
-    if student.name != STUDENT:
-        return None
-    for folder in sorted(student.parent.glob(f"{STUDENT}-[0-9]*")):
-        with suppress(UserError, OSError):  # a damaged folder is no use as advice
-            files = PipelineFolder.read(folder)
-            if any(files.has_sha256(identity["sha256"]) for identity in measured):
-                return folder
-    return None
-
-
 def export(
     model: str | ModelSource,
     to: Path,
@@ -111,6 +61,20 @@ def export(
     else:
         _export_weights(source, to, form, tables, compute)
     return to
+
+
+def check(spec: str, to: Path, form: str) -> None:
+    """Check a request to export the model named `spec` in the format `form`, without loading torch.
+
+    Raises UserError for an unknown model or format, and if the folder `to` exists already.
+    """
+    check_name(spec)
+    check_known(f"--format {form}", form, FORMATS)
+    if form == "onnx" and not find_spec("onnxscript"):
+        raise UserError("--format onnx needs onnxscript: pip install onnxscript")
+    if to.exists():
+        raise UserError(f"{to} already exists; name a new folder")
+    check_place("DIR", to, folder=True)
 
 
 def _export_weights(source: ModelSource, to: Path, form: str, tables: Sequence[str], compute: Compute) -> None:
@@ -184,3 +148,47 @@ def _check_needs(job: Export, to: Path) -> None:
         raise UserError(f"{to} needs {disk:.3g} GB on the disk, where {free:.3g} GB are free; make room")
     if disk > 1:  # smaller exports take seconds
         print(f"needs: about {memory + 1:.3g} GB of memory and {disk:.3g} GB on the disk", file=sys.stderr)
+
+
+def not_a_pipeline(name: str) -> UserError:
+    """Return the refusal of a student whose teacher is a plain module."""
+    return UserError(
+        f"{name} cannot be exported, because its teacher is not a diffusers pipeline; "
+        "give its run folder to pdmd sample or pdmd.load_student (docs/python.md)"
+    )
+
+
+# Finding the student in a benchmark result, whose tables go into its model card
+
+
+def find_measured(source: ModelSource, path: Path, measured: Sequence[Mapping[str, Any]]) -> int:
+    """Return which of the models in the benchmark result at `path` is the student `source`, as an index.
+
+    `measured` has the "identity" of each of these models, which is the dict that the result records about it. The first
+    model is chosen whose identity has the student's sha256, or no sha256 at all. Raises UserError if there is none.
+    """
+    files = source.downloaded().files
+    for index, identity in enumerate(measured):
+        sha256 = identity.get("sha256")
+        if not sha256 or files.has_sha256(sha256):
+            return index
+    if earlier := _measured_earlier_student(files.path, measured):
+        advice = f"the run has been trained further since, so benchmark it again, or export {earlier}"
+    else:
+        advice = "their weights differ, so run pdmd bench on this student, or leave out --result"
+    raise UserError(
+        f"--result {path}: it measured another model, {measured[0].get('name')}, not the student in {source.name}; "
+        f"{advice}"
+    )
+
+
+def _measured_earlier_student(student: Path, measured: Sequence[Mapping[str, Any]]) -> Path | None:
+    """Return the folder student-STEP beside a run's `student` that is one of the `measured` models, or None."""
+    if student.name != STUDENT:
+        return None
+    for folder in sorted(student.parent.glob(f"{STUDENT}-[0-9]*")):
+        with suppress(UserError, OSError):  # a damaged folder is no use as advice
+            files = PipelineFolder.read(folder)
+            if any(files.has_sha256(identity["sha256"]) for identity in measured):
+                return folder
+    return None

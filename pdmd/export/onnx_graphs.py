@@ -27,40 +27,6 @@ from pdmd.teachers.runtime.lora import copy_without_adapters
 MODEL = "model.json"
 
 
-class VelocityGraph(nn.Module):
-    """Computes the unguided velocity at a noisy latent x (1, channels, frames, height, width) and a time t (1,)."""
-
-    def __init__(self, teacher: Wan, net: nn.Module) -> None:
-        super().__init__()
-        self.net, self._velocity = net, teacher.velocity
-
-    def forward(self, x: Tensor, t: Tensor, prompt: Tensor) -> Tensor:
-        return self._velocity(self.net, x, t, prompt)
-
-
-class TextEncoderGraph(nn.Module):
-    """Computes a prompt's embedding (1, length, width) from its token ids (1, length), with zeros at the padding."""
-
-    def __init__(self, encoder: nn.Module, padding: int) -> None:
-        super().__init__()
-        self.encoder, self.padding = encoder, padding
-
-    def forward(self, tokens: Tensor) -> Tensor:
-        mask = tokens != self.padding
-        return self.encoder(tokens, mask.long()).last_hidden_state.float() * mask[..., None]
-
-
-class DecoderGraph(nn.Module):
-    """Decodes a clean latent x to frames (1, 3, frames, height, width) in [-1, 1]."""
-
-    def __init__(self, teacher: Wan) -> None:
-        super().__init__()
-        self.vae, self._denormalised = teacher.pipeline.vae, teacher.denormalised
-
-    def forward(self, x: Tensor) -> Tensor:
-        return self.vae.decode(self._denormalised(x), return_dict=False)[0]
-
-
 def write(model: Sampler, folder: Path) -> None:
     """Write a model's graphs, its tokenizer and model.json into a folder. Raises UserError unless the model is a
     text-to-video Wan."""
@@ -136,3 +102,37 @@ def save(module: nn.Module, inputs: Mapping[str, Tensor], path: Path) -> None:
         )  # fmt: skip
     assert program
     program.save(path)
+
+
+class VelocityGraph(nn.Module):
+    """Computes the unguided velocity at a noisy latent x (1, channels, frames, height, width) and a time t (1,)."""
+
+    def __init__(self, teacher: Wan, net: nn.Module) -> None:
+        super().__init__()
+        self.net, self._velocity = net, teacher.velocity
+
+    def forward(self, x: Tensor, t: Tensor, prompt: Tensor) -> Tensor:
+        return self._velocity(self.net, x, t, prompt)
+
+
+class TextEncoderGraph(nn.Module):
+    """Computes a prompt's embedding (1, length, width) from its token ids (1, length), with zeros at the padding."""
+
+    def __init__(self, encoder: nn.Module, padding: int) -> None:
+        super().__init__()
+        self.encoder, self.padding = encoder, padding
+
+    def forward(self, tokens: Tensor) -> Tensor:
+        mask = tokens != self.padding
+        return self.encoder(tokens, mask.long()).last_hidden_state.float() * mask[..., None]
+
+
+class DecoderGraph(nn.Module):
+    """Decodes a clean latent x to frames (1, 3, frames, height, width) in [-1, 1]."""
+
+    def __init__(self, teacher: Wan) -> None:
+        super().__init__()
+        self.vae, self._denormalised = teacher.pipeline.vae, teacher.denormalised
+
+    def forward(self, x: Tensor) -> Tensor:
+        return self.vae.decode(self._denormalised(x), return_dict=False)[0]

@@ -2,6 +2,9 @@
 
 The experts are never loaded whole: each weight is read, merged and put into a shard of the new files. So even of a
 large model, only a few gigabytes are in memory at a time.
+
+A student's "experts" are its transformers, which each take some of its steps. `as_pipeline` writes nothing yet. It
+returns an `Export` with the memory and disk space that are needed, so that the caller can check them before `write`.
 """
 
 from __future__ import annotations

@@ -1,7 +1,10 @@
-"""Reads a stored student without loading its weights, so that an export needs little memory.
+"""Reads a stored student for an export without loading its weights, so that the export needs little memory.
 
-The networks are empty, and give only the names and shapes of the weights. The base of a LoRA student is the model that
-its adapters apply to.
+To write a student's files, pdmd needs the teacher object of its architecture, but only for the names and shapes of the
+weights and for the settings. `without_weights` builds that object on torch's meta device. For a LoRA student, `base_of`
+builds it from the "base", the model that the adapters apply to.
+
+The LoRA files themselves are small. `read_change` reads one as a `FineTune`: low-rank factors and dense differences.
 """
 
 from __future__ import annotations
@@ -26,13 +29,26 @@ from pdmd.teachers.students.pipeline_students import check_base, read_lora, warn
 READ_ERRORS = (SafetensorError, KeyError, ValueError, TypeError, RuntimeError)
 
 
-@dataclass(frozen=True)
-class Export:
-    """A prepared export. `write` writes the student into a folder; `memory` and `disk` are the bytes that it needs."""
+def without_weights(
+    source: ModelSource, download_weights: bool = True, overrides: Mapping[str, Any] | None = None
+) -> PipelineTeacher:
+    """Return a model as a teacher whose networks have no weights. That is enough to write a student's files.
 
-    write: Callable[[Path], None]
-    memory: float
-    disk: float
+    Without `download_weights`, only the small files of a model on the hub are downloaded. `overrides` change the
+    model's settings, with the keys of a pdmd.json. Raises UserError if the files cannot be read.
+    """
+    overrides = {**source.teacher_settings, **(overrides or {})}
+    source = source.without_alias.unpacked()
+    student = source.student
+    if student and student.lora:
+        teacher = base_of(source, download_weights).as_student(source, overrides)
+    else:
+        teacher = empty_teacher(source, family_of(source, overrides), overrides)
+    if download_weights:
+        source.downloaded()  # fetches the files of the weights, but does not load them
+    if student:  # one empty network stands in for each of the student's experts
+        teacher.set_experts([teacher.experts[0]] * student.expert_count, student.bounds)
+    return teacher
 
 
 def base_of(source: ModelSource, download_weights: bool = True) -> PipelineTeacher:
@@ -53,28 +69,6 @@ def base_of(source: ModelSource, download_weights: bool = True) -> PipelineTeach
     teacher.card_folders.append(source.folder)
     teacher.fine_tune = student.teacher.get("fine_tune")  # the record of any LoRAs that were merged into the teacher
     teacher.restore_from_student(student, source.folder)
-    return teacher
-
-
-def without_weights(
-    source: ModelSource, download_weights: bool = True, overrides: Mapping[str, Any] | None = None
-) -> PipelineTeacher:
-    """Return a model as a teacher whose networks have no weights. That is enough to write a student's files.
-
-    Without `download_weights`, only the small files of a model on the hub are downloaded. `overrides` change the
-    model's settings, with the keys of a pdmd.json. Raises UserError if the files cannot be read.
-    """
-    overrides = {**source.teacher_settings, **(overrides or {})}
-    source = source.without_alias.unpacked()
-    student = source.student
-    if student and student.lora:
-        teacher = base_of(source, download_weights).as_student(source, overrides)
-    else:
-        teacher = empty_teacher(source, family_of(source, overrides), overrides)
-    if download_weights:
-        source.downloaded()  # fetches the files of the weights, but does not load them
-    if student:  # one empty network stands in for each of the student's experts
-        teacher.set_experts([teacher.experts[0]] * student.expert_count, student.bounds)
     return teacher
 
 
@@ -112,3 +106,12 @@ def read_change(file: Path, parameters: Mapping[str, Tensor]) -> FineTune:
     except READ_ERRORS as error:
         raise UserError(f"cannot load {file}: {first_line(error)}") from error
     return change
+
+
+@dataclass(frozen=True)
+class Export:
+    """A prepared export. `write` writes the student into a folder; `memory` and `disk` are the bytes that it needs."""
+
+    write: Callable[[Path], None]
+    memory: float
+    disk: float

@@ -1,9 +1,14 @@
-"""Decides which networks get a LoRA that is added on top of a student, such as a style.
+"""Decides which networks get a LoRA that the user adds on top of a student, and warns of likely mistakes.
 
-The student's teacher gets it by the same rules, so that the two can be compared. A single file goes to every network.
-Several files do too, unless the model descends from a base with two transformers, such as Wan2.2-A14B. They are then
-pairs, and each network gets the files for the transformer that it descends from. One line tells the
-user where several files go.
+A student may have several networks, or "experts", which each take some of its steps. Usually every expert gets every
+file. The exception is a student of a model with two transformers, such as Wan2.2-A14B, because LoRAs for that model
+come in pairs:
+
+    --lora style.safetensors                             every expert gets the file
+    --lora high.safetensors --lora low.safetensors       each expert gets the file for the transformer it descends from
+
+The student's teacher gets the files by the same rules, so that the two can be compared. For such a teacher,
+`source.teacher_of` is set, and the messages that its student has printed are not repeated.
 """
 
 from __future__ import annotations
@@ -49,6 +54,50 @@ def added_loras(source: ModelSource, loras: Loras) -> Loras:
         _report_pairs(source, loras)
     has_adapters = source.is_sampled_as_student and model.student and model.student.lora
     return Loras(files, loras.strength, _transformers_of(model.base) if has_adapters else transformer_of_expert)
+
+
+def _transformers_of(source: ModelSource) -> list[int]:
+    """Return for each expert the index of the transformer that it descends from; empty if the base has only one."""
+    model = source.without_alias
+    student = model.student
+    if not student:
+        return [0, 1] if TRANSFORMERS[1] in model.files.parts else []
+    if student.lora:
+        of_base = _transformers_of(model.base)
+        return [of_base[index] for index in student.lora.on] if of_base else []
+    bounds = _bounds_of_base(model)
+    if not bounds:
+        return []
+    # As in `Plan.level`, the first expert counts as pure noise, and any other as the middle of its noise levels.
+    edges = [*student.bounds, student.grid[-1]]
+    levels = [1.0, *((edges[k] + edges[k + 1]) / 2 for k in range(len(student.bounds)))]
+    return [expert_at(level, bounds) for level in levels]
+
+
+def _bounds_of_base(source: ModelSource) -> Sequence[float]:
+    """Return the noise level between the two transformers that a model descends from; empty if there was only one."""
+    model = source.without_alias
+    student = model.student
+    if not student:
+        boundary = model.files.options.get("boundary_ratio")
+        return [boundary] if boundary and TRANSFORMERS[1] in model.files.parts else []
+    if student.lora:
+        return _bounds_of_base(model.base)
+    if TEACHER_BOUNDS in student.teacher:
+        return list(student.teacher[TEACHER_BOUNDS])
+    if "boundary_ratio" not in model.files.index:  # its class of pipeline has no second transformer
+        return []
+    # A student of an earlier release has no record, nor has the student of a student. So ask its teacher.
+    try:
+        return _bounds_of_base(origin_of(model))
+    except UserError as error:
+        has_two_scales = isinstance(student.teacher.get("guidance"), list)
+        if not has_two_scales:
+            warn_once_per_command(f"every expert gets all LoRA files, even if they are pairs for Wan2.2: {error}")
+        return student.bounds[:1] if has_two_scales else []
+
+
+# Telling the user
 
 
 def _report_pairs(source: ModelSource, loras: Loras) -> None:
@@ -123,47 +172,6 @@ def warn_of_second_distillation(source: ModelSource) -> None:
             f"{name} seems to be a few-step LoRA, but {source.name} is distilled already; leave out that LoRA, since "
             "a second distillation can spoil the samples"
         )
-
-
-def _transformers_of(source: ModelSource) -> list[int]:
-    """Return for each expert the index of the transformer that it descends from; empty if the base has only one."""
-    model = source.without_alias
-    student = model.student
-    if not student:
-        return [0, 1] if TRANSFORMERS[1] in model.files.parts else []
-    if student.lora:
-        of_base = _transformers_of(model.base)
-        return [of_base[index] for index in student.lora.on] if of_base else []
-    bounds = _bounds_of_base(model)
-    if not bounds:
-        return []
-    # As in `Plan.level`, the first expert counts as pure noise, and any other as the middle of its noise levels.
-    edges = [*student.bounds, student.grid[-1]]
-    levels = [1.0, *((edges[k] + edges[k + 1]) / 2 for k in range(len(student.bounds)))]
-    return [expert_at(level, bounds) for level in levels]
-
-
-def _bounds_of_base(source: ModelSource) -> Sequence[float]:
-    """Return the noise level between the two transformers that a model descends from; empty if there was only one."""
-    model = source.without_alias
-    student = model.student
-    if not student:
-        boundary = model.files.options.get("boundary_ratio")
-        return [boundary] if boundary and TRANSFORMERS[1] in model.files.parts else []
-    if student.lora:
-        return _bounds_of_base(model.base)
-    if TEACHER_BOUNDS in student.teacher:
-        return list(student.teacher[TEACHER_BOUNDS])
-    if "boundary_ratio" not in model.files.index:  # its class of pipeline has no second transformer
-        return []
-    # A student of an earlier release has no record, nor has the student of a student. So ask its teacher.
-    try:
-        return _bounds_of_base(origin_of(model))
-    except UserError as error:
-        has_two_scales = isinstance(student.teacher.get("guidance"), list)
-        if not has_two_scales:
-            warn_once_per_command(f"every expert gets all LoRA files, even if they are pairs for Wan2.2: {error}")
-        return student.bounds[:1] if has_two_scales else []
 
 
 def _warn_if_half_of_pair(model: ModelSource, file: str) -> None:

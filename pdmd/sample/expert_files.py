@@ -1,6 +1,12 @@
-"""Decides how to sample a pdmd student whose experts are given as LoRA files, as in `--lora expert_1.safetensors`.
+"""Decides how to sample a pdmd student that the user gives as loose LoRA files on its base model:
 
-Each file's header records how the student was trained.
+    pdmd sample --model BASE --lora expert_1.safetensors --lora expert_2.safetensors
+
+Each file is one "expert", a network that takes some of the student's steps. Its header records those steps, and the
+student's noise levels (the "grid"). These settings fill in whatever the user has not stated.
+
+LoRA files are merged into the base's weights, so two experts of one transformer would simply add up. To let them take
+turns instead, each gets its own copy of the transformer. A warning says so, or says why that is not possible.
 """
 
 from __future__ import annotations
@@ -32,26 +38,6 @@ class ExpertFiles:
     boundaries: Sequence[float] = ()
     copies_denoiser: bool = False
     further_loras: Sequence[str] = ()
-
-
-def as_trained(grid: Sequence[float], origin: str) -> Layer:
-    """Return the settings of a pdmd student with these noise levels: Euler steps, without guidance."""
-    return Layer(origin, {"scheduler": EULER, "steps": len(grid) - 1, "guidance": 1.0, "grid": grid})
-
-
-def read_headers(loras: Sequence[str], downloads: bool) -> list[Header]:
-    """Return the headers of those LoRA files that pdmd wrote.
-
-    Without `downloads`, the list is empty as soon as any of the files is not on the disk.
-    """
-    headers = []
-    for name in loras:
-        file = lora_file(name) if downloads else local_lora_file(name)
-        if file is None:
-            return []
-        if header := read_header(file):
-            headers.append(header)
-    return headers
 
 
 def expert_files(source: ModelSource, headers: Sequence[Header]) -> ExpertFiles:
@@ -90,6 +76,26 @@ def expert_files(source: ModelSource, headers: Sequence[Header]) -> ExpertFiles:
     strengths = Layer("in the order of the LoRAs' headers", options).only("lora_strength")
     further_loras = [name for name in source.loras if not read_header(lora_file(name))] if copies_denoiser else []
     return ExpertFiles(options, [trained, strengths], boundaries, copies_denoiser, further_loras)
+
+
+def as_trained(grid: Sequence[float], origin: str) -> Layer:
+    """Return the settings of a pdmd student with these noise levels: Euler steps, without guidance."""
+    return Layer(origin, {"scheduler": EULER, "steps": len(grid) - 1, "guidance": 1.0, "grid": grid})
+
+
+def read_headers(loras: Sequence[str], downloads: bool) -> list[Header]:
+    """Return the headers of those LoRA files that pdmd wrote.
+
+    Without `downloads`, the list is empty as soon as any of the files is not on the disk.
+    """
+    headers = []
+    for name in loras:
+        file = lora_file(name) if downloads else local_lora_file(name)
+        if file is None:
+            return []
+        if header := read_header(file):
+            headers.append(header)
+    return headers
 
 
 def _trained_options(source: ModelSource, trained: Layer) -> dict[str, Any]:

@@ -4,7 +4,9 @@ For example, a model's own pdmd.json states 50 steps and a guidance of 5, and th
 for 4 steps without guidance. The LoRA's settings then win. With --steps 2 as well, the model takes 2 steps because of
 the options, and no guidance because of the LoRA.
 
-If several origins state a setting, the first in this list wins:
+pdmd.json is a file of settings. A model's folder may have one, and the user may write one that names another model as
+its `base`. Its key `call` holds further arguments for the diffusers pipeline. What one origin states is a `Layer`. If
+several origins state a setting, the first in this list wins:
 
 1. The options, or the arguments of `load_model`.
 2. The student's training, for its teacher under --with-teacher.
@@ -80,13 +82,6 @@ def resolve(source: ModelSource, downloads: bool = True) -> RequestedSettings:
     return RequestedSettings(values, source.option_layers, source.teacher_settings, set(source.options))
 
 
-def refuse_options(function: str, options: Mapping[str, Any]) -> None:
-    """Raise UserError if any option is set for a function, which pdmd cannot pass settings to."""
-    if any(option is not None for option in options.values()):
-        refused = "steps, guidance, size, LoRA or scheduler"
-        raise OptionError(f"{function} samples by its own code, so it takes no {refused}")
-
-
 def _resolve_student(source: ModelSource) -> RequestedSettings:
     """Return the settings of a pdmd student. It is sampled as it was trained, but for its size and added LoRAs."""
     assert source.student
@@ -97,38 +92,11 @@ def _resolve_student(source: ModelSource) -> RequestedSettings:
     return RequestedSettings(values, layers, source.teacher_settings, set(source.options), added_loras=added)
 
 
-@dataclass(frozen=True)
-class _Filled:
-    """The user's settings for a pipeline, after its LoRAs have filled the gaps."""
-
-    teacher_settings: Values
-    options: Values
-    lora_layers: list[Layer] = field(default_factory=list)  # what the LoRAs state, also where the user's value wins
-    experts: ExpertFiles | None = None
-    public: PublicStudent | None = None
-
-
-def _fill_from_loras(source: ModelSource, downloads: bool) -> _Filled:
-    """Fill the gaps from the headers of a pdmd student's LoRA files, and then from a public student's official
-    settings. Training ignores both, so a student's teacher does too."""
-    filled = _Filled(source.teacher_settings, source.options)
-    if source.teacher_of:
-        return filled
-    if headers := read_headers(source.loras, downloads):
-        experts = expert_files(source, headers)
-        filled = replace(filled, options=experts.options, lora_layers=experts.layers, experts=experts)
-    has_fixed_levels = "grid" in filled.options
-    public = None if has_fixed_levels else _public_student(source, filled.options)
-    if public is None:
-        return filled
-    teacher_settings, options = _with_official_defaults(source, filled.options, merge_layers(public.layers))
-    return _Filled(teacher_settings, options, [*public.layers, *filled.lora_layers], filled.experts, public)
-
-
 def _resolve_pipeline(source: ModelSource, downloads: bool) -> RequestedSettings:
     """Return the settings of a diffusers pipeline, with or without LoRAs."""
     from pdmd.sample.foreign import choice  # loads diffusers
 
+    # Whatever the user has left open is taken from the LoRAs, such as the 4 steps of a few-step LoRA.
     filled = _fill_from_loras(source, downloads)
     options, public, experts = filled.options, filled.public, filled.experts
 
@@ -151,6 +119,7 @@ def _resolve_pipeline(source: ModelSource, downloads: bool) -> RequestedSettings
         values = choice.unpack_settings(pipeline_class, in_files, options, predicts_noise)
         layers = [choice.unpack_layer(pipeline_class, layer, predicts_noise) for layer in layers]
 
+    # Separate the LoRAs that make the model what it is from those that go on top of it, such as a style.
     own, added = _split_loras(source, values, experts)
     if source.teacher_of and own.files and added.files:  # each origin's strength is only for its own files
         values["lora_strength"] = own.strengths + added.strengths
@@ -173,6 +142,69 @@ def _resolve_pipeline(source: ModelSource, downloads: bool) -> RequestedSettings
     if source.loras and not (public or experts or source.teacher_of or source.is_distilled):
         _warn_of_base_schedule(source, requested)
     return requested
+
+
+@dataclass(frozen=True)
+class _Filled:
+    """The user's settings for a pipeline, after its LoRAs have filled the gaps."""
+
+    teacher_settings: Values  # those that training would follow too, such as a size in a pdmd.json
+    options: Values  # those for sampling only, such as --steps
+    lora_layers: list[Layer] = field(default_factory=list)  # what the LoRAs state, also where the user's value wins
+    experts: ExpertFiles | None = None  # set if the LoRAs are the files of a student that pdmd has trained
+    public: PublicStudent | None = None  # set if the model or a LoRA is a known few-step model, such as SDXL-Turbo
+
+
+def _fill_from_loras(source: ModelSource, downloads: bool) -> _Filled:
+    """Fill the gaps from the headers of a pdmd student's LoRA files, and then from a public student's official
+    settings. Training ignores both, so a student's teacher does too."""
+    filled = _Filled(source.teacher_settings, source.options)
+    if source.teacher_of:
+        return filled
+    if headers := read_headers(source.loras, downloads):
+        experts = expert_files(source, headers)
+        filled = replace(filled, options=experts.options, lora_layers=experts.layers, experts=experts)
+    has_fixed_levels = "grid" in filled.options
+    public = None if has_fixed_levels else _public_student(source, filled.options)
+    if public is None:
+        return filled
+    teacher_settings, options = _with_official_defaults(source, filled.options, merge_layers(public.layers))
+    return _Filled(teacher_settings, options, [*public.layers, *filled.lora_layers], filled.experts, public)
+
+
+def _public_student(source: ModelSource, options: Values) -> PublicStudent | None:
+    """Return the public student that the model or one of its LoRAs is, or None if pdmd knows none of them.
+
+    Warns if an unknown model seems to be made for few steps, and nobody says how many.
+    """
+    model = source.without_alias
+    if model.student:
+        return None
+    public = recognise_public_student(model.name, model.files.class_name, options.get("lora", ()))
+    seems_distilled = source.is_distilled or any(map(needs_few_steps, source.loras))
+    if seems_distilled and not (public or "steps" in options or source.user_states("steps")):
+        warn(f"{source.name} seems to be made for few steps, but none are stated; give its --steps and --guidance")
+    return public
+
+
+def _with_official_defaults(source: ModelSource, options: Values, official: Values) -> tuple[Values, Values]:
+    """Return the teacher's settings and the options, with the `official` settings that the user has not replaced.
+
+    The official timesteps are dropped if the user has chosen another number of steps, or other noise levels.
+    """
+    user_settings = source.user_settings
+    user_call = user_settings.get("call") or {}
+    user_steps = options.get("steps") or user_settings.get("steps")
+
+    defaults = {key: value for key, value in official.items() if not source.user_states(key)}
+    if "call" in official:
+        defaults["call"] = official["call"] | user_call
+    changes_steps = user_steps and user_steps != official.get("steps")
+    if changes_steps or user_call.keys() & LEVELS:
+        defaults.pop("timesteps", None)
+
+    default_settings, default_options = split_keys(defaults)
+    return source.teacher_settings | default_settings, default_options | options
 
 
 def _split_loras(source: ModelSource, values: Values, experts: ExpertFiles | None) -> tuple[Loras, Loras]:
@@ -255,6 +287,16 @@ def _without_steps(settings: Values) -> Values:
     return settings
 
 
+# Refusals and warnings
+
+
+def refuse_options(function: str, options: Mapping[str, Any]) -> None:
+    """Raise UserError if any option is set for a function, which pdmd cannot pass settings to."""
+    if any(option is not None for option in options.values()):
+        refused = "steps, guidance, size, LoRA or scheduler"
+        raise OptionError(f"{function} samples by its own code, so it takes no {refused}")
+
+
 def _check_options(source: ModelSource) -> None:
     """Raise UserError if an option is malformed, or does not apply to this kind of model."""
     name, options = source.name, source.options
@@ -314,38 +356,3 @@ def _warn_of_base_schedule(source: ModelSource, requested: RequestedSettings) ->
     if not states_spacing:
         lora = short_name((few_step_names or source.loras)[0])
         warn(f"{lora} seems to be a few-step LoRA, but gets the teacher's timesteps; give the LoRA's {advice}")
-
-
-def _public_student(source: ModelSource, options: Values) -> PublicStudent | None:
-    """Return the public student that the model or one of its LoRAs is, or None if pdmd knows none of them.
-
-    Warns if an unknown model seems to be made for few steps, and nobody says how many.
-    """
-    model = source.without_alias
-    if model.student:
-        return None
-    public = recognise_public_student(model.name, model.files.class_name, options.get("lora", ()))
-    seems_distilled = source.is_distilled or any(map(needs_few_steps, source.loras))
-    if seems_distilled and not (public or "steps" in options or source.user_states("steps")):
-        warn(f"{source.name} seems to be made for few steps, but none are stated; give its --steps and --guidance")
-    return public
-
-
-def _with_official_defaults(source: ModelSource, options: Values, official: Values) -> tuple[Values, Values]:
-    """Return the teacher's settings and the options, with the `official` settings that the user has not replaced.
-
-    The official timesteps are dropped if the user has chosen another number of steps, or other noise levels.
-    """
-    user_settings = source.user_settings
-    user_call = user_settings.get("call") or {}
-    user_steps = options.get("steps") or user_settings.get("steps")
-
-    defaults = {key: value for key, value in official.items() if not source.user_states(key)}
-    if "call" in official:
-        defaults["call"] = official["call"] | user_call
-    changes_steps = user_steps and user_steps != official.get("steps")
-    if changes_steps or user_call.keys() & LEVELS:
-        defaults.pop("timesteps", None)
-
-    default_settings, default_options = split_keys(defaults)
-    return source.teacher_settings | default_settings, default_options | options

@@ -1,4 +1,11 @@
-"""Describes a model's sampling settings in words, with the origin of each value and the values that were overridden."""
+"""Describes a model's sampling settings in words, with the origin of each value and the values that were overridden:
+
+    Euler, 2 steps (your options); no guidance (default). Overridden: 4 steps (the LoRA's name)
+
+An origin is a place that can state settings, such as the command line, a model's pdmd.json or a LoRA. The settings keep
+what each origin has requested, as one `Layer` for each. A value is attributed to the strongest origin that requested
+it, and a requested value that is not in effect counts as overridden.
+"""
 
 from __future__ import annotations
 
@@ -22,6 +29,34 @@ PRINTED = (
     *("sampler", "scheduler", "steps", "guidance", "shift", "grid", "timesteps", "sigmas", "height", "width"),
     *("negative_prompt", "prompt_suffix", "noise", "lora", "lora_strength", "call"),
 )
+
+
+def in_words(settings: SamplingSettings) -> str:
+    """Return all settings in words, with their origins."""
+    overridden = _overridden(settings)
+    return _by_origin(_used(settings)) + (f". Overridden: {_by_origin(overridden)}" if overridden else "")
+
+
+def in_brief(settings: SamplingSettings) -> str:
+    """Return a short description for pdmd's own models, such as "Euler, 4 steps, no guidance, 64 x 64".
+
+    Only the settings that differ from the model's own get their origin. If a stated setting was overridden, the result
+    is that of `in_words`.
+    """
+    if _overridden(settings):
+        return in_words(settings)
+    usual, changed = [], []
+    for setting in _used(settings):
+        is_models_own = setting.origin in (Origin.DEFAULT, Origin.TRAINING, Origin.OWN_FILE)
+        if not is_models_own:
+            changed.append(setting)
+        elif setting.key not in ("grid", "height", "width"):
+            usual.append(_short_phrase(setting))
+    is_size_changed = any(setting.key in ("height", "width") for setting in changed)
+    if settings.height and settings.width and not is_size_changed:
+        usual.append(f"{settings.height} x {settings.width}")
+    clauses = [", ".join(usual), _by_origin(changed)]
+    return "; ".join(clause for clause in clauses if clause)
 
 
 @dataclass(frozen=True)
@@ -111,37 +146,6 @@ def _normalised(stated: Mapping[str, Any]) -> dict[str, Any]:
         if values.get(key) is not None:
             values[key] = _as_list(values[key])
     return values
-
-
-def in_words(settings: SamplingSettings) -> str:
-    """Return all settings in words, with their origins.
-
-    For example: "Euler, 2 steps (your options); no guidance (default). Overridden: 4 steps (the LoRA's name)".
-    """
-    overridden = _overridden(settings)
-    return _by_origin(_used(settings)) + (f". Overridden: {_by_origin(overridden)}" if overridden else "")
-
-
-def in_brief(settings: SamplingSettings) -> str:
-    """Return a short description for pdmd's own models, such as "Euler, 4 steps, no guidance, 64 x 64".
-
-    Only the settings that differ from the model's own get their origin. If a stated setting was overridden, the result
-    is that of `in_words`.
-    """
-    if _overridden(settings):
-        return in_words(settings)
-    usual, changed = [], []
-    for setting in _used(settings):
-        is_models_own = setting.origin in (Origin.DEFAULT, Origin.TRAINING, Origin.OWN_FILE)
-        if not is_models_own:
-            changed.append(setting)
-        elif setting.key not in ("grid", "height", "width"):
-            usual.append(_short_phrase(setting))
-    is_size_changed = any(setting.key in ("height", "width") for setting in changed)
-    if settings.height and settings.width and not is_size_changed:
-        usual.append(f"{settings.height} x {settings.width}")
-    clauses = [", ".join(usual), _by_origin(changed)]
-    return "; ".join(clause for clause in clauses if clause)
 
 
 def _short_phrase(setting: Setting) -> str:

@@ -1,6 +1,16 @@
 """Defines `Teacher`, the interface that every model family implements, and the small types that go with it.
 
-Runs and samplers use only this interface, so the details of diffusers stay inside this package.
+A teacher is the many-step model that is distilled. A "family" is its class for one architecture, such as Wan. Runs and
+samplers use only this interface, so the details of diffusers stay inside this package. In short:
+
+    cond = teacher.encode(["a red fox"])     # the prompts' conditions
+    v = teacher.guided(x, t, cond)           # its velocity with CFG, at noise level t (1 is pure noise)
+    student = teacher.network()              # a trainable copy of its network
+    v = teacher.velocity(student, x, t, cond)
+    pixels = teacher.decode(x)
+
+A model may have several "experts", which are networks for different ranges of noise levels. Its "identity" is a dict of
+checksums and settings, which runs and results record to recognise the model later.
 """
 
 from __future__ import annotations
@@ -58,132 +68,6 @@ OLD_DRIVER = (
     "if nvidia-smi shows an older CUDA than torch.version.cuda, update the driver, or install torch and torchvision "
     "for an older CUDA, such as cu126 (docs/install.md#an-older-driver)"
 )
-
-
-@dataclass(frozen=True)
-class Prompts:
-    """Prompt texts. For editing and for image to video, `images` has the image or images of each prompt."""
-
-    texts: list[str]
-    images: Images = None
-
-    def __len__(self) -> int:
-        return len(self.texts)
-
-    def __getitem__(self, rows: Sequence[int]) -> Prompts:
-        images = None if self.images is None else [self.images[i] for i in rows]
-        return Prompts([self.texts[i] for i in rows], images)
-
-
-@dataclass(frozen=True)
-class TokenLimit:
-    """How many `tokens` of a prompt the text encoder called `encoder` reads, including the special tokens."""
-
-    encoder: str
-    tokenizer: Any
-    tokens: int
-
-    def cuts(self, prompt: str) -> bool:
-        """Return whether the prompt is too long, so that the encoder does not read its end."""
-        # A short prompt need not be tokenised: it has at most one token per byte, and a few special tokens.
-        if not prompt or len(prompt.encode(errors="replace")) + 3 <= self.tokens:
-            return False
-        return len(self.tokenizer(prompt, verbose=False).input_ids) > self.tokens
-
-
-@dataclass(frozen=True)
-class Lora:
-    """A LoRA adapter, which adds (alpha / rank) B A to a layer's weight. `seed` determines its initial weights."""
-
-    name: str
-    rank: int
-    alpha: float
-    seed: int
-
-
-@dataclass(frozen=True)
-class Compute:
-    """How networks run.
-
-    dtype           the precision of matrix products and frozen weights; trained weights, gradients, losses are float32
-    checkpointing   gradient checkpointing: the backward pass recomputes activations
-    offload         activations are offloaded to host memory until the backward pass
-    compile         the blocks are compiled with torch.compile
-    device          the device, as torch names it
-    attention       the attention backend
-    keep_attention  gradient checkpointing saves the output of self-attention and does not recompute it
-    """
-
-    dtype: Dtype = "float32"
-    checkpointing: bool = False
-    offload: bool = False
-    compile: bool = False
-    device: str = "cpu"
-    attention: Literal["torch", "cudnn", "flash3"] = "torch"
-    keep_attention: bool = False
-
-    def __post_init__(self) -> None:
-        object.__setattr__(self, "dtype", as_dtype("dtype", self.dtype))
-        object.__setattr__(self, "device", as_device("device", self.device))
-        check_choices(self)
-
-    @property
-    def stated(self) -> dict[str, str]:
-        """The settings that a model's identity must state: "dtype" and "device", unless they have their defaults.
-
-        For example, it is {"dtype": "bfloat16"} for bfloat16 on the CPU, and {} for float32 on the CPU.
-        """
-        settings = {"dtype": self.dtype, "device": self.device}
-        return {key: value for key, value in settings.items() if value != getattr(Compute, key)}
-
-    def stated_with(self, weights: Mapping[str, Any]) -> dict[str, str]:
-        """Return `stated` for a model with these `weights`, marked if a LoRA is merged into them in bfloat16.
-
-        Version 0.4.0 lost a part of such a LoRA to rounding, so the samples that it made must not be reused. The mark,
-        an entry "rounding", gives the model a new identity, which those samples do not match.
-
-        `weights` is the identity of the model's weights. It has the key "fine_tune" if a LoRA is merged into them.
-        """
-        is_rounded = "fine_tune" in weights and self.dtype == "bfloat16"
-        return self.stated | ({"rounding": "stochastic"} if is_rounded else {})
-
-
-def check_device(device: str) -> None:
-    """Raise UserError if the device is unknown or not available."""
-    kind = device.partition(":")[0]  # "cuda" for "cuda:1"
-    check_known(f"device {device!r} cannot be used here", kind, DEVICES)
-    if device == "cpu":
-        return
-    import torch
-
-    try:
-        float(torch.zeros(1, device=device))  # raises an error if the device does not work
-    except (RuntimeError, AssertionError, NotImplementedError) as error:
-        reason = first_line(error)
-        if kind == "cuda" and not torch.backends.cuda.is_built():
-            reason = f"the installed torch is for CPUs; {WITH_CUDA}"
-        elif kind == "cuda" and "too old" in reason:
-            reason = f"the NVIDIA driver is too old for this torch; {OLD_DRIVER}"
-        raise UserError(f"device {device!r} cannot be used here: {reason}") from error
-
-
-def compute_in(device: str, dtype: str | None = None) -> Compute:
-    """Return the settings for inference on a device.
-
-    The default dtype is bfloat16 on a GPU, where it is many times faster, and float32 on a CPU. Raises UserError if the
-    dtype is unknown or the device is not available.
-    """
-    dtype = dtype or ("float32" if device == "cpu" else "bfloat16")
-    check_known(f"dtype {dtype!r}", dtype, DTYPES)
-    check_device(device)
-    return Compute(dtype, device=device)  # type: ignore[arg-type]
-
-
-def faster_dtype(device: str) -> Dtype:
-    """Return bfloat16 for GPUs of CUDA and for CPUs that have it in hardware, and float32 for any other device."""
-    if device == "cpu":
-        return "bfloat16" if cpu_has_bfloat16() else "float32"
-    return "bfloat16" if device.startswith("cuda") and not emulates_bfloat16(device) else "float32"
 
 
 class Teacher(protocol.Teacher, Protocol):
@@ -430,6 +314,132 @@ class Teacher(protocol.Teacher, Protocol):
     def copies_on_cpu(self) -> AbstractContextManager[None]:
         """Inside this block, `network` makes its full copies in host memory."""
         return nullcontext()
+
+
+@dataclass(frozen=True)
+class Prompts:
+    """Prompt texts. For editing and for image to video, `images` has the image or images of each prompt."""
+
+    texts: list[str]
+    images: Images = None
+
+    def __len__(self) -> int:
+        return len(self.texts)
+
+    def __getitem__(self, rows: Sequence[int]) -> Prompts:
+        images = None if self.images is None else [self.images[i] for i in rows]
+        return Prompts([self.texts[i] for i in rows], images)
+
+
+@dataclass(frozen=True)
+class TokenLimit:
+    """How many `tokens` of a prompt the text encoder called `encoder` reads, including the special tokens."""
+
+    encoder: str
+    tokenizer: Any
+    tokens: int
+
+    def cuts(self, prompt: str) -> bool:
+        """Return whether the prompt is too long, so that the encoder does not read its end."""
+        # A short prompt need not be tokenised: it has at most one token per byte, and a few special tokens.
+        if not prompt or len(prompt.encode(errors="replace")) + 3 <= self.tokens:
+            return False
+        return len(self.tokenizer(prompt, verbose=False).input_ids) > self.tokens
+
+
+@dataclass(frozen=True)
+class Lora:
+    """A LoRA adapter, which adds (alpha / rank) B A to a layer's weight. `seed` determines its initial weights."""
+
+    name: str
+    rank: int
+    alpha: float
+    seed: int
+
+
+@dataclass(frozen=True)
+class Compute:
+    """How networks run.
+
+    dtype           the precision of matrix products and frozen weights; trained weights, gradients, losses are float32
+    checkpointing   gradient checkpointing: the backward pass recomputes activations
+    offload         activations are offloaded to host memory until the backward pass
+    compile         the blocks are compiled with torch.compile
+    device          the device, as torch names it
+    attention       the attention backend
+    keep_attention  gradient checkpointing saves the output of self-attention and does not recompute it
+    """
+
+    dtype: Dtype = "float32"
+    checkpointing: bool = False
+    offload: bool = False
+    compile: bool = False
+    device: str = "cpu"
+    attention: Literal["torch", "cudnn", "flash3"] = "torch"
+    keep_attention: bool = False
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "dtype", as_dtype("dtype", self.dtype))
+        object.__setattr__(self, "device", as_device("device", self.device))
+        check_choices(self)
+
+    @property
+    def stated(self) -> dict[str, str]:
+        """The settings that a model's identity must state: "dtype" and "device", unless they have their defaults.
+
+        For example, it is {"dtype": "bfloat16"} for bfloat16 on the CPU, and {} for float32 on the CPU.
+        """
+        settings = {"dtype": self.dtype, "device": self.device}
+        return {key: value for key, value in settings.items() if value != getattr(Compute, key)}
+
+    def stated_with(self, weights: Mapping[str, Any]) -> dict[str, str]:
+        """Return `stated` for a model with these `weights`, marked if a LoRA is merged into them in bfloat16.
+
+        Version 0.4.0 lost a part of such a LoRA to rounding, so the samples that it made must not be reused. The mark,
+        an entry "rounding", gives the model a new identity, which those samples do not match.
+
+        `weights` is the identity of the model's weights. It has the key "fine_tune" if a LoRA is merged into them.
+        """
+        is_rounded = "fine_tune" in weights and self.dtype == "bfloat16"
+        return self.stated | ({"rounding": "stochastic"} if is_rounded else {})
+
+
+def check_device(device: str) -> None:
+    """Raise UserError if the device is unknown or not available."""
+    kind = device.partition(":")[0]  # "cuda" for "cuda:1"
+    check_known(f"device {device!r} cannot be used here", kind, DEVICES)
+    if device == "cpu":
+        return
+    import torch
+
+    try:
+        float(torch.zeros(1, device=device))  # raises an error if the device does not work
+    except (RuntimeError, AssertionError, NotImplementedError) as error:
+        reason = first_line(error)
+        if kind == "cuda" and not torch.backends.cuda.is_built():
+            reason = f"the installed torch is for CPUs; {WITH_CUDA}"
+        elif kind == "cuda" and "too old" in reason:
+            reason = f"the NVIDIA driver is too old for this torch; {OLD_DRIVER}"
+        raise UserError(f"device {device!r} cannot be used here: {reason}") from error
+
+
+def compute_in(device: str, dtype: str | None = None) -> Compute:
+    """Return the settings for inference on a device.
+
+    The default dtype is bfloat16 on a GPU, where it is many times faster, and float32 on a CPU. Raises UserError if the
+    dtype is unknown or the device is not available.
+    """
+    dtype = dtype or ("float32" if device == "cpu" else "bfloat16")
+    check_known(f"dtype {dtype!r}", dtype, DTYPES)
+    check_device(device)
+    return Compute(dtype, device=device)  # type: ignore[arg-type]
+
+
+def faster_dtype(device: str) -> Dtype:
+    """Return bfloat16 for GPUs of CUDA and for CPUs that have it in hardware, and float32 for any other device."""
+    if device == "cpu":
+        return "bfloat16" if cpu_has_bfloat16() else "float32"
+    return "bfloat16" if device.startswith("cuda") and not emulates_bfloat16(device) else "float32"
 
 
 alias_teacher_members(Teacher)

@@ -20,6 +20,19 @@ MAX_LISTED = 5
 PlaceAndText = tuple[str, str]
 
 
+def prompt_warnings(
+    prompts: Sequence[PlaceAndText], limits: Sequence[TokenLimit], negative_prompt: str = ""
+) -> list[str]:
+    """Return warnings about the prompts that are cut at these `limits`, or that have a web UI's weights or tags.
+
+    The negative prompt gets separate warnings.
+    """
+    warnings = []
+    for group in prompts, [("the negative prompt", negative_prompt)]:
+        warnings += _cut_warnings(group, limits) + _syntax_warnings(group)
+    return warnings
+
+
 def pipeline_limits(pipeline: Any, call: Mapping[str, Any]) -> list[TokenLimit]:
     """Return the token limit of each text encoder of a diffusers pipeline that is called with the arguments `call`.
 
@@ -41,19 +54,6 @@ def pipeline_limits(pipeline: Any, call: Mapping[str, Any]) -> list[TokenLimit]:
             tokens = sequence_length or fixed_length or tokens
         limits.append(TokenLimit(encoder, tokenizer, tokens))
     return limits
-
-
-def prompt_warnings(
-    prompts: Sequence[PlaceAndText], limits: Sequence[TokenLimit], negative_prompt: str = ""
-) -> list[str]:
-    """Return warnings about the prompts that are cut at these `limits`, or that have a web UI's weights or tags.
-
-    The negative prompt gets separate warnings.
-    """
-    warnings = []
-    for group in prompts, [("the negative prompt", negative_prompt)]:
-        warnings += _cut_warnings(group, limits) + _syntax_warnings(group)
-    return warnings
 
 
 def _cut_warnings(prompts: Sequence[PlaceAndText], limits: Sequence[TokenLimit]) -> list[str]:

@@ -17,7 +17,7 @@ from pdmd.errors import OptionError, UserError, warn
 from pdmd.sample.foreign import modular
 from pdmd.sample.foreign.fastwan import FastWanPipeline, FastWanScheduler
 from pdmd.sample.foreign.schedulers import is_plain_euler
-from pdmd.teachers.families.stock.arguments import guidance_note, with_call_unpacked
+from pdmd.teachers.families.stock.arguments import GuidanceConvention, with_call_unpacked
 from pdmd.teachers.sources.kinds import pipeline_class
 from pdmd.teachers.sources.model_files import SETTINGS_FILE
 from pdmd.teachers.sources.model_source import SCHEDULER_CONFIG, ModelSource
@@ -141,5 +141,5 @@ def explain_guidance(name: str, pipeline_type: Any, values: Mapping[str, Any]) -
     guidance = values.get("guidance")
     if not isinstance(guidance, int | float):
         return
-    if note := guidance_note(pipeline_type, guidance, values.get("call") or {}):
+    if note := GuidanceConvention.of(pipeline_type).note(guidance, values.get("call") or {}):
         warn(f"{name}: {note}")

@@ -30,7 +30,7 @@ from pdmd.sample.schedule import (
 )
 from pdmd.sample.settings_in_words import numbers_in_words
 from pdmd.sample.stopwatch import DECODER, DENOISING, TEXT_ENCODER, WHOLE_SAMPLE, Moment, Stopwatch
-from pdmd.teachers.families.stock.arguments import guidance_argument
+from pdmd.teachers.families.stock.arguments import GuidanceConvention
 from pdmd.teachers.sources.sampling import EULER, SamplingSettings, effective_shift, uses_guidance
 
 #: Sampling may end at a sigma up to this. Stable Diffusion's lowest in training is 0.029.
@@ -177,7 +177,7 @@ def _guidance_difference(settings: SamplingSettings, schedule: Schedule) -> str:
         return "states no guidance, but its pipeline takes several passes for a step" if has_cfg else ""
     # A guidance-distilled network takes a scale as an input, which comes from the pipeline's `guidance_scale`. In a
     # pipeline that also has `true_cfg_scale`, the stated guidance goes there instead, and so misses that input.
-    sets_embedded_scale = guidance_argument(settings.requested.pipeline_class) == "guidance_scale"
+    sets_embedded_scale = GuidanceConvention.of(settings.requested.pipeline_class).argument == "guidance_scale"
     if has_cfg or (schedule.guidance == GuidanceKind.EMBEDDED and sets_embedded_scale):
         return ""
     return (

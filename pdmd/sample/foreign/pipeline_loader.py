@@ -1,4 +1,11 @@
-"""Loads a diffusers pipeline, and gives it the requested LoRAs, scheduler and guidance."""
+"""Loads a diffusers pipeline that samples with its own loop, with the requested LoRAs, scheduler and guidance.
+
+`load_pipeline_model` gets the `RequestedSettings`, which have only what the user or the model's files have stated, such
+as 4 steps. It fills in the rest from the pipeline's defaults, and returns a `PipelineModel`. On the way it collects the
+model's "identity": the checksums and options by which the benchmark decides whether stored samples can be reused.
+
+"Levels" are timesteps or sigmas that the settings list one by one.
+"""
 
 from __future__ import annotations
 
@@ -185,7 +192,7 @@ def _set_guidance(pipeline: Any, name: str, settings: SamplingSettings) -> None:
     requested = settings.requested
     if "guidance" in requested.values and not isinstance(settings.guidance, Sequence):  # one scale, not one per expert
         guiders = arguments.stock_parts(pipeline, settings.guidance)
-        takes_guidance = guiders or arguments.guidance_argument(type(pipeline))
+        takes_guidance = guiders or arguments.GuidanceConvention.of(type(pipeline)).argument
         if uses_guidance(settings.guidance) and not takes_guidance:
             raise OptionError(f"{name}: {type(pipeline).__name__} takes no guidance; leave it out")
         for part, guider in guiders.items():

@@ -1,6 +1,10 @@
-"""Wraps a diffusers pipeline as a model. The pipeline runs its own loop, and makes one sample at a time.
+"""Wraps a diffusers pipeline as a model that pdmd can sample and benchmark.
 
-If the pipeline also makes audio, that is neither saved nor measured.
+    pixels = model.generate(["a red fox"], seeds=[0])  # uint8 (n, frames, H, W, 3)
+
+The pipeline runs its own loop, and makes one sample at a time. `PipelineModel` turns pdmd's settings into the arguments
+of that call, and seeds it. It also watches the call, to count and time the network's passes and to warn of settings
+that the pipeline has ignored. If the pipeline also makes audio, that is neither saved nor measured.
 """
 
 from __future__ import annotations

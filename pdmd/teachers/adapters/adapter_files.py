@@ -96,36 +96,6 @@ class Reading:
 WHOLE_FILE = Reading()
 
 
-@dataclass(frozen=True)
-class ParameterChange:
-    """The change of one parameter.
-
-    x        the difference to add or, if `is_new`, the parameter's new value
-    is_new   whether x replaces the parameter
-    factors  for a plain LoRA, its A and B, with x = B A. B includes the scale
-    norms    for DoRA, its magnitudes: the norms that the rows or columns must have after the change
-    """
-
-    x: Tensor
-    is_new: bool = False
-    factors: tuple[Tensor, Tensor] | None = None
-    norms: Tensor | None = None
-
-    def difference(self, before: Tensor) -> Tensor:
-        """Return what must be added to the parameter `before`, in that parameter's shape."""
-        x = self.x.reshape(before.shape)
-        if not self.is_new and self.norms is None:
-            return x
-        after = x if self.is_new else before + x
-        if self.norms is not None:  # DoRA: rescale each row, or each column, to its stored norm
-            has_norm_per_row = self.norms.ndim == 1 or len(self.norms) == len(after)
-            dim_of_norms = 0 if has_norm_per_row else 1
-            dims = [dim for dim in range(after.ndim) if dim != dim_of_norms]
-            current_norms = torch.linalg.vector_norm(after, dim=dims, keepdim=True) + torch.finfo(after.dtype).eps
-            after = after * (self.norms.reshape(current_norms.shape) / current_norms)
-        return after - before
-
-
 def read_changes(
     file: Path, wanted: Callable[[str], bool], reading: Reading = WHOLE_FILE
 ) -> Iterator[tuple[str, str, ParameterChange]]:
@@ -160,6 +130,36 @@ def read_changes(
         log_once_per_command(f"LoRA {file}: a LoKr of whole matrices does not use {first_and_count(lokr_alphas)}")
     if unused_alphas:
         warn(f"{file}: no effect of {first_and_count(unused_alphas)}, because an alpha scales only low-rank factors")
+
+
+@dataclass(frozen=True)
+class ParameterChange:
+    """The change of one parameter.
+
+    x        the difference to add or, if `is_new`, the parameter's new value
+    is_new   whether x replaces the parameter
+    factors  for a plain LoRA, its A and B, with x = B A. B includes the scale
+    norms    for DoRA, its magnitudes: the norms that the rows or columns must have after the change
+    """
+
+    x: Tensor
+    is_new: bool = False
+    factors: tuple[Tensor, Tensor] | None = None
+    norms: Tensor | None = None
+
+    def difference(self, before: Tensor) -> Tensor:
+        """Return what must be added to the parameter `before`, in that parameter's shape."""
+        x = self.x.reshape(before.shape)
+        if not self.is_new and self.norms is None:
+            return x
+        after = x if self.is_new else before + x
+        if self.norms is not None:  # DoRA: rescale each row, or each column, to its stored norm
+            has_norm_per_row = self.norms.ndim == 1 or len(self.norms) == len(after)
+            dim_of_norms = 0 if has_norm_per_row else 1
+            dims = [dim for dim in range(after.ndim) if dim != dim_of_norms]
+            current_norms = torch.linalg.vector_norm(after, dim=dims, keepdim=True) + torch.finfo(after.dtype).eps
+            after = after * (self.norms.reshape(current_norms.shape) / current_norms)
+        return after - before
 
 
 def keys_by_layer(file: Path) -> dict[str, LayerKeys]:
@@ -282,6 +282,8 @@ class Scale:
     """The scale of a file's factors, and where it comes from. Merging, the file's identity and the line on the screen
     all read this record. Its properties raise the errors of `read_changes` if the file is damaged.
 
+    reading      what is ignored in the `file`
+    origin       which of the ways to state a scale counts
     ranks        the rank of each layer that has low-rank factors
     peft_config  the adapter_config.json that belongs to the file, if there is one
     stated       the alphas in the header, as text by their keys; empty if alpha tensors or a configuration come first

@@ -1,7 +1,12 @@
-"""Tells the user how an adapter file is read: its rank, its scale, and where that scale comes from.
+"""Tells the user how an adapter file, such as a LoRA, is read. `report` prints one line for each file:
 
-Each file gets one line, which is a warning if the scale is in doubt. Further warnings say that the file changes
-nothing, or that layers are left out. Only the file is read, so a dry run prints the same lines.
+    LoRA ink.safetensors: rank 16, scale 0.5, from its alpha tensors
+
+The scale is usually alpha / rank, but training tools state alpha in different places, or not at all. adapter_files.py
+decides that, and this file only puts its `Scale` into words. The line is a warning if the scale is in doubt.
+
+Further warnings say that the file changes nothing, or that layers are left out. Only the file is read, so a dry run
+prints the same lines. A tensor's "role" says what it is to its layer, such as "lora_A" or "alpha".
 """
 
 from __future__ import annotations

@@ -145,21 +145,6 @@ class LayerNames:
         return targets if has_each_row else {}
 
 
-def image_layers_that_wan22_lacks(pipeline: Any) -> frozenset[str]:
-    """Return the layers with which Wan2.1 attends to the input image, if the pipeline is a Wan2.2; otherwise nothing.
-
-    LoRAs of Wan2.1-I2V are often used on Wan2.2. The names have underscores for dots.
-    """
-    net = pipeline.components.get("transformer")
-    is_wan22 = pipeline.config.get("boundary_ratio") is not None or pipeline.config.get("expand_timesteps")
-    if net is None or not type(net).__name__.startswith("Wan") or not is_wan22 or net.config.get("image_dim"):
-        return frozenset()
-    names = list(WAN_IMAGE_EMBEDDER)
-    for block in range(len(net.blocks)):
-        names += [f"blocks.{block}.{layer}" for layer in WAN_IMAGE_ATTENTION]
-    return frozenset(name.replace(".", "_") for name in names)
-
-
 class UnknownLayer(ValueError):  # noqa: N818 - says what is wrong
     """A file names a layer that the network does not have."""
 
@@ -175,6 +160,21 @@ def _spellings(layer: str) -> Iterator[str]:
         return
     for separators in product("_.", repeat=len(words) - 1):
         yield words[0] + "".join(separator + word for separator, word in zip(separators, words[1:], strict=True))
+
+
+def image_layers_that_wan22_lacks(pipeline: Any) -> frozenset[str]:
+    """Return the layers with which Wan2.1 attends to the input image, if the pipeline is a Wan2.2; otherwise nothing.
+
+    LoRAs of Wan2.1-I2V are often used on Wan2.2. The names have underscores for dots.
+    """
+    net = pipeline.components.get("transformer")
+    is_wan22 = pipeline.config.get("boundary_ratio") is not None or pipeline.config.get("expand_timesteps")
+    if net is None or not type(net).__name__.startswith("Wan") or not is_wan22 or net.config.get("image_dim"):
+        return frozenset()
+    names = list(WAN_IMAGE_EMBEDDER)
+    for block in range(len(net.blocks)):
+        names += [f"blocks.{block}.{layer}" for layer in WAN_IMAGE_ATTENTION]
+    return frozenset(name.replace(".", "_") for name in names)
 
 
 class EncoderNames:

@@ -1,7 +1,9 @@
 """Reads the header that pdmd writes into the LoRA files of its students, and puts such files in the right order.
 
-Users may pass these files on their own, without the student's folder, so each file's header says how the student is
-sampled, and which transformer of the base model the file belongs to.
+A student has one LoRA file for each "expert", a network that takes some of its steps. Users may pass these files on
+their own and in any order, as in `--lora expert_2.safetensors --lora expert_1.safetensors`. So each file's header says
+which steps it takes, and which transformer of the base model it belongs to. `by_steps` and `by_transformer` sort by
+these two.
 """
 
 from __future__ import annotations

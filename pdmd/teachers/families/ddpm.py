@@ -1,6 +1,8 @@
 """The teacher for unconditional U-Nets in the diffusers format, such as google/ddpm-cifar10-32.
 
-DDPM's sample is the flow's x_t divided by radius(t). ddpm_schedule.py converts between the two.
+pdmd distils flows, x_t = (1 - t) x0 + t eps, so `Ddpm` presents the U-Net as one. DDPM's sample is that x_t divided by
+radius(t) = sqrt((1 - t)^2 + t^2). A `Schedule` maps each noise level t to a DDPM timestep, and the U-Net's prediction
+to a velocity. There are no prompts and no autoencoder, and a student is a full copy of the U-Net.
 """
 
 from __future__ import annotations
@@ -215,6 +217,36 @@ def _changed_options(configured_class: Any, config: Mapping[str, Any]) -> dict[s
     return changed
 
 
+# Loading the teacher from its folder
+
+
+def load(source: ModelSource, options: TeacherOptions) -> Ddpm:
+    """Load the teacher from a folder or from the hub. Raises UserError if it cannot be loaded, or is a student."""
+    options.refuse_conditions(source.name)
+    with torch.device("meta"):  # check the configuration before the weights are downloaded
+        config = random_unet(_unet_folder(source, options.compute)).config
+    schedule = read_schedule(source.folder, max(image_size(config)))
+    unet = read_unet(part_folder(source.downloaded().folder, "unet"))
+    return Ddpm(unet, schedule, source, options.compute)
+
+
+def blank(source: ModelSource, compute: Compute) -> Ddpm:
+    """Return a teacher of the same size with random weights, to measure time and memory."""
+    unet = random_unet(_unet_folder(source, compute))
+    return Ddpm(unet, read_schedule(source.folder, max(image_size(unet.config))), source, compute)
+
+
+def _unet_folder(source: ModelSource, compute: Compute) -> Path:
+    """Return the folder of a teacher's U-Net. Raises UserError for a student, or if it cannot run as `compute` says."""
+    if source.without_alias.student:
+        raise UserError(
+            f"{source.name} is a student and only works at its own steps; to train it further, name its teacher and "
+            f"add --set {quote(f'start_from={source.name}')}"
+        )
+    check_compute(source.name, compute)
+    return part_folder(source.folder, "unet")
+
+
 def image_size(config: Any) -> tuple[int, int]:
     size = config.sample_size
     return (size, size) if isinstance(size, int) else (size[0], size[1])
@@ -313,30 +345,3 @@ def read_schedule(folder: Path, side: int | None) -> Schedule:
         return Schedule.read(scheduler_config(folder), side)
     except (OSError, ValueError, TypeError, RuntimeError, ImportError, UserError) as error:
         raise UserError(f"cannot read {path}: {first_line(error)}") from error
-
-
-def load(source: ModelSource, options: TeacherOptions) -> Ddpm:
-    """Load the teacher from a folder or from the hub. Raises UserError if it cannot be loaded, or is a student."""
-    options.refuse_conditions(source.name)
-    with torch.device("meta"):  # check the configuration before the weights are downloaded
-        config = random_unet(_unet_folder(source, options.compute)).config
-    schedule = read_schedule(source.folder, max(image_size(config)))
-    unet = read_unet(part_folder(source.downloaded().folder, "unet"))
-    return Ddpm(unet, schedule, source, options.compute)
-
-
-def blank(source: ModelSource, compute: Compute) -> Ddpm:
-    """Return a teacher of the same size with random weights, to measure time and memory."""
-    unet = random_unet(_unet_folder(source, compute))
-    return Ddpm(unet, read_schedule(source.folder, max(image_size(unet.config))), source, compute)
-
-
-def _unet_folder(source: ModelSource, compute: Compute) -> Path:
-    """Return the folder of a teacher's U-Net. Raises UserError for a student, or if it cannot run as `compute` says."""
-    if source.without_alias.student:
-        raise UserError(
-            f"{source.name} is a student and only works at its own steps; to train it further, name its teacher and "
-            f"add --set {quote(f'start_from={source.name}')}"
-        )
-    check_compute(source.name, compute)
-    return part_folder(source.folder, "unet")

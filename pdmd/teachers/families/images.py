@@ -23,20 +23,6 @@ from pdmd.teachers.sources.model_files import Settings
 PATCH = 2
 
 
-def pack(x: Tensor) -> Tensor:
-    """Turn latents (n, z, 1, h, w) into tokens (n, h/2 * w/2, 4 z). Each token is a patch of 2 x 2."""
-    n, z, _, h, w = x.shape
-    patches = x.view(n, z, h // PATCH, PATCH, w // PATCH, PATCH).permute(0, 2, 4, 1, 3, 5)
-    return patches.reshape(n, h // PATCH * (w // PATCH), z * PATCH**2)
-
-
-def unpack(tokens: Tensor, shape: Sequence[int]) -> Tensor:
-    """Turn tokens (n, h/2 * w/2, 4 z) back into latents of the `shape` (n, z, 1, h, w)."""
-    n, z, _, h, w = shape
-    patches = tokens.view(n, h // PATCH, w // PATCH, z, PATCH, PATCH).permute(0, 3, 1, 4, 2, 5)
-    return patches.reshape(n, z, 1, h, w)
-
-
 class ImageTeacher(PipelineTeacher):
     """A teacher of single images. Latents are (z, 1, height / 8, width / 8), with z channels."""
 
@@ -85,3 +71,17 @@ class ImageTeacher(PipelineTeacher):
         if frames != 1:
             raise UserError(f"frames {frames}: teacher {self.name} makes single images")
         return super().shape(frames)
+
+
+def pack(x: Tensor) -> Tensor:
+    """Turn latents (n, z, 1, h, w) into tokens (n, h/2 * w/2, 4 z). Each token is a patch of 2 x 2."""
+    n, z, _, h, w = x.shape
+    patches = x.view(n, z, h // PATCH, PATCH, w // PATCH, PATCH).permute(0, 2, 4, 1, 3, 5)
+    return patches.reshape(n, h // PATCH * (w // PATCH), z * PATCH**2)
+
+
+def unpack(tokens: Tensor, shape: Sequence[int]) -> Tensor:
+    """Turn tokens (n, h/2 * w/2, 4 z) back into latents of the `shape` (n, z, 1, h, w)."""
+    n, z, _, h, w = shape
+    patches = tokens.view(n, h // PATCH, w // PATCH, z, PATCH, PATCH).permute(0, 3, 1, 4, 2, 5)
+    return patches.reshape(n, z, 1, h, w)

@@ -61,57 +61,6 @@ WEIGHTS = tuple((5 + (7 * k) % 16) / 200 for k in range(16))
 
 
 @dataclass(frozen=True)
-class Modes:
-    """How well samples match the mixture. Each sample is assigned to its nearest mode.
-
-    shares      the fraction of samples in each mode
-    coverage    the fraction of modes that get at least a tenth of their true weight
-    weights_tv  the total variation between `shares` and the true weights, in [0, 1]
-    spread      the standard deviation around the nearest mode, divided by the true standard deviation
-    """
-
-    shares: tuple[float, ...]
-    coverage: float
-    weights_tv: float
-    spread: float
-
-
-class MLP(nn.Module):
-    """The network of a student or critic. It computes the velocity (n, d) from x_t (n, d) and t (n,).
-
-    It uses EDM's preconditioning (arXiv 2206.00364), adapted to this flow, so that layers whose output has unit
-    variance fit data of unit variance. With alpha = 1 - t and r^2 = alpha^2 + t^2:
-
-        v = (t - alpha) x / r^2 + layers(x / r, t) / r
-
-    The initial weights are drawn from `rng`.
-    """
-
-    def __init__(self, dim: int, rng: torch.Generator, width: int = 128, hidden: int = 3) -> None:
-        super().__init__()
-        self.frequencies = [math.pi * 2**k for k in range(4)]
-        sizes = [dim + 2 * len(self.frequencies), *[width] * hidden, dim]
-        layers: list[nn.Module] = []
-        for fan_in, fan_out in pairwise(sizes):
-            # Leave the global generator as it was. skip_init would do that too, but takes half a second to import.
-            with torch.random.fork_rng(devices=()):
-                layer = nn.Linear(fan_in, fan_out)
-            nn.init.kaiming_uniform_(layer.weight, nonlinearity="relu", generator=rng)
-            nn.init.zeros_(layer.bias)
-            layers += [layer, nn.SiLU()]
-        self.layers = nn.Sequential(*layers[:-1])  # no activation after the last layer
-
-    def forward(self, x: Tensor, t: Tensor) -> Tensor:
-        t = t.float().view(-1, 1)
-        r = ((1 - t) ** 2 + t**2).sqrt()
-        time_features = []
-        for frequency in self.frequencies:
-            time_features += [torch.sin(frequency * t), torch.cos(frequency * t)]
-        out = self.layers(torch.cat([x.float() / r, *time_features], 1))
-        return (2 * t - 1) * x.float() / r**2 + out / r
-
-
-@dataclass(frozen=True)
 class Mixture(Teacher):
     """The distribution sum_k weights_k N(means_k, std^2 I) in d dimensions, as a teacher.
 
@@ -222,6 +171,60 @@ class Mixture(Teacher):
 
     def identity(self) -> dict[str, Any]:
         return {"kind": "mixture", **asdict(self)}
+
+
+@dataclass(frozen=True)
+class Modes:
+    """How well samples match the mixture. Each sample is assigned to its nearest mode.
+
+    shares      the fraction of samples in each mode
+    coverage    the fraction of modes that get at least a tenth of their true weight
+    weights_tv  the total variation between `shares` and the true weights, in [0, 1]
+    spread      the standard deviation around the nearest mode, divided by the true standard deviation
+    """
+
+    shares: tuple[float, ...]
+    coverage: float
+    weights_tv: float
+    spread: float
+
+
+class MLP(nn.Module):
+    """The network of a student or critic. It computes the velocity (n, d) from x_t (n, d) and t (n,).
+
+    It uses EDM's preconditioning (arXiv 2206.00364), adapted to this flow, so that layers whose output has unit
+    variance fit data of unit variance. With alpha = 1 - t and r^2 = alpha^2 + t^2:
+
+        v = (t - alpha) x / r^2 + layers(x / r, t) / r
+
+    The initial weights are drawn from `rng`.
+    """
+
+    def __init__(self, dim: int, rng: torch.Generator, width: int = 128, hidden: int = 3) -> None:
+        super().__init__()
+        self.frequencies = [math.pi * 2**k for k in range(4)]
+        sizes = [dim + 2 * len(self.frequencies), *[width] * hidden, dim]
+        layers: list[nn.Module] = []
+        for fan_in, fan_out in pairwise(sizes):
+            # Leave the global generator as it was. skip_init would do that too, but takes half a second to import.
+            with torch.random.fork_rng(devices=()):
+                layer = nn.Linear(fan_in, fan_out)
+            nn.init.kaiming_uniform_(layer.weight, nonlinearity="relu", generator=rng)
+            nn.init.zeros_(layer.bias)
+            layers += [layer, nn.SiLU()]
+        self.layers = nn.Sequential(*layers[:-1])  # no activation after the last layer
+
+    def forward(self, x: Tensor, t: Tensor) -> Tensor:
+        t = t.float().view(-1, 1)
+        r = ((1 - t) ** 2 + t**2).sqrt()
+        time_features = []
+        for frequency in self.frequencies:
+            time_features += [torch.sin(frequency * t), torch.cos(frequency * t)]
+        out = self.layers(torch.cat([x.float() / r, *time_features], 1))
+        return (2 * t - 1) * x.float() / r**2 + out / r
+
+
+# Loading the teacher, and saving and loading its students
 
 
 def _load_teacher(source: ModelSource, options: TeacherOptions) -> Mixture:

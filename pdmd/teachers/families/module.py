@@ -1,7 +1,12 @@
 """The teacher for a user's own nn.Module.
 
-The user describes the module in a `FlowModel` (pdmd/flow_model.py). pdmd does not know the user's code, so
-`ModuleTeacher` tries it out at once, and explains what is wrong with it.
+The user describes the module in a `FlowModel`: the network, the shape of a sample, and optionally functions that turn
+prompts into conditions (`condition`) and samples into images (`to_pixels`). For example:
+
+    pdmd.FlowModel(net, shape=(3, 32, 32))  # net(x, t) returns the velocity
+
+pdmd does not know the user's code, so `ModuleTeacher` tries it out at once, and explains what is wrong with it. It also
+takes a "fingerprint" of what the module computes for fixed inputs, which shows later whether that code has changed.
 """
 
 from __future__ import annotations
@@ -44,22 +49,6 @@ FINGERPRINT_LEVELS, FINGERPRINT_PROMPTS = (0.7, 0.2), 32
 #: A model's domain says what its samples show. Every user's module has the domain "open", which means anything. Only
 #: the toy modules that are built into pdmd have other domains.
 OPEN = "open"
-
-
-@dataclass(frozen=True)
-class Conditions:
-    """Wraps a tuple or a dict of tensors, each with a row per sample, so that it can be indexed like one tensor."""
-
-    tensors: Any
-
-    def __len__(self) -> int:
-        return len(tree_leaves(self.tensors)[0])
-
-    def __getitem__(self, index: Any) -> Conditions:
-        return Conditions(tree_map(lambda x: x[index], self.tensors))
-
-    def to(self, device: torch.device) -> Conditions:
-        return Conditions(tree_map(lambda x: x.to(device), self.tensors))
 
 
 class ModuleTeacher(Teacher):
@@ -324,6 +313,22 @@ class ModuleTeacher(Teacher):
         """Yield the hash of the weights as in version 0.5.0, with torch.compile's prefix in the layers' names."""
         if any(COMPILED in name for name in self.net.state_dict()):
             yield {"sha256": weights_sha256(self.experts[0], ignored_prefix="")}
+
+
+@dataclass(frozen=True)
+class Conditions:
+    """Wraps a tuple or a dict of tensors, each with a row per sample, so that it can be indexed like one tensor."""
+
+    tensors: Any
+
+    def __len__(self) -> int:
+        return len(tree_leaves(self.tensors)[0])
+
+    def __getitem__(self, index: Any) -> Conditions:
+        return Conditions(tree_map(lambda x: x[index], self.tensors))
+
+    def to(self, device: torch.device) -> Conditions:
+        return Conditions(tree_map(lambda x: x.to(device), self.tensors))
 
 
 def _evenly_spaced(prompts: Sequence[str], count: int) -> list[str]:

@@ -44,11 +44,6 @@ BATCH_ELEMENTS, MAX_SAMPLES = 2**15, 64
 USUAL_BETAS = "torch.linspace(1e-4, 0.02, 1000)"
 
 
-def sample_count(model: FlowModel) -> int:
-    """Return the batch size of the test, for which the caller must supply conditions."""
-    return min(max(BATCH_ELEMENTS // math.prod(model.shape), 2), MAX_SAMPLES)
-
-
 def convention_warning(model: FlowModel, dtype: str, net: nn.Module, cond: Any, device: torch.device) -> str:
     """Test `net`, and return a warning if it fails, or "" if it passes. `cond` has `sample_count(model)` rows.
 
@@ -85,6 +80,11 @@ def convention_warning(model: FlowModel, dtype: str, net: nn.Module, cond: Any, 
         return f"{problem}; check forward=, predicts= and betas= (docs/python.md)"
     best_arguments = min(passing_ratios, key=lambda arguments: passing_ratios[arguments])
     return f"{problem}; try {best_arguments} (docs/python.md)"
+
+
+def sample_count(model: FlowModel) -> int:
+    """Return the batch size of the test, for which the caller must supply conditions."""
+    return min(max(BATCH_ELEMENTS // math.prod(model.shape), 2), MAX_SAMPLES)
 
 
 @torch.no_grad()

@@ -35,27 +35,54 @@ SURELY_CHANGED = 0.2
 COMPILED = "_orig_mod."
 
 
-def weights_sha256(net: nn.Module, ignored_prefix: str = COMPILED) -> str:
-    """Return a hash of the names and values in a state dict. `ignored_prefix` is removed from the names first."""
-    digest = hashlib.sha256()
-    for name, value in net.state_dict().items():
-        digest.update(name.replace(ignored_prefix, "").encode())
-        for x in _plain_tensors(value):
-            digest.update(x.cpu().contiguous().view(-1).view(torch.uint8).numpy().data)
-    return digest.hexdigest()
+@dataclass(frozen=True)
+class Fingerprint:
+    """A summary of what a module computed.
 
-
-def _plain_tensors(value: object) -> Iterator[Tensor]:
-    """Yield the dense tensors in an entry of a state dict.
-
-    The entry may be quantised or sparse, or it may be a subclass of Tensor that wraps other tensors.
+    dtype    the precision in which it ran
+    prompts  a checksum of the prompts that it got
+    parts    the projections of each result, by a name for messages, such as "output" or "condition"
     """
-    for x in tree_leaves(value):
-        if hasattr(x, "__tensor_flatten__"):
-            inner_names = x.__tensor_flatten__()[0]
-            yield from _plain_tensors([getattr(x, name) for name in inner_names])
-        elif isinstance(x, Tensor):
-            yield x.dequantize() if x.is_quantized else x.to_dense()
+
+    dtype: str
+    prompts: str
+    parts: Mapping[str, list[float]]
+
+    def change_since(self, recorded: Any, where: object) -> FingerprintChange | None:
+        """Return the part that differs most from a recorded fingerprint, or None if none differs by more than rounding.
+
+        `recorded` is a fingerprint as a dict, read from the file `where`. The result is also None if there is nothing
+        to compare: versions up to 0.5.0 recorded no fingerprint, and fingerprints for different prompts are not
+        comparable. Raises UserError if the record is damaged.
+        """
+        if recorded is None:
+            return None
+        try:
+            earlier = Fingerprint(**recorded)
+            rounding = max(ROUNDING[self.dtype], ROUNDING[earlier.dtype])
+            common = [part for part in self.parts if part in earlier.parts and self.prompts == earlier.prompts]
+            changes = [FingerprintChange(part, _distance(self.parts[part], earlier.parts[part])) for part in common]
+        except (TypeError, ValueError, KeyError) as error:
+            raise UserError(f"{where} is damaged: its {FINGERPRINT} cannot be read") from error
+        largest = max(changes, key=lambda change: change.size, default=None)
+        return largest if largest and largest.size > rounding else None
+
+
+@dataclass(frozen=True)
+class FingerprintChange:
+    """The `part` of a fingerprint that differs most, such as "condition". `size` is its relative difference."""
+
+    part: str
+    size: float
+
+    def __str__(self) -> str:
+        return f"its {self.part} differs by {self.size:.0%}"
+
+
+def _distance(now: list[float], earlier: list[float]) -> float:
+    """Return the distance between two lists of projections, relative to the larger of their norms."""
+    scale = max(np.linalg.norm(now), np.linalg.norm(earlier))
+    return float(np.linalg.norm(np.subtract(now, earlier)) / scale) if scale else 0.0
 
 
 def projections(tensors: Iterable[Tensor]) -> list[float]:
@@ -90,51 +117,24 @@ def coarse_sha256(parts: Iterable[list[float]]) -> str:
     return json_sha256([_rounded(part, digits=3) for part in parts])
 
 
-@dataclass(frozen=True)
-class FingerprintChange:
-    """The `part` of a fingerprint that differs most, such as "condition". `size` is its relative difference."""
+def weights_sha256(net: nn.Module, ignored_prefix: str = COMPILED) -> str:
+    """Return a hash of the names and values in a state dict. `ignored_prefix` is removed from the names first."""
+    digest = hashlib.sha256()
+    for name, value in net.state_dict().items():
+        digest.update(name.replace(ignored_prefix, "").encode())
+        for x in _plain_tensors(value):
+            digest.update(x.cpu().contiguous().view(-1).view(torch.uint8).numpy().data)
+    return digest.hexdigest()
 
-    part: str
-    size: float
 
-    def __str__(self) -> str:
-        return f"its {self.part} differs by {self.size:.0%}"
+def _plain_tensors(value: object) -> Iterator[Tensor]:
+    """Yield the dense tensors in an entry of a state dict.
 
-
-@dataclass(frozen=True)
-class Fingerprint:
-    """A summary of what a module computed.
-
-    dtype    the precision in which it ran
-    prompts  a checksum of the prompts that it got
-    parts    the projections of each result, by a name for messages, such as "output" or "condition"
+    The entry may be quantised or sparse, or it may be a subclass of Tensor that wraps other tensors.
     """
-
-    dtype: str
-    prompts: str
-    parts: Mapping[str, list[float]]
-
-    def change_since(self, recorded: Any, where: object) -> FingerprintChange | None:
-        """Return the part that differs most from a recorded fingerprint, or None if none differs by more than rounding.
-
-        `recorded` is a fingerprint as a dict, read from the file `where`. The result is also None if there is nothing
-        to compare: versions up to 0.5.0 recorded no fingerprint, and fingerprints for different prompts are not
-        comparable. Raises UserError if the record is damaged.
-        """
-        if recorded is None:
-            return None
-        try:
-            earlier = Fingerprint(**recorded)
-            rounding = max(ROUNDING[self.dtype], ROUNDING[earlier.dtype])
-            common = [part for part in self.parts if part in earlier.parts and self.prompts == earlier.prompts]
-            changes = [FingerprintChange(part, _distance(self.parts[part], earlier.parts[part])) for part in common]
-        except (TypeError, ValueError, KeyError) as error:
-            raise UserError(f"{where} is damaged: its {FINGERPRINT} cannot be read") from error
-        largest = max(changes, key=lambda change: change.size, default=None)
-        return largest if largest and largest.size > rounding else None
-
-
-def _distance(now: list[float], earlier: list[float]) -> float:
-    """Return the distance between two lists of projections, relative to the larger of their norms."""
-    scale = max(np.linalg.norm(now), np.linalg.norm(earlier))
-    return float(np.linalg.norm(np.subtract(now, earlier)) / scale) if scale else 0.0
+    for x in tree_leaves(value):
+        if hasattr(x, "__tensor_flatten__"):
+            inner_names = x.__tensor_flatten__()[0]
+            yield from _plain_tensors([getattr(x, name) for name in inner_names])
+        elif isinstance(x, Tensor):
+            yield x.dequantize() if x.is_quantized else x.to_dense()

@@ -1,7 +1,15 @@
 """The base class of the teachers that are diffusers pipelines with prompts, such as Wan and Qwen-Image.
 
-`PipelineTeacher` holds the settings, encodes prompts, applies guidance, decodes latents to pixels, and describes the
-pipeline of a student. Its base class `Runner` calls the networks.
+`PipelineTeacher` has what these model families share. Its base class `Runner` calls the networks, and each family adds
+how its transformer is called and its prompts are embedded. The methods stand in this order:
+
+1. Settings: the size of the samples, the time shift, guidance and the negative prompt.
+2. Prompts: `encode` embeds them, through a cache on the disk if there is one.
+3. Pixels: `decode` runs the autoencoder.
+4. Identity: the checksums and settings by which runs and results recognise this model later.
+5. Students: what a student's folder needs so that the "stock" pipeline, diffusers' unmodified class, can sample it.
+
+"Experts" are networks for different ranges of noise levels, such as the two transformers of Wan2.2.
 """
 
 from __future__ import annotations
@@ -48,26 +56,6 @@ FRAME_AT_ONCE = 2**20
 LONGEST_PROMPT = 512
 #: The prefix that DiffSynth-Studio strips from layer names.
 DIFFSYNTH_PREFIX = "diffusion_model."
-
-
-@dataclass(frozen=True)
-class ComfyUI:
-    """What a ComfyUI workflow needs to know about a model. Files are named as in ComfyUI's templates.
-
-    text        the file of the text encoder
-    text_type   the type under which ComfyUI loads that encoder
-    vae         the file of the autoencoder
-    latent      the node that creates the latents
-    shift       the node that applies the time shift
-    base_names  the replacements that give a whole transformer's weights ComfyUI's names; None if renaming is not enough
-    """
-
-    text: str
-    text_type: str
-    vae: str
-    latent: str
-    shift: str = "ModelSamplingAuraFlow"
-    base_names: Mapping[str, str] | None = None
 
 
 class PipelineTeacher(Runner):
@@ -162,6 +150,8 @@ class PipelineTeacher(Runner):
             if isinstance(part, nn.Module):
                 part.requires_grad_(False).eval()
         self.set_experts(experts or [getattr(pipeline, self.denoiser)], bounds)
+
+    # Settings
 
     @cached_property
     def source(self) -> ModelSource:
@@ -346,6 +336,8 @@ class PipelineTeacher(Runner):
         """Return the negative prompt's condition, repeated for n samples."""
         return self._negative_cond[torch.zeros(n, dtype=torch.long)]
 
+    # Prompts
+
     @abstractmethod
     def embed(self, prompts: list[str]) -> list[Rows]:
         """Run the text encoder. Return {"embeds": tensor (tokens, width)} for each prompt, without padding."""
@@ -467,6 +459,33 @@ class PipelineTeacher(Runner):
         """The condition of the negative prompt, on the device: a `Cond` with one row."""
         return self.encode([self.negative_prompt_text]).to(self.device)
 
+    def training_prompts(self, n: int, seed: int, image: bool) -> Prompts:
+        """Return n default prompts for training. With `image`, they are prompts for single images.
+
+        They come from the teacher's domain: everyday scenes for a real model, or one of pdmd's synthetic test worlds.
+
+        A teacher with `first_frames` needs an input image with each prompt. A test world renders these images. pdmd has
+        no such images for a real model, so it then raises UserError.
+        """
+        domain = domain_of(self.domain)
+        if not self.first_frames:
+            limits = self.token_limits()
+
+            def fits(caption: str) -> bool:
+                return not any(limit.cuts(caption) for limit in limits)
+
+            return Prompts(domain.training_prompts(n, seed, image, self.frames > 1, fits))
+        if domain.renderer is None:
+            images = "first frames" if self.frames > 1 else "images"
+            raise UserError(
+                f"teacher {self.name} trains on prompts with {images}: give --set prompts=FILE.jsonl, "
+                'one {"text": ..., "image": FILE} a line'
+            )
+        pairs = domain.renderer.training_pairs(n, seed, image or self.frames == 1)
+        return Prompts([text for text, _ in pairs], [frame for _, frame in pairs])
+
+    # Pixels
+
     @torch.no_grad()
     def decode(self, x: Tensor) -> np.ndarray:
         """Return the pixels of latents, uint8 (n, frames, H, W, 3). They are decoded in batches of limited size."""
@@ -501,30 +520,7 @@ class PipelineTeacher(Runner):
         std = torch.tensor(config.latents_std, device=x.device)
         return x * std.view(-1, 1, 1, 1) + mean.view(-1, 1, 1, 1)
 
-    def training_prompts(self, n: int, seed: int, image: bool) -> Prompts:
-        """Return n default prompts for training. With `image`, they are prompts for single images.
-
-        They come from the teacher's domain: everyday scenes for a real model, or one of pdmd's synthetic test worlds.
-
-        A teacher with `first_frames` needs an input image with each prompt. A test world renders these images. pdmd has
-        no such images for a real model, so it then raises UserError.
-        """
-        domain = domain_of(self.domain)
-        if not self.first_frames:
-            limits = self.token_limits()
-
-            def fits(caption: str) -> bool:
-                return not any(limit.cuts(caption) for limit in limits)
-
-            return Prompts(domain.training_prompts(n, seed, image, self.frames > 1, fits))
-        if domain.renderer is None:
-            images = "first frames" if self.frames > 1 else "images"
-            raise UserError(
-                f"teacher {self.name} trains on prompts with {images}: give --set prompts=FILE.jsonl, "
-                'one {"text": ..., "image": FILE} a line'
-            )
-        pairs = domain.renderer.training_pairs(n, seed, image or self.frames == 1)
-        return Prompts([text for text, _ in pairs], [frame for _, frame in pairs])
+    # Identity
 
     def identity(self) -> dict[str, Any]:
         """Return what identifies this model: its weights and configuration, and whatever the user has changed."""
@@ -572,6 +568,8 @@ class PipelineTeacher(Runner):
         if is_built_in:
             return {}
         return {CONFIGURATION: json_sha256([options_sha256, *self.size, self.frames])}
+
+    # Students
 
     def scheduler(self, grid: Sequence[float]) -> Any:
         """Return a scheduler with which the stock pipeline samples at these noise levels.
@@ -624,6 +622,26 @@ class PipelineTeacher(Runner):
         second = "transformer_2" if self.denoiser == "transformer" else "expert_2"
         further = [f"expert_{k}" for k in range(3, count + 1)]
         return [self.denoiser, second, *further][:count]
+
+
+@dataclass(frozen=True)
+class ComfyUI:
+    """What a ComfyUI workflow needs to know about a model. Files are named as in ComfyUI's templates.
+
+    text        the file of the text encoder
+    text_type   the type under which ComfyUI loads that encoder
+    vae         the file of the autoencoder
+    latent      the node that creates the latents
+    shift       the node that applies the time shift
+    base_names  the replacements that give a whole transformer's weights ComfyUI's names; None if renaming is not enough
+    """
+
+    text: str
+    text_type: str
+    vae: str
+    latent: str
+    shift: str = "ModelSamplingAuraFlow"
+    base_names: Mapping[str, str] | None = None
 
 
 def check_size(teacher: PipelineTeacher) -> None:

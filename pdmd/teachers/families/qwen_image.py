@@ -21,15 +21,6 @@ from pdmd.teachers.sources.model_files import Settings
 from pdmd.teachers.sources.published import PUBLISHED
 
 
-def guide_rescaled(v_cond: Tensor, v_uncond: Tensor, w: float) -> Tensor:
-    """Apply classifier-free guidance, and rescale each token (..., channels) to the norm of the conditional prediction.
-
-    This is what `true_cfg_scale` does in diffusers' QwenImagePipeline.
-    """
-    v = guide(v_cond, v_uncond, w)
-    return v * (v_cond.norm(dim=-1, keepdim=True) / v.norm(dim=-1, keepdim=True))
-
-
 class QwenImage(ImageTeacher):
     """A Qwen-Image teacher. Latents are packed into tokens only around the network's call."""
 
@@ -104,3 +95,12 @@ class QwenImage(ImageTeacher):
         for embeds, mask in zip(padded, masks.bool(), strict=True):
             rows.append({"embeds": embeds[mask][: self.length].float()})
         return rows
+
+
+def guide_rescaled(v_cond: Tensor, v_uncond: Tensor, w: float) -> Tensor:
+    """Apply classifier-free guidance, and rescale each token (..., channels) to the norm of the conditional prediction.
+
+    This is what `true_cfg_scale` does in diffusers' QwenImagePipeline.
+    """
+    v = guide(v_cond, v_uncond, w)
+    return v * (v_cond.norm(dim=-1, keepdim=True) / v.norm(dim=-1, keepdim=True))

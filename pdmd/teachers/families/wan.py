@@ -29,63 +29,6 @@ TIMESTEP_SCALE = 1000.0
 FOLDER_SHIFT = 3.0
 
 
-def scheduler_shift(pipeline: Any) -> float:
-    """Return the time shift of a Wan pipeline's scheduler: Euler's `shift`, or UniPC's `flow_shift`."""
-    config = pipeline.scheduler.config
-    return float(config.get("shift") or config.get("flow_shift", 1.0))
-
-
-def settings_of(pipeline: Any, names: Sequence[str]) -> Settings:
-    """Return the default settings for a Wan pipeline, such as its size and guidance, by finding out which model it is.
-
-    `names` are the published models that it may be. They are told apart by their signature: the boundary between the
-    experts, whether each token has its own timestep, and the number of attention heads.
-
-    A pipeline that matches a model gets that model's settings. But if its scheduler has another time shift than the
-    usual FOLDER_SHIFT, the scheduler's shift is respected. In the settings, a shift of 0 stands for the scheduler's.
-
-    A pipeline that matches none, such as a tiny test model, borrows the settings of the first model that is built like
-    it (`_structure`), or else of the first in `names`. It keeps its scheduler's shift, and gets no negative prompt.
-    """
-    heads = {"num_attention_heads": pipeline.transformer.config.num_attention_heads}
-    # Only the entries that the signature is read from are filled in.
-    signature = Blueprint("", dict(pipeline.config), heads, {}, {}, {}).signature
-    by_signature = {PUBLISHED[name].blueprint.signature: PUBLISHED[name].settings for name in names}
-    if signature in by_signature:
-        settings = by_signature[signature]
-        return settings if scheduler_shift(pipeline) == FOLDER_SHIFT else replace(settings, shift=0.0)
-
-    same_structure = [
-        settings for other, settings in by_signature.items() if _structure(other) == _structure(signature)
-    ]
-    candidates = same_structure or list(by_signature.values())
-    return replace(candidates[0], shift=0.0, negative_prompt="")
-
-
-def _structure(signature: tuple[Any, ...]) -> tuple[bool, bool]:
-    """Return whether a model with this signature has two experts, and whether each token has its own timestep."""
-    boundary, has_timestep_per_token, _ = signature
-    return boundary is not None, has_timestep_per_token
-
-
-def _check_experts(pipeline: Any, experts: Sequence[Any], conditioning_channels: int, folder: Path) -> None:
-    """Raise UserError unless each transformer fits the autoencoder, and all take prompt embeddings of one width."""
-    latent_channels = pipeline.vae.config.z_dim
-    text_dim = pipeline.transformer.config.text_dim
-    needed_in = latent_channels + conditioning_channels
-    for expert in experts:
-        config = expert.config
-        actual_in = config.in_channels
-        actual_out = config.out_channels or config.in_channels
-        if actual_in != needed_in or actual_out != latent_channels:
-            raise UserError(
-                f"{folder}: the autoencoder has {latent_channels} latent channels, the transformer takes {actual_in} "
-                f"and makes {actual_out}, not {needed_in} and {latent_channels}"
-            )
-        if config.text_dim != text_dim:
-            raise UserError(f"{folder}: its transformers take prompts {text_dim} and {config.text_dim} wide")
-
-
 class Wan(PipelineTeacher):
     """A Wan text-to-video teacher.
 
@@ -223,6 +166,63 @@ class Wan(PipelineTeacher):
 
     def scheduler(self, grid: Sequence[float]) -> Any:
         return stretched_scheduler(grid)
+
+
+def settings_of(pipeline: Any, names: Sequence[str]) -> Settings:
+    """Return the default settings for a Wan pipeline, such as its size and guidance, by finding out which model it is.
+
+    `names` are the published models that it may be. They are told apart by their signature: the boundary between the
+    experts, whether each token has its own timestep, and the number of attention heads.
+
+    A pipeline that matches a model gets that model's settings. But if its scheduler has another time shift than the
+    usual FOLDER_SHIFT, the scheduler's shift is respected. In the settings, a shift of 0 stands for the scheduler's.
+
+    A pipeline that matches none, such as a tiny test model, borrows the settings of the first model that is built like
+    it (`_structure`), or else of the first in `names`. It keeps its scheduler's shift, and gets no negative prompt.
+    """
+    heads = {"num_attention_heads": pipeline.transformer.config.num_attention_heads}
+    # Only the entries that the signature is read from are filled in.
+    signature = Blueprint("", dict(pipeline.config), heads, {}, {}, {}).signature
+    by_signature = {PUBLISHED[name].blueprint.signature: PUBLISHED[name].settings for name in names}
+    if signature in by_signature:
+        settings = by_signature[signature]
+        return settings if scheduler_shift(pipeline) == FOLDER_SHIFT else replace(settings, shift=0.0)
+
+    same_structure = [
+        settings for other, settings in by_signature.items() if _structure(other) == _structure(signature)
+    ]
+    candidates = same_structure or list(by_signature.values())
+    return replace(candidates[0], shift=0.0, negative_prompt="")
+
+
+def scheduler_shift(pipeline: Any) -> float:
+    """Return the time shift of a Wan pipeline's scheduler: Euler's `shift`, or UniPC's `flow_shift`."""
+    config = pipeline.scheduler.config
+    return float(config.get("shift") or config.get("flow_shift", 1.0))
+
+
+def _structure(signature: tuple[Any, ...]) -> tuple[bool, bool]:
+    """Return whether a model with this signature has two experts, and whether each token has its own timestep."""
+    boundary, has_timestep_per_token, _ = signature
+    return boundary is not None, has_timestep_per_token
+
+
+def _check_experts(pipeline: Any, experts: Sequence[Any], conditioning_channels: int, folder: Path) -> None:
+    """Raise UserError unless each transformer fits the autoencoder, and all take prompt embeddings of one width."""
+    latent_channels = pipeline.vae.config.z_dim
+    text_dim = pipeline.transformer.config.text_dim
+    needed_in = latent_channels + conditioning_channels
+    for expert in experts:
+        config = expert.config
+        actual_in = config.in_channels
+        actual_out = config.out_channels or config.in_channels
+        if actual_in != needed_in or actual_out != latent_channels:
+            raise UserError(
+                f"{folder}: the autoencoder has {latent_channels} latent channels, the transformer takes {actual_in} "
+                f"and makes {actual_out}, not {needed_in} and {latent_channels}"
+            )
+        if config.text_dim != text_dim:
+            raise UserError(f"{folder}: its transformers take prompts {text_dim} and {config.text_dim} wide")
 
 
 def stretched_scheduler(grid: Sequence[float]) -> Any:

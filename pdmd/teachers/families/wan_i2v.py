@@ -35,44 +35,6 @@ from pdmd.teachers.sources.published import WAN21_I2V, WAN_HEADS
 PIXELS_AT_ONCE = 2**20
 
 
-@dataclass(frozen=True)
-class FirstFrames:
-    """An image-to-video condition: prompt embeddings (n, length, dim), and the encoded first frames.
-
-    The two models take the first frame in different ways, and `WanI2V.is_5b` tells them apart:
-
-    - For A14B, `frame_latents` has extra channels (n, c, t, h, w) that are concatenated to the noisy latent. They are a
-      mask, which is 1 for the first frame, and the latent of a clip that is grey after its first frame.
-    - For TI2V-5B, `frame_latents` is the first frame's latent (n, z, 1, h, w), which replaces the first noisy latent
-      frame.
-
-    `frame_latents` stays in host memory, because a network needs only the rows of one batch at a time.
-    """
-
-    embeds: Tensor
-    frame_latents: Tensor
-
-    def __len__(self) -> int:
-        return len(self.embeds)
-
-    def to(self, device: torch.device) -> FirstFrames:
-        return FirstFrames(self.embeds.to(device), self.frame_latents)
-
-    def __getitem__(self, index: Any) -> FirstFrames:
-        rows = index.cpu() if isinstance(index, Tensor) else index
-        return FirstFrames(self.embeds[index], self.frame_latents[rows])
-
-
-def _with_mask(latent: Tensor, stride: int) -> Tensor:
-    """Return A14B's conditioning channels: a mask, followed by the normalised first-frame latents (n, z, t, h, w).
-
-    The mask has `stride` channels, one for each frame in a latent time step, and is 1 for the first frame.
-    """
-    mask = latent.new_zeros(len(latent), stride, *latent.shape[2:])
-    mask[:, :, 0] = 1
-    return torch.cat([mask, latent], dim=1)
-
-
 class WanI2V(Wan):
     """A Wan image-to-video teacher. Each prompt needs an image, and every clip has the teacher's own length."""
 
@@ -214,3 +176,41 @@ class WanI2V(Wan):
     def with_negative_prompt(self, cond: FirstFrames) -> FirstFrames:
         """Return the doubled batch for guidance. Both halves keep each sample's first frame."""
         return FirstFrames(super().with_negative_prompt(cond.embeds), cond.frame_latents.repeat(2, 1, 1, 1, 1))
+
+
+@dataclass(frozen=True)
+class FirstFrames:
+    """An image-to-video condition: prompt embeddings (n, length, dim), and the encoded first frames.
+
+    The two models take the first frame in different ways, and `WanI2V.is_5b` tells them apart:
+
+    - For A14B, `frame_latents` has extra channels (n, c, t, h, w) that are concatenated to the noisy latent. They are a
+      mask, which is 1 for the first frame, and the latent of a clip that is grey after its first frame.
+    - For TI2V-5B, `frame_latents` is the first frame's latent (n, z, 1, h, w), which replaces the first noisy latent
+      frame.
+
+    `frame_latents` stays in host memory, because a network needs only the rows of one batch at a time.
+    """
+
+    embeds: Tensor
+    frame_latents: Tensor
+
+    def __len__(self) -> int:
+        return len(self.embeds)
+
+    def to(self, device: torch.device) -> FirstFrames:
+        return FirstFrames(self.embeds.to(device), self.frame_latents)
+
+    def __getitem__(self, index: Any) -> FirstFrames:
+        rows = index.cpu() if isinstance(index, Tensor) else index
+        return FirstFrames(self.embeds[index], self.frame_latents[rows])
+
+
+def _with_mask(latent: Tensor, stride: int) -> Tensor:
+    """Return A14B's conditioning channels: a mask, followed by the normalised first-frame latents (n, z, t, h, w).
+
+    The mask has `stride` channels, one for each frame in a latent time step, and is 1 for the first frame.
+    """
+    mask = latent.new_zeros(len(latent), stride, *latent.shape[2:])
+    mask[:, :, 0] = 1
+    return torch.cat([mask, latent], dim=1)

@@ -7,6 +7,5 @@ gradient_checkpointing.py  gradient checkpointing that recomputes each block wit
 lora.py                    keeps several LoRA adapters on one frozen transformer, and merges LoRAs into weights
 fused_lora.py              adds an adapter's output before it is rounded to bfloat16
 embeddings.py              caches prompt embeddings on disk, and loads text encoders
-reading.py                 reads a pipeline from its folder
-stored_weights.py          checks that a loaded network uses all tensors of its files, and lacks none
+reading.py                 reads a pipeline from its folder, and checks that its networks match their files
 """

@@ -42,35 +42,6 @@ CHECKSUM_KEY = "sha256"  # the metadata key for the checksum of a file's tensor 
 Rows = dict[str, Tensor]
 
 
-@dataclass(frozen=True)
-class Text:
-    """A batch of prompt embeddings, padded to the longest prompt.
-
-    `embeds` is (n, length, dim). `lengths` (n,) has each prompt's length without padding, and always stays on the CPU.
-    """
-
-    embeds: Tensor
-    lengths: Tensor
-
-    def __len__(self) -> int:
-        return len(self.embeds)
-
-    def to(self, device: torch.device) -> Text:
-        return Text(self.embeds.to(device), self.lengths)
-
-    def __getitem__(self, index: Any) -> Text:
-        cpu_index = index.cpu() if isinstance(index, Tensor) else index
-        return Text(self.embeds[index], self.lengths[cpu_index])
-
-
-def on_cpu(rows: Rows) -> Rows:
-    return {name: x.cpu() for name, x in rows.items()}
-
-
-def _in_float32(rows: Rows) -> Rows:
-    return {name: x.float() if x.is_floating_point() else x for name, x in rows.items()}
-
-
 class Embeddings:
     """The cache of one pipeline's prompt embeddings, with one file per prompt.
 
@@ -251,6 +222,38 @@ def _header_and_checksum(content: bytes) -> tuple[bytes, str]:
     """Return the JSON header of a safetensors file, and the sha256 of the tensor data that follows it."""
     header_end = 8 + int.from_bytes(content[:8], "little")  # the first 8 bytes hold the length of the header
     return content[8:header_end], hashlib.sha256(content[header_end:]).hexdigest()
+
+
+@dataclass(frozen=True)
+class Text:
+    """A batch of prompt embeddings, padded to the longest prompt.
+
+    `embeds` is (n, length, dim). `lengths` (n,) has each prompt's length without padding, and always stays on the CPU.
+    """
+
+    embeds: Tensor
+    lengths: Tensor
+
+    def __len__(self) -> int:
+        return len(self.embeds)
+
+    def to(self, device: torch.device) -> Text:
+        return Text(self.embeds.to(device), self.lengths)
+
+    def __getitem__(self, index: Any) -> Text:
+        cpu_index = index.cpu() if isinstance(index, Tensor) else index
+        return Text(self.embeds[index], self.lengths[cpu_index])
+
+
+def on_cpu(rows: Rows) -> Rows:
+    return {name: x.cpu() for name, x in rows.items()}
+
+
+def _in_float32(rows: Rows) -> Rows:
+    return {name: x.float() if x.is_floating_point() else x for name, x in rows.items()}
+
+
+# Loading the text encoders
 
 
 def encoder_dtype(device: torch.device | str) -> torch.dtype:

@@ -30,6 +30,139 @@ Factors = dict[str, tuple[Tensor, Tensor]]
 ROUNDING_PERIOD = 65521
 
 
+def adapt(base: nn.Module, lora: Lora, targets: str) -> Adapted:
+    """Add an adapter to the layers whose full name matches `targets`, replacing any adapter of the same name.
+
+    The new adapter has no effect yet: B is 0, and A is drawn from the adapter's seed.
+    """
+    trainable_before = {id(p) for p in base.parameters() if p.requires_grad}
+    remove(base, lora.name)
+    config = LoraConfig(r=lora.rank, lora_alpha=lora.alpha, target_modules=targets)  # type: ignore[arg-type]
+    with torch.random.fork_rng(devices=[]):  # PEFT initialises from the CPU's global random generator
+        inject_adapter_in_model(config, base, lora.name)
+    del base.peft_config  # PEFT has stored its configuration on the base as an attribute
+    for layer in layers_of(base).values():
+        # By default PEFT casts a layer's input to the adapter's float32. Autocast would only cast it back at once.
+        layer.cast_input_dtype_enabled = False
+    _switch(layers_of(base).values(), [])  # no adapter is active between calls
+
+    net = Adapted(base, lora.name).float()
+    _initialise(net, lora.seed)
+    for p in base.parameters():  # PEFT has changed which parameters are trainable
+        p.requires_grad_(id(p) in trainable_before)
+    return net.requires_grad_(True)
+
+
+class Adapted(nn.Module):
+    """A base transformer with one of its adapters, as a network that can be called and trained.
+
+    Its `parameters()` are only the adapter's weights, in float32. `paths` has the names of the adapted layers in the
+    base.
+    """
+
+    def __init__(self, base: nn.Module, name: str) -> None:
+        super().__init__()
+        self.name = name
+        self._base = (base,)  # in a tuple, so that torch does not count the base's weights as this network's
+        layers = layers_of(base)
+        self.paths, self._layers = list(layers), tuple(layers.values())
+        # Register the adapter's modules, so that `parameters()` finds them. A ModuleDict's keys must not contain dots.
+        self.adapter = nn.ModuleDict(
+            {
+                path.replace(".", "/"): nn.ModuleDict({"lora_A": layer.lora_A[name], "lora_B": layer.lora_B[name]})
+                for path, layer in layers.items()
+            }
+        )
+
+    @property
+    def base(self) -> nn.Module:
+        return self._base[0]
+
+    def forward(self, *args: Any, **kwargs: Any) -> Any:
+        with switched(self._layers, self.name):
+            return self.base(*args, **kwargs)
+
+    def parts(self) -> dict[str, tuple[Any, Any]]:
+        """Return the modules A and B of each adapted layer, by the layer's name in the base."""
+        adapter: Any = self.adapter
+        layers = {path: adapter[path.replace(".", "/")] for path in self.paths}
+        return {path: (layer["lora_A"], layer["lora_B"]) for path, layer in layers.items()}
+
+    def factors(self) -> Factors:
+        """Return the adapter's factors A and B for each layer. B includes the scale alpha / rank."""
+        parts = self.parts()
+        return {path: (a.weight.detach(), b.weight.detach() * self.scale(path)) for path, (a, b) in parts.items()}
+
+    def scale(self, path: str) -> float:
+        """Return the scale alpha / rank of an adapted layer."""
+        layer: Any = self.base.get_submodule(path)
+        return float(layer.scaling[self.name])
+
+
+def _initialise(net: Adapted, seed: int) -> None:
+    """Draw each A of an adapter uniformly between -1 / sqrt(fan_in) and 1 / sqrt(fan_in), and set each B to zero."""
+    rng = torch.Generator().manual_seed(seed)
+    for a, b in net.parts().values():
+        fan_in = a.weight[0].numel()
+        a.weight.data.copy_(torch.empty(a.weight.shape).uniform_(-1, 1, generator=rng) / math.sqrt(fan_in))
+        b.weight.data.zero_()
+
+
+def remove(base: nn.Module, name: str) -> None:
+    """Remove an adapter from the base, if there is one of this name. Afterwards no adapter is active."""
+    layers = layers_of(base).values()
+    for layer in layers:
+        if name in layer.lora_A:
+            layer.delete_adapter(name)
+    _switch(layers, [])
+
+
+def base_of(net: nn.Module) -> nn.Module:
+    """Return the base of an `Adapted`. Any other network is returned unchanged."""
+    return net.base if isinstance(net, Adapted) else net
+
+
+def adapters_of(base: nn.Module) -> list[nn.Module]:
+    """Return the modules that hold the A and B layers of all adapters on a network."""
+    modules: list[nn.Module] = []
+    for layer in layers_of(base).values():
+        modules += [layer.lora_A, layer.lora_B]
+    return modules
+
+
+def layers_of(base: nn.Module) -> dict[str, Any]:
+    """Return the layers that have adapters, by their names in the base."""
+    return {path: module for path, module in base.named_modules() if isinstance(module, LoraLayer)}
+
+
+@contextmanager
+def switched(layers: Collection[LoraLayer], name: str | None) -> Iterator[None]:
+    """Activate one adapter on these layers, or none, and restore the previous adapter after the block."""
+    before = active_adapters(layers)
+    _switch(layers, [name] if name else [])
+    try:
+        yield
+    finally:
+        _switch(layers, before)
+
+
+def active_adapters(layers: Collection[LoraLayer]) -> list[str]:
+    """Return the names of the adapters that are active on these layers: a list of one name, or an empty list."""
+    if not layers:
+        return []
+    first_layer = next(iter(layers))  # all layers are switched together
+    return first_layer.active_adapters
+
+
+def _switch(layers: Collection[LoraLayer], names: list[str]) -> None:
+    """Make the adapters with these names the active ones. An empty list turns all adapters off."""
+    for layer in layers:
+        layer._active_adapter = names  # PEFT's set_adapter would also change requires_grad
+
+
+# Merging LoRAs into weights
+
+
 @dataclass
 class FineTune:
     """What LoRA files change in a network.
@@ -167,106 +300,6 @@ def changes_sha256(changes: Iterable[tuple[str, FineTune]]) -> str:
     return digest.hexdigest()
 
 
-class Adapted(nn.Module):
-    """A base transformer with one of its adapters, as a network that can be called and trained.
-
-    Its `parameters()` are only the adapter's weights, in float32. `paths` has the names of the adapted layers in the
-    base.
-    """
-
-    def __init__(self, base: nn.Module, name: str) -> None:
-        super().__init__()
-        self.name = name
-        self._base = (base,)  # in a tuple, so that torch does not count the base's weights as this network's
-        layers = layers_of(base)
-        self.paths, self._layers = list(layers), tuple(layers.values())
-        # Register the adapter's modules, so that `parameters()` finds them. A ModuleDict's keys must not contain dots.
-        self.adapter = nn.ModuleDict(
-            {
-                path.replace(".", "/"): nn.ModuleDict({"lora_A": layer.lora_A[name], "lora_B": layer.lora_B[name]})
-                for path, layer in layers.items()
-            }
-        )
-
-    @property
-    def base(self) -> nn.Module:
-        return self._base[0]
-
-    def forward(self, *args: Any, **kwargs: Any) -> Any:
-        with switched(self._layers, self.name):
-            return self.base(*args, **kwargs)
-
-    def parts(self) -> dict[str, tuple[Any, Any]]:
-        """Return the modules A and B of each adapted layer, by the layer's name in the base."""
-        adapter: Any = self.adapter
-        layers = {path: adapter[path.replace(".", "/")] for path in self.paths}
-        return {path: (layer["lora_A"], layer["lora_B"]) for path, layer in layers.items()}
-
-    def factors(self) -> Factors:
-        """Return the adapter's factors A and B for each layer. B includes the scale alpha / rank."""
-        parts = self.parts()
-        return {path: (a.weight.detach(), b.weight.detach() * self.scale(path)) for path, (a, b) in parts.items()}
-
-    def scale(self, path: str) -> float:
-        """Return the scale alpha / rank of an adapted layer."""
-        layer: Any = self.base.get_submodule(path)
-        return float(layer.scaling[self.name])
-
-
-def adapt(base: nn.Module, lora: Lora, targets: str) -> Adapted:
-    """Add an adapter to the layers whose full name matches `targets`, replacing any adapter of the same name.
-
-    The new adapter has no effect yet: B is 0, and A is drawn from the adapter's seed.
-    """
-    trainable_before = {id(p) for p in base.parameters() if p.requires_grad}
-    remove(base, lora.name)
-    config = LoraConfig(r=lora.rank, lora_alpha=lora.alpha, target_modules=targets)  # type: ignore[arg-type]
-    with torch.random.fork_rng(devices=[]):  # PEFT initialises from the CPU's global random generator
-        inject_adapter_in_model(config, base, lora.name)
-    del base.peft_config  # PEFT has stored its configuration on the base as an attribute
-    for layer in layers_of(base).values():
-        # By default PEFT casts a layer's input to the adapter's float32. Autocast would only cast it back at once.
-        layer.cast_input_dtype_enabled = False
-    _switch(layers_of(base).values(), [])  # no adapter is active between calls
-
-    net = Adapted(base, lora.name).float()
-    _initialise(net, lora.seed)
-    for p in base.parameters():  # PEFT has changed which parameters are trainable
-        p.requires_grad_(id(p) in trainable_before)
-    return net.requires_grad_(True)
-
-
-def _initialise(net: Adapted, seed: int) -> None:
-    """Draw each A of an adapter uniformly between -1 / sqrt(fan_in) and 1 / sqrt(fan_in), and set each B to zero."""
-    rng = torch.Generator().manual_seed(seed)
-    for a, b in net.parts().values():
-        fan_in = a.weight[0].numel()
-        a.weight.data.copy_(torch.empty(a.weight.shape).uniform_(-1, 1, generator=rng) / math.sqrt(fan_in))
-        b.weight.data.zero_()
-
-
-def remove(base: nn.Module, name: str) -> None:
-    """Remove an adapter from the base, if there is one of this name. Afterwards no adapter is active."""
-    layers = layers_of(base).values()
-    for layer in layers:
-        if name in layer.lora_A:
-            layer.delete_adapter(name)
-    _switch(layers, [])
-
-
-def base_of(net: nn.Module) -> nn.Module:
-    """Return the base of an `Adapted`. Any other network is returned unchanged."""
-    return net.base if isinstance(net, Adapted) else net
-
-
-def adapters_of(base: nn.Module) -> list[nn.Module]:
-    """Return the modules that hold the A and B layers of all adapters on a network."""
-    modules: list[nn.Module] = []
-    for layer in layers_of(base).values():
-        modules += [layer.lora_A, layer.lora_B]
-    return modules
-
-
 def copy_without_adapters(net: nn.Module, dtype: torch.dtype = torch.float32) -> nn.Module:
     """Return a plain network in `dtype` that computes the same as `net`, and shares no weights with it.
 
@@ -304,33 +337,3 @@ def in_dtype(net: Any, dtype: torch.dtype) -> nn.Module:
         if not any(part in kept_in_float32 for part in name.split(".")):
             p.data = p.data.to(dtype)
     return net
-
-
-@contextmanager
-def switched(layers: Collection[LoraLayer], name: str | None) -> Iterator[None]:
-    """Activate one adapter on these layers, or none, and restore the previous adapter after the block."""
-    before = active_adapters(layers)
-    _switch(layers, [name] if name else [])
-    try:
-        yield
-    finally:
-        _switch(layers, before)
-
-
-def layers_of(base: nn.Module) -> dict[str, Any]:
-    """Return the layers that have adapters, by their names in the base."""
-    return {path: module for path, module in base.named_modules() if isinstance(module, LoraLayer)}
-
-
-def active_adapters(layers: Collection[LoraLayer]) -> list[str]:
-    """Return the names of the adapters that are active on these layers: a list of one name, or an empty list."""
-    if not layers:
-        return []
-    first_layer = next(iter(layers))  # all layers are switched together
-    return first_layer.active_adapters
-
-
-def _switch(layers: Collection[LoraLayer], names: list[str]) -> None:
-    """Make the adapters with these names the active ones. An empty list turns all adapters off."""
-    for layer in layers:
-        layer._active_adapter = names  # PEFT's set_adapter would also change requires_grad

@@ -1,9 +1,11 @@
 """Runs a teacher's networks: picks the expert for a noise level, sets the precision, and offloads idle networks.
 
-The student and the critic have the teacher's architecture, so they are made and called through the `Runner` too.
+"Experts" are networks for different ranges of noise levels, such as the two transformers of Wan2.2. Most teachers have
+only one. The student and the critic have the teacher's architecture, so they are made and called through the `Runner`
+too. Such a trainable network is either a full copy of an expert, or a LoRA adapter on the frozen expert, its "base".
 
-A trainable network is either a full copy of an expert or a LoRA adapter, whose base is the frozen expert that it sits
-on. A network that is sharded over several processes is never offloaded.
+All these networks together may not fit on the GPU. `keep_on_device` chooses those that stay there, and the others wait
+on the CPU. `hold` fetches a waiting network for one call. A network that is sharded over processes is never offloaded.
 """
 
 from __future__ import annotations
@@ -39,90 +41,6 @@ WEIGHTS_ON_GPU = 0.85
 #: The most traces that torch.compile keeps for a block.
 RECOMPILE_LIMIT = 64
 T = TypeVar("T")
-
-
-def place(net: nn.Module) -> torch.device:
-    """Return the device that a network's weights are on."""
-    return next(net.parameters()).device
-
-
-def fit_on(device: torch.device, nets: Iterable[nn.Module]) -> bool:
-    """Return whether the networks leave room for sampling if all of them are on the device.
-
-    Only the memory of a CUDA GPU is checked. For any other device the answer is True.
-    """
-    if device.type != "cuda":
-        return True
-    weights_by_id: dict[int, nn.Parameter] = {}  # a weight that several networks share counts once
-    for net in nets:
-        weights_by_id |= {id(p): p for p in net.parameters()}
-    weights = weights_by_id.values()
-    already_there = sum(p.nbytes for p in weights if p.device.type == "cuda")
-    torch.cuda.empty_cache()  # what torch has cached does not count as free
-    free, _ = torch.cuda.mem_get_info(device)
-    return sum(p.nbytes for p in weights) <= WEIGHTS_ON_GPU * (free + already_there)
-
-
-def move(net: nn.Module, device: torch.device, keep_cpu_copy: bool = False) -> None:
-    """Move a network to a device. An adapter moves without its base, and a base without its adapters.
-
-    Set `keep_cpu_copy` if the network goes to the GPU only briefly. Each frozen weight then remembers its CPU tensor in
-    the attribute CPU_COPY, and the move back to the CPU reuses that tensor instead of copying the weight.
-    """
-
-    def moved(x: Tensor) -> Tensor:
-        """Return the tensor on the device. Only a frozen weight can have a copy on the CPU, as it never changes."""
-        cpu_copy: Tensor | None = x.__dict__.pop(CPU_COPY, None)
-        if x.requires_grad or not isinstance(x, nn.Parameter):
-            return x.to(device)
-        if device == CPU:
-            return x.to(CPU) if cpu_copy is None else cpu_copy
-        if keep_cpu_copy:
-            setattr(x, CPU_COPY, x.data)
-        return x.to(device)
-
-    adapter_modules: set[int] = set()
-    for adapter in adapters_of(net):
-        adapter_modules.update(id(module) for module in adapter.modules())
-    for module in net.modules():
-        if id(module) not in adapter_modules:
-            module._apply(moved, recurse=False)
-
-
-@contextmanager
-def offloaded(nets: Sequence[nn.Module], device: torch.device, keep_cpu_copy: bool = False) -> Iterator[None]:
-    """Offload these networks from the device to the CPU for this block, and bring them back afterwards.
-
-    Set `keep_cpu_copy` if they will soon be offloaded again, so that the next offloading copies nothing.
-    """
-    on_device = [net for net in nets if place(net) == device and device != CPU]
-    for net in on_device:
-        move(net, CPU)
-    try:
-        yield
-    finally:
-        for net in on_device:
-            move(net, device, keep_cpu_copy)
-
-
-def _set_attention_backend(net: Any, attention: str, device: torch.device) -> None:
-    """Make a network use one of the backends in ATTENTION. Raises UserError if that backend is not available."""
-    sharding.keep_dtype(net)  # these backends need queries, keys and values of one dtype, also under autocast
-    try:
-        if device.type != "cuda":
-            raise ValueError("it needs a GPU, device=cuda")
-        net.set_attention_backend(ATTENTION[attention])
-    except (RuntimeError, ValueError, ImportError, OSError) as error:
-        raise UserError(f"attention={attention} cannot be used here: {first_line(error)}") from error
-
-
-def _compile_blocks(net: Any) -> None:
-    """Compile a network's repeated blocks. Raises UserError if its class does not say which blocks these are."""
-    if not net._repeated_blocks:
-        raise UserError(f"{type(net).__name__} does not name the blocks to compile; leave out compile")
-    # Each adapter and phase needs a separate trace. Past torch's default limit of 8, a block would run uncompiled.
-    torch._dynamo.config.recompile_limit = RECOMPILE_LIMIT
-    net.compile_repeated_blocks()
 
 
 class Runner(Teacher):
@@ -346,3 +264,90 @@ class Runner(Teacher):
         torch.cuda.empty_cache()  # outside the except block, whose traceback keeps the tensors alive
         with offloaded(self.movable, self.device):
             return run()
+
+
+# Moving networks between the CPU and the device
+
+
+def place(net: nn.Module) -> torch.device:
+    """Return the device that a network's weights are on."""
+    return next(net.parameters()).device
+
+
+def fit_on(device: torch.device, nets: Iterable[nn.Module]) -> bool:
+    """Return whether the networks leave room for sampling if all of them are on the device.
+
+    Only the memory of a CUDA GPU is checked. For any other device the answer is True.
+    """
+    if device.type != "cuda":
+        return True
+    weights_by_id: dict[int, nn.Parameter] = {}  # a weight that several networks share counts once
+    for net in nets:
+        weights_by_id |= {id(p): p for p in net.parameters()}
+    weights = weights_by_id.values()
+    already_there = sum(p.nbytes for p in weights if p.device.type == "cuda")
+    torch.cuda.empty_cache()  # what torch has cached does not count as free
+    free, _ = torch.cuda.mem_get_info(device)
+    return sum(p.nbytes for p in weights) <= WEIGHTS_ON_GPU * (free + already_there)
+
+
+def move(net: nn.Module, device: torch.device, keep_cpu_copy: bool = False) -> None:
+    """Move a network to a device. An adapter moves without its base, and a base without its adapters.
+
+    Set `keep_cpu_copy` if the network goes to the GPU only briefly. Each frozen weight then remembers its CPU tensor in
+    the attribute CPU_COPY, and the move back to the CPU reuses that tensor instead of copying the weight.
+    """
+
+    def moved(x: Tensor) -> Tensor:
+        """Return the tensor on the device. Only a frozen weight can have a copy on the CPU, as it never changes."""
+        cpu_copy: Tensor | None = x.__dict__.pop(CPU_COPY, None)
+        if x.requires_grad or not isinstance(x, nn.Parameter):
+            return x.to(device)
+        if device == CPU:
+            return x.to(CPU) if cpu_copy is None else cpu_copy
+        if keep_cpu_copy:
+            setattr(x, CPU_COPY, x.data)
+        return x.to(device)
+
+    adapter_modules: set[int] = set()
+    for adapter in adapters_of(net):
+        adapter_modules.update(id(module) for module in adapter.modules())
+    for module in net.modules():
+        if id(module) not in adapter_modules:
+            module._apply(moved, recurse=False)
+
+
+@contextmanager
+def offloaded(nets: Sequence[nn.Module], device: torch.device, keep_cpu_copy: bool = False) -> Iterator[None]:
+    """Offload these networks from the device to the CPU for this block, and bring them back afterwards.
+
+    Set `keep_cpu_copy` if they will soon be offloaded again, so that the next offloading copies nothing.
+    """
+    on_device = [net for net in nets if place(net) == device and device != CPU]
+    for net in on_device:
+        move(net, CPU)
+    try:
+        yield
+    finally:
+        for net in on_device:
+            move(net, device, keep_cpu_copy)
+
+
+def _set_attention_backend(net: Any, attention: str, device: torch.device) -> None:
+    """Make a network use one of the backends in ATTENTION. Raises UserError if that backend is not available."""
+    sharding.keep_dtype(net)  # these backends need queries, keys and values of one dtype, also under autocast
+    try:
+        if device.type != "cuda":
+            raise ValueError("it needs a GPU, device=cuda")
+        net.set_attention_backend(ATTENTION[attention])
+    except (RuntimeError, ValueError, ImportError, OSError) as error:
+        raise UserError(f"attention={attention} cannot be used here: {first_line(error)}") from error
+
+
+def _compile_blocks(net: Any) -> None:
+    """Compile a network's repeated blocks. Raises UserError if its class does not say which blocks these are."""
+    if not net._repeated_blocks:
+        raise UserError(f"{type(net).__name__} does not name the blocks to compile; leave out compile")
+    # Each adapter and phase needs a separate trace. Past torch's default limit of 8, a block would run uncompiled.
+    torch._dynamo.config.recompile_limit = RECOMPILE_LIMIT
+    net.compile_repeated_blocks()

@@ -1,7 +1,13 @@
 """Reads pdmd's own two files in a model's folder, and defines their content.
 
-student.json (`StudentFile`) is in the folder of every student that pdmd has trained. pdmd.json (`SettingsFile`) is
-optional, and users write it too.
+student.json (`StudentFile`) is in the folder of every student that pdmd has trained. It says how the student is
+sampled: at which noise levels, and which of its networks, or "experts", takes each step.
+
+    {"grid": [1.0, 0.5, 0.0], "experts": [0, 1], "teacher": {"sha256": ...}}
+
+pdmd.json (`SettingsFile`) is optional, and users write it too. It overrides the model's default `Settings`.
+
+    {"steps": 20, "guidance": 4.5, "height": 512}
 """
 
 from __future__ import annotations
@@ -42,30 +48,6 @@ MISSING_KEYS = {"format": 1, "pdmd": "0.1.0"}
 BOUNDARY_MARGIN = 1e-4
 Size = Annotated[int, Range(1, 10**6)]
 Number = Annotated[float, Range(0, 10**6)]
-
-
-@dataclass(frozen=True)
-class LoraFiles:
-    """A LoRA student's adapters.
-
-    base   the name of the model that they were trained on
-    files  one file for each expert
-    on     for each file, the index of the base's transformer that it applies to. Wan2.2 A14B has two transformers
-    """
-
-    base: str
-    files: list[str]
-    on: list[CountOr0]
-
-
-@dataclass(frozen=True)
-class SettingChange:
-    """A setting that a run changed after `step` updates. None stands for the setting's default."""
-
-    step: CountOr0
-    setting: str
-    old: int | float | None
-    new: int | float | None
 
 
 @dataclass(frozen=True)
@@ -118,6 +100,30 @@ class StudentFile:
         (folder / STUDENT_FILE).write_text(json.dumps(content, indent=1) + "\n")
 
 
+@dataclass(frozen=True)
+class LoraFiles:
+    """A LoRA student's adapters.
+
+    base   the name of the model that they were trained on
+    files  one file for each expert
+    on     for each file, the index of the base's transformer that it applies to. Wan2.2 A14B has two transformers
+    """
+
+    base: str
+    files: list[str]
+    on: list[CountOr0]
+
+
+@dataclass(frozen=True)
+class SettingChange:
+    """A setting that a run changed after `step` updates. None stands for the setting's default."""
+
+    step: CountOr0
+    setting: str
+    old: int | float | None
+    new: int | float | None
+
+
 def pin_record(pin: str) -> dict[str, str]:
     """Return the entry in which runs, students and results record a model's commit; empty if it is not on the hub."""
     return {PIN: pin} if pin else {}
@@ -166,6 +172,9 @@ def _check(student: StudentFile) -> None:
         raise ValueError("an expert has no step")
     if lora and not len(lora.files) == len(lora.on) == student.expert_count:
         raise ValueError("needs one LoRA file per expert")
+
+
+# pdmd.json
 
 
 @dataclass(frozen=True)

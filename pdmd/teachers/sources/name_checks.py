@@ -29,14 +29,6 @@ NEEDS_NO_GPU = "teacher {} needs no GPU: it trains on a CPU in a minute"
 MAX_LISTED_FOLDERS = 5
 
 
-def full_name(name: str) -> str:
-    """Return the hub id for a published model's short name, such as "wan2.1-1.3b".
-
-    Any other name is returned as it is, and so is the name of a local folder.
-    """
-    return HUB_IDS[name] if name in HUB_IDS and not Path(name).exists() else name
-
-
 def check_name(name: str) -> None:
     """Raise UserError, with suggestions, if `name` cannot be a model.
 
@@ -55,6 +47,38 @@ def check_name(name: str) -> None:
     else:
         parent = Path(name).parent
     raise UserError(_not_found_message(name, parent))
+
+
+def check_sampled(name: str) -> None:
+    """Check the name of a model to sample, which may also be FILE.py:FUNCTION. Raises UserError, with suggestions."""
+    if name.endswith(".py"):
+        raise UserError(f"{name} is a Python file; also name the function that makes a sample, as in {name}:make")
+    match = FUNCTION_NAME.fullmatch(name)
+    if match is None:
+        check_name(name)
+    elif not Path(match[1]).is_file():
+        raise UserError(f"there is no file {match[1]}")
+
+
+def check_planned(name: str) -> None:
+    """Check the name of a teacher for a dry run. Raises UserError, with suggestions.
+
+    A dry run refuses the smallest built-in teachers, unless a local model's folder of the same name takes their place.
+    """
+    if name in (MIXTURE, *BUILT_IN_MODULES) and is_built_in(name):
+        raise UserError(NEEDS_NO_GPU.format(name))
+    try:
+        check_name(name)
+    except UserError as error:
+        raise UserError(f"{error}; or a published size: {', '.join(PUBLISHED)}") from error
+
+
+def full_name(name: str) -> str:
+    """Return the hub id for a published model's short name, such as "wan2.1-1.3b".
+
+    Any other name is returned as it is, and so is the name of a local folder.
+    """
+    return HUB_IDS[name] if name in HUB_IDS and not Path(name).exists() else name
 
 
 def _not_found_message(name: str, parent: Path) -> str:
@@ -88,30 +112,6 @@ def _likely_hub_id(name: str) -> str | None:
         hub_ids[repository] = hub_ids[repository.removesuffix("-Diffusers")] = hub_id
     meant = likely_meant(name, hub_ids)
     return hub_ids[meant[0]] if meant else None
-
-
-def check_sampled(name: str) -> None:
-    """Check the name of a model to sample, which may also be FILE.py:FUNCTION. Raises UserError, with suggestions."""
-    if name.endswith(".py"):
-        raise UserError(f"{name} is a Python file; also name the function that makes a sample, as in {name}:make")
-    match = FUNCTION_NAME.fullmatch(name)
-    if match is None:
-        check_name(name)
-    elif not Path(match[1]).is_file():
-        raise UserError(f"there is no file {match[1]}")
-
-
-def check_planned(name: str) -> None:
-    """Check the name of a teacher for a dry run. Raises UserError, with suggestions.
-
-    A dry run refuses the smallest built-in teachers, unless a local model's folder of the same name takes their place.
-    """
-    if name in (MIXTURE, *BUILT_IN_MODULES) and is_built_in(name):
-        raise UserError(NEEDS_NO_GPU.format(name))
-    try:
-        check_name(name)
-    except UserError as error:
-        raise UserError(f"{error}; or a published size: {', '.join(PUBLISHED)}") from error
 
 
 def _folders(parent: Path) -> list[str]:

@@ -1,7 +1,8 @@
 """Describes diffusers' files in a model's folder: the pipeline's parts, the files to load, and their checksums.
 
-A part's subfolder may hold the same weights several times: in two formats, or in "variants" such as fp16.
-`PipelineFolder` chooses among them, so that pdmd downloads, loads and hashes the same files.
+A "part" is a component that model_index.json names, such as "vae". Its subfolder may hold the same weights several
+times: in two formats, or in "variants" such as fp16. `PipelineFolder` chooses among them, so that pdmd downloads, loads
+and hashes the same files.
 
 Files are chosen by their names alone, so the choice is the same on the hub, in the hub's cache and in a copy.
 """
@@ -47,64 +48,6 @@ LOADED_NAME = re.compile(r"(diffusion_pytorch_model|pytorch_model|model)(-\d+-of
 SMALL_SUFFIXES = (".json", ".txt", ".model", ".jinja")
 #: This file says how a language model writes text, so a model that only encodes prompts does not need it.
 GENERATION_CONFIG = "generation_config.json"
-
-
-def variant_of(file: str) -> str | None:
-    """Return the variant in the name of a file of weights; None for plain weights, such as model.safetensors.
-
-    The variant is "fp16" for model.fp16.safetensors, for a shard such as model.fp16-00001-of-00002.safetensors, and for
-    the list of those shards, model.safetensors.index.fp16.json.
-    """
-    _, *words = re.sub(r"-\d+-of-\d+", "", PurePosixPath(file).name).split(".")
-    return ".".join(word for word in words if word not in ("safetensors", "bin", "index", "json")) or None
-
-
-def chosen_weights(files: Iterable[str], preferred: str | None = None) -> list[str]:
-    """Return the files of weights to load, among the files of one network. A list of shards is included.
-
-    Safetensors are chosen over .bin files. Within that format, the `preferred` variant is chosen if it is there, or
-    else the plain weights, or else the first variant in alphabetical order.
-    """
-    weights = sorted(filter(WEIGHTS.search, files))
-    with_usual_name = [file for file in weights if LOADED_NAME.match(PurePosixPath(file).name)]
-    # Ignore backups and the like if some weights have a usual name. A list of shards with a usual name is not enough,
-    # because the shards that it lists may have any names.
-    if any(file.endswith(WEIGHT_SUFFIXES) for file in with_usual_name):
-        weights = with_usual_name
-    for suffix in WEIGHT_SUFFIXES:
-        variants = [variant_of(file) for file in weights if file.endswith(suffix)]
-        if not variants:
-            continue
-        if preferred in variants:
-            chosen = preferred
-        elif None in variants:
-            chosen = None
-        else:
-            chosen = variants[0]
-        return [file for file in weights if suffix in PurePosixPath(file).suffixes and variant_of(file) == chosen]
-    return []
-
-
-def variant(folder: Path) -> str | None:
-    """Return the variant to load from a network's folder, such as "fp16"; None for the plain weights."""
-    weights = chosen_weights(file.name for file in folder.glob("*"))
-    return variant_of(weights[0]) if weights else None
-
-
-def unet_weights(files: Iterable[str]) -> list[str]:
-    """Return the files of weights to load, among the files of an unconditional U-Net."""
-    return chosen_weights(file for file in files if PurePosixPath(file).name.startswith("diffusion_pytorch_model"))
-
-
-def read_table(path: Path) -> dict[str, Any]:
-    """Return the content of a JSON configuration file. Raises UserError if the file is missing or damaged."""
-    try:
-        content = parse_json(path.read_bytes(), allow_infinity=True)
-    except (OSError, ValueError) as error:
-        raise UserError(f"cannot read {path}: {first_line(error)}") from error
-    if not isinstance(content, dict):
-        raise UserError(f"{path} is damaged: it is not a JSON object")
-    return content
 
 
 @dataclass(frozen=True)
@@ -350,6 +293,64 @@ class PipelineFolder:
                     key: value for key, value in entries if not key.startswith("_") and "version" not in key
                 }
         return "" if self.is_converted else json_sha256(options, sort_keys=True)
+
+
+def variant_of(file: str) -> str | None:
+    """Return the variant in the name of a file of weights; None for plain weights, such as model.safetensors.
+
+    The variant is "fp16" for model.fp16.safetensors, for a shard such as model.fp16-00001-of-00002.safetensors, and for
+    the list of those shards, model.safetensors.index.fp16.json.
+    """
+    _, *words = re.sub(r"-\d+-of-\d+", "", PurePosixPath(file).name).split(".")
+    return ".".join(word for word in words if word not in ("safetensors", "bin", "index", "json")) or None
+
+
+def chosen_weights(files: Iterable[str], preferred: str | None = None) -> list[str]:
+    """Return the files of weights to load, among the files of one network. A list of shards is included.
+
+    Safetensors are chosen over .bin files. Within that format, the `preferred` variant is chosen if it is there, or
+    else the plain weights, or else the first variant in alphabetical order.
+    """
+    weights = sorted(filter(WEIGHTS.search, files))
+    with_usual_name = [file for file in weights if LOADED_NAME.match(PurePosixPath(file).name)]
+    # Ignore backups and the like if some weights have a usual name. A list of shards with a usual name is not enough,
+    # because the shards that it lists may have any names.
+    if any(file.endswith(WEIGHT_SUFFIXES) for file in with_usual_name):
+        weights = with_usual_name
+    for suffix in WEIGHT_SUFFIXES:
+        variants = [variant_of(file) for file in weights if file.endswith(suffix)]
+        if not variants:
+            continue
+        if preferred in variants:
+            chosen = preferred
+        elif None in variants:
+            chosen = None
+        else:
+            chosen = variants[0]
+        return [file for file in weights if suffix in PurePosixPath(file).suffixes and variant_of(file) == chosen]
+    return []
+
+
+def variant(folder: Path) -> str | None:
+    """Return the variant to load from a network's folder, such as "fp16"; None for the plain weights."""
+    weights = chosen_weights(file.name for file in folder.glob("*"))
+    return variant_of(weights[0]) if weights else None
+
+
+def unet_weights(files: Iterable[str]) -> list[str]:
+    """Return the files of weights to load, among the files of an unconditional U-Net."""
+    return chosen_weights(file for file in files if PurePosixPath(file).name.startswith("diffusion_pytorch_model"))
+
+
+def read_table(path: Path) -> dict[str, Any]:
+    """Return the content of a JSON configuration file. Raises UserError if the file is missing or damaged."""
+    try:
+        content = parse_json(path.read_bytes(), allow_infinity=True)
+    except (OSError, ValueError) as error:
+        raise UserError(f"cannot read {path}: {first_line(error)}") from error
+    if not isinstance(content, dict):
+        raise UserError(f"{path} is damaged: it is not a JSON object")
+    return content
 
 
 def _is_part(entry: object) -> bool:

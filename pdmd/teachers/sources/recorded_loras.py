@@ -1,4 +1,14 @@
-"""Reads from a run's or a student's record in what order, and at what scale, its teacher's LoRA files were merged."""
+"""Reads how an earlier training has merged the user's LoRA files into its teacher, so that pdmd can repeat it.
+
+When a run is resumed, or a student's teacher is loaded again, the same LoRA files must give the same teacher. Two
+things could differ:
+
+- The order of the files. A model with two transformers takes them in turn. `in_order` restores the recorded order.
+- Their scale, alpha / rank. A file may state its alpha in its header, or in PEFT's adapter_config.json beside it.
+  Earlier versions of pdmd ignored these, so `ignored_header_alpha` and `ignored_peft_config` say what the training did.
+
+The record is the entry "fine_tune" of the teacher's identity, in the run's config.json or in student.json.
+"""
 
 from __future__ import annotations
 
@@ -26,11 +36,14 @@ class PeftConfigs(Enum):
 
 @dataclass(frozen=True)
 class RecordedLoras:
-    """How a training merged its teacher's LoRA files. `checksums` is in the order in which they were merged."""
+    """How a training merged its teacher's LoRA files."""
 
+    #: The sha256 of each file, in the order in which they were merged.
     checksums: Sequence[str]
+    #: The files that were scaled by the alpha in their header.
     checksums_with_header_alpha: Collection[str] = ()
     peft_configs: PeftConfigs = PeftConfigs.UNKNOWN
+    #: True for a new run with `start_from`, which may have other files. The record says nothing about those.
     allows_other_files: bool = False
 
     @classmethod
@@ -51,7 +64,8 @@ class RecordedLoras:
         return recorded.completed_by_run(begun_with) if recorded else None
 
     def completed_by_run(self, begun_with: Mapping[str, Any]) -> RecordedLoras:
-        would_have_recorded_configs = "rules" in begun_with  # runs have recorded both since the same release
+        """Settle an UNKNOWN `peft_configs` if the run is so recent that it would have recorded any that it used."""
+        would_have_recorded_configs = "rules" in begun_with  # runs have had this key since the same release
         if self.peft_configs is PeftConfigs.UNKNOWN and would_have_recorded_configs:
             return replace(self, peft_configs=PeftConfigs.UNUSED)
         return self

@@ -6,5 +6,5 @@ ddpm_students.py      saves, loads and initialises students of unconditional U-N
 module_students.py    does the same for the students of a user's own nn.Module
 model_card.py         writes the folder's README.md
 other_programs.py     the files and instructions with which diffusers, ComfyUI and LightX2V run a LoRA student
-comfyui_base.py       the files from which ComfyUI loads that student's base
+comfyui.py            builds ComfyUI's workflow, and names the files from which it loads the student's base
 """

@@ -34,24 +34,6 @@ from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.students.model_card import public_name, remove_private_path, unconditional_card
 
 
-def expert_names(count: int) -> list[str]:
-    """Return the subfolders of a student's experts. diffusers' pipeline loads only the first."""
-    return ["unet", *(f"expert_{k}" for k in range(2, count + 1))]
-
-
-@torch.no_grad()
-def retime(unet: Any, old: Tensor, new: Tensor) -> None:
-    """Change the U-Net in place, so that it does at the timesteps `new` (N,) what it did at `old` (N,).
-
-    A timestep enters the U-Net as sinusoidal features, which go through a linear layer W. This adds the smallest D to W
-    for which (W + D) features(new) = W features(old).
-    """
-    layer = unet.time_embedding.linear_1
-    old_features, new_features = unet.time_proj(old).double(), unet.time_proj(new).double()
-    residual = layer.weight.double() @ (old_features - new_features).T
-    layer.weight += (residual @ torch.linalg.pinv(new_features.T)).to(layer.weight.dtype)
-
-
 def save(
     teacher: Ddpm, experts: Sequence[nn.Module], grid: Sequence[float], expert_of_step: Sequence[int], to: Path
 ) -> None:
@@ -78,6 +60,24 @@ def save(
     student.write(to)
     card = unconditional_card(student, teacher.shape(1), expert_names(len(experts)), licence_in(teacher.source.folder))
     (to / CARD).write_text(card, encoding="utf-8")
+
+
+def expert_names(count: int) -> list[str]:
+    """Return the subfolders of a student's experts. diffusers' pipeline loads only the first."""
+    return ["unet", *(f"expert_{k}" for k in range(2, count + 1))]
+
+
+@torch.no_grad()
+def retime(unet: Any, old: Tensor, new: Tensor) -> None:
+    """Change the U-Net in place, so that it does at the timesteps `new` (N,) what it did at `old` (N,).
+
+    A timestep enters the U-Net as sinusoidal features, which go through a linear layer W. This adds the smallest D to W
+    for which (W + D) features(new) = W features(old).
+    """
+    layer = unet.time_embedding.linear_1
+    old_features, new_features = unet.time_proj(old).double(), unet.time_proj(new).double()
+    residual = layer.weight.double() @ (old_features - new_features).T
+    layer.weight += (residual @ torch.linalg.pinv(new_features.T)).to(layer.weight.dtype)
 
 
 def _write_index(to: Path) -> None:

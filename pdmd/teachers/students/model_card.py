@@ -1,5 +1,8 @@
 """Writes a student's model card: the README.md that says what the student is, and has code to sample it.
 
+`card` joins two of the templates below, HEAD and the instructions for the way in which the student is stored, and fills
+in their fields. "Experts" are the student's networks, and the "stock pipeline" is diffusers' unmodified class.
+
 Students get published, so this file also has the functions that keep the user's private paths out of their files.
 """
 
@@ -146,6 +149,145 @@ Publish it too, or say where it is. If it has moved since the training, name its
 commands, or with `pdmd.load_student(FOLDER, teacher=BASE)` in Python."""
 
 
+def card(teacher: PipelineTeacher, student: StudentFile, kind: str, programs: str = "", dtype: str = "float32") -> str:
+    """Return the model card for the student of a pipeline, as Markdown with front matter.
+
+    `kind` says how the student is stored:
+
+    - "pipeline": as a folder that the stock pipeline runs, with the experts' weights in `dtype`;
+    - "beside": as such a folder, but with more experts than the stock pipeline can load, so that only pdmd runs it;
+    - "lora": as LoRA files. `programs` is then Markdown on how to load them in other software, such as ComfyUI.
+    """
+    fields = {
+        **_base_fields(student),
+        **_schedule_fields(student),
+        **_licence_fields(teacher),
+        **_sample_fields(teacher),
+        **_code_fields(teacher, student),
+        "fine_tune": _fine_tune_row(teacher),
+        "lora": ", lora" if kind == "lora" else "",
+        "diffsynth": DIFFSYNTH if teacher.lora_formats else "",
+        "programs": programs,
+        "further_lora": further_lora_section(teacher, student.expert_count) if kind == "pipeline" else "",
+        "rounding": ROUNDING if loses_lora_in_bfloat16(student, dtype) else "",
+    }
+    usage = {"pipeline": PIPELINE, "beside": MANY_EXPERTS, "lora": LORA}[kind]
+    return (HEAD + usage).format(**fields)
+
+
+def _base_fields(student: StudentFile) -> dict[str, str]:
+    """Return the templates' fields that name the student's base."""
+    name = stated_name(student.teacher)
+    front_matter = ""  # the hub accepts only its own ids as `base_model`
+    if HUB_ID.fullmatch(name):
+        front_matter = f'base_model: "{name}"\n'
+        needs = ON_HUB.format(name)
+    elif name in SHIPPED:
+        needs = SHIPPED_BASE.format(name, SHIPPED[name].name)
+    else:
+        needs = ELSEWHERE.format(name)
+    return {"name": name, "base": front_matter, "needs": needs}
+
+
+def _schedule_fields(student: StudentFile) -> dict[str, Any]:
+    """Return the templates' fields for the student's steps, noise levels and experts."""
+    grid, bounds = student.grid, student.bounds
+    steps = len(grid) - 1
+    shift = shift_of(grid)
+    shift_gives_grid = np.allclose(time_grid(steps, shift), grid)
+    return {
+        "steps": steps,
+        "grid": ", ".join(f"{t:.6g}" for t in grid),
+        "shift_row": f"| time shift | {shift:.4g} |\n" if shift_gives_grid else "",
+        "spacing": f"a time shift of {shift:.4g}" if shift_gives_grid else "the noise levels above",
+        "experts": f"{len(bounds) + 1} experts, each for its own noise levels" if bounds else "one network",
+        "bounds": ", ".join(f"{t:.6g}" for t in bounds) or "none",
+    }
+
+
+def _licence_fields(teacher: PipelineTeacher) -> dict[str, str]:
+    """Return the templates' fields for the licence that a student inherits: as front matter, and in words."""
+    licence = teacher.students_licence
+    if licence.stated_in:
+        name = licence.identifier if licence.name == UNKNOWN else licence.name
+        words = f"{name}, as the base's {licence.stated_in} states"
+    elif licence.identifier == UNKNOWN:
+        words = "unknown: the base model has no model card that states one. Find out before you publish this student"
+    else:
+        words = f"{licence.identifier}, that of the family's published weights"
+    if teacher.fine_tune:  # the user has merged LoRA files into the teacher
+        words += ". The student includes the teacher's own LoRA, whose licence applies too"
+    return {"licence": licence.front_matter, "licence_in_words": words}
+
+
+def _sample_fields(teacher: PipelineTeacher) -> dict[str, Any]:
+    """Return the templates' fields for what the student makes: the hub's tag for its task, and the samples' size."""
+    makes_images = teacher.frames == 1
+    task_input = "image" if teacher.first_frames else "text"  # `first_frames`: each prompt comes with an image
+    task_output = "image" if makes_images else "video"
+    return {
+        "tag": f"{task_input}-to-{task_output}",
+        "height": teacher.size[0],
+        "width": teacher.size[1],
+        "frames": "single images" if makes_images else f"{teacher.frames} frames at {teacher.fps} a second",
+    }
+
+
+def _code_fields(teacher: PipelineTeacher, student: StudentFile) -> dict[str, str]:
+    """Return the templates' fields for the example code, and for the sentence that explains its placeholders."""
+    if teacher.first_frames:
+        inputs = "image=IMAGE, prompt=PROMPT"
+        what_image_is = "the image to edit" if teacher.frames == 1 else "its first frame"
+        placeholders = f"FOLDER is this folder, PROMPT your text, IMAGE {what_image_is}."
+    else:
+        inputs = "prompt=PROMPT"
+        placeholders = "FOLDER is this folder, PROMPT your text."
+    arguments = as_arguments({"num_inference_steps": len(student.grid) - 1, **teacher.stock_arguments})
+    return {
+        "words": placeholders,
+        "images": ", images=[IMAGE]" if teacher.first_frames else "",
+        "saved": "\n    ".join(saving_code(teacher, f"{inputs}, {arguments}")),
+        "pipeline": teacher.pipeline_class.__name__,
+        "dtype": teacher.stock_dtype,
+        "diffusers": DIFFUSERS,
+        "install": pip_command(teacher),
+    }
+
+
+def _fine_tune_row(teacher: PipelineTeacher) -> str:
+    """Return the table's row for the LoRA files that the user merged into the teacher; empty if there are none."""
+    if not teacher.fine_tune:
+        return ""
+    files = ", ".join(teacher.fine_tune["files"])
+    strength = teacher.fine_tune["strength"]
+    strengths = strength if isinstance(strength, Sequence) else [strength]
+    strengths_in_words = ", ".join(f"{x:g}" for x in strengths)
+    merged = f"{files}, strength {strengths_in_words}, on top of a file's own scale (alpha / rank)"
+    return f"| the teacher's own LoRA, included: do not apply it again | {merged} |\n"
+
+
+def unconditional_card(student: StudentFile, shape: Sequence[int], folders: Sequence[str], licence: Licence) -> str:
+    """Return the model card for the student of an unconditional U-Net.
+
+    `shape` is (channels, height, width), `folders` are the subfolders of its experts, and `licence` is its teacher's.
+    """
+    name, steps = stated_name(student.teacher), len(student.experts)  # `experts` has each step's expert, as an index
+    usage = ONE_UNET if student.expert_count == 1 else SEVERAL_UNETS
+    return UNCONDITIONAL.format(
+        licence=licence.front_matter if licence.stated_in else "",
+        base=f'base_model: "{name}"\n' if HUB_ID.fullmatch(name) else "",
+        name=name,
+        steps=steps,
+        height=shape[1],
+        width=shape[2],
+        grid=", ".join(f"{t:.4g}" for t in student.grid),
+        usage=usage.format(steps=steps, shape=(1, *shape), folders=json.dumps(folders), experts=student.experts),
+    )
+
+
+# Names without the user's private paths
+
+
 def public_name(spec: str) -> str:
     """Return a teacher's name without its path: its hub id (owner/name), its built-in name, or the name of its folder.
 
@@ -174,6 +316,9 @@ def remove_private_path(config: Path) -> None:
     if PATHS & content.keys():
         public = {key: value for key, value in content.items() if key not in PATHS}
         config.write_text(json.dumps(public, indent=2) + "\n")
+
+
+# Pieces of the card's instructions, which other_programs.py uses too
 
 
 def holds_all_experts(teacher: PipelineTeacher, student: StudentFile) -> bool:
@@ -241,139 +386,3 @@ def further_lora_section(teacher: PipelineTeacher, transformers: int, activation
         words += " LORA_2 is the file for low noise if the LoRA is a pair, and otherwise the same file."
         lines.append('pipe.load_lora_weights(LORA_2, adapter_name="style_2", load_into_transformer_2=True)')
     return FURTHER_LORA.format(words=words, code="\n".join(f"    {line}" for line in (*lines, *activation)))
-
-
-def _licence_fields(teacher: PipelineTeacher) -> dict[str, str]:
-    """Return the templates' fields for the licence that a student inherits: as front matter, and in words."""
-    licence = teacher.students_licence
-    if licence.stated_in:
-        name = licence.identifier if licence.name == UNKNOWN else licence.name
-        words = f"{name}, as the base's {licence.stated_in} states"
-    elif licence.identifier == UNKNOWN:
-        words = "unknown: the base model has no model card that states one. Find out before you publish this student"
-    else:
-        words = f"{licence.identifier}, that of the family's published weights"
-    if teacher.fine_tune:  # the user has merged LoRA files into the teacher
-        words += ". The student includes the teacher's own LoRA, whose licence applies too"
-    return {"licence": licence.front_matter, "licence_in_words": words}
-
-
-def card(teacher: PipelineTeacher, student: StudentFile, kind: str, programs: str = "", dtype: str = "float32") -> str:
-    """Return the model card for the student of a pipeline, as Markdown with front matter.
-
-    `kind` says how the student is stored:
-
-    - "pipeline": as a folder that the stock pipeline runs, with the experts' weights in `dtype`;
-    - "beside": as such a folder, but with more experts than the stock pipeline can load, so that only pdmd runs it;
-    - "lora": as LoRA files. `programs` is then Markdown on how to load them in other software, such as ComfyUI.
-    """
-    fields = {
-        **_base_fields(student),
-        **_schedule_fields(student),
-        **_licence_fields(teacher),
-        **_sample_fields(teacher),
-        **_code_fields(teacher, student),
-        "fine_tune": _fine_tune_row(teacher),
-        "lora": ", lora" if kind == "lora" else "",
-        "diffsynth": DIFFSYNTH if teacher.lora_formats else "",
-        "programs": programs,
-        "further_lora": further_lora_section(teacher, student.expert_count) if kind == "pipeline" else "",
-        "rounding": ROUNDING if loses_lora_in_bfloat16(student, dtype) else "",
-    }
-    usage = {"pipeline": PIPELINE, "beside": MANY_EXPERTS, "lora": LORA}[kind]
-    return (HEAD + usage).format(**fields)
-
-
-def _base_fields(student: StudentFile) -> dict[str, str]:
-    """Return the templates' fields that name the student's base."""
-    name = stated_name(student.teacher)
-    front_matter = ""  # the hub accepts only its own ids as `base_model`
-    if HUB_ID.fullmatch(name):
-        front_matter = f'base_model: "{name}"\n'
-        needs = ON_HUB.format(name)
-    elif name in SHIPPED:
-        needs = SHIPPED_BASE.format(name, SHIPPED[name].name)
-    else:
-        needs = ELSEWHERE.format(name)
-    return {"name": name, "base": front_matter, "needs": needs}
-
-
-def _schedule_fields(student: StudentFile) -> dict[str, Any]:
-    """Return the templates' fields for the student's steps, noise levels and experts."""
-    grid, bounds = student.grid, student.bounds
-    steps = len(grid) - 1
-    shift = shift_of(grid)
-    shift_gives_grid = np.allclose(time_grid(steps, shift), grid)
-    return {
-        "steps": steps,
-        "grid": ", ".join(f"{t:.6g}" for t in grid),
-        "shift_row": f"| time shift | {shift:.4g} |\n" if shift_gives_grid else "",
-        "spacing": f"a time shift of {shift:.4g}" if shift_gives_grid else "the noise levels above",
-        "experts": f"{len(bounds) + 1} experts, each for its own noise levels" if bounds else "one network",
-        "bounds": ", ".join(f"{t:.6g}" for t in bounds) or "none",
-    }
-
-
-def _sample_fields(teacher: PipelineTeacher) -> dict[str, Any]:
-    """Return the templates' fields for what the student makes: the hub's tag for its task, and the samples' size."""
-    makes_images = teacher.frames == 1
-    task_input = "image" if teacher.first_frames else "text"  # `first_frames`: each prompt comes with an image
-    task_output = "image" if makes_images else "video"
-    return {
-        "tag": f"{task_input}-to-{task_output}",
-        "height": teacher.size[0],
-        "width": teacher.size[1],
-        "frames": "single images" if makes_images else f"{teacher.frames} frames at {teacher.fps} a second",
-    }
-
-
-def _code_fields(teacher: PipelineTeacher, student: StudentFile) -> dict[str, str]:
-    """Return the templates' fields for the example code, and for the sentence that explains its placeholders."""
-    if teacher.first_frames:
-        inputs = "image=IMAGE, prompt=PROMPT"
-        what_image_is = "the image to edit" if teacher.frames == 1 else "its first frame"
-        placeholders = f"FOLDER is this folder, PROMPT your text, IMAGE {what_image_is}."
-    else:
-        inputs = "prompt=PROMPT"
-        placeholders = "FOLDER is this folder, PROMPT your text."
-    arguments = as_arguments({"num_inference_steps": len(student.grid) - 1, **teacher.stock_arguments})
-    return {
-        "words": placeholders,
-        "images": ", images=[IMAGE]" if teacher.first_frames else "",
-        "saved": "\n    ".join(saving_code(teacher, f"{inputs}, {arguments}")),
-        "pipeline": teacher.pipeline_class.__name__,
-        "dtype": teacher.stock_dtype,
-        "diffusers": DIFFUSERS,
-        "install": pip_command(teacher),
-    }
-
-
-def _fine_tune_row(teacher: PipelineTeacher) -> str:
-    """Return the table's row for the LoRA files that the user merged into the teacher; empty if there are none."""
-    if not teacher.fine_tune:
-        return ""
-    files = ", ".join(teacher.fine_tune["files"])
-    strength = teacher.fine_tune["strength"]
-    strengths = strength if isinstance(strength, Sequence) else [strength]
-    strengths_in_words = ", ".join(f"{x:g}" for x in strengths)
-    merged = f"{files}, strength {strengths_in_words}, on top of a file's own scale (alpha / rank)"
-    return f"| the teacher's own LoRA, included: do not apply it again | {merged} |\n"
-
-
-def unconditional_card(student: StudentFile, shape: Sequence[int], folders: Sequence[str], licence: Licence) -> str:
-    """Return the model card for the student of an unconditional U-Net.
-
-    `shape` is (channels, height, width), `folders` are the subfolders of its experts, and `licence` is its teacher's.
-    """
-    name, steps = stated_name(student.teacher), len(student.experts)  # `experts` has each step's expert, as an index
-    usage = ONE_UNET if student.expert_count == 1 else SEVERAL_UNETS
-    return UNCONDITIONAL.format(
-        licence=licence.front_matter if licence.stated_in else "",
-        base=f'base_model: "{name}"\n' if HUB_ID.fullmatch(name) else "",
-        name=name,
-        steps=steps,
-        height=shape[1],
-        width=shape[2],
-        grid=", ".join(f"{t:.4g}" for t in student.grid),
-        usage=usage.format(steps=steps, shape=(1, *shape), folders=json.dumps(folders), experts=student.experts),
-    )

@@ -1,7 +1,8 @@
 """Saves, loads and initialises the students of a user's own nn.Module.
 
-A student's folder has the state dict of each expert, and no code. So only a caller who has the module can load the
-student.
+A student consists of "experts", copies of the module that each take some of its steps. Its folder has the state dict of
+each expert, and no code. So only a caller who has the module can load the student. pdmd then checks that the module has
+the same weights as in training, and warns if its "fingerprint", a summary of what it computes, has changed.
 """
 
 from __future__ import annotations

@@ -1,7 +1,12 @@
 """Initialises a new student of a pipeline from LoRA files or from another model, for the setting `start_from`.
 
-A new expert is either a full copy of the teacher's transformer, or a LoRA adapter on it. The functions raise ValueError
-if the weights do not fit.
+Without that setting, a student starts with its teacher's weights. `--set start_from=runs/earlier` continues from an
+earlier student instead, and a .safetensors file starts from a published few-step LoRA.
+
+A student consists of "experts", networks that each take some of its steps. A new expert is either a full copy of the
+teacher's transformer, or a LoRA adapter on it (`Adapted`). A LoRA file is read as a `FineTune`, its low-rank factors
+and dense differences. These are added to a full copy's weights, or copied into an adapter. The functions raise
+ValueError if the weights do not fit.
 """
 
 from __future__ import annotations

@@ -1,10 +1,12 @@
-"""Saves the students of diffusers pipelines, and loads their LoRA files again.
+"""Saves the students of diffusers pipelines, and loads their LoRA files again. docs/files.md describes the formats.
 
-After full fine-tuning, a student is saved as a whole pipeline folder. After LoRA training, it is saved as one file for
-each expert. docs/files.md describes the formats.
+A student consists of "experts", networks that each take some of its steps. `save` writes them in one of two ways:
 
-The teacher is usually the base itself. But the user may have merged a LoRA into the base to make the teacher. A LoRA
-student's files then include that LoRA too, so that they work on the plain base.
+- After full fine-tuning, as a whole pipeline folder (`save_pipeline`), whose other parts are copied from the teacher.
+- After LoRA training, as one file for each expert (`save_lora`), with copies in the layer names of other programs.
+
+LoRA files apply to a "base", which is usually the teacher itself. But the user may have merged a LoRA into the base to
+make the teacher. The student's files then include that LoRA too, so that they work on the plain base.
 """
 
 from __future__ import annotations

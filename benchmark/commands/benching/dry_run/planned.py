@@ -306,7 +306,9 @@ def _defaults_of_call(source: ModelSource, requested: RequestedSettings) -> Sett
     steps = guidance = None
     if pipeline_class:
         steps = arguments.default_of_argument(pipeline_class, "num_inference_steps")
-        guidance = arguments.default_of_argument(pipeline_class, arguments.guidance_argument(pipeline_class))
+        guidance = arguments.default_of_argument(
+            pipeline_class, arguments.GuidanceConvention.of(pipeline_class).argument
+        )
     frames = 1 if source.pipeline.makes_only_images else 0
     takes_image = bool(TAKES_IMAGE.search(source.pipeline.files.class_name))
     defaults = Settings(

@@ -1,15 +1,20 @@
 """Translates between pdmd's settings and the arguments with which a diffusers pipeline is called.
 
-pdmd has the same `Settings` for every model, but pipelines name their arguments differently: `guidance` may be
-`guidance_scale` or `true_cfg_scale`. The right names are found in the signature of the "stock call", which is the
-unmodified pipeline's `__call__`. The setting `call` holds any further arguments that the user wants to pass.
+pdmd has the same `Settings` for every model, but pipelines name their arguments differently. The right names are found
+in the signature of the "stock call", which is the unmodified pipeline's `__call__`. For Qwen-Image, for example:
+
+    stock_arguments     Settings(guidance=4, height=512, ...) -> {"true_cfg_scale": 4, "height": 512, ...}
+    with_call_unpacked  the other way, for the setting `call`, in which users write further arguments themselves
+    default_settings    the settings that the pipeline has if nobody changes them
+
+Pipelines differ most in how they take guidance. `GuidanceConvention` decides that for all callers.
 """
 
 from __future__ import annotations
 
 import re
 from collections.abc import Collection, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Any
 
 from pdmd.errors import OptionError, UserError, suggest, without_logged_warnings
@@ -19,17 +24,12 @@ from pdmd.teachers.families.qwen_image import QwenImage
 from pdmd.teachers.families.wan import Wan
 from pdmd.teachers.families.wan_i2v import WanI2V
 from pdmd.teachers.families.z_image import ZImage
-from pdmd.teachers.interface import AS_PIPELINE, AS_TOKENS, GUIDANCE_OFF
+from pdmd.teachers.interface import AS_PIPELINE, AS_TOKENS, GUIDANCE_OFF, Guidance
 from pdmd.teachers.sources.kinds import TAKES_IMAGE, call_parameters, length_argument
 from pdmd.teachers.sources.model_files import SETTINGS_FILE, Settings
 
 Arguments = dict[str, Any]
 
-#: The arguments that can hold the scale of classifier-free guidance (CFG). If a pipeline has both, `true_cfg_scale` is
-#: the scale of CFG. `guidance_scale` is then only an input of a guidance-distilled network, and a student keeps it.
-GUIDANCE_ARGUMENTS = ("true_cfg_scale", "guidance_scale")
-#: Pipelines that still guide at guidance_scale=1, because they compute v_cond + guidance_scale (v_cond - v_uncond).
-OFF_AT_ZERO = re.compile(r"ZImage|Krea2")
 #: Arguments that pdmd sets itself.
 RESERVED = re.compile(
     r"prompt|image|generator|latents|sigmas|timesteps|eta|output_type|return_dict|callback.*|num_\w+_per_prompt"
@@ -38,6 +38,106 @@ RESERVED = re.compile(
 DEFAULT_FPS = 16
 #: Pipelines that sample their image's latents from the seed's generator, before they draw their noise.
 DRAWS_FOR_IMAGE_FIRST = re.compile(r"CogVideoXImageToVideo|ConsisID|HunyuanSkyreelsImageToVideo|Cosmos2?VideoToWorld")
+#: Pipelines that still guide at guidance_scale=1, because they compute v_cond + guidance_scale (v_cond - v_uncond).
+OFF_AT_ZERO = re.compile(r"ZImage|Krea2")
+
+
+def stock_arguments(pipeline_class: Any, settings: Settings) -> Arguments:
+    """Return the arguments of the stock call for these settings, except for the prompt, its image and the steps.
+
+    A size of 0 and an empty negative prompt are left out, so that the pipeline uses its defaults.
+    """
+    parameters = call_parameters(pipeline_class)
+    arguments = Arguments()
+    for setting, name in argument_names(pipeline_class).items():
+        value = getattr(settings, setting)
+        if value and setting not in ("guidance", "steps"):
+            arguments[name] = value
+
+    arguments |= GuidanceConvention.of(pipeline_class).as_arguments(settings.guidance)
+    if arguments.get("true_cfg_scale", 1) > 1:  # without a negative prompt, such a pipeline would not guide
+        arguments.setdefault("negative_prompt", " ")
+
+    # Some pipelines fill a KV cache in their first step, and reuse it later. The generic teacher skips the network in
+    # that step (loop.py), so the cache would stay unfilled, and has to be off.
+    if "use_kv_cache" in parameters:
+        arguments["use_kv_cache"] = False
+
+    # The user's further arguments come from JSON, which has no tuples.
+    for name, value in (settings.call or {}).items():
+        takes_tuple = "tuple" in str(parameters[name].annotation).lower()
+        arguments[name] = tuple(value) if takes_tuple and isinstance(value, list) else value
+    return arguments
+
+
+def argument_names(pipeline_class: Any) -> dict[str, str]:
+    """Return the argument's name for each setting that the pipeline takes, as in {"steps": "num_inference_steps"}."""
+    names = {
+        "height": "height",
+        "width": "width",
+        "frames": length_argument(pipeline_class),
+        "steps": "num_inference_steps",
+        "guidance": GuidanceConvention.of(pipeline_class).argument,
+        "negative_prompt": "negative_prompt",
+    }
+    parameters = call_parameters(pipeline_class)
+    return {setting: name for setting, name in names.items() if name and name in parameters}
+
+
+def with_call_unpacked(pipeline_class: Any, overrides: dict[str, Any], allowed: Collection[str] = ()) -> dict[str, Any]:
+    """Return the content of a pdmd.json (`overrides`), with arguments in "call" moved to their own settings.
+
+    For example, {"call": {"num_inference_steps": 8}} becomes {"steps": 8, "call": {}}. `allowed` names RESERVED
+    arguments that "call" may have nevertheless, such as "timesteps".
+
+    Raises UserError for an argument that the pipeline does not take, that pdmd sets, or that contradicts its setting.
+    """
+    call = dict(overrides.get("call") or {})
+    _check_call(pipeline_class, call, allowed)
+    if overrides.get("image") and "image" not in call_parameters(pipeline_class):
+        raise UserError(f"{SETTINGS_FILE}: {pipeline_class.__name__} takes no image; remove that key")
+
+    unpacked = dict(overrides)
+    for setting, name in argument_names(pipeline_class).items():
+        value = call.pop(name, None)
+        if value is None:  # as in the stock call, None stands for the default
+            continue
+        # `check` raises UserError if the value is not valid for this setting.
+        value = check(Settings, {setting: value}, f"{SETTINGS_FILE}, call")[setting]
+        if setting == "guidance" and isinstance(value, int | float):
+            value += GuidanceConvention.of(pipeline_class).offset
+        if overrides.get(setting, value) != value:
+            raise UserError(f"{SETTINGS_FILE} or its base's: {setting} and the call's {name} differ; remove either")
+        unpacked[setting] = value
+    return unpacked | {"call": call}
+
+
+def _check_call(pipeline_class: Any, call: Arguments, allowed: Collection[str]) -> None:
+    """Raise UserError for an argument that the pipeline does not take, or that pdmd sets and is not `allowed`."""
+    parameters = call_parameters(pipeline_class)
+    for name in call:
+        if name not in parameters:
+            suggestion = suggest(name, parameters)
+            raise UserError(f"{SETTINGS_FILE}, call: {pipeline_class.__name__} takes no {name!r}; {suggestion}")
+        if RESERVED.fullmatch(name) and name not in allowed:
+            raise UserError(f"{SETTINGS_FILE}, call: pdmd sets {name} itself; remove it")
+
+
+def lora_scale_problem(settings: Settings) -> str:
+    """Return a message if `call` scales a LoRA, as in {"attention_kwargs": {"scale": 0.5}}, and otherwise "".
+
+    pdmd merges the user's LoRA into the weights, so this scale has no effect on that LoRA. It would scale the student's
+    own adapters instead, though no longer once the student is exported.
+    """
+    for name, value in (settings.call or {}).items():
+        if name.endswith("attention_kwargs") and isinstance(value, dict) and value.get("scale", 1) != 1:
+            return (
+                f"the scale in the call's {name} does not reach a merged LoRA; remove it, and give the LoRA a strength"
+            )
+    return ""
+
+
+# A pipeline's defaults
 
 
 def default_settings(pipeline: Any) -> Settings:
@@ -77,6 +177,16 @@ def default_settings(pipeline: Any) -> Settings:
     return settings
 
 
+def _default_guidance(pipeline: Any) -> float:
+    """Return the guidance scale that a pipeline uses by default, or 1 if it has none."""
+    if guider := getattr(pipeline, "guider", None):
+        if not guider.config.get("enabled", True):
+            return 1.0
+        return float(guider.config.get("guidance_scale", 1.0))
+    weight = default_of_argument(type(pipeline), GuidanceConvention.of(type(pipeline)).argument)
+    return 1.0 if weight is None else float(weight)
+
+
 def default_of_argument(pipeline_class: Any, name: str | None) -> Any:
     """Return the default value of the stock call's argument `name`.
 
@@ -101,16 +211,6 @@ def default_fps(pipeline_class: Any) -> int:
     return int(example[1]) if example else DEFAULT_FPS
 
 
-def _default_guidance(pipeline: Any) -> float:
-    """Return the guidance scale that a pipeline uses by default, or 1 if it has none."""
-    if guider := getattr(pipeline, "guider", None):
-        if not guider.config.get("enabled", True):
-            return 1.0
-        return float(guider.config.get("guidance_scale", 1.0))
-    weight = default_of_argument(type(pipeline), guidance_argument(type(pipeline)))
-    return 1.0 if weight is None else float(weight)
-
-
 def noise_order_of(pipeline_class: Any) -> str:
     """Return the order in which a seed's random numbers fill the generic teacher's latent: AS_PIPELINE or AS_TOKENS.
 
@@ -123,161 +223,73 @@ def noise_order_of(pipeline_class: Any) -> str:
     return AS_PIPELINE
 
 
-def guidance_argument(pipeline_class: Any) -> str | None:
-    """Return the name of the argument that the setting `guidance` stands for, or None if the pipeline has none."""
-    parameters = call_parameters(pipeline_class)
-    for name in GUIDANCE_ARGUMENTS:
-        if name in parameters:
-            return name
-    return None
+# Guidance
 
 
-def guidance_offset(pipeline_class: Any) -> float:
-    """Return how much larger the setting `guidance` is than the pipeline's argument.
+@dataclass(frozen=True)
+class GuidanceConvention:
+    """How a class of pipelines takes pdmd's setting `guidance`, the scale w in v_uncond + w (v_cond - v_uncond).
 
-    This is 0, except for Z-Image. Its pipeline counts the scale from 0, but its family in pdmd counts from 1. So pdmd's
-    guidance=5 is its guidance_scale=4.
+    Most pipelines take w unchanged, as `guidance_scale`. The fields describe the exceptions.
     """
-    return 1.0 if issubclass(pipeline_class, ZImage.pipeline_class) else 0.0
 
+    pipeline_name: str
+    #: The argument that gets w: "true_cfg_scale" if there is one, or else "guidance_scale". None if there is neither.
+    argument: str | None
+    #: The arguments that take a scale for each expert, in order. Wan2.2 has a second, "guidance_scale_2".
+    arguments_of_experts: tuple[str, ...]
+    #: How much larger w is than the argument. It is 1 for Z-Image, whose guidance_scale=4 is pdmd's guidance=5.
+    offset: float
+    #: Whether only 0 turns guidance off. pdmd's users may write 0 or 1 for that (GUIDANCE_OFF).
+    is_off_at_zero: bool
+    #: A pipeline with "true_cfg_scale" may have "guidance_scale" too, as the input of a guidance-distilled network.
+    #: This is the default of that input, which a student keeps. It is None for any other pipeline.
+    embedded_scale: float | None
 
-def _guidance_value(pipeline_class: Any, guidance: float) -> float:
-    """Return the value of the pipeline's argument for this value of the setting `guidance`."""
-    # The setting's values 1 and 0 both mean no guidance (GUIDANCE_OFF), but these pipelines only understand 0.
-    if guidance in GUIDANCE_OFF and OFF_AT_ZERO.match(pipeline_class.__name__):
-        return 0.0
-    return guidance - guidance_offset(pipeline_class)
-
-
-def argument_names(pipeline_class: Any) -> dict[str, str]:
-    """Return the argument's name for each setting that the pipeline takes, as in {"steps": "num_inference_steps"}."""
-    names = {
-        "height": "height",
-        "width": "width",
-        "frames": length_argument(pipeline_class),
-        "steps": "num_inference_steps",
-        "guidance": guidance_argument(pipeline_class),
-        "negative_prompt": "negative_prompt",
-    }
-    parameters = call_parameters(pipeline_class)
-    return {setting: name for setting, name in names.items() if name and name in parameters}
-
-
-def with_call_unpacked(pipeline_class: Any, overrides: dict[str, Any], allowed: Collection[str] = ()) -> dict[str, Any]:
-    """Return the content of a pdmd.json (`overrides`), with arguments in "call" moved to their own settings.
-
-    For example, {"call": {"num_inference_steps": 8}} becomes {"steps": 8, "call": {}}. `allowed` names RESERVED
-    arguments that "call" may have nevertheless, such as "timesteps".
-
-    Raises UserError for an argument that the pipeline does not take, that pdmd sets, or that contradicts its setting.
-    """
-    call = dict(overrides.get("call") or {})
-    _check_call(pipeline_class, call, allowed)
-    if overrides.get("image") and "image" not in call_parameters(pipeline_class):
-        raise UserError(f"{SETTINGS_FILE}: {pipeline_class.__name__} takes no image; remove that key")
-
-    unpacked = dict(overrides)
-    for setting, name in argument_names(pipeline_class).items():
-        value = call.pop(name, None)
-        if value is None:  # as in the stock call, None stands for the default
-            continue
-        # `check` raises UserError if the value is not valid for this setting.
-        value = check(Settings, {setting: value}, f"{SETTINGS_FILE}, call")[setting]
-        if setting == "guidance" and isinstance(value, int | float):
-            value += guidance_offset(pipeline_class)
-        if overrides.get(setting, value) != value:
-            raise UserError(f"{SETTINGS_FILE} or its base's: {setting} and the call's {name} differ; remove either")
-        unpacked[setting] = value
-    return unpacked | {"call": call}
-
-
-def _check_call(pipeline_class: Any, call: Arguments, allowed: Collection[str]) -> None:
-    """Raise UserError for an argument that the pipeline does not take, or that pdmd sets and is not `allowed`."""
-    parameters = call_parameters(pipeline_class)
-    for name in call:
-        if name not in parameters:
-            suggestion = suggest(name, parameters)
-            raise UserError(f"{SETTINGS_FILE}, call: {pipeline_class.__name__} takes no {name!r}; {suggestion}")
-        if RESERVED.fullmatch(name) and name not in allowed:
-            raise UserError(f"{SETTINGS_FILE}, call: pdmd sets {name} itself; remove it")
-
-
-def stock_arguments(pipeline_class: Any, settings: Settings) -> Arguments:
-    """Return the arguments of the stock call for these settings, except for the prompt, its image and the steps.
-
-    A size of 0 and an empty negative prompt are left out, so that the pipeline uses its defaults.
-    """
-    parameters = call_parameters(pipeline_class)
-    arguments = Arguments()
-    for setting, name in argument_names(pipeline_class).items():
-        value = getattr(settings, setting)
-        if value and setting not in ("guidance", "steps"):
-            arguments[name] = value
-
-    if isinstance(settings.guidance, Sequence):
-        arguments |= _guidance_of_experts(pipeline_class, settings.guidance)
-    elif argument := guidance_argument(pipeline_class):
-        arguments[argument] = _guidance_value(pipeline_class, settings.guidance)
-    if arguments.get("true_cfg_scale", 1) > 1:  # without a negative prompt, such a pipeline would not guide
-        arguments.setdefault("negative_prompt", " ")
-
-    # Some pipelines fill a KV cache in their first step, and reuse it later. The generic teacher skips the network in
-    # that step (loop.py), so the cache would stay unfilled, and has to be off.
-    if "use_kv_cache" in parameters:
-        arguments["use_kv_cache"] = False
-
-    # The user's further arguments come from JSON, which has no tuples.
-    for name, value in (settings.call or {}).items():
-        takes_tuple = "tuple" in str(parameters[name].annotation).lower()
-        arguments[name] = tuple(value) if takes_tuple and isinstance(value, list) else value
-    return arguments
-
-
-def _guidance_of_experts(pipeline_class: Any, weights: Sequence[float]) -> Arguments:
-    """Return the arguments for one guidance scale per expert. Raises UserError if the pipeline takes fewer scales."""
-    parameters = call_parameters(pipeline_class)
-    names = [name for name in (guidance_argument(pipeline_class), "guidance_scale_2") if name in parameters]
-    if len(weights) > len(names):
-        raise OptionError(f"{pipeline_class.__name__} does not take {len(weights)} guidance weights; give one")
-    return {str(name): weight for name, weight in zip(names, weights, strict=False)}
-
-
-def lora_scale_problem(settings: Settings) -> str:
-    """Return a message if `call` scales a LoRA, as in {"attention_kwargs": {"scale": 0.5}}, and otherwise "".
-
-    pdmd merges the user's LoRA into the weights, so this scale has no effect on that LoRA. It would scale the student's
-    own adapters instead, though no longer once the student is exported.
-    """
-    for name, value in (settings.call or {}).items():
-        if name.endswith("attention_kwargs") and isinstance(value, dict) and value.get("scale", 1) != 1:
-            return (
-                f"the scale in the call's {name} does not reach a merged LoRA; remove it, and give the LoRA a strength"
-            )
-    return ""
-
-
-def guidance_note(pipeline_class: Any, guidance: float, call: Collection[str]) -> str:
-    """Return a note for the user if the setting `guidance` is not the `guidance_scale` that model cards quote.
-
-    That is the case for Z-Image, and for a pipeline that also has `true_cfg_scale`. Other pipelines get "".
-
-    No note is needed either if guidance is off, or if the user has set `guidance_scale`. `call` has the names of the
-    further arguments that the user gave.
-    """
-    if guidance in GUIDANCE_OFF or "guidance_scale" in call:
-        return ""
-    if guidance_offset(pipeline_class):
-        scale = _guidance_value(pipeline_class, guidance)
-        class_name = pipeline_class.__name__
-        return f"guidance {guidance:g} is {class_name}'s guidance_scale={scale:g}; add 1 to the value in a card"
-    has_both_arguments = set(GUIDANCE_ARGUMENTS).issubset(call_parameters(pipeline_class))
-    embedded = default_of_argument(pipeline_class, "guidance_scale")  # with both, this is an input of the network
-    if has_both_arguments and embedded:
-        return (
-            f"guidance {guidance:g} is the pipeline's true_cfg_scale, and doubles the NFE; its "
-            f'guidance_scale stays {embedded:g} unless a {SETTINGS_FILE} has "call": {{"guidance_scale": X}}'
+    @staticmethod
+    def of(pipeline_class: Any) -> GuidanceConvention:
+        parameters = call_parameters(pipeline_class)
+        argument, embedded_scale = None, None
+        if "true_cfg_scale" in parameters:
+            argument, embedded_scale = "true_cfg_scale", default_of_argument(pipeline_class, "guidance_scale")
+        elif "guidance_scale" in parameters:
+            argument = "guidance_scale"
+        return GuidanceConvention(
+            pipeline_name=pipeline_class.__name__,
+            argument=argument,
+            arguments_of_experts=tuple(name for name in (argument, "guidance_scale_2") if name and name in parameters),
+            offset=1.0 if issubclass(pipeline_class, ZImage.pipeline_class) else 0.0,
+            is_off_at_zero=bool(OFF_AT_ZERO.match(pipeline_class.__name__)),
+            embedded_scale=embedded_scale,
         )
-    return ""
+
+    def as_arguments(self, guidance: Guidance) -> Arguments:
+        """Return the call's arguments for this guidance. Raises UserError if it has more scales than the call takes."""
+        if not isinstance(guidance, Sequence):
+            return {self.argument: self._value(guidance)} if self.argument else {}
+        if len(guidance) > len(self.arguments_of_experts):
+            raise OptionError(f"{self.pipeline_name} does not take {len(guidance)} guidance weights; give one")
+        return dict(zip(self.arguments_of_experts, guidance, strict=False))
+
+    def _value(self, guidance: float) -> float:
+        return 0.0 if guidance in GUIDANCE_OFF and self.is_off_at_zero else guidance - self.offset
+
+    def note(self, guidance: float, call: Collection[str]) -> str:
+        """Return a note for the user if `guidance` is not the `guidance_scale` that model cards quote, or else "".
+
+        No note is needed if guidance is off, or if the user has set `guidance_scale` among the arguments in `call`.
+        """
+        if guidance in GUIDANCE_OFF or "guidance_scale" in call:
+            return ""
+        if self.offset:
+            name, scale = self.pipeline_name, self._value(guidance)
+            return f"guidance {guidance:g} is {name}'s guidance_scale={scale:g}; add 1 to the value in a card"
+        if self.embedded_scale:
+            return (
+                f"guidance {guidance:g} is the pipeline's true_cfg_scale, and doubles the NFE; its guidance_scale "
+                f'stays {self.embedded_scale:g} unless a {SETTINGS_FILE} has "call": {{"guidance_scale": X}}'
+            )
+        return ""
 
 
 def stock_parts(pipeline: Any, guidance: float) -> dict[str, Any]:

@@ -31,6 +31,17 @@ HIGHEST_TEACHER_RATIO = 200.0
 SCHEDULERS = {kind.__name__: kind for kind in (FlowMatchEulerDiscreteScheduler, DDIMScheduler)}
 
 
+def noise_levels(scheduler: Any, shift: float) -> NoiseLevels:
+    """Return the noise levels of the network that a pipeline's scheduler samples.
+
+    A `shift` other than 0 replaces a flow's time shift. Raises ValueError if Euler steps cannot stand in for the
+    scheduler.
+    """
+    if is_variance_preserving(type(scheduler).__name__, dict(scheduler.config)):
+        return _diffusion_levels(scheduler, shift)
+    return _flow_levels(scheduler, shift)
+
+
 class NoiseLevels(Protocol):
     """How one kind of model relates to pdmd's flow.
 
@@ -93,6 +104,22 @@ class FlowLevels:
         return output
 
 
+def _flow_levels(scheduler: Any, shift: float) -> FlowLevels:
+    """Return the levels of a flow model, by translating its scheduler's configuration to the Euler scheduler's."""
+    name, config = type(scheduler).__name__, dict(scheduler.config)
+    if config.get("invert_sigmas"):
+        raise ValueError("its scheduler has invert_sigmas, so its time runs from noise to data")
+    if name in ("FlowMatchEulerDiscreteScheduler", "FlowMatchHeunDiscreteScheduler"):
+        euler_config = config | {"stochastic_sampling": False}
+    elif config.get("use_flow_sigmas") and config.get("prediction_type") == "flow_prediction":
+        euler_config = {"num_train_timesteps": config["num_train_timesteps"], "shift": config["flow_shift"]}
+    else:
+        raise ValueError(f"pdmd does not know the noise levels of its {name}")
+    if shift:
+        euler_config = {"num_train_timesteps": config["num_train_timesteps"], "shift": shift}
+    return FlowLevels(euler_config)
+
+
 class DiffusionLevels:
     """A variance-preserving model, such as Stable Diffusion. ddpm_schedule.py has the change of units."""
 
@@ -153,33 +180,6 @@ class DiffusionLevels:
 
     def velocity(self, output: Tensor, x: Tensor, t: Tensor) -> Tensor:
         return self.schedule.velocity(output, x, t)
-
-
-def noise_levels(scheduler: Any, shift: float) -> NoiseLevels:
-    """Return the noise levels of the network that a pipeline's scheduler samples.
-
-    A `shift` other than 0 replaces a flow's time shift. Raises ValueError if Euler steps cannot stand in for the
-    scheduler.
-    """
-    if is_variance_preserving(type(scheduler).__name__, dict(scheduler.config)):
-        return _diffusion_levels(scheduler, shift)
-    return _flow_levels(scheduler, shift)
-
-
-def _flow_levels(scheduler: Any, shift: float) -> FlowLevels:
-    """Return the levels of a flow model, by translating its scheduler's configuration to the Euler scheduler's."""
-    name, config = type(scheduler).__name__, dict(scheduler.config)
-    if config.get("invert_sigmas"):
-        raise ValueError("its scheduler has invert_sigmas, so its time runs from noise to data")
-    if name in ("FlowMatchEulerDiscreteScheduler", "FlowMatchHeunDiscreteScheduler"):
-        euler_config = config | {"stochastic_sampling": False}
-    elif config.get("use_flow_sigmas") and config.get("prediction_type") == "flow_prediction":
-        euler_config = {"num_train_timesteps": config["num_train_timesteps"], "shift": config["flow_shift"]}
-    else:
-        raise ValueError(f"pdmd does not know the noise levels of its {name}")
-    if shift:
-        euler_config = {"num_train_timesteps": config["num_train_timesteps"], "shift": shift}
-    return FlowLevels(euler_config)
 
 
 def _diffusion_levels(scheduler: Any, shift: float) -> DiffusionLevels:

@@ -1,7 +1,12 @@
 """Finds out by trial what a diffusers pipeline does not state about itself.
 
-The teacher needs to know the size of the samples, the shape of the latents, and the guidance scale that turns guidance
-off. `survey` finds these with a few passes of the denoiser and one of the decoder.
+The generic teacher, which distils pipelines that pdmd has no special code for, needs to know the size of the samples,
+the shape of the latents, and the guidance scale that turns guidance off. `survey` finds these with a few passes of the
+denoiser and one of the decoder.
+
+A `Loop` is one way to call the pipeline, rigged to run a single step. `loop.record` encodes a prompt, which gives a
+`Condition`. `loop.measured` runs a step, and notes the latent's shape and the denoiser's "passes": two with
+classifier-free guidance, and one without.
 """
 
 from __future__ import annotations
@@ -16,7 +21,7 @@ import torch
 from PIL import Image
 
 from pdmd.errors import first_line
-from pdmd.teachers.families.stock.arguments import guidance_argument, stock_arguments, stock_parts, with_guidance
+from pdmd.teachers.families.stock.arguments import GuidanceConvention, stock_arguments, stock_parts, with_guidance
 from pdmd.teachers.families.stock.loop import Loop, Network
 from pdmd.teachers.families.stock.recording import Condition, PromptImage
 from pdmd.teachers.families.stock.tiles import in_tiles_if_needed
@@ -52,7 +57,7 @@ class Survey:
     @property
     def guidance_in_words(self) -> str:
         """Whether and how the pipeline is guided, as the end of a sentence for the log."""
-        argument = guidance_argument(type(self.guided.pipeline)) or "guidance"
+        argument = GuidanceConvention.of(type(self.guided.pipeline)).argument or "guidance"
         weight = f"{argument}={self.guided.arguments.get(argument, self.settings.guidance):g}"
         if self.guided is self.unguided:
             return f"which has no classifier-free guidance at {weight}"

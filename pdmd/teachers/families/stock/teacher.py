@@ -1,8 +1,15 @@
 """The teacher for any unmodified ("stock") diffusers pipeline that has no model family of its own.
 
 A family such as Wan's knows how its pipeline packs latents, conditions the network and applies guidance. This teacher
-knows none of that, and lets the pipeline's own sampling loop do it. Latents therefore have the shape in which the
-pipeline's scheduler gets them.
+knows none of that, and lets the pipeline's own code do it. Latents therefore have the shape in which the pipeline's
+scheduler gets them. The teacher works with three objects:
+
+Loop         calls the pipeline so that it computes a single step, at a latent and a noise level of our choice. The
+             guided loop gives the teacher's velocity, and the unguided loop that of the student and the critic
+Survey       both loops, and what trial runs have shown about the pipeline, such as the size of its samples
+NoiseLevels  converts between the pipeline's scheduler and pdmd's flow, so that Stable Diffusion can be a teacher too
+
+`check_parity` makes the survey, and checks that the loops reproduce the pipeline's steps. It must run first.
 """
 
 from __future__ import annotations
@@ -477,8 +484,9 @@ class StockTeacher(PipelineTeacher):
         """
         variants: list[dict[str, Any]] = [{}]
         is_off = self.guidance_by_expert[0] in GUIDANCE_OFF
-        if is_off or arguments.OFF_AT_ZERO.match(self.pipeline_class.__name__):
-            scale = 0.0 if is_off else self.guidance_by_expert[0] - arguments.guidance_offset(self.pipeline_class)
+        convention = arguments.GuidanceConvention.of(self.pipeline_class)
+        if is_off or convention.is_off_at_zero:
+            scale = 0.0 if is_off else self.guidance_by_expert[0] - convention.offset
             settings = self.settings.stated | {"guidance": max(0.0, scale)}
             variants.append({"settings": settings, "guidance_off": 0.0})
         for keys in super().earlier_identities():

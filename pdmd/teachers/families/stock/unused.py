@@ -3,6 +3,9 @@
 A pipeline accepts many arguments that it then ignores, such as a negative prompt without guidance. To find them, the
 pipeline is run once for each changed argument, with that argument set back to its default. If the denoiser gets exactly
 the same calls as before, the argument has no effect. Random outputs stand in for the denoiser.
+
+The result is a list of warnings, such as "negative_prompt has no effect without guidance". The `Survey` has the user's
+settings, and a `Loop` that calls the pipeline with them.
 """
 
 from __future__ import annotations
@@ -58,7 +61,7 @@ def _unsupported_settings(loop: Loop, settings: Settings, defaults: Settings) ->
     pipeline_class = type(loop.pipeline)
     # A pipeline takes guidance either as an argument, or as a guider, a component that pdmd supplies in
     # `loop.replaced_parts`.
-    takes_guidance = bool(arguments.guidance_argument(pipeline_class) or loop.replaced_parts)
+    takes_guidance = bool(arguments.GuidanceConvention.of(pipeline_class).argument or loop.replaced_parts)
     is_supported = {
         "fps": settings.frames > 1,
         "negative_prompt": "negative_prompt" in call_parameters(pipeline_class),
@@ -89,7 +92,7 @@ def _arguments_to_try(survey: Survey, defaults: Settings) -> Iterator[tuple[str,
     default_arguments = arguments.stock_arguments(pipeline_class, defaults)
     # Guidance needs no trial if it visibly adds a pass through the denoiser, or if the user has turned it off.
     guidance_works = loop.passes > 1 or survey.settings.guidance in GUIDANCE_OFF
-    guidance_argument = arguments.guidance_argument(pipeline_class)
+    guidance_argument = arguments.GuidanceConvention.of(pipeline_class).argument
     for name, value in loop.arguments.items():
         default = default_arguments.get(name, arguments.default_of_argument(pipeline_class, name))
         is_blank = name == "negative_prompt" and not value.strip()
