@@ -45,6 +45,7 @@ MOVED_MODULES = {
     "pdmd.benchmark.commands.single_images": "pdmd.benchmark.commands.benching.advice",
     "pdmd.benchmark.commands.teacher_advice": "pdmd.benchmark.commands.benching.advice",
     "pdmd.benchmark.commands.undistilled": "pdmd.benchmark.commands.benching.undistilled",
+    "pdmd.benchmark.compare.pair.downscale": "pdmd.benchmark.compare.pair.folders",
     "pdmd.benchmark.compare.same_seed_folders": "pdmd.benchmark.compare.same_seed",
     "pdmd.benchmark.compare.steps": "pdmd.benchmark.compare.by_prompt",
     "pdmd.benchmark.generating.calls": "pdmd.benchmark.generate",

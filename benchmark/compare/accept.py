@@ -1,12 +1,14 @@
-"""Accepts a new result as the baseline, for `pdmd compare --accept`.
+"""Accepts a new result as the baseline, for `pdmd compare BASELINE NEW --accept`.
 
-The baseline's result.json records which baseline it replaced, when and why. Its folder has two subfolders:
+A result is a benchmark's result.json with its CSV files. A baseline is a stored result that later models are judged
+against, as in a CI job. They pass if no gate fails, which means that no metric has lost more than it may.
 
-first/    the first baseline. Students are judged against it too, so that a series of small losses is noticed
-earlier/  whatever else an acceptance has replaced, so that no baseline is ever lost
+Small losses could add up unnoticed over many acceptances. So the first baseline is kept, and models are judged against
+it too. Nothing that is replaced is lost:
 
-If a result is accepted although a gate failed, the loss is intended, and losses count from that result on: it becomes
-the first baseline. The same happens if the old and the new result cannot be compared.
+    BASELINE/result.json  the baseline, with a history of what it has replaced, when and why
+    BASELINE/first/       the first baseline; absent while the baseline itself is the first
+    BASELINE/earlier/     all other baselines
 """
 
 from __future__ import annotations
@@ -86,7 +88,7 @@ def accept(
     # Read the gates now, so that an invalid file is refused. `_compare` catches errors, and would let it pass.
     parsed_gates = read_gates(gates) if gates else None
     _check_not_samples(new)
-    target = locate(baseline)
+    target = locate(baseline)  # the path of its result.json, which need not exist yet
     saved = read_saved(new)
     check_has_samples(saved)  # refuses an old kind of result that has no values for single samples
     metrics = checked_metrics(metrics, new) if metrics else ()
@@ -98,26 +100,24 @@ def accept(
     replaced: dict[str, Any] | None = None
     comparison: Comparison | None = None
     outcome = "no baseline before"
-    why_reset = ""
     if target.exists():
         old = schema.load(target)
         _check_same_suite(old, target, saved)
         try:
-            # If the old baseline used another version of the optical flow, the new result may be measured again with
-            # it.
+            # Measure the new result again if the old baseline has another version of the estimator of optical flow.
             saved = with_flow_of_base(read_saved(target), saved, metrics)
         except UserError as error:  # a damaged baseline can be replaced too
             warn(f"{new} is accepted as it is: {error}")
         history = list(old.measured.accepted)
         replaced = _describe_replaced(old, target)
         comparison, outcome = _compare(target, saved.path, same_noise, parsed_gates)
-        why_reset = _why_first_is_reset(target, comparison)
 
     now = datetime.now(UTC).isoformat(timespec="seconds")
     entry = {"when": now, "reason": reason.strip(), "replaced": replaced, "comparison": without_folders(outcome)}
-    set_aside = _keep_old_baselines(target, comparison)
+    plan = _plan_for_first(target, comparison)
+    set_aside = _keep_old_baselines(target, plan)
     _write_baseline(saved, target, [*history, entry])
-    return Accepted(target, entry, comparison, why_reset, set_aside)
+    return Accepted(target, entry, comparison, plan.why_reset, set_aside)
 
 
 # The checks before anything is written.
@@ -203,57 +203,64 @@ def _compare(old: Path, new: Path, same_noise: bool, gates: Gates | None) -> tup
     return comparison, outcome
 
 
-def _why_first_is_reset(baseline: Path, comparison: Comparison | None) -> str:
-    """Say which result replaces the first baseline, and why. Returns "" if the first baseline stays.
+# The old baseline, and the first one.
 
-    `comparison` is that of the old and the new baseline, or None if they cannot be compared.
+
+@dataclass(frozen=True)
+class _FirstPlan:
+    """What becomes of the folder first/.
+
+    is_cleared          whether the result in it moves to earlier/
+    takes_old_baseline  whether the old baseline goes there, and not to earlier/
+    why_reset           for the user: which result is the first baseline from now on, and why; empty if it is the same
     """
+
+    is_cleared: bool = False
+    takes_old_baseline: bool = False
+    why_reset: str = ""
+
+
+def _plan_for_first(baseline: Path, comparison: Comparison | None) -> _FirstPlan:
+    """Decide which result is the first baseline from now on. `comparison` is that of the old and the new baseline."""
+    first = _first_file(baseline)
+    if not baseline.exists():
+        return _FirstPlan(is_cleared=first.is_file())
     if comparison is None:
-        return "this one, since it cannot be compared with the one before"
-    if comparison.failed:
-        return "this one, since a gate failed"
-    first_was_compared = comparison.first is not None
-    if not first_was_compared and first_of(baseline):
-        return "the one before, since the first one cannot be compared"
-    return ""
+        return _FirstPlan(first.is_file(), why_reset="this one, since it cannot be compared with the one before")
+    if comparison.failed:  # the user accepts this loss on purpose, so losses count from the new result on
+        return _FirstPlan(first.is_file(), why_reset="this one, since a gate failed")
+    if comparison.first is not None:  # the new result has been judged against first/ too, and has not failed
+        return _FirstPlan()
+    # first/ is empty or unusable, so the old baseline is the oldest that can be compared.
+    why_reset = "the one before, since the first one cannot be compared" if first_of(baseline) else ""
+    return _FirstPlan(bool(_files_of(first)), takes_old_baseline=True, why_reset=why_reset)
 
 
-# The files.
-
-
-def _keep_old_baselines(baseline: Path, comparison: Comparison | None) -> dict[str, Path]:
-    """Copy the old `baseline` before it is overwritten. Returns the new folders in earlier/, by what they hold.
-
-    - If no gate failed and a first baseline was compared too, first/ stays, and the old baseline goes to earlier/.
-    - If no gate failed and there is no comparable first baseline, the old baseline goes to first/.
-    - If a gate failed or there is no comparison, first/ is emptied, and the old baseline goes to earlier/.
-
-    In the last two cases, what first/ held moves to earlier/.
-    """
-    first = baseline.parent / FIRST_BASELINE / "result.json"
+def _keep_old_baselines(baseline: Path, plan: _FirstPlan) -> dict[str, Path]:
+    """Copy the old `baseline` before it is overwritten. Returns the new folders in earlier/, by what they hold."""
+    first = _first_file(baseline)
     earlier = baseline.parent / EARLIER
-    if comparison is None or comparison.failed:
-        becomes_first = False
-        must_clear_first = first.is_file()
-    else:
-        first_was_compared = comparison.first is not None
-        becomes_first = not first_was_compared
-        must_clear_first = becomes_first and bool(_files_of(first))
-
     set_aside = {}
-    if must_clear_first:
+    if plan.is_cleared:
         folder = free_place(earlier / FIRST_BASELINE)
         move_aside({file: folder / file.name for file in _files_of(first)})
         if not any(first.parent.iterdir()):
             first.parent.rmdir()
         set_aside["the first baseline until now"] = folder
-    if becomes_first:
+    if plan.takes_old_baseline:
         _copy_result(baseline, first)
     elif _files_of(baseline):
         folder = free_place(earlier / "baseline")
         _copy_result(baseline, folder / baseline.name)
         set_aside["what it replaces"] = folder
     return set_aside
+
+
+def _first_file(baseline: Path) -> Path:
+    return baseline.parent / FIRST_BASELINE / "result.json"
+
+
+# The files.
 
 
 def _write_baseline(saved: SavedResult, target: Path, history: list[Any]) -> None:

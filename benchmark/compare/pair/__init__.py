@@ -2,7 +2,6 @@
 
 Nothing is measured yet at this point, so bad input is refused at once.
 
-sides.py      `pair`: finds out whether each path is a folder or a result, and what has to be measured
-folders.py    pairs the files of two folders by name, checks the pairs, and logs a summary
-downscale.py  chooses the size at which the larger sample of a pair is measured
+sides.py    `pair`: finds out whether each path is a folder or a result, and what has to be measured
+folders.py  pairs the files of two folders by name, checks the pairs, and prepares --downscale
 """

@@ -1,9 +1,16 @@
-"""Pairs the files of a base and a student by their names, and checks the pairs before anything is measured.
+"""Pairs the files of a base model and its student by their names, and checks the pairs before anything is measured.
 
-Measuring may take hours, so a comparison that cannot work is refused here, and the log says how the files were paired.
+Measuring may take hours, so a comparison that cannot work is refused here, and the log says how the files were paired:
 
-Each of the two `paths`, the base's first, is a folder of media or a result. `saved` has the results by their paths.
-`request` describes the benchmark that will measure the folders.
+    8 pairs of base and student; 1 file without a partner
+
+The functions share these arguments:
+
+    paths    the two sides, the base (0) before the student (1). Each is a folder of images or clips, or a saved result
+    saved    the sides that are saved results, by path. They have been measured before, and list their samples
+    request  the benchmark that will measure the folders. Its suite has the prompts that files may be named after
+    table    the pairing: `pairs` has the prompts that both sides have, and `alone` the other prompts of each side
+    formats  for each side, a function that gives a file's size and frame rate
 """
 
 from __future__ import annotations
@@ -14,7 +21,7 @@ from functools import cache, partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from pdmd.errors import listed, warn
+from pdmd.errors import UserError, listed, warn
 from pdmd.io.terminal import log
 from pdmd.media import Size
 
@@ -25,7 +32,6 @@ from ...samples.inventory import UNMATCHED
 from ...samples.matching.pairing import JointTable, joint_table
 from ...samples.sample_folder import SampleFolder
 from ...suites import NO_PROMPTS
-from .downscale import media_of, smaller_sizes
 
 if TYPE_CHECKING:
     from ...running.request import Request
@@ -90,34 +96,6 @@ def pair_and_check(
     return to_measure
 
 
-def _format_readers(
-    paths: Sequence[Path], saved: Mapping[Path, SavedResult], folders: Mapping[Path, SampleFolder], are_clips: bool
-) -> list[Formats]:
-    """Return a function for each side that gives a file's size and frame rate. `folders` are by resolved path."""
-    formats: list[Formats] = []
-    for path in paths:
-        if path in saved:
-            formats.append(pair_checks.formats_of(saved[path]))
-        else:
-            formats.append(cache(partial(format_in, folders[path.resolve()].path, are_clips)))
-    return formats
-
-
-def _downscaled_format(formats: Formats, sizes: Mapping[str, Size], file: str) -> FrameFormat | None:
-    """Return the format in which a file will be measured. `sizes` has the new sizes of the downscaled files."""
-    original = formats(file)
-    return replace(original, size=size_in_words(sizes[file])) if original and file in sizes else original
-
-
-def _names_of(paths: Sequence[Path]) -> list[str]:
-    """Return what the log calls each side. If the same folder is given twice, both sides have the same name."""
-    from ...running.request import distinct_names
-
-    distinct_paths = list(dict.fromkeys(path.resolve() for path in paths))
-    name_of = dict(zip(distinct_paths, distinct_names(distinct_paths), strict=True))
-    return [name_of[path.resolve()] for path in paths]
-
-
 def pair_folders(
     paths: Sequence[Path], saved: Mapping[Path, SavedResult], request: Request
 ) -> tuple[JointTable, list[SampleFolder]]:
@@ -153,6 +131,31 @@ def _table_of(paths: Sequence[Path], saved: Mapping[Path, SavedResult], folders:
     return joint_table(base, student)
 
 
+def _format_readers(
+    paths: Sequence[Path], saved: Mapping[Path, SavedResult], folders: Mapping[Path, SampleFolder], are_clips: bool
+) -> list[Formats]:
+    """Return a function for each side that gives a file's size and frame rate. `folders` are by resolved path."""
+    formats: list[Formats] = []
+    for path in paths:
+        if path in saved:
+            formats.append(pair_checks.formats_of(saved[path]))
+        else:
+            formats.append(cache(partial(format_in, folders[path.resolve()].path, are_clips)))
+    return formats
+
+
+def _names_of(paths: Sequence[Path]) -> list[str]:
+    """Return what the log calls each side. If the same folder is given twice, both sides have the same name."""
+    from ...running.request import distinct_names
+
+    distinct_paths = list(dict.fromkeys(path.resolve() for path in paths))
+    name_of = dict(zip(distinct_paths, distinct_names(distinct_paths), strict=True))
+    return [name_of[path.resolve()] for path in paths]
+
+
+# The lines for the log.
+
+
 def summary(table: JointTable, names: Sequence[str], remarks: Sequence[str] = ()) -> list[str]:
     """Return at most two lines for the log, so that a user can stop a wrong comparison before it is measured.
 
@@ -186,3 +189,69 @@ def _without_partner(table: JointTable, names: Sequence[str]) -> list[str]:
 
 def _counted(count: int, noun: str) -> str:
     return f"{count} {noun}" if count == 1 else f"{count} {noun}s"
+
+
+# --downscale measures the larger sample of each pair at the size of the smaller, because metrics such as optical flow
+# depend on the size. No file is changed.
+
+
+def smaller_sizes(table: JointTable, side: int, formats: Sequence[Formats]) -> dict[str, Size]:
+    """Return the size at which to measure each file of one side that is larger than its partner, by file name.
+
+    `side` is 0 for the base and 1 for the student.
+
+    A file without a partner is downscaled like the other files of its size, so that all of them can be averaged.
+    """
+    other_side = 1 - side
+    format_of, partner_format_of = formats[side], formats[other_side]
+    sizes: dict[str, Size] = {}
+    target_by_original_size: dict[str, Size] = {}
+    for pair in table.pairs:  # each has the base's samples and the student's samples of one prompt
+        partner = partner_format_of(pair[other_side].samples[0].file)
+        for sample in pair[side].samples:
+            original = format_of(sample.file)
+            if original and partner and original.downscales_to(partner):
+                sizes[sample.file] = partner.pixels
+                target_by_original_size[original.size] = partner.pixels
+    if not sizes:
+        return sizes
+    for unpaired_prompt in table.alone[side]:
+        for sample in unpaired_prompt.samples:
+            original = format_of(sample.file)
+            if original and original.size in target_by_original_size:
+                sizes[sample.file] = target_by_original_size[original.size]
+    return sizes
+
+
+def _downscaled_format(formats: Formats, sizes: Mapping[str, Size], file: str) -> FrameFormat | None:
+    """Return the format in which a file will be measured. `sizes` has the new sizes of the downscaled files."""
+    original = formats(file)
+    return replace(original, size=size_in_words(sizes[file])) if original and file in sizes else original
+
+
+def media_of(saved: SavedResult, path: Path) -> SampleFolder:
+    """Describe a saved result's samples as a folder of media, so that they can be measured again at a smaller size.
+
+    `path` is how the user named the result. Raises UserError if its samples are gone.
+    """
+    if not any((saved.home / sample.file).exists() for sample in saved.samples):
+        raise UserError(f"--downscale has to measure {path} again, but its samples are gone; name their folder instead")
+    made = saved.result.made
+    model = made.model.stored
+    if not made.model.is_media:  # pdmd made these samples; they now count as media that are "made_by" that model
+        model = {"name": saved.name, "kind": "media", "domain": made.model.domain, "made_by": model}
+    # The files that the result has left out, each with its reason.
+    left_out = {file: reasons["left out"] for file, reasons in saved.result.problems.items() if "left out" in reasons}
+    left_out |= saved.not_samples
+    return SampleFolder(
+        path=saved.home,
+        suite=saved.result.suite,
+        name=saved.name,
+        domain=made.model.domain,
+        samples=saved.samples,
+        prompts=saved.result.expected,
+        seeds=len(made.suite.seeds),
+        clips=saved.has_clips,
+        record={**made.stored, "model": {"matched": "by its own record", **model, "path": str(saved.home.resolve())}},
+        left_out=left_out,
+    )

@@ -1,13 +1,24 @@
-"""Suggests what to change in training or sampling when a student fails a comparison.
+"""Suggests what to change in training or sampling when a student fails a comparison with its base model.
 
-Metrics and artefacts map to a few diagnoses, such as "the student moves too little" (metrics/common/diagnoses.py). Each
-diagnosis has a list of remedies, and only those that apply to this student are shown. For example, a student that was
-trained with SGTS is not told to use SGTS. docs/symptoms.md links each remedy to its evidence.
+Each metric and each artefact has a diagnosis, and each diagnosis has a function here that lists its remedies, in the
+order to try. Only those that fit the student are listed. So a failure in optical flow may give:
+
+    the student moves too little: use --method phased or trajectory in place of dmd (docs/symptoms.md)
+
+The remedies name pdmd's methods of distillation:
+
+    sgts        DMD with several steps, of which only one, chosen at random, gets the gradient
+    phased      Phased DMD, which trains the student's steps in phases, from high noise to low
+    trajectory  regression onto the teacher's trajectory, without a critic
+
+The critic is DMD's model of the student's own distribution (the "fake score"). docs/symptoms.md links each remedy to
+its evidence.
 """
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import get_args
 
@@ -26,45 +37,18 @@ from ...suites import MIXTURE, UNCONDITIONAL
 HIGHEST_TRIED_SHIFT = 10.0
 
 
-@dataclass(frozen=True)
-class Training:
-    """How a student was trained. None means unknown, as for another program's samples or a run that is not at hand.
-
-    method             such as "phased" or "sgts"
-    guidance           the teacher's highest CFG weight
-    checkpoints        the number of saved checkpoints
-    finished_rollouts  whether the critic learnt from samples that took all steps, instead of stopping at a random step
-    shift              the time shift of the student's steps; also None if the teacher's scheduler has fixed the steps
-    t_shift            the time shift of the noise levels t in training
-    has_paper_weight   whether the student's gradient had the paper's weight, as with --set weight=paper
-    best_student       the earlier student that the run's validation prefers to this one
-    """
-
-    method: str | None = None
-    guidance: float | None = None
-    checkpoints: int | None = None
-    finished_rollouts: bool = False
-    shift: float | None = None
-    t_shift: float = 1.0
-    has_paper_weight: bool = False
-    best_student: Path | None = None
-
-
-def remedy(name: str, student: Result, most: int | None = None) -> str:
-    """Return the diagnosis for the failed metric or artefact `name`, followed by at most `most` things to try.
-
-    Returns "" if the name has no diagnosis.
-    """
-    # `gate_spec_in` also knows the user's own metrics, and `diagnosis_of` also knows the artefacts.
-    diagnosis = gate_spec_in(student, name).diagnosis or diagnosis_of(name)
+def remedy(name: str, result: Result, most: int | None = None) -> str:
+    """Return the diagnosis for the metric or artefact `name`, in which the student's `result` has failed, followed by
+    at most `most` things to try. Returns "" if the name has no diagnosis."""
+    # The first look-up also knows the user's own metrics, and the second also knows the artefacts.
+    diagnosis = gate_spec_in(result, name).diagnosis or diagnosis_of(name)
     if not diagnosis:
         return ""
-    if is_undistilled(student):
+    if is_undistilled(result):
         return f"{diagnosis}: it is an undistilled teacher, so give it more steps, or distil it"
-    candidates = _remedies_by_diagnosis(student, training_of(student)).get(diagnosis)
-    if candidates is None:  # the metric's diagnosis is a sentence that has no list of remedies
+    if diagnosis not in REMEDIES:
         return diagnosis
-    remedies = [text for text, applies in candidates.items() if applies][:most]
+    remedies = list(REMEDIES[diagnosis](_student_of(result)))[:most]
     if not remedies:
         return f"{diagnosis} (docs/symptoms.md)"
     return f"{diagnosis}: {'; or '.join(remedies)} (docs/symptoms.md)"
@@ -77,121 +61,206 @@ def diagnosis_of(name: str) -> str:
     return FAULTS[name].diagnosis if name in FAULTS else ""
 
 
-def _remedies_by_diagnosis(student: Result, training: Training) -> dict[str, dict[str, bool]]:
-    """Return the table {diagnosis: {remedy: whether it applies to this student}}. Remedies are in the order to try."""
-    method = training.method
-    # A student of pdmd needs no advice on sampling: its folder fixes its steps, and it is sampled without CFG.
-    is_by_pdmd = student.made.model.is_student
-    has_prompts = student.suite not in (UNCONDITIONAL, MIXTURE)
-    has_one_step = student.sampling.steps == 1
-    may_be_guided = has_prompts and (training.guidance is None or training.guidance > 1)
-    may_have_checkpoints = training.checkpoints is None or training.checkpoints > 1
-    # Plain SGTS loses motion as it trains, so an earlier student moves more (reports/paper/length.md).
-    is_plain_sgts = method == "sgts" and not training.finished_rollouts
-    method_keeps_motion = method in ("phased", "trajectory")
-    is_shifted = (training.shift or 1) > 1
+@dataclass(frozen=True)
+class Student:
+    """What is known about a student. Its result says how it was sampled:
 
-    than_now = "" if training.guidance is None else f" than {training.guidance:g}"
-    how_to_set_fits = " (--set fits=N)" if method else ", if it has a critic"
-    use_sgts = "use --method sgts" if method else "use --method sgts if you used another"
-    # On images, Phased DMD kept more diversity than SGTS only with that weight (reports/paper/diversity-of-images.md).
-    # On clips it led with either weight, because SGTS had lost the fast clips (reports/paper/diversity.md).
-    its_lead = "kept more diverse images in our study only with weight=paper"
-    has_clips = student.made.media.frames != 1
-    is_paper_sgts = method == "sgts" and training.has_paper_weight
-    is_other_sgts = method == "sgts" and not training.has_paper_weight
-    return {
-        STILL: {
-            f"take the earlier student {training.best_student}": is_plain_sgts and training.best_student is not None,
-            f"use --method phased or trajectory in place of {method or 'another method'}": not method_keeps_motion,
-            "keep sgts, and stop training earlier": is_plain_sgts and training.best_student is None,
-            "keep sgts, and add --set fake_samples=finished": is_plain_sgts,
-            "give it several steps, with --set steps=4": method_keeps_motion and has_one_step,
-            **_shift_remedies(training, student.sampling.steps),
-            f"train with a higher guidance{than_now}": has_prompts and method_keeps_motion,
-            "if you already use one of these two, train with a higher guidance": has_prompts and method is None,
-        },
-        ALIKE: {
-            "use --method phased in place of sgts, which lost more diversity with weight=paper": is_paper_sgts,
-            "use --method phased, since sgts tends to lose the fast clips": is_other_sgts and has_clips,
-            f"train with a lower guidance{than_now}": may_be_guided,
-            "give it several steps, with --method phased": has_one_step,
-            f"try --method phased in place of sgts, although it {its_lead}": is_other_sgts and not has_clips,
-            f"if you used sgts, try --method phased, which {its_lead}": method is None,
-        },
-        OFF_PROMPT: {
-            "train on prompts like these": has_prompts,
-            use_sgts: has_prompts and method != "sgts",
-        },
-        UNFINISHED: {
-            "check its steps and shift when sampling": not is_by_pdmd,
-            "train longer, or with a higher lr": True,
-            "if it is blurred, train with a lower shift and t_shift": method == "phased" and is_shifted,
-        },
-        BURNT: {
-            "sample the student without guidance": not is_by_pdmd and student.sampling.guidance != 1,
-            "take an earlier checkpoint": may_have_checkpoints,
-            f"train with a lower guidance{than_now}": may_be_guided,
-        },
-        UNSTABLE: {
-            "take an earlier checkpoint": may_have_checkpoints,
-            "train with half the lr": True,
-            f"with more critic updates{how_to_set_fits}": method not in get_args(Regression),
-        },
-        DECAYS: {
-            "to mend that, train the student on full-length clips": not is_by_pdmd,
-            "use it only for shorter clips, if you cannot train it": not is_by_pdmd,
-            "make clips no longer than those that it was trained on": is_by_pdmd,
-            "take an earlier checkpoint": is_by_pdmd and may_have_checkpoints,
-        },
-        FAR: {"train longer": True, "take another checkpoint": may_have_checkpoints},
-    }
+    is_by_pdmd         whether pdmd trained it. pdmd then also samples it with the right steps, and without CFG
+    has_prompts        False for an unconditional model
+    has_clips          False if it makes images
+    has_one_step       whether it was sampled with a single step
+    may_use_cfg        False if it is known to have been sampled without CFG
 
+    The folder of its training run says the rest. The defaults stand for a run that is not at hand:
 
-def _shift_remedies(training: Training, steps: int | None) -> dict[str, bool]:
-    """Return the remedies for a Phased DMD student whose time shift may be too low, and whether each applies.
-
-    Phased DMD loses motion if `shift` or `t_shift` is too low for the latents (reports/paper/shift.md). The advice
-    gives both settings one value: twice the lower of the two, up to HIGHEST_TRIED_SHIFT. If DEFAULT_SHIFT or the higher
-    setting is larger still, that is advised instead. So a run with 4 and 4 is told 8, and a run with 7 and 1 is told 7.
+    method             such as "phased" or "sgts"
+    guidance           the teacher's highest CFG weight in training
+    has_checkpoints    False if the run is known to have no other checkpoint
+    best_student       the earlier student that the run's validation prefers to this one
+    finished_rollouts  whether the critic learnt from samples that took all steps, instead of stopping at a random step
+    has_paper_weight   whether the gradient was weighted as in the Phased DMD paper (--set weight=paper)
+    shift              the time shift of the student's steps; also None if the teacher's scheduler has fixed the steps
+    t_shift            the time shift of the noise levels t in training
     """
-    if training.method != "phased" or training.shift is None or steps == 1:
-        return {}
-    lower, higher = sorted([training.shift, training.t_shift])
-    shift = max(DEFAULT_SHIFT, min(2 * lower, HIGHEST_TRIED_SHIFT), higher)
-    options = f"--set shift={shift:g} --set t_shift={shift:g}"
-    return {
-        f"train with a higher time shift, which may blur ({options})": shift > lower,
-        "use --method trajectory, which depends less on the shift": True,
-    }
+
+    is_by_pdmd: bool
+    has_prompts: bool
+    has_clips: bool
+    has_one_step: bool
+    may_use_cfg: bool
+    method: str | None = None
+    guidance: float | None = None
+    has_checkpoints: bool = True
+    best_student: Path | None = None
+    finished_rollouts: bool = False
+    has_paper_weight: bool = False
+    shift: float | None = None
+    t_shift: float = 1.0
+
+    @property
+    def can_lower_guidance(self) -> bool:
+        return self.has_prompts and (self.guidance is None or self.guidance > 1)
+
+    @property
+    def than_its_guidance(self) -> str:
+        """The end of "train with a lower guidance than 5"; empty if the guidance is not known."""
+        return "" if self.guidance is None else f" than {self.guidance:g}"
 
 
-def training_of(student: Result) -> Training:
-    """Read how a result's student was trained from the run folder that contains the student.
+# The remedies for each diagnosis.
 
-    The fields keep their defaults if the model is not a pdmd student, or if its run folder cannot be read from the
-    working folder.
+
+def _for_little_motion(student: Student) -> Iterator[str]:
+    if student.method == "sgts" and not student.finished_rollouts:
+        # Such a run loses motion as it trains, so an earlier student moves more (reports/paper/length.md).
+        if student.best_student:
+            yield f"take the earlier student {student.best_student}"
+        yield "use --method phased or trajectory in place of sgts"
+        if not student.best_student:
+            yield "keep sgts, and stop training earlier"
+        yield "keep sgts, and add --set fake_samples=finished"
+    elif student.method in ("phased", "trajectory"):  # the two methods that keep motion best
+        if student.has_one_step:
+            yield "give it several steps, with --set steps=4"
+        elif student.method == "phased" and student.shift is not None:
+            yield from _for_low_shift(student.shift, student.t_shift)
+        if student.has_prompts:
+            yield f"train with a higher guidance{student.than_its_guidance}"
+    else:
+        yield f"use --method phased or trajectory in place of {student.method or 'another method'}"
+        if student.method is None and student.has_prompts:
+            yield "if you already use one of these two, train with a higher guidance"
+
+
+def _for_low_shift(shift: float, t_shift: float) -> Iterator[str]:
+    """Phased DMD loses motion if either time shift is too low (reports/paper/shift.md).
+
+    The advice gives both one value, usually twice the lower: 4 and 4 become 8. It lowers neither: 7 and 1 become 7.
     """
-    model = student.made.model
-    if not model.is_student:
-        return Training()
+    lower, higher = sorted([shift, t_shift])
+    advised = max(DEFAULT_SHIFT, min(2 * lower, HIGHEST_TRIED_SHIFT), higher)
+    if advised > lower:
+        yield f"train with a higher time shift, which may blur (--set shift={advised:g} --set t_shift={advised:g})"
+    yield "use --method trajectory, which depends less on the shift"
+
+
+def _for_alike_samples(student: Student) -> Iterator[str]:
+    # On clips, Phased DMD kept more diversity than SGTS (reports/paper/diversity.md). On images it did so only with the
+    # paper's weight (reports/paper/diversity-of-images.md), so without that weight the change of method comes last.
+    is_sgts = student.method == "sgts"
+    if is_sgts and student.has_paper_weight:
+        yield "use --method phased in place of sgts, which lost more diversity with weight=paper"
+    elif is_sgts and student.has_clips:
+        yield "use --method phased, since sgts tends to lose the fast clips"
+    if student.can_lower_guidance:
+        yield f"train with a lower guidance{student.than_its_guidance}"
+    if student.has_one_step:
+        yield "give it several steps, with --method phased"
+    reservation = "kept more diverse images in our study only with weight=paper"
+    if is_sgts and not student.has_paper_weight and not student.has_clips:
+        yield f"try --method phased in place of sgts, although it {reservation}"
+    if student.method is None:
+        yield f"if you used sgts, try --method phased, which {reservation}"
+
+
+def _for_ignored_prompts(student: Student) -> Iterator[str]:
+    if not student.has_prompts:
+        return
+    yield "train on prompts like these"
+    if student.method != "sgts":
+        yield "use --method sgts" if student.method else "use --method sgts if you used another"
+
+
+def _for_unfinished_look(student: Student) -> Iterator[str]:
+    if not student.is_by_pdmd:
+        yield "check its steps and shift when sampling"
+    yield "train longer, or with a higher lr"
+    if student.method == "phased" and student.shift is not None and student.shift > 1:
+        yield "if it is blurred, train with a lower shift and t_shift"
+
+
+def _for_burnt_samples(student: Student) -> Iterator[str]:
+    if student.may_use_cfg and not student.is_by_pdmd:
+        yield "sample the student without guidance"
+    if student.has_checkpoints:
+        yield "take an earlier checkpoint"
+    if student.can_lower_guidance:
+        yield f"train with a lower guidance{student.than_its_guidance}"
+
+
+def _for_unstable_training(student: Student) -> Iterator[str]:
+    if student.has_checkpoints:
+        yield "take an earlier checkpoint"
+    yield "train with half the lr"
+    if student.method is None:
+        yield "with more critic updates, if it has a critic"
+    elif student.method not in get_args(Regression):  # the methods without a critic
+        yield "with more critic updates (--set fits=N)"
+
+
+def _for_decaying_clips(student: Student) -> Iterator[str]:
+    if student.is_by_pdmd:
+        yield "make clips no longer than those that it was trained on"
+        if student.has_checkpoints:
+            yield "take an earlier checkpoint"
+    else:
+        yield "to mend that, train the student on full-length clips"
+        yield "use it only for shorter clips, if you cannot train it"
+
+
+def _for_distance_to_teacher(student: Student) -> Iterator[str]:
+    yield "train longer"
+    if student.has_checkpoints:
+        yield "take another checkpoint"
+
+
+#: Each key is the text of a diagnosis, such as "the student moves too little". A user's metric may have another.
+REMEDIES = {
+    STILL: _for_little_motion,
+    ALIKE: _for_alike_samples,
+    OFF_PROMPT: _for_ignored_prompts,
+    UNFINISHED: _for_unfinished_look,
+    BURNT: _for_burnt_samples,
+    UNSTABLE: _for_unstable_training,
+    DECAYS: _for_decaying_clips,
+    FAR: _for_distance_to_teacher,
+}
+
+
+# What is known about the student.
+
+
+def _student_of(result: Result) -> Student:
+    student = Student(
+        is_by_pdmd=result.made.model.is_student,
+        has_prompts=result.suite not in (UNCONDITIONAL, MIXTURE),
+        has_clips=result.made.media.frames != 1,
+        has_one_step=result.sampling.steps == 1,
+        may_use_cfg=result.sampling.guidance != 1,
+    )
+    return _with_training(student, Path(str(result.made.model.path))) if student.is_by_pdmd else student
+
+
+def _with_training(student: Student, folder: Path) -> Student:
+    """Add how the student in `folder` was trained, if the run around that folder can be read from here."""
     from pdmd.run_record.run_config import read_config  # slow to import, and most comparisons have no run
 
-    folder = Path(str(model.path))
+    run = folder.parent
     try:
-        config, _ = read_config(folder.parent, check_plan=False)
-        recorded_guidance = read_student(folder).teacher.get("guidance")
+        config, _ = read_config(run, check_plan=False)
+        guidance = read_student(folder).teacher.get("guidance")
     except UserError:
-        return Training()
-    weights = recorded_guidance if isinstance(recorded_guidance, list) else [recorded_guidance]
-    better_students = best_students(folder.parent) if folder.name == STUDENT else []
-    return Training(
+        return student
+    cfg_weights = guidance if isinstance(guidance, list) else [guidance]
+    better_students = best_students(run) if folder.name == STUDENT else []  # STUDENT is the run's final student
+    return replace(
+        student,
         method=config.method,
-        guidance=max((weight for weight in weights if isinstance(weight, int | float)), default=None),
-        checkpoints=len(list((folder.parent / CHECKPOINTS).glob("step-*"))),
+        guidance=max((weight for weight in cfg_weights if isinstance(weight, int | float)), default=None),
+        has_checkpoints=len(list((run / CHECKPOINTS).glob("step-*"))) > 1,
+        best_student=better_students[0] if better_students else None,
         finished_rollouts=config.fake_samples == "finished",
+        has_paper_weight=config.weight in (None, "paper"),  # the paper's weight is the default
         shift=None if config.grid else config.shift,
         t_shift=config.t_shift,
-        has_paper_weight=config.weight in (None, "paper"),  # a plan's own weight is the paper's
-        best_student=better_students[0] if better_students else None,
     )
