@@ -116,6 +116,7 @@ MOVED_MODULES = {
     "pdmd.benchmark.render.visible_artefacts": "pdmd.benchmark.render.result_report.visible_artefacts",
     "pdmd.benchmark.render.words": "pdmd.benchmark.render.verdict.words",
     "pdmd.benchmark.results.result": "pdmd.benchmark.results.schema",
+    "pdmd.benchmark.results.table_files": "pdmd.benchmark.results.old_reports",
     "pdmd.benchmark.results.user_metrics": "pdmd.benchmark.results.stored_user_metrics",
     "pdmd.benchmark.running.one_model": "pdmd.benchmark.running.models",
     "pdmd.benchmark.running.user_metrics": "pdmd.benchmark.running.load_user_metrics",

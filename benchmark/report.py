@@ -27,9 +27,9 @@ from .render.result_report.markdown import joint, markdown
 from .render.result_report.overview import ModelRow, Overview
 from .render.result_report.paper_table import paper_tables
 from .render.result_report.results_page import results_page
+from .results.old_reports import TABLES, remove_table, table_file
 from .results.saved import SavedResult, with_rows
 from .results.schema import Result
-from .results.table_files import TABLES, remove_table, table_file
 from .same_seed.check import Rule
 from .same_seed.pairs import check_all, pairs_of_results
 from .same_seed.result import SameSeedComparison

@@ -23,10 +23,10 @@ from pdmd.io.markers import NUMBERS, ownership_of
 from pdmd.io.outputs import remove_output
 from pdmd.teachers.sources.run_layout import CHECKPOINTS, STUDENT
 
+from .old_reports import TABLES, remove_table
 from .provenance import without_folders
 from .saved import read_saved
 from .schema import STALE, Result, load, media_folder
-from .table_files import TABLES, remove_table
 
 #: The attribute of an error that names the model, or the folder of samples, that has failed.
 FAILED_MODEL = "pdmd_failed_model"

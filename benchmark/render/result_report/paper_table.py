@@ -21,10 +21,10 @@ from pdmd.libraries.requirements import unmet
 
 from ...features.weights_sources import SOURCES
 from ...metrics.table import DIS, PICTURES_ALIKE, SHARPNESS, TOPICS, title
+from ...results.old_reports import TABLE_CSV, TABLE_TEX, TABLES, table_file
 from ...results.saved import SavedResult
 from ...results.schema import Metric, Result, is_undistilled
 from ...results.stored_user_metrics import code_in, spec_in, user_metrics_of
-from ...results.table_files import TABLE_CSV, TABLE_TEX, TABLES, table_file
 from ..formats.charts import figure
 from ..formats.latex_text import escape
 from .overview import ModelRow
