@@ -24,6 +24,7 @@ if TYPE_CHECKING:
 
 #: The earlier path of a module -> its path today.
 MOVED_MODULES = {
+    "pdmd.benchmark.artefacts.camera_move": "pdmd.benchmark.artefacts.sliding_stills",
     "pdmd.benchmark.commands.added_teacher": "pdmd.benchmark.commands.benching.rows",
     "pdmd.benchmark.commands.bench_base": "pdmd.benchmark.commands.benching.base",
     "pdmd.benchmark.commands.bench_checks": "pdmd.benchmark.commands.benching.checks",
@@ -115,6 +116,8 @@ MOVED_MODULES = {
     "pdmd.benchmark.render.verdict.sampler_notes": "pdmd.benchmark.render.verdict.words",
     "pdmd.benchmark.render.visible_artefacts": "pdmd.benchmark.render.result_report.visible_artefacts",
     "pdmd.benchmark.render.words": "pdmd.benchmark.render.verdict.words",
+    "pdmd.benchmark.results.dropped_rows": "pdmd.benchmark.results.old_reports",
+    "pdmd.benchmark.results.recorded_gates": "pdmd.benchmark.results.judging",
     "pdmd.benchmark.results.result": "pdmd.benchmark.results.schema",
     "pdmd.benchmark.results.table_files": "pdmd.benchmark.results.old_reports",
     "pdmd.benchmark.results.user_metrics": "pdmd.benchmark.results.stored_user_metrics",

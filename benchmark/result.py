@@ -21,9 +21,9 @@ from pdmd.io.files import write_text
 from .results import embeddings, provenance, signatures
 from .results.causes import causes_record
 from .results.judging import judging_record
+from .results.old_reports import delete_reports
 from .results.schema import LEFT_OUT, SCHEMA_VERSION, Result, save
 from .results.schema import load as load  # the manual offers it here
-from .results.stale import delete_reports
 from .results.stored_user_metrics import USER_CODE, USER_METRICS, record_of
 from .samples.sample_folder import SampleFolder
 from .samples.speed import SPEED

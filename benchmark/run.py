@@ -30,9 +30,8 @@ from .judging.gate_files import Gates, read_gates
 from .render.result_report.overview import Overview
 from .report import overview_of, write_joint_report, write_report
 from .result import make_result, write_result
-from .results.dropped_rows import dropped_rows_note
-from .results.recorded_gates import with_recorded_gates
-from .results.stale import delete_reports
+from .results.judging import with_recorded_gates
+from .results.old_reports import delete_reports, dropped_rows_note
 from .running.networks import same_seed_rule
 from .running.request import Request
 from .running.session import started

@@ -1,7 +1,8 @@
 """Tells whether two frames show the same scene, and how far that scene has moved between them.
 
-A frame is given as the luma of its cells: a grey picture of about 30 cells on the short side (cells.py). Only a frame's
-structure is compared, which is its luma without the local mean.
+The frames are a new sample's and its reference's, from the same seed. `align` tells a small move or a flip from another
+scene. A frame is given as the luma of its cells: a grey picture of about 30 cells on the short side (cells.py). Only
+its structure is compared, which is its luma without the local mean.
 """
 
 from __future__ import annotations

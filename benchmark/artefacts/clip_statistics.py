@@ -1,13 +1,14 @@
-"""Computes the statistics of a clip in which detectors.py finds artefacts. They need no neural network.
+"""Computes a clip's statistics while it is decoded. detectors.py later finds artefacts in them, such as flicker.
 
-The values become columns of items.csv. Every sample has the statistics of frame_statistics.py, and a tiny thumbnail in
-the column `look`. A clip also has two curves of decay (decay.py), and these columns:
+They become columns of items.csv, in which a result has a row for each sample. Every sample has the statistics of a
+single frame (frame_statistics.py), and a tiny thumbnail in the column `look`. A clip also has two curves that show how
+its colour and its detail decay over time (decay.py), and these columns:
 
 still_lead  the share of the clip that comes before its first visible change
 stopped     the share of the clip that comes after its last visible change
 repeated    the share of frames that repeat the frame before
 own_change  the share of the change that no move of the camera explains. It loses a fast camera, so it only serves
-            against older results, which lack the two columns of camera_move.py
+            against older results, which lack the two columns of sliding_stills.py
 cuts        the number of cuts to another scene
 flicker     the share by which a frame is brighter or darker than its neighbours, as the median over the clip
 unrest      how much the picture oscillates, relative to how much it moves forward
@@ -35,11 +36,11 @@ from pdmd.media import Frames
 
 from ..features.dis import halved
 from ..metrics.common.arithmetic import percentiles
-from .camera_move import camera_statistics, change_and_remainder, span_indices
 from .cells import cells_of
 from .decay import decay_curves, decay_frame_indices
 from .frame_statistics import frame_statistics
 from .signature import Signature, Timeline, key_frame_indices
+from .sliding_stills import DEFAULT_FPS, SPAN_SECONDS, camera_statistics, change_and_remainder, span_indices
 
 MIN_ROWS = 270  # large frames are subsampled to no fewer rows
 FLICKER_STRIDE = 3  # flicker and unrest are measured in every third frame
@@ -47,8 +48,6 @@ SPAN_COUNT = 3  # the camera's motion is slow to find, so it is searched for at 
 #: Two of a frame's statistics: the shares of its pixels with a clipped colour, and of its black or white pixels. A clip
 #: gets their maximum over its key frames. Of every other statistic of a frame, it gets the median.
 BY_MAXIMUM = "burnt", "lost"
-SPAN_SECONDS = 0.75  # between the two frames that are aligned to find the camera's motion
-DEFAULT_FPS = 16  # for a clip that states no frame rate
 #: A picture has changed visibly if more than CHANGE_SHARE of its pixels differ by more than CHANGE_LEVELS grey levels.
 CHANGE_LEVELS, CHANGE_SHARE = 4, 1e-3
 MOTION_LEVELS = 0.3  # grey levels: a larger mean difference between consecutive frames is motion

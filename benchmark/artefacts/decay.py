@@ -1,7 +1,10 @@
 """Measures decay: a clip burns, discolours or melts as it goes on. Students that generate chunk by chunk often decay.
 
-Some of a clip's frames are compared with its first frame, which gives one curve for colour and one for detail. The
-frames' cells (cells.py) are sorted by their values, so it does not matter where things are.
+When a clip is scored, `decay_curves` compares some of its frames with the first. That gives one curve for colour and
+one for detail, which are stored in the clip's row of items.csv. A frame is given as a coarse grid of "cells", each with
+its tone (Y, Cr and Cb) and its amount of detail. The cells are sorted by value, so it does not matter where things are.
+
+A comparison later holds each curve against that of the clip's "partner", the other model's clip for the same prompt.
 
 Motion changes colours too, so some sound clips exceed the limits, and a model only fails if most of its clips do. A
 change that a prompt asks for, such as a sunrise, has the same pixels as decay, so it counts too.

@@ -1,8 +1,11 @@
 """Detectors of visible artefacts, such as a clip that stands still. Each returns which samples have it, as bool (n,).
 
-A detector reads no pixels, but only the statistics in items.csv. Their names are stored, and so cannot change.
+A comparison counts them in a student's samples and in those of its base, which is usually the teacher. Many detectors
+compare a sample with its "partner", the other model's sample for the same prompt: a sample is only blurred if it is
+softer than its partner.
 
-frame_statistics.py and clip_statistics.py define the statistics. These are the ones with the least obvious names:
+A detector reads no pixels, but only the statistics that scoring has stored in the sample's row of items.csv. Their
+names cannot change. These are the least obvious:
 
 look                a thumbnail of 8 x 8 pixels
 noise               the standard deviation of the grain, in grey levels from 0 to 255
@@ -21,9 +24,9 @@ lost, burnt         the shares of pixels that are black or white, and that have 
 A missing statistic is NaN, and every comparison with NaN is false. So where a detector writes `~(x > limit)` in place
 of `x <= limit`, it also accepts the samples that have no value for x.
 
-If a detector needs a new statistic, compute it in one of those two files, and raise STATISTICS_VERSION in
-scoring/cache.py. Name the statistic in the detector's `needs`, since older results lack it. reports/artefacts/README.md
-in the repository says how the thresholds were chosen.
+If a detector needs a new statistic, compute it in frame_statistics.py or clip_statistics.py, and raise
+STATISTICS_VERSION in scoring/cache.py. Name the statistic in the detector's `needs`, since older results lack it.
+reports/artefacts/README.md in the repository says how the thresholds were chosen.
 """
 
 from __future__ import annotations
@@ -147,10 +150,54 @@ class Detector:
     needs: str = ""
 
 
+# Samples that show nothing
+
+
 def blank(samples: Samples) -> np.ndarray:
     """Find samples whose thumbnail shows nothing. Noise averages out to such a thumbnail too, and is left to
     `pure_noise`."""
     return (np.abs(samples.thumbnails).max(axis=1) == 0) & ~pure_noise(samples)
+
+
+def pure_noise(samples: Samples) -> np.ndarray:
+    """Find samples that are nothing but noise, like the static of a television: in single pixels, or at any grain."""
+    return (samples.column("noise") > PURE_NOISE) | _is_coarse_noise(samples)
+
+
+def newly_pure_noise(samples: Samples) -> np.ndarray:
+    """Find samples that are nothing but noise, although their partners are not."""
+    return pure_noise(samples) & (samples.partner_column("noise") <= PURE_NOISE)
+
+
+def _is_coarse_noise(samples: Samples) -> np.ndarray:
+    """Find samples that are noise of any grain, while their partners show a picture (noise.py)."""
+    score = picture_score(samples.column)
+    partner_score = picture_score(samples.partner_column)
+
+    # All but the last line deal with partners from an older result, whose score is NaN. Their score is estimated from
+    # the thumbnail instead. But grain averages out in a thumbnail, so a faintly lit texture passes for a picture. A
+    # sample that shows the same texture would then wrongly count as noise. So the estimate is only used if the sample
+    # differs from its partner both in texture and in its thumbnail.
+    same_softness = abs(samples.column("softness") - samples.partner_column("softness")) <= SOFTNESS_STEP
+    same_fineness = abs(samples.column("fineness") - samples.partner_column("fineness")) <= FINENESS_STEP
+    same_texture = same_softness & same_fineness
+    for i in np.flatnonzero(judged_by_thumbnail(samples) & ~same_texture).tolist():
+        (partner_thumbnail,) = thumbnails_of([samples.partners[i]])
+        if partner_thumbnail @ samples.thumbnails[i] < OTHER_LOOK:
+            partner_score[i] = layout_of_thumbnail(partner_thumbnail)
+    return is_noise(score, partner_score)
+
+
+def judged_by_thumbnail(samples: Samples) -> np.ndarray:
+    """Find samples that look like noise, and whose partners have no `picture_score` to compare with.
+
+    This is a helper, and no artefact. `picture_score` is about 0 for noise and about 1 for a photograph. An older
+    result lacks the statistics for it, so that only its thumbnails can say whether its samples show pictures.
+    """
+    return (picture_score(samples.column) < MAX_NOISE_SCORE) & np.isnan(picture_score(samples.partner_column))
+
+
+# Motion
 
 
 def still(samples: Samples) -> np.ndarray:
@@ -174,66 +221,6 @@ def dead(samples: Samples) -> np.ndarray:
     return only_camera_moves(samples.column, samples.partner_column) & (samples.column("stopped") <= STANDS_STILL)
 
 
-def noisy(samples: Samples) -> np.ndarray:
-    """Find samples with much more grain than their partners, or with blotches.
-
-    Blotches are the grain that a large picture has once it is reduced. Rich detail looks like that too, so blotches
-    only count if the softness is low.
-    """
-    has_grain = samples.column("noise") > np.maximum(2, 2 * samples.partner_column("noise"))
-    has_coarse_grain = samples.column("coarse_noise") > np.maximum(2, 2 * samples.partner_column("coarse_noise"))
-    return has_grain | (has_coarse_grain & (samples.column("coarse_softness") < 0.5))
-
-
-def seamed(samples: Samples) -> np.ndarray:
-    """Find samples with a long straight edge that their partners lack, unless that edge is a part of a grid."""
-    has_line = samples.column("line") > np.maximum(0.65, samples.partner_column("line") + 0.2)
-    return has_line & (samples.column("grid") <= 2)
-
-
-def harsh(samples: Samples) -> np.ndarray:
-    """Find samples in which many more pixels are pure black or white than in their partners."""
-    return samples.column("lost") > samples.partner_column("lost") + 0.2
-
-
-def pure_noise(samples: Samples) -> np.ndarray:
-    """Find samples that are nothing but noise, like the static of a television: in single pixels, or at any grain."""
-    return (samples.column("noise") > PURE_NOISE) | _is_coarse_noise(samples)
-
-
-def newly_pure_noise(samples: Samples) -> np.ndarray:
-    """Find samples that are nothing but noise, although their partners are not."""
-    return pure_noise(samples) & (samples.partner_column("noise") <= PURE_NOISE)
-
-
-def judged_by_thumbnail(samples: Samples) -> np.ndarray:
-    """Find samples that look like noise, and whose partners have no `picture_score` to compare with.
-
-    This is a helper, and no artefact. `picture_score` is about 0 for noise and about 1 for a photograph. An older
-    result lacks the statistics for it, so that only its thumbnails can say whether its samples show pictures.
-    """
-    return (picture_score(samples.column) < MAX_NOISE_SCORE) & np.isnan(picture_score(samples.partner_column))
-
-
-def _is_coarse_noise(samples: Samples) -> np.ndarray:
-    """Find samples that are noise of any grain, while their partners show a picture (noise.py)."""
-    score = picture_score(samples.column)
-    partner_score = picture_score(samples.partner_column)
-
-    # All but the last line deal with partners from an older result, whose score is NaN. Their score is estimated from
-    # the thumbnail instead. But grain averages out in a thumbnail, so a faintly lit texture passes for a picture. A
-    # sample that shows the same texture would then wrongly count as noise. So the estimate is only used if the sample
-    # differs from its partner both in texture and in its thumbnail.
-    same_softness = abs(samples.column("softness") - samples.partner_column("softness")) <= SOFTNESS_STEP
-    same_fineness = abs(samples.column("fineness") - samples.partner_column("fineness")) <= FINENESS_STEP
-    same_texture = same_softness & same_fineness
-    for i in np.flatnonzero(judged_by_thumbnail(samples) & ~same_texture).tolist():
-        (partner_thumbnail,) = thumbnails_of([samples.partners[i]])
-        if partner_thumbnail @ samples.thumbnails[i] < OTHER_LOOK:
-            partner_score[i] = layout_of_thumbnail(partner_thumbnail)
-    return is_noise(score, partner_score)
-
-
 def unsteady(samples: Samples) -> np.ndarray:
     """Find clips that shake, or whose texture churns.
 
@@ -244,6 +231,20 @@ def unsteady(samples: Samples) -> np.ndarray:
     has_no_other_cause = is_clean & (samples.column("cuts") == 0) & ~(samples.column("drift") > 0.1)
     oscillates = samples.column("unrest") > np.maximum(0.9, samples.partner_column("unrest") + 0.25)
     return has_no_other_cause & oscillates
+
+
+# Texture
+
+
+def noisy(samples: Samples) -> np.ndarray:
+    """Find samples with much more grain than their partners, or with blotches.
+
+    Blotches are the grain that a large picture has once it is reduced. Rich detail looks like that too, so blotches
+    only count if the softness is low.
+    """
+    has_grain = samples.column("noise") > np.maximum(2, 2 * samples.partner_column("noise"))
+    has_coarse_grain = samples.column("coarse_noise") > np.maximum(2, 2 * samples.partner_column("coarse_noise"))
+    return has_grain | (has_coarse_grain & (samples.column("coarse_softness") < 0.5))
 
 
 def soft(samples: Samples) -> np.ndarray:
@@ -259,6 +260,12 @@ def soft(samples: Samples) -> np.ndarray:
     softer_if_reduced = samples.column("coarse_softness") > samples.partner_column("coarse_softness") + SOFTNESS_STEP
     blurred_if_reduced = softer_if_reduced & (samples.column("coarse_sudden") < 0.9)
     return blurred_at_full_size | blurred_if_reduced
+
+
+def seamed(samples: Samples) -> np.ndarray:
+    """Find samples with a long straight edge that their partners lack, unless that edge is a part of a grid."""
+    has_line = samples.column("line") > np.maximum(0.65, samples.partner_column("line") + 0.2)
+    return has_line & (samples.column("grid") <= 2)
 
 
 def hard(samples: Samples) -> np.ndarray:
@@ -282,6 +289,14 @@ def sharpened(samples: Samples) -> np.ndarray:
     with very much noise is only noisy."""
     noisier = (samples.column("noise") > 1.5 * samples.partner_column("noise") + 0.1) & (samples.column("noise") < 3)
     return hard(samples) & noisier & (samples.column("softness") < samples.partner_column("softness") - 0.25)
+
+
+# Light and colour
+
+
+def harsh(samples: Samples) -> np.ndarray:
+    """Find samples in which many more pixels are pure black or white than in their partners."""
+    return samples.column("lost") > samples.partner_column("lost") + 0.2
 
 
 def garish(samples: Samples) -> np.ndarray:
@@ -335,6 +350,9 @@ def pale(samples: Samples) -> np.ndarray:
     return (lost_half | lost_most) & (partner_colour > 20) & ~dim(samples)
 
 
+# Duplicates
+
+
 def twins(samples: Samples) -> np.ndarray:
     """Find samples that look like a sample of another prompt in the same result."""
     prompts = samples.prompt_numbers
@@ -373,6 +391,9 @@ def strangers(samples: Samples) -> np.ndarray:
         return (like_other_prompt > SAME_LOOK) & (like_own_prompt < OTHER_LOOK)
 
     return by_cosines(samples.thumbnails, thumbnails_of(samples.partners), is_stranger)
+
+
+# For the table of faults, and for the counts
 
 
 def above(statistic: str, limit: float) -> Callable[[Samples], np.ndarray]:

@@ -1,7 +1,14 @@
 """Measures how a new sample differs from its reference, which came from the same seed.
 
-This module only measures. same_sample.py decides which differences are damage, and which are harmless drift. Frames are
-compared by their cells (cells.py), whose amounts of detail are logarithmic, so changes of detail are in doublings.
+`differences_of` takes the two clips or images. It only measures. same_sample.py then decides which differences are
+damage, such as blur or a black tile, and which are the harmless "drift" of another kernel, which moves things a little.
+
+Frames are compared by their "cells" (cells.py): a grid of about 30 along the short side. A cell has its "tone", which
+is its mean Y, Cr and Cb, and two amounts of detail. Those are logarithmic, so their changes are in "doublings". The
+slower measures look only at the "key frames": the first, the middle and the last.
+
+A stored result keeps a "signature" of each sample: the cells of its key frames, and a few numbers for every frame. If
+the files are gone, `differences_of_signatures` measures what it can in those.
 """
 
 from __future__ import annotations
@@ -99,18 +106,6 @@ class Differences:
         return min(map(len, self.timelines))
 
 
-class _Previews:
-    """The timeline of one sample, and a tiny grey preview of each of its frames."""
-
-    def __init__(self) -> None:
-        self.timeline = Timeline()
-        self.greys: list[np.ndarray] = []
-
-    def add(self, frame: np.ndarray) -> None:
-        preview = self.timeline.add(frame)
-        self.greys.append(cv2.cvtColor(preview, cv2.COLOR_RGB2GRAY))
-
-
 def differences_of(reference: Frames, new: Frames) -> Differences:
     """Compare two samples frame by frame, while they are decoded. A new sample of another size is resized."""
     length = min(len(reference), len(new))
@@ -191,6 +186,18 @@ def _from_cells(
         timelines=timelines,
         spread=max(int(np.ptp(new[..., LUMA])) for _, new in key_cells),
     )
+
+
+class _Previews:
+    """The timeline of one sample, and a tiny grey preview of each of its frames."""
+
+    def __init__(self) -> None:
+        self.timeline = Timeline()
+        self.greys: list[np.ndarray] = []
+
+    def add(self, frame: np.ndarray) -> None:
+        preview = self.timeline.add(frame)
+        self.greys.append(cv2.cvtColor(preview, cv2.COLOR_RGB2GRAY))
 
 
 def at_size_of(reference: np.ndarray, frame: np.ndarray) -> np.ndarray:

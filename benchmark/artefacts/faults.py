@@ -3,9 +3,14 @@
 pdmd looks for faults in two ways, and some rows of the table serve both:
 
 - By counting. It counts the student's samples that have a fault, as in "5 of 20 clips flicker", and compares that count
-  with the base's. A gates file can forbid a fault, so that a higher count fails the comparison, or allow it.
+  with the base's, which is usually the teacher. The user's "gates file" has the rules of a comparison. It can forbid a
+  fault, so that a higher count fails the comparison, or allow it.
 - In one pair. It compares a new sample with its reference from the same seed (same_sample.py). There the user can
   accept a fault with --allow.
+
+For example, the row "flicker" says how to find it (the statistic `flicker` is above 0.01), how to say it ("5 of 20
+clips flicker"), and what it shows (the student is UNSTABLE). A sample's "partner" is the other model's sample for its
+prompt.
 
 To add a count, write its detector in detectors.py, and add a row to FAULTS and TITLES. Gates files, the verdict and
 every report take it from there. Code tells faults apart by their rows, and never by their words.

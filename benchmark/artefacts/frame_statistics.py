@@ -1,5 +1,7 @@
 """Computes the statistics of a single frame: its tone, its texture, its structure, and lines that no camera makes.
 
+Scoring stores them for each sample, and detectors.py finds artefacts in them, such as blur, grain or burnt colours.
+
 If you change or add a statistic, raise STATISTICS_VERSION in scoring/cache.py.
 """
 

@@ -1,7 +1,13 @@
 """Decides whether a new sample still matches its reference, which came from the same seed.
 
-This is the rule behind `--same-seed`. differences.py measures how the two samples differ, and `damage_of` holds each
-difference against its limit.
+This is the rule behind `--same-seed`, with which people test a faster kernel, quantised weights or a cache.
+
+    checks = damage_of(differences_of(reference, new))  # differences.py only measures
+    [check.words for check in checks if check.fails]    # ["too dark", "blurred"]
+
+Each check divides a difference by its limit. That ratio is its "excess", and it fails above 1. Light and colour are in
+grey levels from 0 to 255, and ratios are in "doublings", which is their log2. The "similarity" of two frames is 1 for
+the same scene and about 0 for different scenes. The "key frames" are the first, the middle and the last.
 
 Another kernel or precision makes a sample drift: things move a little, and details are drawn differently ("redrawn").
 Drift is harmless, and keeps

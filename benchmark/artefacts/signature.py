@@ -1,7 +1,8 @@
 """A signature is a small summary of a sample. A benchmark result keeps it, to compare the sample once its file is gone.
 
-It has two parts. The key frames are kept as coarse grids of cells (cells.py). A timeline has four numbers for every
-frame: its mean red, green and blue, and its "step", the mean difference from the frame before.
+It has two parts. The first, the middle and the last frame are the "key frames". Each is kept as a coarse grid of cells,
+with a mean colour and an amount of detail for each cell. A "timeline" has four numbers for every frame: its mean red,
+green and blue, and its "step", the mean difference from the frame before.
 """
 
 from __future__ import annotations
@@ -20,35 +21,6 @@ OVERSAMPLING = 4  # a pixel of a preview is the mean of this many points along e
 HEADER = np.dtype(("<u4", 4))
 #: The columns of a timeline.
 MEAN_COLOUR, STEP = slice(0, 3), 3
-
-
-class Timeline:
-    """Records the mean colour of each frame of a clip, and how much the frame differs from the frame before.
-
-    Both are measured in a tiny preview of the frame, so they cost almost nothing.
-    """
-
-    def __init__(self) -> None:
-        self.rows: list[tuple[float, ...]] = []
-        self.previous: np.ndarray | None = None
-
-    def add(self, frame: np.ndarray) -> np.ndarray:
-        """Take the next frame, uint8 (H, W, 3), and return its preview, uint8 (rows, columns, 3)."""
-        sampled_width, sampled_height = OVERSAMPLING * PREVIEW_SIZE[0], OVERSAMPLING * PREVIEW_SIZE[1]
-        if len(frame) > sampled_height:
-            sampled = cv2.resize(frame, (sampled_width, sampled_height))
-            preview = cv2.resize(sampled, PREVIEW_SIZE, interpolation=cv2.INTER_AREA)
-        else:
-            preview = cv2.resize(frame, PREVIEW_SIZE)
-        step = 0.0 if self.previous is None else cv2.norm(preview, self.previous, cv2.NORM_L1) / preview.size
-        red, green, blue = cv2.mean(preview)[:3]
-        self.rows.append((red, green, blue, step))
-        self.previous = preview
-        return preview
-
-    def values(self) -> np.ndarray:
-        """Return each frame's mean red, green and blue and its step, float32 (frames, 4), from 0 to 255."""
-        return np.array(self.rows, np.float32)
 
 
 @dataclass(frozen=True)
@@ -85,6 +57,35 @@ class Signature:
         if not planes.size or key_frames != len(key_frame_indices(length)) or not np.isfinite(timeline).all():
             raise ValueError("it has a damaged signature")
         return Signature(planes.reshape(key_frames, CHANNELS, rows, columns).transpose(0, 2, 3, 1), timeline)
+
+
+class Timeline:
+    """Records the mean colour of each frame of a clip, and how much the frame differs from the frame before.
+
+    Both are measured in a tiny preview of the frame, so they cost almost nothing.
+    """
+
+    def __init__(self) -> None:
+        self.rows: list[tuple[float, ...]] = []
+        self.previous: np.ndarray | None = None
+
+    def add(self, frame: np.ndarray) -> np.ndarray:
+        """Take the next frame, uint8 (H, W, 3), and return its preview, uint8 (rows, columns, 3)."""
+        sampled_width, sampled_height = OVERSAMPLING * PREVIEW_SIZE[0], OVERSAMPLING * PREVIEW_SIZE[1]
+        if len(frame) > sampled_height:
+            sampled = cv2.resize(frame, (sampled_width, sampled_height))
+            preview = cv2.resize(sampled, PREVIEW_SIZE, interpolation=cv2.INTER_AREA)
+        else:
+            preview = cv2.resize(frame, PREVIEW_SIZE)
+        step = 0.0 if self.previous is None else cv2.norm(preview, self.previous, cv2.NORM_L1) / preview.size
+        red, green, blue = cv2.mean(preview)[:3]
+        self.rows.append((red, green, blue, step))
+        self.previous = preview
+        return preview
+
+    def values(self) -> np.ndarray:
+        """Return each frame's mean red, green and blue and its step, float32 (frames, 4), from 0 to 255."""
+        return np.array(self.rows, np.float32)
 
 
 def key_frame_indices(length: int) -> list[int]:

@@ -2,8 +2,9 @@
 
 A student that loses such drift has not lost any motion, so comparisons must not count it as frozen.
 
-The functions read a clip's row of items.csv: its mean optical flow, and its `pair_scores`. A pair's score is how many
-pixels the fastest 5 % of the picture move between two frames that are `interval` frames apart.
+The functions read what scoring has stored in a clip's row of items.csv: its mean optical flow, and its `pair_scores`.
+As in VBench's dynamic degree, these are measured in pairs of frames that are `interval` frames apart. A pair's score is
+how many pixels the fastest 5 % of the picture move.
 """
 
 from __future__ import annotations

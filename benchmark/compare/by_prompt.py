@@ -25,7 +25,7 @@ from ..judging.votes import Ballots
 from ..metrics.table import DIS
 from ..render.verdict.headline import with_summary
 from ..results.causes import causes_of
-from ..results.recorded_gates import recorded_gates, with_recorded_gates
+from ..results.judging import recorded_gates, with_recorded_gates
 from ..results.saved import SavedResult, is_result, locate, read_saved
 from ..results.schema import load, save
 from ..results.stale import STALE, why_stale

@@ -151,7 +151,7 @@ class Abilities:
 
     @property
     def is_from_pdmd(self) -> bool:
-        """Whether pdmd has trained or shipped it, so that its way of sampling need not be reported."""
+        """Whether it is a student or a built-in teacher, so that no other library can have ignored a setting."""
         return getattr(self.model, "is_from_pdmd", False)
 
     @property

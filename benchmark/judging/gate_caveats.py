@@ -22,7 +22,7 @@ from pdmd.errors import UserError, listed, suggest
 
 from ..artefacts.faults import names_of_counts
 from ..metrics.table import DIS, UNKNOWN_METRIC, for_each_estimator, spec, title
-from ..results.recorded_gates import recorded_gates
+from ..results.judging import recorded_gates
 from ..results.schema import Result
 from .caveats import why_skipped
 from .checks import NOT_MEASURED, PASSED, Caveat

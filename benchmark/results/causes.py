@@ -1,7 +1,8 @@
 """Records why a result lacks a metric or leaves out a file, in a form that code can test.
 
 result.json also explains these things in sentences, but the sentences are for people and may be reworded. So a result
-stores the causes as data in its provenance.
+stores the causes as data in its provenance, which is its record of how it was measured. For example, advice suggests
+--fetch if `causes_of(result).no_weights` is not empty.
 """
 
 from __future__ import annotations

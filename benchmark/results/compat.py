@@ -1,7 +1,9 @@
 """Brings the results that earlier versions of pdmd saved into today's form.
 
-Users keep results for a long time, so every earlier format must still open. Each function here handles one change of
-format.
+Users keep results for a long time, so every earlier format must still open, and its rows must keep their meaning. Each
+function here handles one change of format. They run when a result is read, so later code sees only today's form.
+
+A result is a result.json with the means of its metrics, and an items.csv with a row for each sample.
 
 A parameter `result` is a `schema.Result`. Its type is given as Any because schema.py imports this module.
 """
@@ -43,12 +45,6 @@ def causes_from_sentences(result: Any) -> dict[str, Any]:
         "not_samples": [file for file, reason in left_out.items() if reason.startswith(NOT_A_SAMPLE)],
         "chose_flow": " --flow" in str(result.measured.command),
     }
-
-
-def is_page_of_sets(page: str, base: str, student: str) -> bool:
-    """Return whether the HTML `page` compares the two sets of images with the names `base` and `student`. Pages of
-    version 0.9.0 and before name the two sets only in their title."""
-    return f"<title>{student} against {base}, as sets" in html.unescape(page)
 
 
 def counted_in_prompts(result: Any) -> Any:
@@ -150,3 +146,9 @@ def _set_metric(name: str, estimate: Mapping[str, float], estimator: str) -> dic
         "estimator": estimator,
         "comparable_with_paper": False,
     }
+
+
+def is_page_of_sets(page: str, base: str, student: str) -> bool:
+    """Return whether the HTML `page` compares the two sets of images with the names `base` and `student`. Pages of
+    version 0.9.0 and before name the two sets only in their title."""
+    return f"<title>{student} against {base}, as sets" in html.unescape(page)

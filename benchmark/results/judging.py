@@ -1,13 +1,17 @@
-"""Records in a result how each of its metrics is to be judged, and reads that record back.
+"""Stores in a result how it is to be judged, and reads that back for a later `pdmd compare`.
 
-A user's script may define its own metric, which a later `pdmd compare` knows nothing about. So a result's provenance
-stores the fields of each MetricSpec that a verdict depends on.
+A comparison judges a student against a base with "gates". A gate fails if its metric is worse by more than a "margin",
+as in "the optical flow may fall by 10 %". The comparison may run months later, without the script that defined a metric
+or the file that had the gates. So a result's provenance, which is its record of how it was measured, has two entries:
+
+    "judging": {"optical_flow": {"scale": "ratio", "version": "1", "max_margin": ...}, ...}
+    "gates":   {"file": "gates.toml", "content": {...}}
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from typing import Any, Literal
 
 from pdmd.io.strict import read
@@ -16,15 +20,15 @@ from ..metrics.common.spec import MetricSpec
 from ..metrics.table import BUILT_IN, DIS, SHARPNESS, SUBJECT_MOTION, spec
 from .schema import Metric, Result
 
-#: The key in a result's provenance. Results up to version 0.6.0 lack it.
-JUDGING = "judging"
+#: The keys in a result's provenance. Results up to version 0.6.0 lack JUDGING. Only `pdmd bench --gates` adds GATES.
+JUDGING, GATES = "judging", "gates"
 #: Takes the place of an infinite `max_margin`, which JSON cannot hold.
 LARGEST_MARGIN = 1e11
 
 
 @dataclass(frozen=True)
 class Judging:
-    """The fields of a MetricSpec that a verdict depends on, apart from the direction, which `Metric` has.
+    """The parts of a metric's definition (MetricSpec) that a verdict depends on, apart from which values are better.
 
     scale       how two results are compared: by their difference, by their ratio, or as shares of prompts
     version     the version of the metric's formula
@@ -34,10 +38,6 @@ class Judging:
     scale: Literal["difference", "ratio", "share"]
     version: str
     max_margin: float
-
-
-def _judging_from_spec(metric_spec: MetricSpec) -> Judging:
-    return Judging(metric_spec.scale, str(metric_spec.version), float(min(metric_spec.max_margin, LARGEST_MARGIN)))
 
 
 def judging_record(metrics: Iterable[Metric], added: Mapping[str, MetricSpec] | None = None) -> dict[str, Any]:
@@ -74,7 +74,25 @@ def is_custom(result: Result, metric: str) -> bool:
     stated = result.metric(metric)
     if stated is None:
         return False
-    name = metric.removesuffix(DIS)  # the suffix marks a metric that was measured with OpenCV's DIS
-    if metric == SHARPNESS or name == SUBJECT_MOTION:  # users had such metrics before pdmd, and the unit tells which
+    name = metric.removesuffix(DIS)  # the suffix marks a metric of motion that OpenCV's DIS has measured, and not RAFT
+    # Users had metrics of these two names before pdmd added its own. Only the unit tells them apart.
+    if metric == SHARPNESS or name == SUBJECT_MOTION:
         return stated.unit != BUILT_IN[name].unit
     return name not in BUILT_IN
+
+
+def _judging_from_spec(metric_spec: MetricSpec) -> Judging:
+    return Judging(metric_spec.scale, str(metric_spec.version), float(min(metric_spec.max_margin, LARGEST_MARGIN)))
+
+
+def with_recorded_gates(result: Result, file: str, content: Mapping[str, Any]) -> Result:
+    """Return the result with a gates file in its provenance. `content` is the parsed TOML."""
+    return replace(result, provenance={**result.provenance, GATES: {"file": file, "content": dict(content)}})
+
+
+def recorded_gates(result: Result) -> tuple[str, Mapping[str, Any]] | None:
+    """Return the name and the content of the benchmark's gates file, or None if the result records none."""
+    record = result.provenance.get(GATES)
+    if isinstance(record, Mapping) and isinstance(record.get("content"), Mapping):
+        return str(record.get("file")), record["content"]
+    return None

@@ -1,23 +1,32 @@
-"""Chooses the files for the main table, which stand beside the report of several models.
+"""Deals with the reports that an earlier benchmark has left in an output folder, before new ones replace them.
 
-table.csv and table.tex are common names. If the user keeps a file of that name there, it stays, and pdmd's table is
-called pdmd-table.csv or pdmd-table.tex.
+Each result has a report.md and a report.html. A benchmark of several models also writes a "joint report" in the folder
+above, with its main table as table.csv and table.tex. Old reports would show old verdicts, so they are deleted.
 
-A job may also tidy up pdmd's table before it publishes it, and drop the marker. That is not the user's own file: it
-moves to NAME.earlier, or the job would keep publishing old numbers.
+But pdmd only deletes its own files, which it recognises by a "marker" that it writes into them. table.csv and table.tex
+are common names. If the user keeps a file of that name there, it stays, and pdmd's table is called pdmd-table.csv or
+pdmd-table.tex.
 """
 
 from __future__ import annotations
 
 import csv
+import os
 import re
+import shlex
+from collections.abc import Sequence
 from pathlib import Path
+from urllib.parse import quote, unquote_to_bytes
 
-from pdmd.io.markers import CSV_MARKER_COLUMN, TEXT_MARKER, ends_with_marker, is_file
+from pdmd.errors import UserError, warn
+from pdmd.io.markers import CSV_MARKER_COLUMN, TEXT_MARKER, ends_with_marker, is_file, ownership_of
 from pdmd.io.outputs import remove_output
 
 from ..metrics.table import METRICS, title
+from .schema import STALE, load
 
+#: A line at the end of a joint report.md, which links to the report in a result's folder.
+LINK = re.compile(r"^- \[.*\]\((\S+)/report\.md\)$", re.MULTILINE)
 TABLE_CSV, TABLE_TEX = TABLES = "table.csv", "table.tex"
 PREFIX = "pdmd-"
 CHECKSUM = "crc32:"  # how each cell of table.csv's marker begins
@@ -29,6 +38,61 @@ TELLING_TITLES = "role", "fails on quality", CSV_MARKER_COLUMN
 PDMDS_LATEX = re.compile(
     r"\\pdmdalone|Results of the suite \\emph|Method & .*arrow\$.*\\\\\s+&.*\((DIS|RAFT|AlexNet|VGG-16|thumbnails)\)"
 )
+
+
+def delete_reports(out: Path) -> None:
+    """Delete report.md, report.html and the tables beside them, if pdmd wrote them."""
+    for name in "report.md", "report.html":
+        remove_output(out / name)
+    for name in TABLES:
+        remove_table(out, name)
+
+
+def remove_joint_report(file: Path) -> None:
+    """Delete the reports and tables of several models, if pdmd wrote them and they link to the result in `file`."""
+    report, page = file.parents[1] / "report.md", file.parents[1] / "report.html"
+    link = f"]({quote(os.fsencode(file.parent.name))}/report.md)"
+    written_by_pdmd = ownership_of(page).kind and ownership_of(report).kind
+    if written_by_pdmd and link in report.read_text("utf-8", "replace"):
+        delete_reports(report.parent)
+        warn(f"deleted the earlier {page} and report.md; their results are kept, and pdmd report shows them again")
+
+
+def dropped_rows_note(out: Path, files: Sequence[Path]) -> str:
+    """Return a line on the rows that the joint report in `out` loses if it is replaced by a report of these
+    result.json `files`, or "" if it loses none."""
+    earlier = _folders_in_report(out)
+    new = [file.parent for file in files]
+    new_places = {folder.resolve() for folder in new}
+    dropped = [folder for folder in earlier if folder.resolve() not in new_places]
+    if not dropped:
+        return ""
+    try:
+        prompts = [load(folder / "result.json").made.prompts for folder in (*new, *dropped)]
+    except UserError:  # pdmd report could not read that result either
+        return ""
+
+    # Results on other prompts may not fit into one table.
+    if all(record == prompts[0] for record in prompts):
+        purpose, folders = "to see all results", [*new, *dropped]
+    else:
+        purpose, folders = "to see the earlier results", dropped
+    rows = dropped[0].name + (f" and {len(dropped) - 1} more" if len(dropped) > 1 else "")
+    command = shlex.join(["pdmd", "report", *map(str, folders)])
+    return f"the new report leaves out {rows}; {purpose}, run: {command}"
+
+
+def _folders_in_report(out: Path) -> list[Path]:
+    """Return the folders of the results that pdmd's joint report in `out` links to, if they are still valid."""
+    report = out / "report.md"
+    if not ownership_of(report).kind:
+        return []
+    links = LINK.findall(report.read_text("utf-8", "replace"))
+    folders = [out / os.fsdecode(unquote_to_bytes(link)) for link in links]
+    return [folder for folder in folders if (folder / "result.json").is_file() and not (folder / STALE).exists()]
+
+
+# Whose table is it?
 
 
 def table_file(out: Path, name: str) -> Path:
@@ -44,8 +108,14 @@ def remove_table(out: Path, name: str) -> None:
 
 
 def _is_users(path: Path) -> bool:
-    """Return whether the user has written a file or appended to it. A job that logs into table.csv may well have found
-    pdmd's table there on its first night."""
+    """Return whether a table is the user's own, which pdmd must leave alone.
+
+    A table that ends with the marker is pdmd's. Without the marker, there are two cases:
+
+    - A script has tidied up pdmd's table to publish it. That still counts as pdmd's, or the script would go on
+      publishing old numbers. When it is replaced, it is kept as NAME.earlier.
+    - The user has written the table, or has appended rows to pdmd's, as a nightly log does. That is the user's.
+    """
     if not is_file(path) or ends_with_marker(path):
         return False
     try:

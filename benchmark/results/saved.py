@@ -1,10 +1,9 @@
-"""Finds results on disk, and reads a result together with the CSV files beside it.
+"""Reads a benchmark's result from disk, together with the values of its single samples. It also finds results.
 
-A result's folder holds:
-
-    result.json   the mean of each metric, and how the samples were made (schema.py)
-    items.csv     a row for each sample: its prompt's id, its seed, its file and its values
-    prompts.csv   a row for each prompt, with values such as diversity. The motion suites write no such file
+    saved = read_saved(Path("out/student"))
+    saved.result     # result.json: the mean of each metric, and how the samples were made (schema.py)
+    saved.items      # items.csv: a row for each sample, with its prompt's id, its seed, its file and its values
+    saved.prompts    # prompts.csv: a row for each prompt, with values that need several seeds, such as diversity
 
 A benchmark of unconditional models also writes a sets.json, which lists the folders of its models' results. Earlier
 versions wrote only that file, so an older sets.json stands for the results themselves.
@@ -49,12 +48,59 @@ FIRST_BASELINE = "first"  # a baseline's subfolder with an older baseline, again
 Key = tuple[str, str]
 
 
+def read_saved(path: Path) -> SavedResult:
+    """Read a result and the CSV files beside it. Raises UserError if one is missing or damaged."""
+    file = locate(path)
+    return with_rows(file, schema.load(file))
+
+
+def read_all_saved(path: Path) -> list[SavedResult]:
+    """Read a result as `read_saved` does, but return every model's result if the file is an older sets.json."""
+    file = locate(path)
+    return [with_rows(file, loaded) for loaded in schema.load_all(file)]
+
+
+def with_rows(file: Path, loaded: Result) -> SavedResult:
+    """Return the result `loaded` together with the CSV files beside `file`, where it is or will be saved.
+
+    Raises UserError if the result is incomplete, or if a CSV file is missing or damaged.
+    """
+    _check_complete(file, loaded)
+    if file.name == SETS_FILE:
+        return SavedResult(file, loaded, (), ())
+    needed = [file.with_name(name) for name in COMPANION_FILES if name != signatures.FILE]
+    refuse_pointers(filter(Path.is_file, needed))  # Git LFS leaves pointers in place of files that it has not fetched
+    unescaped = compat.has_unescaped_cells(loaded.provenance)  # version 0.1 did not escape cells like "=1+1"
+    items = read_csv(file.with_name("items.csv"), ITEM_COLUMNS, unescaped)
+    prompts_file = file.with_name("prompts.csv")
+    prompts = read_csv(prompts_file, ("id",), unescaped) if prompts_file.is_file() else ()
+    saved = SavedResult(file, loaded, items, prompts)
+    if not items or "why" in items[0]:
+        return saved
+
+    # An older items.csv lacks the column `why`, which says how each file was matched to its prompt.
+    model = loaded.made.model
+    compat.add_why_column(items, model)
+    if compat.matched_by_name(model) and not prompts:  # its ids are file names, so read prompts and seeds from them
+        return saved.with_samples(table_from_names(saved.samples))
+    return saved
+
+
+def _check_complete(file: Path, loaded: Result) -> None:
+    """Check the types of the parts of result.json that the schema leaves open. Raises UserError if one is wrong."""
+    parts = [loaded.generation.get(part, {}) for part in ("model", "suite", "prompts", "first_frames", "media")]
+    parts += [loaded.provenance.get(part) or {} for part in ("git", "packages")]
+    if not all(isinstance(part, Mapping) for part in parts) or not isinstance(loaded.made.model.paired, list | tuple):
+        raise UserError(f"{file} is not a complete result; run the benchmark again")
+
+
 @dataclass(frozen=True)
 class SavedResult:
     """A result with the rows of its CSV files, whose cells are all text.
 
-    A comparison may give the samples other ids to pair them with another result's (`with_samples`), or keep only some
-    prompts (`with_prompts`). Both methods return a changed copy, which remembers the original.
+    If another tool made the samples, their ids and seeds were read from the files' names. A comparison may read those
+    names differently, to pair the samples with another result's (`with_samples`). It may also keep only some prompts
+    (`with_prompts`). Both methods return a changed copy, which remembers the original.
 
     path     the result.json
     result   the content of result.json
@@ -256,6 +302,46 @@ def seed_of(row: Mapping[str, str]) -> int:
         return 0
 
 
+def check_has_samples(saved: SavedResult) -> None:
+    """Check that a result has values of single samples, which a statistical test needs. Raises UserError for the
+    sets.json of an earlier version, which has none."""
+    if saved.path.name == SETS_FILE:
+        command = bench_command(saved.result)
+        suggestion = f": {command}" if command else ""
+        raise UserError(
+            f"{saved.path} is from an earlier version, and has only the metrics of whole sets; to compare it, repeat "
+            f"its benchmark in the folder where it ran, which finds the images in the cache{suggestion}"
+        )
+
+
+def bench_command(loaded: Result) -> str:
+    """Return the `pdmd bench` command that made a result, or "" if something else made it. The command comes from a
+    file, so it is quoted anew."""
+    try:
+        words = shlex.split(str(loaded.measured.command or ""))
+    except ValueError:
+        return ""
+    return shlex.join(words) if words[:2] == ["pdmd", "bench"] else ""
+
+
+def labelled(saved: Sequence[SavedResult]) -> dict[str, SavedResult]:
+    """Return the results by label. A label is the model's name, followed by the folder if two models share a name.
+
+    Raises UserError if the same result is given twice.
+    """
+    name_counts = Counter(entry.name for entry in saved)
+    by_label = {}
+    for entry in saved:
+        label = entry.name if name_counts[entry.name] == 1 else f"{entry.name} ({entry.path.parent})"
+        by_label[label] = entry
+    if len(by_label) < len(saved):
+        raise UserError("a result is named twice; name each once")
+    return by_label
+
+
+# Finding results on disk
+
+
 def locate(path: Path) -> Path:
     """Return the file of the result that `path` names, which may be that file or its folder. The file need not exist.
 
@@ -338,86 +424,3 @@ def saved_in(folder: Path) -> list[Path]:
         candidates.append(file)
     older_sets_files = [file for file in folder.rglob(SETS_FILE) if _result_folders_in(file) == []]
     return sorted([file for file in candidates if is_result(file.parent)] + older_sets_files)
-
-
-def read_saved(path: Path) -> SavedResult:
-    """Read a result and the CSV files beside it. Raises UserError if one is missing or damaged."""
-    file = locate(path)
-    return with_rows(file, schema.load(file))
-
-
-def read_all_saved(path: Path) -> list[SavedResult]:
-    """Read a result as `read_saved` does, but return every model's result if the file is an older sets.json."""
-    file = locate(path)
-    return [with_rows(file, loaded) for loaded in schema.load_all(file)]
-
-
-def check_has_samples(saved: SavedResult) -> None:
-    """Check that a result has values of single samples, which a statistical test needs. Raises UserError for the
-    sets.json of an earlier version, which has none."""
-    if saved.path.name == SETS_FILE:
-        command = bench_command(saved.result)
-        suggestion = f": {command}" if command else ""
-        raise UserError(
-            f"{saved.path} is from an earlier version, and has only the metrics of whole sets; to compare it, repeat "
-            f"its benchmark in the folder where it ran, which finds the images in the cache{suggestion}"
-        )
-
-
-def bench_command(loaded: Result) -> str:
-    """Return the `pdmd bench` command that made a result, or "" if something else made it. The command comes from a
-    file, so it is quoted anew."""
-    try:
-        words = shlex.split(str(loaded.measured.command or ""))
-    except ValueError:
-        return ""
-    return shlex.join(words) if words[:2] == ["pdmd", "bench"] else ""
-
-
-def with_rows(file: Path, loaded: Result) -> SavedResult:
-    """Return the result `loaded` together with the CSV files beside `file`, where it is or will be saved.
-
-    Raises UserError if the result is incomplete, or if a CSV file is missing or damaged.
-    """
-    _check_complete(file, loaded)
-    if file.name == SETS_FILE:
-        return SavedResult(file, loaded, (), ())
-    needed = [file.with_name(name) for name in COMPANION_FILES if name != signatures.FILE]
-    refuse_pointers(filter(Path.is_file, needed))  # Git LFS leaves pointers in place of files that it has not fetched
-    unescaped = compat.has_unescaped_cells(loaded.provenance)  # version 0.1 did not escape cells like "=1+1"
-    items = read_csv(file.with_name("items.csv"), ITEM_COLUMNS, unescaped)
-    prompts_file = file.with_name("prompts.csv")
-    prompts = read_csv(prompts_file, ("id",), unescaped) if prompts_file.is_file() else ()
-    saved = SavedResult(file, loaded, items, prompts)
-    if not items or "why" in items[0]:
-        return saved
-
-    # An older items.csv lacks the column `why`, which says how each file was matched to its prompt.
-    model = loaded.made.model
-    compat.add_why_column(items, model)
-    if compat.matched_by_name(model) and not prompts:  # its ids are file names, so read prompts and seeds from them
-        return saved.with_samples(table_from_names(saved.samples))
-    return saved
-
-
-def _check_complete(file: Path, loaded: Result) -> None:
-    """Check the types of the parts of result.json that the schema leaves open. Raises UserError if one is wrong."""
-    parts = [loaded.generation.get(part, {}) for part in ("model", "suite", "prompts", "first_frames", "media")]
-    parts += [loaded.provenance.get(part) or {} for part in ("git", "packages")]
-    if not all(isinstance(part, Mapping) for part in parts) or not isinstance(loaded.made.model.paired, list | tuple):
-        raise UserError(f"{file} is not a complete result; run the benchmark again")
-
-
-def labelled(saved: Sequence[SavedResult]) -> dict[str, SavedResult]:
-    """Return the results by label. A label is the model's name, followed by the folder if two models share a name.
-
-    Raises UserError if the same result is given twice.
-    """
-    name_counts = Counter(entry.name for entry in saved)
-    by_label = {}
-    for entry in saved:
-        label = entry.name if name_counts[entry.name] == 1 else f"{entry.name} ({entry.path.parent})"
-        by_label[label] = entry
-    if len(by_label) < len(saved):
-        raise UserError("a result is named twice; name each once")
-    return by_label

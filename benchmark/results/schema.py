@@ -1,7 +1,14 @@
-"""The content of result.json as dataclasses, and the functions that write and read the file.
+"""The content of result.json, which is what a benchmark has found out about one model. `save` and `load` store it.
+
+    result = load(Path("out/student/result.json"))
+    result.metric("optical_flow").value   # the mean over the prompts
+    result.made.model.steps               # how the samples were made
+    result.measured.command               # how they were measured
 
 The values of single samples are in CSV files beside it (saved.py). The samples come from a model that pdmd ran, or from
-a folder of another tool's files, which has the kind "media".
+a folder of another tool's files, whose "model" has the kind "media".
+
+A few fields concern --until-decided. That option samples the prompts in rounds, and stops once the verdict is clear.
 """
 
 from __future__ import annotations
@@ -42,75 +49,10 @@ MEND_NETWORK = "none: remove that cause, and repeat the command"
 
 
 @dataclass(frozen=True)
-class StoredSampling:
-    """The main sampling settings that a result has recorded. They are all None for the files of another program."""
-
-    sampler: str | None
-    steps: int | None
-    shift: float | None
-    guidance: float | list[float] | None
-    noise: str | None  # the order in which a seed's noise fills a latent
-
-
-@dataclass(frozen=True)
-class Metric:
-    """One metric of a result: its mean over the prompts. A prompt counts once, however many samples it has.
-
-    direction              which values are better: "higher" or "lower"
-    n                      the number of prompts that have a value
-    missing                the number of further prompts that should have had a value
-    interval               the confidence interval of the mean; None if n is too small
-    estimator              what has measured the values, such as a network
-    comparable_with_paper  always False in new results, because pdmd's prompts are not those of the Phased DMD paper.
-                           The field remains because the file format requires it
-    details                further facts, such as the size of the frames
-    """
-
-    name: str
-    value: float
-    unit: str
-    direction: Direction
-    n: CountOr0
-    missing: CountOr0
-    interval: stats.Interval | None
-    estimator: str
-    comparable_with_paper: bool
-    details: Mapping[str, Any] = field(default_factory=dict)
-
-
-@dataclass(frozen=True)
-class Missing:
-    """A metric of the suite that this result lacks, with the `reason` and the `command` that would measure it.
-
-    The subclasses add no fields, and only let code tell the causes apart. JSON does not keep the class, so a saved
-    result records the causes in its provenance (causes.py).
-    """
-
-    metric: str
-    reason: str
-    command: str
-
-
-class NoWeights(Missing):
-    """The weights of the metric's network have not been downloaded."""
-
-
-class FailedNetwork(Missing):
-    """The metric's optional network has failed."""
-
-
-class LeftOut(Missing):
-    """--without has left out the metric's network."""
-
-
-class UnusableFiles(Missing):
-    """No sample could be scored."""
-
-
-@dataclass(frozen=True)
 class Result:
     """One model's result on one suite.
 
+    suite       the kind of benchmark, such as "motion" or "diversity"
     model       the model's name
     generation  how the samples were made: the content of generation.json. `made` has it as typed fields
     provenance  how the samples were measured: versions, machine, networks and so on. `measured` has it typed
@@ -192,6 +134,72 @@ class Result:
             if metric := self.metric(name):
                 return metric
         return None
+
+
+@dataclass(frozen=True)
+class Metric:
+    """One metric of a result: its mean over the prompts. A prompt counts once, however many samples it has.
+
+    direction              which values are better: "higher" or "lower"
+    n                      the number of prompts that have a value
+    missing                the number of further prompts that should have had a value
+    interval               the confidence interval of the mean; None if n is too small
+    estimator              what has measured the values, such as a network
+    comparable_with_paper  always False in new results, because pdmd's prompts are not those of the Phased DMD paper.
+                           The field remains because the file format requires it
+    details                further facts, such as the size of the frames
+    """
+
+    name: str
+    value: float
+    unit: str
+    direction: Direction
+    n: CountOr0
+    missing: CountOr0
+    interval: stats.Interval | None
+    estimator: str
+    comparable_with_paper: bool
+    details: Mapping[str, Any] = field(default_factory=dict)
+
+
+@dataclass(frozen=True)
+class Missing:
+    """A metric of the suite that this result lacks, with the `reason` and the `command` that would measure it.
+
+    The subclasses add no fields, and only let code tell the causes apart. JSON does not keep the class, so a saved
+    result records the causes in its provenance (causes.py).
+    """
+
+    metric: str
+    reason: str
+    command: str
+
+
+class NoWeights(Missing):
+    """The weights of the metric's network have not been downloaded."""
+
+
+class FailedNetwork(Missing):
+    """The metric's optional network has failed."""
+
+
+class LeftOut(Missing):
+    """--without has left out the metric's network."""
+
+
+class UnusableFiles(Missing):
+    """No sample could be scored."""
+
+
+@dataclass(frozen=True)
+class StoredSampling:
+    """The main sampling settings that a result has recorded. They are all None for the files of another program."""
+
+    sampler: str | None
+    steps: int | None
+    shift: float | None
+    guidance: float | list[float] | None
+    noise: str | None  # the order in which a seed's noise fills a latent
 
 
 def is_teacher(result: Result) -> bool:

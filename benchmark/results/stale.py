@@ -14,38 +14,21 @@ import os
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
-from urllib.parse import quote
 
 from pdmd.errors import OptionError, UserError, causes, first_line, visible, warn
 from pdmd.io.checksums import file_state
 from pdmd.io.files import write_text
-from pdmd.io.markers import NUMBERS, ownership_of
+from pdmd.io.markers import NUMBERS
 from pdmd.io.outputs import remove_output
 from pdmd.teachers.sources.run_layout import CHECKPOINTS, STUDENT
 
-from .old_reports import TABLES, remove_table
+from .old_reports import remove_joint_report
 from .provenance import without_folders
 from .saved import read_saved
 from .schema import STALE, Result, load, media_folder
 
 #: The attribute of an error that names the model, or the folder of samples, that has failed.
 FAILED_MODEL = "pdmd_failed_model"
-
-
-@contextmanager
-def working_on(model: str | Path, has_options: bool = False) -> Iterator[None]:
-    """Blame any error in this block on `model`, which is a model's name or a folder of samples.
-
-    `has_options` says that the model gets options from the command line. If it refuses such an option, the command was
-    wrong, so the model is not blamed.
-    """
-    try:
-        yield
-    except Exception as error:
-        refused_an_option = has_options and any(isinstance(cause, OptionError) for cause in causes(error))
-        if not refused_an_option:
-            setattr(error, FAILED_MODEL, str(model))
-        raise
 
 
 @contextmanager
@@ -73,12 +56,20 @@ def marking_stale(folders: Sequence[tuple[Path, str]], json: Path | None, is_joi
         raise
 
 
-def delete_reports(out: Path) -> None:
-    """Delete report.md, report.html and the tables beside them, if pdmd wrote them."""
-    for name in "report.md", "report.html":
-        remove_output(out / name)
-    for name in TABLES:
-        remove_table(out, name)
+@contextmanager
+def working_on(model: str | Path, has_options: bool = False) -> Iterator[None]:
+    """Blame any error in this block on `model`, which is a model's name or a folder of samples.
+
+    `has_options` says that the model gets options from the command line. If it refuses such an option, the command was
+    wrong, so the model is not blamed.
+    """
+    try:
+        yield
+    except Exception as error:
+        refused_an_option = has_options and any(isinstance(cause, OptionError) for cause in causes(error))
+        if not refused_an_option:
+            setattr(error, FAILED_MODEL, str(model))
+        raise
 
 
 def why_stale(file: Path) -> str:
@@ -156,18 +147,8 @@ def _mark(file: Path, error: Exception, json: Path | None, is_joint: bool) -> No
     try:
         write_text(file.with_name(STALE), f"{visible(without_folders(first_line(error)))}\n")
         if is_joint:
-            _remove_joint_report(file)
+            remove_joint_report(file)
         if json:
             remove_output(json, NUMBERS)
     except (UserError, OSError) as failure:
         warn(f"{file} and its reports are from an earlier run: {failure}")
-
-
-def _remove_joint_report(file: Path) -> None:
-    """Delete the reports and tables of several models, if pdmd wrote them and they link to the result in `file`."""
-    report, page = file.parents[1] / "report.md", file.parents[1] / "report.html"
-    link = f"]({quote(os.fsencode(file.parent.name))}/report.md)"
-    written_by_pdmd = ownership_of(page).kind and ownership_of(report).kind
-    if written_by_pdmd and link in report.read_text("utf-8", "replace"):
-        delete_reports(report.parent)
-        warn(f"deleted the earlier {page} and report.md; their results are kept, and pdmd report shows them again")

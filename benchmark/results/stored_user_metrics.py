@@ -1,15 +1,14 @@
-"""What a result records about the user's own metrics, which are given with --metric FILE.py:NAME.
+"""What a result stores about the user's own metrics, so that a later comparison can do without their code.
 
-A later command has to judge and show these metrics without their code. So the provenance stores each metric's
-definition (`UserMetricRecord`), and what identifies its code and weights (`MetricCode`). Two results' values can only
-be compared if the same code has measured them.
+A user adds a metric with --metric FILE.py:NAME, or a script adds it to pdmd's table of metrics. Its definition is a
+MetricSpec. When `pdmd compare` later judges a student's result against a base's, this file answers three questions:
 
-An edit to a file need not change its metric. So the code is divided into the statements that the metric "reaches",
-which it uses directly or indirectly, and the "unreached" rest, such as another metric in the same file. A user can also
-state a version in the MetricSpec, and then decides when the code counts as changed. Numbers such as 0.11.0 are no such
-versions, but releases of pdmd, whose results can still be read.
+1. How is the metric defined? `spec_in` rebuilds its MetricSpec, without the formula.
+2. Has the same code measured both results? If not, their values cannot be compared. `code_difference` decides that from
+   the stored checksums.
+3. Did the metric get the prompts that it needs? Another tool's files may come without any. See `lacked_prompts`.
 
-Instead of --metric, a user's script that calls pdmd from Python may add a metric to the table in metrics/table.py.
+Release 0.11.0 of pdmd stored less about a metric's code, and its results can still be read.
 """
 
 from __future__ import annotations
@@ -42,7 +41,7 @@ STATE_A_VERSION = "with version=1 in the MetricSpec of both sides, only a new ve
 
 @dataclass(frozen=True)
 class UserMetricRecord:
-    """The fields of a MetricSpec that a result stores nowhere else. metrics/common/spec.py explains them."""
+    """The parts of a metric's definition that a result stores nowhere else: its words for reports, and its limits."""
 
     better: str
     worse: str
@@ -54,9 +53,53 @@ class UserMetricRecord:
     max_sound_rise: Positive | None
 
 
+def user_metrics_of(result: Result) -> dict[str, MetricSpec]:
+    """Return the definitions of the user's metrics in a result, by name. They lack their formulas.
+
+    Raises UserError if a record is damaged.
+    """
+    where = f"the result of {result.model}, {USER_METRICS}"
+    records = result.provenance.get(USER_METRICS, {})
+    if not isinstance(records, Mapping):
+        raise UserError(f"{where} is damaged; run the benchmark again")
+    specs = {}
+    for name, fields in records.items():
+        record = read(UserMetricRecord, fields, f"{where}.{name}")
+        metric = result.metric(name)
+        bare_spec = MetricSpec(metric.unit, metric.direction) if metric else spec(name)
+        specs[name] = replace(bare_spec, **asdict(record))
+    return specs
+
+
+def spec_in(result: Result, name: str) -> MetricSpec:
+    """Return the definition of one of a result's metrics: the user's, or else the one in metrics/table.py."""
+    return user_metrics_of(result).get(name) or spec(name)
+
+
+def gate_spec_in(result: Result, name: str) -> MetricSpec:
+    """Return the definition from which a metric's gate reads fields such as `diagnosis`.
+
+    This differs from `spec_in` only if a user's script has replaced one of pdmd's own metrics. The gate then still gets
+    pdmd's original definition.
+    """
+    return user_metrics_of(result).get(name) or gate_spec(name)
+
+
+def record_of(row: MetricSpec) -> dict[str, Any]:
+    """Return the fields of a metric's definition that a result stores as its UserMetricRecord."""
+    return {name: getattr(row, name) for name in UserMetricRecord.__dataclass_fields__}
+
+
+# Has the same code measured both results?
+
+
 @dataclass(frozen=True)
 class MetricCode:
     """What the values of a user's metric depend on. running/metric_code.py computes it.
+
+    An edit to a file need not change its metric. So the code is divided into the statements that the metric "reaches",
+    which it uses directly or indirectly, and the "unreached" rest, such as another metric in the same file. A user can
+    also state a version, as in MetricSpec(version=2), and then decides when the code counts as changed.
 
     version            with --metric, a checksum of its files' bytes, which is the fallback if `checksum` is empty.
                        For a metric that a script has added, the same as `stated_version`
@@ -94,8 +137,15 @@ class MetricCode:
         if may_have_raised_version:
             include_unreached = True
 
-        if difference := self._code_difference(other, include_unreached):
-            return difference
+        if not (self.checksum and other.checksum):
+            # A result of 0.11.0 has only the checksum of the bytes. That cannot tell a new comment from a new scale,
+            # which may hide a loss.
+            if self.version != other.version:
+                return "other code (pdmd 0.11.0 counts any edit)"
+        elif self.checksum != other.checksum:
+            reaches_same_statements = (self.reached or self.checksum) == (other.reached or other.checksum)
+            if include_unreached or not reaches_same_statements:
+                return "other code"
         if self.had_middle_frames != other.had_middle_frames:
             return "other frames (pdmd 0.11.0 passed only the middle frame of a clip)"
         changed = self._changed_weights(other)
@@ -103,32 +153,11 @@ class MetricCode:
             changed -= {*self.unreached_weights, *other.unreached_weights}
         return f"other weights in {min(changed)}" if changed else ""
 
-    def _code_difference(self, other: MetricCode, include_unreached: bool) -> str:
-        if not self._both_have_syntax_checksums(other):
-            # A result of 0.11.0 has only the checksum of the bytes. That cannot tell a new comment from a new scale,
-            # which may hide a loss.
-            return "" if self._has_same_bytes(other) else "other code (pdmd 0.11.0 counts any edit)"
-        if self._has_same_syntax(other):
-            return ""
-        return "" if self._reaches_same_statements(other) and not include_unreached else "other code"
-
-    def _both_have_syntax_checksums(self, other: MetricCode) -> bool:
-        return bool(self.checksum and other.checksum)
-
-    def _has_same_bytes(self, other: MetricCode) -> bool:
-        return self.version == other.version
-
-    def _has_same_syntax(self, other: MetricCode) -> bool:
-        return self.checksum == other.checksum
-
-    def _reaches_same_statements(self, other: MetricCode) -> bool:
-        return (self.reached or self.checksum) == (other.reached or other.checksum)
-
     def is_edit_of(self, other: MetricCode) -> bool:
         """Return whether the two state the same version, although the checksums of their code or weights differ."""
         if not (self.stated_version and self.stated_version == other.stated_version):
             return False
-        has_other_code = self._both_have_syntax_checksums(other) and not self._has_same_syntax(other)
+        has_other_code = bool(self.checksum and other.checksum) and self.checksum != other.checksum
         return has_other_code or bool(self._changed_weights(other))
 
     def _changed_weights(self, other: MetricCode) -> set[str]:
@@ -184,6 +213,9 @@ def advice_to_measure_again(base: SavedResult, code: MetricCode | None = None) -
     return advice
 
 
+# Did the metric get the prompts that it needs?
+
+
 def lacked_prompts(sides: Sequence[SavedResult], metric: str) -> bool:
     """Return whether a metric needed prompts, but did not get usable ones in all of these results.
 
@@ -208,40 +240,3 @@ def _lacks_distinct_prompts(saved: SavedResult, metric: str, column: str) -> boo
     prompted_by_name = [row for row in saved.items if row.get(column) == GOT_PROMPT_FROM_FILE_NAME]
     prompts_from_names = {prompt_in(PurePath(row["file"]).stem) for row in prompted_by_name}
     return len(prompts_from_names) < 2
-
-
-def record_of(row: MetricSpec) -> dict[str, Any]:
-    """Return the fields of a metric's definition that a result stores as its UserMetricRecord."""
-    return {name: getattr(row, name) for name in UserMetricRecord.__dataclass_fields__}
-
-
-def user_metrics_of(result: Result) -> dict[str, MetricSpec]:
-    """Return the definitions of the user's metrics in a result, by name. They lack their formulas.
-
-    Raises UserError if a record is damaged.
-    """
-    where = f"the result of {result.model}, {USER_METRICS}"
-    records = result.provenance.get(USER_METRICS, {})
-    if not isinstance(records, Mapping):
-        raise UserError(f"{where} is damaged; run the benchmark again")
-    specs = {}
-    for name, fields in records.items():
-        record = read(UserMetricRecord, fields, f"{where}.{name}")
-        metric = result.metric(name)
-        bare_spec = MetricSpec(metric.unit, metric.direction) if metric else spec(name)
-        specs[name] = replace(bare_spec, **asdict(record))
-    return specs
-
-
-def spec_in(result: Result, name: str) -> MetricSpec:
-    """Return the definition of one of a result's metrics: the user's, or else the one in metrics/table.py."""
-    return user_metrics_of(result).get(name) or spec(name)
-
-
-def gate_spec_in(result: Result, name: str) -> MetricSpec:
-    """Return the definition from which a metric's gate reads fields such as `diagnosis`.
-
-    This differs from `spec_in` only if a user's script has replaced one of pdmd's own metrics. The gate then still gets
-    pdmd's original definition.
-    """
-    return user_metrics_of(result).get(name) or gate_spec(name)

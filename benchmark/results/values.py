@@ -1,7 +1,15 @@
 """Turns the text in a saved result's CSV files into numbers.
 
+items.csv has a row for each sample, and prompts.csv a row for each prompt. Each metric is a column.
+
+    flow = values(saved, "optical_flow")
+    flow.samples["m003", "0"]   # by the prompt's id and the seed
+    flow.means["m003"]          # the mean over that prompt's seeds
+
 RAFT, the estimator of optical flow, reports motion even in blank frames, where there is nothing to follow. So a result
 also stores each clip's values with blank frames counted as still, and `without_blank` returns these.
+
+`sample_frame` gives all columns at once, as the data frame that `pdmd.results` returns.
 """
 
 from __future__ import annotations
