@@ -150,6 +150,9 @@ def gained_and_kept(comparison: Comparison) -> str:
             caveats.append(words.stopped_words(change))
         if kept.share > 1 and noun in RAISED_BY_ARTEFACTS and comparison.fails_on_quality:
             caveats.append(ARTEFACT_CAVEAT)
+    for change in comparison.changes:  # a share of the whole flow would hide that failure
+        if topic_noun(change) == SUBJECTS and change.judged.status == FAILED and (kept := share_kept(change)):
+            caveats.append(f"its subjects keep only {kept.percent} of their motion")
 
     speedup = comparison.speedup.in_words(nfe="calls") if comparison.speedup else ""
     clauses = [speedup] if speedup else []
