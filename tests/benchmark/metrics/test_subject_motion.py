@@ -40,6 +40,7 @@ def test_the_share_that_is_kept_is_true_whatever_the_camera_does(camera: str) ->
     assert measured(replace(shot, radius=0)) / base < 0.05
 
 
+@pytest.mark.trained_weights
 def test_raft_finds_the_true_share() -> None:
     from pdmd.benchmark.features.raft import Raft
 
