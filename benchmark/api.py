@@ -28,8 +28,8 @@ from typing import TYPE_CHECKING, Any
 
 from pdmd.errors import UserError, check_number
 from pdmd.io.arguments import as_device, as_flag, as_float, as_path, as_text, optional
+from pdmd.io.libraries.requirements import require
 from pdmd.io.modes import ordinary_modes, restoring_bars
-from pdmd.libraries.requirements import require
 
 from .running.settings import checked, converted
 

@@ -26,7 +26,7 @@ from typing import Any
 import numpy as np
 
 from pdmd.errors import OptionError
-from pdmd.io.progress import Update, no_progress
+from pdmd.io.console.progress import Update, no_progress
 from pdmd.media import read_video
 from pdmd.prompt_files.prompt_set import FirstFrame, Prompt
 from pdmd.teachers import Pictured, References

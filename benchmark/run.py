@@ -20,9 +20,9 @@ from pathlib import Path
 
 from pdmd._compat.earlier_names import also_accepts
 from pdmd.errors import UserError
+from pdmd.io.console.once import log_once_per_command
+from pdmd.io.console.terminal import log
 from pdmd.io.modes import ordinary_modes, restoring_bars
-from pdmd.io.once import log_once_per_command
-from pdmd.io.terminal import log
 
 from .judge import judge_all
 from .judging.base import with_base_first

@@ -33,7 +33,7 @@ from functools import partial
 import numpy as np
 
 from pdmd.errors import UserError, out_of_memory
-from pdmd.io.progress import Update, no_progress
+from pdmd.io.console.progress import Update, no_progress
 from pdmd.media import Clip
 
 from .artefacts.clip_statistics import ClipStatistics

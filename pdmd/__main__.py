@@ -6,7 +6,7 @@ import sys
 
 from pdmd._startup._allocator import reuse_freed_memory
 from pdmd._startup._openmp import yielding_to_other_work
-from pdmd.io.command import arguments, run_command
+from pdmd.io.console.command import arguments, run_command
 
 #: Python's threshold for full garbage collections, 100 times its default.
 FULL_COLLECTION_THRESHOLD = 1000

@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING, Any
 from pdmd.errors import UserError
 from pdmd.flow_model import FlowModel
 from pdmd.io.arguments import as_device, as_dtype, as_flag, as_name, as_path, as_setting, as_text, optional, refusal
+from pdmd.io.console.once import one_command
 from pdmd.io.modes import ordinary_modes, restoring_bars
-from pdmd.io.once import one_command
 
 if TYPE_CHECKING:  # `import pdmd` needs no torch
     import torch

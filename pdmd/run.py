@@ -41,10 +41,10 @@ from pdmd.config import ADVISED_CHANGES, RECORDED_CHANGES, Config
 from pdmd.distributed import processes
 from pdmd.errors import UserError, warn_once
 from pdmd.io.files import check_new, identity_without_path, lock_folder, parse_json, write_bytes
-from pdmd.io.function_name import FUNCTION_NAME
+from pdmd.io.libraries.installed import version_of
+from pdmd.io.libraries.requirements import problem_of
 from pdmd.io.records import differences
-from pdmd.libraries.installed import version_of
-from pdmd.libraries.requirements import problem_of
+from pdmd.io.user_code.function_name import FUNCTION_NAME
 from pdmd.media import contact_sheet, write_png
 from pdmd.run_record.earlier_version import EarlierVersion
 from pdmd.run_record.recorded_teacher import is_same_teacher, remember_place, teacher_differences

@@ -13,7 +13,7 @@ import pytest
 import typer.main
 
 from pdmd._startup._allocator import reuse_freed_memory
-from pdmd.libraries.requirements import FEATURES, LibraryError, unmet
+from pdmd.io.libraries.requirements import FEATURES, LibraryError, unmet
 from tests.support import installation, sandbox
 from tests.support.preloaded import preloaded_python
 from tests.support.trackers import LOCAL_TRACKERS
@@ -88,7 +88,7 @@ def no_waiting():
     """A command in this process does not watch the machine's load for a tenth of a second, and does not wait for the
     disk, which only a power cut would show."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("pdmd.io.command.LOAD", Path(os.devnull))
+        patch.setattr("pdmd.io.console.command.LOAD", Path(os.devnull))
         patch.setattr(os, "fsync", os.fstat)  # it still needs an open file
         yield
 

@@ -25,10 +25,10 @@ from typing import TYPE_CHECKING, Any
 from pdmd.errors import UserError, visible
 from pdmd.flow_model import FlowModel
 from pdmd.io.checksums import json_sha256
+from pdmd.io.console.once import one_command
 from pdmd.io.files import as_json, named_files, parse_json, write_text
-from pdmd.io.function_name import FUNCTION_NAME
-from pdmd.io.once import one_command
 from pdmd.io.outputs import json_output
+from pdmd.io.user_code.function_name import FUNCTION_NAME
 from pdmd.teachers.sources.model_source import ModelSource
 
 from ..suites import (
@@ -99,7 +99,7 @@ def run_bench(options: Options, call: Call | None = None) -> list[Path]:
 def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Measured:
     """Find the models, run each suite on them, and return the results. A dry run and the action prepare-i2v stop
     earlier, and return no results."""
-    from pdmd.io.terminal import show
+    from pdmd.io.console.terminal import show
     from pdmd.train.students.trained import read_teacher_option, with_each_checkpoint
 
     from ..results import provenance
@@ -350,7 +350,7 @@ def _prepare_i2v(model: Model, request: Request, out: Path) -> None:
     By default the images are the first frames of the motion-i2v suite. With --suite diversity they are the images to
     edit, and with --prompts they belong to the user's prompts.
     """
-    from pdmd.io.progress import add_bar, progress_bars
+    from pdmd.io.console.progress import add_bar, progress_bars
 
     from ..generating.generation import Generation
     from ..running.first_frames import prepare

@@ -14,8 +14,8 @@ from typing import Any
 from pdmd.domains import domain_of
 from pdmd.errors import UserError, visible, warn
 from pdmd.io.checksums import digest
+from pdmd.io.console.progress import add_bar, progress_bars
 from pdmd.io.files import check_place, lock_folder
-from pdmd.io.progress import add_bar, progress_bars
 from pdmd.media import read_video
 from pdmd.media.kinds import IMAGES, VIDEOS
 from pdmd.prompt_files.foreign_prompts import MEDIA

@@ -17,7 +17,7 @@ from pathlib import Path
 import numpy as np
 
 from pdmd.errors import UserError, listed
-from pdmd.io.progress import add_bar, progress_bars
+from pdmd.io.console.progress import add_bar, progress_bars
 from pdmd.media import path_inside, read_video
 
 from ..artefacts.clip_statistics import image_statistics

@@ -14,7 +14,7 @@ from typing import Any
 import cv2
 import numpy as np
 
-from pdmd.libraries.requirements import require
+from pdmd.io.libraries.requirements import require
 
 from ..metrics.quality.words_right import asked_words, words_right
 from .estimators import NETWORK_LOCK, Estimator

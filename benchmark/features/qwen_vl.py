@@ -25,7 +25,7 @@ from torchvision.transforms.v2 import functional as tvf
 from pdmd.errors import UserError, first_line, out_of_memory
 from pdmd.io.checksums import cached_sha256
 from pdmd.io.files import parse_json
-from pdmd.libraries.differences import dtype_option
+from pdmd.io.libraries.differences import dtype_option
 from pdmd.media import Frames
 
 from .estimators import LACK_OF_MEMORY, NETWORK_LOCK, DeviceMemoryError, Network

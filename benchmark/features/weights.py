@@ -18,11 +18,11 @@ from importlib.util import find_spec
 from pathlib import Path
 
 from pdmd.errors import UserError, first_line, print_message, suggest, warn, warn_once
-from pdmd.io import hub
-from pdmd.io.download import DownloadError, download_file
-from pdmd.io.file_formats import damage_in
-from pdmd.libraries.installed import version_of
-from pdmd.libraries.requirements import FEATURES, FLOORS, LibraryError, advice_on, problem_of, require, unmet
+from pdmd.io.libraries.installed import version_of
+from pdmd.io.libraries.requirements import FEATURES, FLOORS, LibraryError, advice_on, problem_of, require, unmet
+from pdmd.io.network import hub
+from pdmd.io.network.download import DownloadError, download_file
+from pdmd.io.network.file_formats import damage_in
 
 from ..metrics.table import METRICS
 from .weights_sources import SOURCES, WeightsSource

@@ -16,7 +16,7 @@ import numpy as np
 from pdmd.errors import UserError, causes, first_line, out_of_memory
 from pdmd.io.checksums import digest, hub_sha256
 from pdmd.io.files import refuse_pointers
-from pdmd.libraries.differences import reads_legacy_format
+from pdmd.io.libraries.differences import reads_legacy_format
 
 from .weights import HASH_IN_NAME, fetch_advice, file_of
 from .weights_sources import SOURCES

@@ -21,9 +21,9 @@ from typing import Any
 from pdmd.errors import UserError, warn
 from pdmd.io.checksums import json_sha256
 from pdmd.io.files import identity_without_path, parse_json
+from pdmd.io.libraries.installed import SAMPLING, version_of
 from pdmd.io.outputs import EARLIER, free_place, move_aside
 from pdmd.io.records import Difference, differences
-from pdmd.libraries.installed import SAMPLING, version_of
 from pdmd.teachers.sources.model_files import PIN
 
 from ..results.saved import has_own_items

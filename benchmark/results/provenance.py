@@ -21,7 +21,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-from pdmd.libraries.installed import OPENCV, version_of
+from pdmd.io.libraries.installed import OPENCV, version_of
 from pdmd.version import __version__
 
 from ..samples.record import Section

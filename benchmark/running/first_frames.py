@@ -27,8 +27,8 @@ import numpy as np
 from pdmd.domains import domain_of
 from pdmd.errors import UserError, listed
 from pdmd.io.checksums import digest
+from pdmd.io.console.progress import Update, no_progress
 from pdmd.io.files import lock_folder, typed_path
-from pdmd.io.progress import Update, no_progress
 from pdmd.media import read_video
 from pdmd.prompt_files.foreign_prompts import MEDIA
 from pdmd.prompt_files.image_columns import (

@@ -23,7 +23,7 @@ from typing import Any
 
 from pdmd.domains import domain_of
 from pdmd.errors import UserError, warn
-from pdmd.io.terminal import log, show
+from pdmd.io.console.terminal import log, show
 
 from ..features.weights import alternative_option, fetch_command, find, missing_reason, with_size
 from ..features.weights_sources import SOURCES

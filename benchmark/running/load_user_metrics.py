@@ -25,9 +25,9 @@ import numpy as np
 
 from pdmd.errors import UserError, suggest, warn
 from pdmd.io.checksums import json_sha256, sha256
-from pdmd.io.function_name import FUNCTION_NAME
-from pdmd.io.python_file import directory_of_calls, keeping_directory, run_file
-from pdmd.io.python_imports import sha256_with_imports, users_imports
+from pdmd.io.user_code.function_name import FUNCTION_NAME
+from pdmd.io.user_code.python_file import directory_of_calls, keeping_directory, run_file
+from pdmd.io.user_code.python_imports import sha256_with_imports, users_imports
 
 from ..artefacts.clip_statistics import ClipStatistics
 from ..artefacts.faults import names_of_counts

@@ -34,7 +34,7 @@ from pathlib import Path
 from typing import Any
 
 from pdmd.io.checksums import cached_sha256, json_sha256
-from pdmd.io.python_imports import (
+from pdmd.io.user_code.python_imports import (
     folders_among,
     folders_with,
     imports_in,

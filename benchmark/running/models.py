@@ -14,7 +14,7 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
 from pdmd.errors import OutOfMemory, UserError, out_of_memory, print_message, warn
-from pdmd.io.progress import Update, add_bar
+from pdmd.io.console.progress import Update, add_bar
 
 from ..generating.earlier import earlier_result
 from ..generating.generation import Generation

@@ -12,7 +12,7 @@ from contextlib import suppress
 from dataclasses import replace
 
 from pdmd.errors import warn
-from pdmd.io.progress import Update, no_progress
+from pdmd.io.console.progress import Update, no_progress
 
 from ..features.optional import NetworkError
 from ..generating.shard import Shard

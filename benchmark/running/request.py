@@ -18,8 +18,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from pdmd.errors import UserError, check_known, check_number, warn
+from pdmd.io.console.terminal import log
 from pdmd.io.files import check_place, readable_name
-from pdmd.io.terminal import log
 from pdmd.media import CODEC, Codec
 from pdmd.teachers.interface import check_device
 

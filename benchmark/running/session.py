@@ -27,10 +27,10 @@ from typing import TYPE_CHECKING, Any
 
 from pdmd.domains import domain_of
 from pdmd.errors import UserError, during, warn
+from pdmd.io.console.progress import Update, add_joint_bar, no_progress, progress_bars
+from pdmd.io.console.terminal import log
 from pdmd.io.files import lock_folder
 from pdmd.io.modes import ordinary_modes
-from pdmd.io.progress import Update, add_joint_bar, no_progress, progress_bars
-from pdmd.io.terminal import log
 
 from ..features.optional import failures_in
 from ..generating.earlier import make_room_for_result

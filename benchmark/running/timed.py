@@ -13,7 +13,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Protocol, cast, runtime_checkable
 
-from pdmd.io.progress import Update
+from pdmd.io.console.progress import Update
 
 from ..generate import generate, generate_batches
 from ..generating.generation import DEFAULT_COMPUTE, Generation, record_schedule

@@ -13,8 +13,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
+from pdmd.io.console.terminal import log
 from pdmd.io.modes import ordinary_modes
-from pdmd.io.terminal import log
 
 from ..judge import TOO_EARLY, judge
 from ..judging.align.values import align

@@ -10,8 +10,8 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from pdmd.errors import UserError, listed
+from pdmd.io.console.progress import add_bar, progress_bars
 from pdmd.io.modes import ordinary_modes
-from pdmd.io.progress import add_bar, progress_bars
 from pdmd.media import Clip, read_through
 
 from .. import features

@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from pdmd.errors import UserError
-from pdmd.io.terminal import log
+from pdmd.io.console.terminal import log
 from pdmd.media import is_named_as_frame
 from pdmd.teachers.sources.run_layout import names_checkpoint
 

@@ -27,7 +27,7 @@ import numpy as np
 from pdmd.errors import UserError
 from pdmd.io.checksums import digest, file_state, json_sha256
 from pdmd.io.files import cache_folder, parse_json, read_cached, write_cached
-from pdmd.libraries.installed import OPENCV
+from pdmd.io.libraries.installed import OPENCV
 
 from ..results import provenance
 from ..samples.manifest import Sample

@@ -30,7 +30,7 @@ from typing import Any, TypeVar
 import numpy as np
 
 from pdmd.errors import UserError, first_line, out_of_memory, warn_once
-from pdmd.io.python_file import checking_imports
+from pdmd.io.user_code.python_file import checking_imports
 from pdmd.media import Frames
 
 from ..metrics.common.inputs import ClipsByPrompt, ClipView, PairFlow, SampleView, SeedsView

@@ -19,7 +19,7 @@ import numpy as np
 from PIL import Image, ImageOps
 
 from pdmd.errors import UserError, listed, warn
-from pdmd.io.progress import Update
+from pdmd.io.console.progress import Update
 from pdmd.media import read_video
 from pdmd.media.kinds import IMAGES
 

@@ -16,7 +16,7 @@ from typing import TypeVar
 import cv2
 import numpy as np
 
-from pdmd.io.progress import Update, no_progress
+from pdmd.io.console.progress import Update, no_progress
 from pdmd.media import Frames
 
 T = TypeVar("T")

@@ -21,8 +21,8 @@ import safetensors
 
 from pdmd.errors import UserError
 from pdmd.io.checksums import REINSTALL, json_sha256
+from pdmd.io.console.progress import Update
 from pdmd.io.files import cache_folder, identity_without_path, read_cached, write_cached
-from pdmd.io.progress import Update
 from pdmd.teachers.interface import CONFIGURATION
 
 from ..features.dino import PREPROCESSING, Dinov2

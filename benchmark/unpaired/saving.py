@@ -21,11 +21,11 @@ from typing import Any
 import numpy as np
 
 from pdmd.errors import UserError
+from pdmd.io.console.terminal import log
 from pdmd.io.csv_file import spreadsheet_text
 from pdmd.io.files import lock_folder, readable_name, write_text
 from pdmd.io.markers import SAMPLE, add_marker, ownership_of
 from pdmd.io.outputs import EARLIER
-from pdmd.io.terminal import log
 from pdmd.media import read_video, write_png
 
 from ..generating.earlier import FILES, make_room_for_result, set_aside

@@ -26,8 +26,8 @@ from typing import Any
 import numpy as np
 
 from pdmd.io.checksums import json_sha256
+from pdmd.io.console.progress import add_bar, progress_bars
 from pdmd.io.files import identity_without_path
-from pdmd.io.progress import add_bar, progress_bars
 from pdmd.sample import Guided, PredictorCorrector, Sampler, load_source
 from pdmd.teachers import Compute
 from pdmd.teachers.sources.model_files import pin_record

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from pdmd._compat.earlier_names import also_accepts, earlier_keywords
-from pdmd.io.progress import Bars, no_bars
+from pdmd.io.console.progress import Bars, no_bars
 from pdmd.prompt_files.prompt_file import Log
 from pdmd.run import Run
 from pdmd.train import loop, preparation

@@ -18,8 +18,8 @@ import typer
 
 from pdmd.commands import shared_options as shared
 from pdmd.errors import check_known, first_line, visible, warn
-from pdmd.libraries.installed import OPENCV, is_before, version_of
-from pdmd.libraries.requirements import FEATURES, FLOORS, LibraryError, advice_on, problem_of, require, unmet
+from pdmd.io.libraries.installed import OPENCV, is_before, version_of
+from pdmd.io.libraries.requirements import FEATURES, FLOORS, LibraryError, advice_on, problem_of, require, unmet
 
 #: The packages whose versions are printed.
 SHOWN = ("torch", "torchvision", "diffusers", "transformers", "peft", "timm", "lpips", "numpy", OPENCV, "av")

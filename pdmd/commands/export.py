@@ -59,7 +59,7 @@ def export(
     """
     from pdmd.export.formats import check, find_measured, not_a_pipeline
     from pdmd.export.formats import export as export_student
-    from pdmd.io.progress import announce
+    from pdmd.io.console.progress import announce
     from pdmd.teachers import compute_in
     from pdmd.teachers.sources.model_source import find_model
     from pdmd.train.run_names import warn_of_newer_runs

@@ -163,7 +163,7 @@ def sample(
     compute = compute_in(device, dtype or (module.dtype if module else None))
 
     # 3. Load the model.
-    from pdmd.io.progress import add_bar, announce, progress_bars
+    from pdmd.io.console.progress import add_bar, announce, progress_bars
     from pdmd.sample import Sampler, load_source, unread_text
 
     if source.kind not in (MIXTURE, FUNCTION):  # the mixture needs no GPU, and a function chooses its own device
@@ -301,7 +301,7 @@ def _follow_aspect_ratio(teacher: Teacher, source: ModelSource, images: Referenc
 
 def _write_sheet(model: Model, seeds: list[int], frames: int | None, path: Path) -> None:
     """Write an unconditional model's images for these seeds into one picture, a row at a time."""
-    from pdmd.io.progress import add_bar, progress_bars
+    from pdmd.io.console.progress import add_bar, progress_bars
     from pdmd.media import image_grid, write_png
 
     images = []

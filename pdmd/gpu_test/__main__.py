@@ -41,7 +41,7 @@ from typing import Any
 
 from pdmd.benchmark.results.provenance import record as provenance
 from pdmd.errors import check_known
-from pdmd.io.command import run_command
+from pdmd.io.console.command import run_command
 from pdmd.io.files import write_text
 
 MODULE = "pdmd.gpu_test"

@@ -20,7 +20,7 @@ import numpy as np
 from PIL import Image, ImageOps, PngImagePlugin
 
 from pdmd.errors import UserError
-from pdmd.libraries.requirements import require
+from pdmd.io.libraries.requirements import require
 
 from .picture import check_picture, in_srgb
 from .timing import Times

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Literal, cast
 import numpy as np
 
 from pdmd.errors import UserError
-from pdmd.libraries.differences import colour_options, is_cover_art, lacks_timestamps, open_options
+from pdmd.io.libraries.differences import colour_options, is_cover_art, lacks_timestamps, open_options
 
 from .picture import check_picture, is_wide, on_screen
 from .timing import MAX_FPS, Times

@@ -11,7 +11,7 @@ import argparse
 
 from pdmd.config import make_config
 from pdmd.errors import check_number
-from pdmd.io.command import run_command
+from pdmd.io.console.command import run_command
 from pdmd.memory.estimate import GB, host_memory, step_memory
 from pdmd.memory.sizes import size_of_run
 from pdmd.teachers.sources.model_source import find_planned

@@ -12,7 +12,7 @@ from pdmd import distributed
 from pdmd.config import Config
 from pdmd.domains import captions
 from pdmd.errors import UserError, visible
-from pdmd.io import hub
+from pdmd.io.network import hub
 from pdmd.memory import estimate
 from pdmd.memory.fitting import as_options, processes_that_fit, settings_that_save
 from pdmd.memory.machine import (

@@ -24,7 +24,7 @@ from torch.utils._pytree import tree_leaves, tree_map_only
 from torch.utils.flop_counter import flop_registry
 
 from pdmd.errors import explained, without_logged_warnings
-from pdmd.libraries.differences import autocast_without_weights
+from pdmd.io.libraries.differences import autocast_without_weights
 from pdmd.memory.machine import GB
 from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.families.stock.survey import survey

@@ -18,8 +18,8 @@ from torch import nn
 from pdmd.config import Config
 from pdmd.distributed.sharding import blocks_of
 from pdmd.errors import UserError, explained, warn_once
-from pdmd.io.hub import HubError
-from pdmd.libraries.differences import dtype_option
+from pdmd.io.libraries.differences import dtype_option
+from pdmd.io.network.hub import HubError
 from pdmd.teachers.interface import DTYPES, TokenLimit
 from pdmd.teachers.runtime.embeddings import model_class
 from pdmd.teachers.sources.model_source import ModelSource, find_planned

@@ -14,7 +14,7 @@ from typing import Any
 
 from pdmd.errors import UserError, first_line, visible, warn_once
 from pdmd.io.csv_file import as_written
-from pdmd.libraries.installed import install_command, version_of
+from pdmd.io.libraries.installed import install_command, version_of
 
 #: A table's file ending -> the characters that may separate its cells, with the usual one first.
 TABLES = {".csv": ",;\t", ".tsv": "\t,;"}

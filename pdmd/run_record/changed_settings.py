@@ -20,7 +20,7 @@ from typing import Any
 
 from pdmd.config import ON_RESUME, RECORDED_CHANGES, Config, Stated
 from pdmd.errors import UserError, warn
-from pdmd.io.function_name import FUNCTION_NAME
+from pdmd.io.user_code.function_name import FUNCTION_NAME
 from pdmd.run_record.run_config import read_config, recorded_changes, recorded_trainer, trains_module
 from pdmd.teachers.sources.model_files import has_student
 from pdmd.teachers.sources.run_layout import STUDENT, names_checkpoint

@@ -21,9 +21,9 @@ from typing import Any
 
 from pdmd.config import Config
 from pdmd.errors import UserError
-from pdmd.io import hub
 from pdmd.io.checksums import cached_sha256
 from pdmd.io.files import identity_without_path
+from pdmd.io.network import hub
 from pdmd.io.records import differences
 from pdmd.teachers import EMBEDDED, PIPELINE
 from pdmd.teachers.interface import CONFIGURATION

@@ -19,7 +19,7 @@ from pathlib import Path
 
 from pdmd.errors import OptionError, UserError
 from pdmd.io.checksums import cached_sha256
-from pdmd.io.once import log_once_per_command, warn_once_per_command
+from pdmd.io.console.once import log_once_per_command, warn_once_per_command
 from pdmd.plan import expert_at
 from pdmd.teachers.adapters.student_header import TRANSFORMERS, by_transformer, read_header
 from pdmd.teachers.sources.lora_files import Loras, local_lora_file, short_name

@@ -29,8 +29,8 @@ from pdmd.errors import during, warn
 from pdmd.flow import euler
 from pdmd.io.arguments import as_request
 from pdmd.io.checksums import json_sha256
+from pdmd.io.console.progress import Update
 from pdmd.io.modes import ordinary_modes, sampling_modes
-from pdmd.io.progress import Update
 from pdmd.regression import SHRINK, along_path, predict_and_correct
 from pdmd.sample.model import OFFLOADED, check_finite, warn_of_shape
 from pdmd.sample.schedule import TRAINING_TIMESTEPS, Schedule, follows_shift

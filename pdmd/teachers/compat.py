@@ -10,7 +10,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from pdmd.io.hub import HUB_ID
+from pdmd.io.network.hub import HUB_ID
 from pdmd.teachers.interface import EMBEDDED
 from pdmd.teachers.sources.model_source import find_model
 from pdmd.teachers.sources.published import PUBLISHED

@@ -26,7 +26,7 @@ from typing import TYPE_CHECKING, Any, Literal, Protocol, get_args
 from pdmd import protocol
 from pdmd.errors import OptionError, UserError, check_choices, check_known, first_line
 from pdmd.io.arguments import as_device, as_dtype
-from pdmd.libraries.differences import cpu_has_bfloat16
+from pdmd.io.libraries.differences import cpu_has_bfloat16
 from pdmd.teachers.device_advice import emulates_bfloat16
 from pdmd.teachers.earlier_members import alias_teacher_members, attribute_alias
 from pdmd.teachers.input_images import Images
@@ -36,7 +36,7 @@ if TYPE_CHECKING:  # commands refuse bad input before they load torch
     import torch
     from torch import Tensor, nn
 
-    from pdmd.io.progress import Update
+    from pdmd.io.console.progress import Update
 
 #: The names of small teachers that come with pdmd, and need no download. One more, `pans`, is a plain torch module and
 #: is listed elsewhere, in BUILT_IN_MODULES.

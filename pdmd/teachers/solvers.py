@@ -10,7 +10,7 @@ import torch
 from torch import Tensor, nn
 
 from pdmd.flow import euler
-from pdmd.io.progress import Update
+from pdmd.io.console.progress import Update
 from pdmd.teachers import Cond, Teacher
 
 T = TypeVar("T")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from pdmd.io.progress import Bars, no_bars
+from pdmd.io.console.progress import Bars, no_bars
 from pdmd.prompt_files.prompt_file import Log
 
 #: Gets the step, the total number of steps, the index of the phase (-1 in a warm start), and the step's metrics.

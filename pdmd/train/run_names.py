@@ -17,8 +17,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from pdmd.errors import UserError
+from pdmd.io.console.once import warn_once_per_command
 from pdmd.io.files import is_locked, parse_json
-from pdmd.io.once import warn_once_per_command
 from pdmd.teachers.sources.model_files import STUDENT_FILE, has_student
 from pdmd.teachers.sources.run_layout import CHECKPOINTS, RUNS, STUDENT, names_checkpoint
 

@@ -21,7 +21,7 @@ from queue import SimpleQueue
 from typing import Any, Literal, Protocol
 
 from pdmd.errors import first_line, warn
-from pdmd.libraries.differences import wandb_upload_limit
+from pdmd.io.libraries.differences import wandb_upload_limit
 
 #: W&B's project and MLflow's experiment, unless the client's own variables name another.
 PROJECT = "pdmd"

@@ -22,7 +22,7 @@ from pdmd.benchmark.running.timed import generate_and_time
 from pdmd.benchmark.samples.manifest import read_manifest
 from pdmd.benchmark.suites import get_suite, load_prompts
 from pdmd.errors import UserError
-from pdmd.io.progress import no_progress
+from pdmd.io.console.progress import no_progress
 from pdmd.media import LOSSLESS, read_video
 from pdmd.sample.foreign.function_model import of_function
 from pdmd.teachers import Compute

@@ -20,7 +20,8 @@ from pdmd.benchmark.samples.spool import spool
 from pdmd.benchmark.score import score
 from pdmd.benchmark.scoring import kept_frames
 from pdmd.benchmark.scoring.scorer import Scorer
-from pdmd.io import checksums, python_imports
+from pdmd.io import checksums
+from pdmd.io.user_code import python_imports
 from pdmd.media import LOSSLESS, write_video
 from pdmd.teachers.sources import single_file
 from tests.support.fingerprints import Network, fingerprint_suite, new_networks, picture

@@ -20,8 +20,8 @@ from pdmd._startup import _torchvision
 from pdmd.cli import app
 from pdmd.commands import doctor
 from pdmd.errors import Stopped
-from pdmd.io import command
-from pdmd.io.command import run_command
+from pdmd.io.console import command
+from pdmd.io.console.command import run_command
 from tests.support import wording
 from tests.support.systems import needs_posix
 from tests.support.two_folders import write_clips
@@ -197,7 +197,7 @@ def test_threads_sleep_while_they_wait_beside_other_work(tmp_path, monkeypatch, 
 def test_letters_that_standard_output_lacks_are_escaped() -> None:
     env = os.environ | {"PYTHONIOENCODING": "cp1252"}  # as on Windows, if the output goes to a file
     done = python(
-        "from pdmd.io.command import run_command; run_command(lambda: print('caf\u00e9 \u732b'))",
+        "from pdmd.io.console.command import run_command; run_command(lambda: print('caf\u00e9 \u732b'))",
         env=env,
         encoding="cp1252",
     )
@@ -207,7 +207,7 @@ def test_letters_that_standard_output_lacks_are_escaped() -> None:
 def test_a_reader_that_has_enough_changes_no_exit_code() -> None:
     """As `pdmd compare base student | head -1`, which must not say that a gate failed."""
     code = (
-        "import sys; from pdmd.io.command import run_command;"
+        "import sys; from pdmd.io.console.command import run_command;"
         "run_command(lambda: (print('a'), print('b', file=sys.stderr), sys.exit(5)))"
     )
     for closed in ("stdout", "stderr"):

@@ -12,7 +12,7 @@ from pdmd.benchmark.running.ranks import score_on_all_ranks
 from pdmd.benchmark.score import score
 from pdmd.benchmark.scoring.scorer import Scorer
 from pdmd.benchmark.suites import MOTION, load_prompts
-from pdmd.io.progress import no_progress
+from pdmd.io.console.progress import no_progress
 from tests.support.fingerprints import Network, fingerprint_suite, image_folder, measured_values, new_networks
 from tests.support.folder_contents import contents
 from tests.support.renderer import Renderer

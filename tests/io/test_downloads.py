@@ -23,11 +23,11 @@ from huggingface_hub import constants
 from safetensors.numpy import save
 
 from pdmd.errors import UserError
-from pdmd.io import download, hub
-from pdmd.io.download import DownloadError, download_file
-from pdmd.io.retries import LONGEST_WAIT, PAUSES
-from pdmd.libraries.differences import hub_response_hooks, hub_uses_requests
-from pdmd.libraries.installed import version_of
+from pdmd.io.libraries.differences import hub_response_hooks, hub_uses_requests
+from pdmd.io.libraries.installed import version_of
+from pdmd.io.network import download, hub
+from pdmd.io.network.download import DownloadError, download_file
+from pdmd.io.network.retries import LONGEST_WAIT, PAUSES
 from tests.support.hub import CUT, FILTER, FLIP, PAGE, SILENCE, Hub, close_session, serving
 
 CONTENT = save({"weights": np.arange(100.0)})

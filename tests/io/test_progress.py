@@ -10,7 +10,7 @@ from rich.cells import cell_len
 from rich.console import Console
 from rich.progress import Progress
 
-from pdmd.io.progress import LogBars, TerminalBars, add_bar, add_joint_bar, progress_bars
+from pdmd.io.console.progress import LogBars, TerminalBars, add_bar, add_joint_bar, progress_bars
 
 
 @pytest.fixture

@@ -12,8 +12,8 @@ import pytest
 
 from pdmd.errors import UserError
 from pdmd.io.checksums import sha256
-from pdmd.io.python_file import checking_imports, function_in
-from pdmd.io.python_imports import sha256_with_imports
+from pdmd.io.user_code.python_file import checking_imports, function_in
+from pdmd.io.user_code.python_imports import sha256_with_imports
 from pdmd.sample import load_model
 
 SOURCE = """

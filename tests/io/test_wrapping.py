@@ -10,9 +10,9 @@ from collections.abc import Callable
 import pytest
 
 from pdmd.errors import UserError, warn
-from pdmd.io.command import run_command
-from pdmd.io.once import warn_once_per_command
-from pdmd.io.progress import add_bar, progress_bars
+from pdmd.io.console.command import run_command
+from pdmd.io.console.once import warn_once_per_command
+from pdmd.io.console.progress import add_bar, progress_bars
 from pdmd.wrapping import wrapped
 
 PROSE = "the student's samples of the well-known prompts are gone, so there is nothing to measure again"

@@ -1,1 +1,1 @@
-"""Tests of pdmd/libraries/: pdmd in an environment whose libraries are missing or old."""
+"""Tests of pdmd/io/libraries/: pdmd in an environment whose libraries are missing or old."""

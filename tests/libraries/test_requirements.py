@@ -14,8 +14,8 @@ from packaging.requirements import Requirement
 import pdmd
 from pdmd.benchmark.features import weights
 from pdmd.errors import warn_once
-from pdmd.libraries import installed
-from pdmd.libraries.requirements import FEATURES, FLOORS, LibraryError, missing_module, problem_of
+from pdmd.io.libraries import installed
+from pdmd.io.libraries.requirements import FEATURES, FLOORS, LibraryError, missing_module, problem_of
 from pdmd.media import read_video
 from pdmd.teachers.sources.published import HUB_IDS
 from pdmd.version import is_newer, version_numbers
@@ -71,7 +71,7 @@ def test_versions_sort_by_their_numbers() -> None:
 
 def test_a_published_model_is_refused_before_any_download(pretend, refused, monkeypatch) -> None:
     pretend(diffusers="0.35.1")
-    monkeypatch.setattr("pdmd.io.hub.look_up", lambda name: pytest.fail(f"{name} was looked up"))
+    monkeypatch.setattr("pdmd.io.network.hub.look_up", lambda name: pytest.fail(f"{name} was looked up"))
     name = HUB_IDS["z-image"]
     advice = "needs diffusers 0.37 or newer, but this is 0.35.1; run: pip install 'diffusers>=0.37'"
     for words in (

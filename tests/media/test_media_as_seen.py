@@ -14,7 +14,7 @@ from PIL import Image, ImageCms, PngImagePlugin
 
 from pdmd import media
 from pdmd.errors import UserError
-from pdmd.libraries.differences import add_stream_like
+from pdmd.io.libraries.differences import add_stream_like
 from pdmd.media.video_file import upright
 from tests.support.versions import skip_before
 

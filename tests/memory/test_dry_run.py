@@ -14,7 +14,7 @@ import torch
 from safetensors.torch import load_file, save_file
 
 from pdmd.config import make_config
-from pdmd.io import hub
+from pdmd.io.network import hub
 from pdmd.memory import advice, counting, estimate, fitting, gpu_dry_run, sizes
 from pdmd.memory.machine import GB
 from pdmd.prompt_files.prompt_summary import count_words

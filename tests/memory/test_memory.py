@@ -11,7 +11,7 @@ import pytest
 from pdmd.commands import train
 from pdmd.config import ON_RESUME, make_config
 from pdmd.errors import UserError
-from pdmd.io import hub
+from pdmd.io.network import hub
 from pdmd.memory import __main__ as memory_command
 from pdmd.memory import advice, estimate, gpu_dry_run, machine, sampling, sizes
 from pdmd.memory.machine import GPU

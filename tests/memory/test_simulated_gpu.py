@@ -10,7 +10,7 @@ from transformers import AutoTokenizer
 
 from pdmd.config import make_config
 from pdmd.gpu_test.blank import blank_teacher
-from pdmd.libraries.installed import is_before
+from pdmd.io.libraries.installed import is_before
 from pdmd.memory import estimate, sizes
 from pdmd.plan import WARM_START
 from pdmd.sample import guided_flow, noise

@@ -14,7 +14,7 @@ import pytest
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
-from pdmd.libraries.requirements import FEATURES, FLOORS
+from pdmd.io.libraries.requirements import FEATURES, FLOORS
 from pdmd.version import __version__
 from tests.support.installation import FOLDERS, ROOT, build_wheel, run
 from tests.support.two_folders import write_clips

@@ -21,7 +21,7 @@ from pdmd.benchmark.judging.gate_files import SMALL_FRAMES, Gate, default_gates
 from pdmd.benchmark.metrics.table import BUILT_IN, PROMPT_FIDELITY_METRICS, title
 from pdmd.benchmark.scoring.scorer import Scorer
 from pdmd.benchmark.suites import MIXTURE, SUITES, UNCONDITIONAL, Suite, load_prompts
-from pdmd.libraries.requirements import FEATURES, FLOORS
+from pdmd.io.libraries.requirements import FEATURES, FLOORS
 from pdmd.teachers.sources.public_students import PUBLIC_STUDENTS
 from pdmd.teachers.sources.published import PUBLISHED, WAN_NEGATIVE
 

@@ -19,8 +19,8 @@ from pdmd.benchmark import features, unpaired
 from pdmd.benchmark.results import provenance
 from pdmd.benchmark.unpaired.images import ShippedSet, generated, sampler_record
 from pdmd.benchmark.unpaired.unconditional import SECOND_DRAW, samplers_of
+from pdmd.io.console.progress import add_bar, progress_bars
 from pdmd.io.files import write_bytes
-from pdmd.io.progress import add_bar, progress_bars
 from pdmd.sample import Guided
 from pdmd.teachers import Teacher, load_teacher
 

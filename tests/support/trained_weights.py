@@ -15,7 +15,7 @@ import pytest
 
 from pdmd.benchmark.features import weights
 from pdmd.errors import UserError
-from pdmd.io.download import download_file
+from pdmd.io.network.download import download_file
 
 SETTING = "PDMD_TEST_WEIGHTS"
 #: What the file of each network is called, at any depth in the folder.

@@ -2,8 +2,8 @@
 
 import pytest
 
-from pdmd.libraries.installed import is_before
-from pdmd.libraries.requirements import problem_of
+from pdmd.io.libraries.installed import is_before
+from pdmd.io.libraries.requirements import problem_of
 
 
 def skip_without(feature: str) -> None:

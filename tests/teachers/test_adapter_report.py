@@ -9,7 +9,7 @@ from safetensors.torch import save_file
 from torch import nn
 
 from pdmd.errors import UserError
-from pdmd.io.once import one_command
+from pdmd.io.console.once import one_command
 from pdmd.teachers import load_teacher
 from pdmd.teachers.adapters.adapter_files import WHOLE_FILE
 from pdmd.teachers.adapters.adapter_report import report

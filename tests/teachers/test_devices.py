@@ -11,7 +11,7 @@ from tokenizers.models import Unigram
 from transformers import T5TokenizerFast
 
 from pdmd.errors import UserError
-from pdmd.libraries.installed import is_before
+from pdmd.io.libraries.installed import is_before
 from pdmd.sample import load_model
 from pdmd.teachers import Compute, Lora, check_device, compute_in, interface
 from pdmd.teachers.families.wan import Wan

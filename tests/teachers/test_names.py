@@ -44,7 +44,7 @@ def test_what_can_be_a_model(here, name: str) -> None:
     ],
 )
 def test_a_path_that_does_not_exist_is_not_looked_up_on_the_hub(here, monkeypatch, name: str, said: str) -> None:
-    monkeypatch.setattr("pdmd.io.hub.look_up", lambda _: pytest.fail("the name left the machine"))
+    monkeypatch.setattr("pdmd.io.network.hub.look_up", lambda _: pytest.fail("the name left the machine"))
     for look_up in (check_name, load_model, load_teacher):
         with pytest.raises(UserError, match=said):
             look_up(name)

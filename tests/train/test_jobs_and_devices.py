@@ -14,7 +14,7 @@ from torch.overrides import TorchFunctionMode
 from pdmd.config import make_config
 from pdmd.distributed import processes
 from pdmd.errors import UserError
-from pdmd.io import command
+from pdmd.io.console import command
 from pdmd.memory import estimate, sizes
 from pdmd.teachers import Compute
 from pdmd.teachers.load import load_teacher

@@ -20,7 +20,7 @@ from pdmd.commands.training.request import Job
 from pdmd.config import Config
 from pdmd.distributed import processes
 from pdmd.domains.pans import Pans
-from pdmd.libraries import differences, installed, requirements
+from pdmd.io.libraries import differences, installed, requirements
 from pdmd.run import Run
 from pdmd.train import tracker_clients, trackers
 from pdmd.train.tracker_clients import MlflowClient

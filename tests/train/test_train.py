@@ -19,8 +19,8 @@ from pdmd.config import make_config
 from pdmd.draw import random_stream
 from pdmd.errors import Interrupted, UserError
 from pdmd.io.checksums import SUMS, sha256
+from pdmd.io.console.warning_signals import WARNINGS
 from pdmd.io.files import PART
-from pdmd.io.warning_signals import WARNINGS
 from pdmd.run import Run
 from pdmd.sample import load_model
 from pdmd.train import loop

@@ -16,7 +16,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from pdmd.errors import UserError, visible
-from pdmd.io.function_name import FUNCTION_NAME
+from pdmd.io.user_code.function_name import FUNCTION_NAME
 from pdmd.teachers import Compute, compute_in
 from pdmd.teachers.sources.model_source import FUNCTION, ModelSource, MovedTeacher
 from pdmd.teachers.sources.sampling import spacing_options
@@ -97,7 +97,7 @@ def models_to_measure(
 ) -> list[LazyModel]:
     """Return the models in the order of the result table, with the teacher, sweeps and undistilled teachers that the
     options ask for. Print how each model is sampled."""
-    from pdmd.io.terminal import show
+    from pdmd.io.console.terminal import show
 
     from .rows import SamplingOptions, UndistilledTeachers, plan_models
 

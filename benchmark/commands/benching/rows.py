@@ -29,9 +29,9 @@ from typing import TYPE_CHECKING, Any
 
 from pdmd.errors import OptionError, UserError
 from pdmd.io.checksums import json_sha256
+from pdmd.io.console.terminal import log
 from pdmd.io.files import identity_without_path
 from pdmd.io.modes import sampling_modes
-from pdmd.io.terminal import log
 from pdmd.teachers import MODULE, PIPELINE, Compute, compute_in
 from pdmd.teachers.sources.lora_files import short_name
 from pdmd.teachers.sources.model_source import FUNCTION, ModelSource

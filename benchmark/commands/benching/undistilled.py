@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from torch import Tensor
 
 from pdmd.errors import OptionError
-from pdmd.io.terminal import log
+from pdmd.io.console.terminal import log
 from pdmd.sample import WARM_UP_STEPS, Guided, expert_flow
 from pdmd.teachers import Cond, expert_at
 

@@ -22,7 +22,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from pdmd.errors import UserError, listed, warn
-from pdmd.io.terminal import log
+from pdmd.io.console.terminal import log
 from pdmd.media import Size
 
 from ...judging.align import pair_checks

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from pdmd.errors import UserError, listed
-from pdmd.io.terminal import log
+from pdmd.io.console.terminal import log
 
 from ...features.dis import dis_version
 from ...features.weights_sources import SOURCES

@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from pdmd.libraries.installed import OPENCV, SAMPLING
+from pdmd.io.libraries.installed import OPENCV, SAMPLING
 
 from ...features.dino import RELEASED
 from ...features.dis import VERSIONS

@@ -17,8 +17,8 @@ from pathlib import Path
 
 from pdmd.errors import visible
 from pdmd.io.files import write_atomically
+from pdmd.io.libraries.differences import add_stream_like
 from pdmd.io.outputs import write_output
-from pdmd.libraries.differences import add_stream_like
 from pdmd.media import Size, read_video, write_png
 from pdmd.media.video_file import opened_video
 

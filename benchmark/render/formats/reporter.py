@@ -17,7 +17,7 @@ from typing import Any, ClassVar, Generic, TypeVar
 from rich.console import Console
 
 from pdmd.errors import visible
-from pdmd.io.terminal import print_for_people, width_for_tables
+from pdmd.io.console.terminal import print_for_people, width_for_tables
 
 from ...judging.checks import FAILED, NOT_MEASURED, PASSED, UNDECIDED, Check, CheckedResult
 from . import findings, markup

@@ -16,8 +16,8 @@ from importlib import import_module
 from pathlib import Path
 
 from pdmd.errors import visible
+from pdmd.io.libraries.requirements import unmet
 from pdmd.io.markers import marked_csv, marked_latex, ownership_of
-from pdmd.libraries.requirements import unmet
 
 from ...features.weights_sources import SOURCES
 from ...metrics.table import DIS, PICTURES_ALIKE, SHARPNESS, TOPICS, title

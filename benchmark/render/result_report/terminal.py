@@ -22,7 +22,7 @@ from rich.table import Table
 from rich.text import Text
 
 from pdmd.errors import visible
-from pdmd.io.terminal import print_for_people, show, width_for_tables
+from pdmd.io.console.terminal import print_for_people, show, width_for_tables
 
 from ...judging.base import is_teacher_of
 from ...metrics.table import TOPICS, title

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any
 
 from pdmd.commands.training.request import Job, warn_on_rank_0
 from pdmd.errors import UserError
-from pdmd.libraries.requirements import require
+from pdmd.io.libraries.requirements import require
 from pdmd.teachers import MIXTURE, MODULE, check_device
 from pdmd.teachers.device_advice import advise_on_device
 from pdmd.teachers.sources.model_source import ModelSource

@@ -24,7 +24,7 @@ def progress_bar(updates: int, quiet: bool, trackers: Sequence[Tracker], callbac
     """Show a bar of this many `updates` during the block. Yields the callbacks through which the training loop reports
     its updates, warnings and messages."""
     from pdmd.distributed import processes
-    from pdmd.io.progress import add_joint_bar, log_line, progress_bars
+    from pdmd.io.console.progress import add_joint_bar, log_line, progress_bars
     from pdmd.train.reporter import Reporter
     from pdmd.train.schedule import stage_name
 

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 
 from pdmd.commands.training.request import Job, warn_on_rank_0
 from pdmd.errors import UserError, check_known
-from pdmd.libraries.differences import old_wandb_warning
-from pdmd.libraries.requirements import problem_of, require
+from pdmd.io.libraries.differences import old_wandb_warning
+from pdmd.io.libraries.requirements import problem_of, require
 from pdmd.train.tracker_clients import CLIENTS, NO_STEP, Client
 from pdmd.train.trackers import load_clients, read_record, record_path
 

@@ -18,8 +18,8 @@ import torch
 from pdmd.errors import UserError, explained, warn
 from pdmd.io.arguments import as_request
 from pdmd.io.checksums import sha256
-from pdmd.io.python_file import checking_imports, directory_of_calls, function_in, keeping_directory
-from pdmd.io.python_imports import sha256_with_imports
+from pdmd.io.user_code.python_file import checking_imports, directory_of_calls, function_in, keeping_directory
+from pdmd.io.user_code.python_imports import sha256_with_imports
 from pdmd.media.pixels import as_pixels
 from pdmd.sample.stopwatch import WHOLE_SAMPLE, Stopwatch
 from pdmd.teachers import Compute, References

@@ -14,7 +14,7 @@ from torch.utils._pytree import tree_map, tree_map_only
 
 from pdmd.errors import UserError, explained, warn, without_logged_warnings
 from pdmd.io.checksums import cached_sha256, json_sha256
-from pdmd.libraries.differences import dtype_option, todays_tokenizer_name
+from pdmd.io.libraries.differences import dtype_option, todays_tokenizer_name
 from pdmd.sample.foreign import modular
 from pdmd.sample.model import OFFLOADED
 from pdmd.teachers.families.stock.recording import in_float32

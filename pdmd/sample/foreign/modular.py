@@ -13,7 +13,7 @@ from typing import Any
 import diffusers
 
 from pdmd.errors import UserError
-from pdmd.io.hub import HUB_ID, MODULAR_INDEX
+from pdmd.io.network.hub import HUB_ID, MODULAR_INDEX
 from pdmd.teachers.sources.download import small_files
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder, chosen_weights
 

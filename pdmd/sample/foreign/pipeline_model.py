@@ -22,8 +22,8 @@ from torch import Tensor, nn
 
 from pdmd.errors import OptionError, UserError, during, explained, first_line, warn, without_logged_warnings
 from pdmd.io.arguments import as_request
+from pdmd.io.console.progress import Update
 from pdmd.io.modes import sampling_modes
-from pdmd.io.progress import Update
 from pdmd.media.pixels import as_pixels
 from pdmd.sample.foreign.loading import (
     save_memory,

@@ -28,8 +28,8 @@ from safetensors import safe_open
 from torch import Tensor
 
 from pdmd.errors import warn
+from pdmd.io.console.once import log_once_per_command
 from pdmd.io.files import parse_json
-from pdmd.io.once import log_once_per_command
 from pdmd.teachers.sources.headers import first_and_count
 from pdmd.teachers.sources.quantised import dequantised
 

@@ -17,7 +17,7 @@ from typing import Any
 
 from safetensors import safe_open
 
-from pdmd.io.once import log_once_per_command, warn_once_per_command
+from pdmd.io.console.once import log_once_per_command, warn_once_per_command
 from pdmd.teachers.adapters.adapter_files import (
     PEFT_CONFIG,
     LayerKeys,

@@ -28,8 +28,8 @@ from torch import nn
 
 from pdmd.errors import OptionError, UserError, first_line, out_of_memory, warn
 from pdmd.io.checksums import sha256
-from pdmd.io.once import warn_once_per_command
-from pdmd.libraries.requirements import require
+from pdmd.io.console.once import warn_once_per_command
+from pdmd.io.libraries.requirements import require
 from pdmd.teachers.adapters.adapter_files import WHOLE_FILE, ParameterChange, Reading, Scale, read_changes, scale_of
 from pdmd.teachers.adapters.adapter_report import report, warn_of_other_training
 from pdmd.teachers.adapters.layer_names import (

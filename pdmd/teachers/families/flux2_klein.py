@@ -14,7 +14,7 @@ import torch
 from torch import Tensor, nn
 
 from pdmd.flow import time_grid
-from pdmd.libraries.differences import pipeline_or_placeholder
+from pdmd.io.libraries.differences import pipeline_or_placeholder
 from pdmd.teachers.families.images import PATCH, ImageTeacher, pack, unpack
 from pdmd.teachers.families.pipeline import ComfyUI
 from pdmd.teachers.interface import AS_PIXELS

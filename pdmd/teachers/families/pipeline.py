@@ -34,7 +34,7 @@ from pdmd.domains import domain_of
 from pdmd.errors import OptionError, UserError
 from pdmd.flow import guide, shift_of
 from pdmd.io.checksums import json_sha256
-from pdmd.io.progress import Update
+from pdmd.io.console.progress import Update
 from pdmd.teachers.interface import CONFIGURATION, Compute, Images, Prompts, TokenLimit
 from pdmd.teachers.runtime.embeddings import Embeddings, Rows, Text, on_cpu
 from pdmd.teachers.runtime.lora import FineTune, change_encoder, changes_sha256

@@ -23,7 +23,7 @@ from torch import Tensor, nn
 
 from pdmd.errors import UserError
 from pdmd.flow import velocity_from_x0
-from pdmd.io.progress import Update
+from pdmd.io.console.progress import Update
 from pdmd.teachers.compat import Pictured
 from pdmd.teachers.families.wan import TIMESTEP_SCALE, Wan, settings_of
 from pdmd.teachers.input_images import Images, References, only_image

@@ -10,7 +10,7 @@ from typing import Any
 
 from torch import Tensor, nn
 
-from pdmd.libraries.differences import pipeline_or_placeholder
+from pdmd.io.libraries.differences import pipeline_or_placeholder
 from pdmd.teachers.families.images import ImageTeacher
 from pdmd.teachers.families.pipeline import ComfyUI
 from pdmd.teachers.runtime.embeddings import Rows, Text

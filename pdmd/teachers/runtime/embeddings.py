@@ -23,10 +23,10 @@ from torch import Tensor, nn
 from pdmd.distributed import processes
 from pdmd.errors import UserError, explained
 from pdmd.io.checksums import cached_sha256
+from pdmd.io.console.progress import Update
 from pdmd.io.files import write_bytes
-from pdmd.io.hub import INDEX
-from pdmd.io.progress import Update
-from pdmd.libraries.differences import dtype_option, widen_float8
+from pdmd.io.libraries.differences import dtype_option, widen_float8
+from pdmd.io.network.hub import INDEX
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder, variant_of
 
 #: Part of every cache key. Increase it when the same prompt and encoder give a different embedding.

@@ -19,7 +19,7 @@ import torch
 from diffusers import ModelMixin
 from torch import nn
 
-from pdmd.libraries.differences import dtype_option, todays_tokenizer_name
+from pdmd.io.libraries.differences import dtype_option, todays_tokenizer_name
 from pdmd.teachers.runtime.lora import encoder_parameter, round_merged_weight
 from pdmd.teachers.sources.headers import (
     NEEDS_SPARSE_ATTENTION,

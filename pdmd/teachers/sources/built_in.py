@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from pdmd.io.hub import INDEX, MODULAR_INDEX
+from pdmd.io.network.hub import INDEX, MODULAR_INDEX
 from pdmd.teachers.interface import EMBEDDED
 from pdmd.teachers.sources.model_files import (
     SETTINGS_FILE,

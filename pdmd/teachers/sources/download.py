@@ -17,9 +17,9 @@ from functools import partial
 from pathlib import Path
 
 from pdmd.errors import UserError, warn, warn_once
-from pdmd.io import hub
 from pdmd.io.checksums import SUMS, listed_in
 from pdmd.io.files import parse_json
+from pdmd.io.network import hub
 from pdmd.teachers.sources.headers import NEEDS_SPARSE_ATTENTION, SPARSE_GATE
 from pdmd.teachers.sources.model_files import CARD, SETTINGS_FILE, STUDENT_FILE, STUDENT_MARK
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder

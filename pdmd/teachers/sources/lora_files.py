@@ -16,8 +16,8 @@ from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
 from pdmd.errors import OptionError, UserError, warn
-from pdmd.io import hub
 from pdmd.io.files import refuse_pointers, with_home
+from pdmd.io.network import hub
 from pdmd.io.strict import Range
 
 #: A LoRA on the hub. The first group is owner/name or owner/name@revision, and the optional second is a file in it.

@@ -29,13 +29,13 @@ from typing import Any
 
 from pdmd.errors import MissingModuleError, OptionError, UserError, explained, warn
 from pdmd.flow_model import FlowModel
-from pdmd.io import hub
 from pdmd.io.checksums import SUMS, check_student, listed_in
 from pdmd.io.files import refuse_pointers, with_home
-from pdmd.io.function_name import FUNCTION_NAME
-from pdmd.io.hub import HUB_ID, INDEX, MODULAR_INDEX
-from pdmd.io.python_file import function_in
-from pdmd.libraries.requirements import FEATURES, LibraryError, require
+from pdmd.io.libraries.requirements import FEATURES, LibraryError, require
+from pdmd.io.network import hub
+from pdmd.io.network.hub import HUB_ID, INDEX, MODULAR_INDEX
+from pdmd.io.user_code.function_name import FUNCTION_NAME
+from pdmd.io.user_code.python_file import function_in
 from pdmd.teachers.interface import EMBEDDED, MIXTURE, MODULE, PIPELINE, UNCONDITIONAL
 from pdmd.teachers.sources import single_file, ti2v
 from pdmd.teachers.sources.built_in import (

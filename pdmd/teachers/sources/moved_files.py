@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from pdmd.io.files import parse_json
-from pdmd.io.hub import HUB_ID
+from pdmd.io.network.hub import HUB_ID
 from pdmd.teachers.interface import EMBEDDED
 
 #: The key of a run's config.json that lists where its teacher was before (run_record/recorded_teacher.py).

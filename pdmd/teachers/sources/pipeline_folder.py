@@ -23,8 +23,8 @@ from typing import Any
 from pdmd.errors import UserError, first_line
 from pdmd.io.checksums import cached_sha256, json_sha256, sha256
 from pdmd.io.files import cache_folder, parse_json
-from pdmd.io.hub import INDEX, MODULAR_INDEX, shards_in
-from pdmd.libraries.requirements import LibraryError, missing_class
+from pdmd.io.libraries.requirements import LibraryError, missing_class
+from pdmd.io.network.hub import INDEX, MODULAR_INDEX, shards_in
 
 #: The cache of checkpoints that were converted from a single file, each in a folder with that file's checksum as name.
 CONVERTED = "converted"

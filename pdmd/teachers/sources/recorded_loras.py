@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Any
 
 from pdmd.io.checksums import cached_sha256
-from pdmd.io.once import warn_once_per_command
+from pdmd.io.console.once import warn_once_per_command
 from pdmd.teachers.sources.lora_files import Strength
 
 #: The key in the identity of LoRA files that has the alphas that were taken from headers, by each file's checksum.

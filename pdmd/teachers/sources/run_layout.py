@@ -17,7 +17,7 @@ import re
 from pathlib import Path
 
 from pdmd.errors import UserError
-from pdmd.io.hub import INDEX
+from pdmd.io.network.hub import INDEX
 from pdmd.teachers.sources.built_in import (
     has_model_files,
     is_built_in,

@@ -28,7 +28,7 @@ from typing import TYPE_CHECKING, Any
 from pdmd.errors import UserError, explained, warn_once
 from pdmd.io.checksums import cached_sha256, json_sha256
 from pdmd.io.files import cache_folder, parse_json, refuse_pointers, whole_folder, write_text
-from pdmd.libraries.differences import dtype_option
+from pdmd.io.libraries.differences import dtype_option
 from pdmd.teachers.sources.download import small_files
 from pdmd.teachers.sources.headers import (
     PREDICTIONS,

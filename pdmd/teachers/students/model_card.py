@@ -19,7 +19,7 @@ import numpy as np
 from pdmd.errors import visible
 from pdmd.flow import shift_of, time_grid
 from pdmd.io.files import parse_json
-from pdmd.io.hub import HUB_ID
+from pdmd.io.network.hub import HUB_ID
 from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.runtime.embeddings import lacks_text_model
 from pdmd.teachers.sources.built_in import SHIPPED

@@ -18,7 +18,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from pdmd.flow import shift_of
-from pdmd.io.hub import HUB_ID, split
+from pdmd.io.network.hub import HUB_ID, split
 from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.families.stock.teacher import StockTeacher
 from pdmd.teachers.sources.kinds import call_parameters

@@ -24,7 +24,7 @@ from pdmd.distributed import processes
 from pdmd.distributed.processes import RowSplit
 from pdmd.draw import Batch, Stream, random_stream
 from pdmd.errors import during
-from pdmd.io.progress import Bars, no_bars
+from pdmd.io.console.progress import Bars, no_bars
 from pdmd.plan import Phase
 from pdmd.prompt_files.prompt_file import Log
 from pdmd.rollout import simulate

@@ -25,7 +25,7 @@ from pdmd.domains import domain_of
 from pdmd.domains.captions import compose
 from pdmd.domains.compat import earlier_captions
 from pdmd.errors import UserError, during
-from pdmd.io.progress import Update, add_bar, progress_bars
+from pdmd.io.console.progress import Update, add_bar, progress_bars
 from pdmd.prompt_files.compat import READINGS, with_only_image
 from pdmd.prompt_files.prompt_file import Log, Row, read_rows
 from pdmd.teachers import MIXTURE, MODULE, UNCONDITIONAL, Cond, Prompts, Teacher

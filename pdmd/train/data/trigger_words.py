@@ -10,7 +10,7 @@ from safetensors import SafetensorError
 
 from pdmd.config import Config
 from pdmd.errors import UserError
-from pdmd.io.once import log_once_per_command, warn_once_per_command
+from pdmd.io.console.once import log_once_per_command, warn_once_per_command
 from pdmd.teachers.sources.headers import trigger_phrase
 from pdmd.teachers.sources.lora_files import local_lora_file
 

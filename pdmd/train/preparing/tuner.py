@@ -19,7 +19,7 @@ from torch.utils._pytree import tree_leaves, tree_map_only
 
 from pdmd.distributed import sharding
 from pdmd.errors import first_line
-from pdmd.libraries.requirements import require
+from pdmd.io.libraries.requirements import require
 from pdmd.protocol import Cond
 from pdmd.teachers.interface import Compute
 from pdmd.teachers.runtime.runner import ATTENTION, Runner

@@ -47,7 +47,7 @@ def find_trained(
     if not names_checkpoint(name):
         source = find_model(name, module=module) if module else find(name)
         return replace(source, moved_teacher=moved) if moved else source
-    from pdmd.io.progress import announce
+    from pdmd.io.console.progress import announce
     from pdmd.train.students.checkpoint_student import student_of
 
     announce(f"reading {name}")

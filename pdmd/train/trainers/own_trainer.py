@@ -22,8 +22,8 @@ from pdmd.errors import Interrupted, UserError, first_line
 from pdmd.guards.overrides import check_overrides, defines_loss
 from pdmd.io.arguments import refusal
 from pdmd.io.checksums import json_sha256, sha256
-from pdmd.io.function_name import FUNCTION_NAME
-from pdmd.io.python_file import function_in
+from pdmd.io.user_code.function_name import FUNCTION_NAME
+from pdmd.io.user_code.python_file import function_in
 from pdmd.plan import Plan
 from pdmd.prompt_files.prompt_file import Log
 from pdmd.run import Run

@@ -27,7 +27,7 @@ from pdmd.distributed import processes
 from pdmd.distributed.processes import RowSplit
 from pdmd.domains import domain_of
 from pdmd.flow import renoise
-from pdmd.io.progress import Bars, no_bars
+from pdmd.io.console.progress import Bars, no_bars
 from pdmd.plan import Phase, by_expert
 from pdmd.rollout import simulate
 from pdmd.teachers import UNCONDITIONAL, Cond, Prompts, Teacher, expert_at

@@ -18,7 +18,7 @@ from pdmd.benchmark.results.schema import load
 from pdmd.benchmark.running import timed
 from pdmd.benchmark.samples.speed import Speed, read_speed, speedup
 from pdmd.benchmark.suites import MOTION, load_prompts
-from pdmd.io.progress import no_progress
+from pdmd.io.console.progress import no_progress
 from pdmd.sample import load_model, stopwatch
 from tests.support import tiny_pipelines, wording
 from tests.support.random_students import write_fine_tune

@@ -14,7 +14,7 @@ from transformers import AutoImageProcessor, AutoModel
 from pdmd.benchmark.features import dino, weights
 from pdmd.benchmark.features.dino import POSITIONS, SIDE3, Dinov2, Dinov3, preprocess, to_timm
 from pdmd.errors import UserError
-from pdmd.libraries.installed import is_before
+from pdmd.io.libraries.installed import is_before
 from tests.acceptance import stand_ins
 from tests.support.simulation.card import card
 

@@ -23,7 +23,7 @@ from pdmd.benchmark.features.musiq import Musiq
 from pdmd.benchmark.features.raft import Raft
 from pdmd.errors import UserError
 from pdmd.io.checksums import sha256
-from pdmd.libraries.installed import is_before
+from pdmd.io.libraries.installed import is_before
 from tests.support.hub import PAGE, serving
 from tests.support.versions import skip_without
 
@@ -330,7 +330,7 @@ def test_a_repositorys_name_is_downloaded_only_with_fetch(tmp_path, monkeypatch,
 
 def test_a_repositorys_name_needs_the_hubs_library(monkeypatch) -> None:
     """The light install measures LPIPS without it."""
-    for module in "pdmd.benchmark.features.weights", "pdmd.libraries.requirements":
+    for module in "pdmd.benchmark.features.weights", "pdmd.io.libraries.requirements":
         monkeypatch.setattr(f"{module}.version_of", lambda package: None)
     with pytest.raises(UserError, match=r"needs huggingface-hub, which is not installed; run: pip install"):
         weights.download("lpips_trunk", weights_sources.VGG)

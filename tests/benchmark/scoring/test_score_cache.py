@@ -36,7 +36,7 @@ from pdmd.benchmark.scoring.scorer import Scorer
 from pdmd.benchmark.suites import SUITES, get_suite
 from pdmd.errors import UserError
 from pdmd.io import checksums
-from pdmd.io.progress import no_progress
+from pdmd.io.console.progress import no_progress
 from tests.support.measured import measure
 from tests.support.read_folders import match
 

@@ -9,7 +9,7 @@ from pdmd.benchmark.features.dino import Dinov2
 from pdmd.benchmark.unpaired.images import ShippedSet, find_shipped, generated, sampler_record
 from pdmd.benchmark.unpaired.unconditional import IMAGES
 from pdmd.errors import UserError
-from pdmd.io.progress import no_progress
+from pdmd.io.console.progress import no_progress
 from pdmd.sample import Guided
 from pdmd.teachers import Compute, load_teacher
 from tests.scripts.ship_sets import TEACHER, sets_of, write

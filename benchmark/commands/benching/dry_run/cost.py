@@ -21,7 +21,7 @@ from typing import cast
 from rich.text import Text
 
 from pdmd.errors import listed, visible
-from pdmd.io.terminal import print_for_people
+from pdmd.io.console.terminal import print_for_people
 from pdmd.memory.machine import GPU, GPUS, HOUR, device_in_words, duration, read_gpus, size_in_words, typical_gpu
 from pdmd.memory.sampling import sample_flops
 

@@ -23,9 +23,9 @@ from pathlib import Path
 from typing import Any
 
 from pdmd.errors import OptionError, UserError, explained, warn, warn_once
-from pdmd.io import hub
-from pdmd.io.function_name import FUNCTION_NAME
-from pdmd.io.python_imports import source_of
+from pdmd.io.network import hub
+from pdmd.io.user_code.function_name import FUNCTION_NAME
+from pdmd.io.user_code.python_imports import source_of
 from pdmd.memory.sampling import network_calls
 from pdmd.memory.sizes import Size, size_of
 from pdmd.run_record.run_config import read_config, recorded_teacher, trains_module

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from pdmd.errors import UserError
-from pdmd.libraries.requirements import LibraryError, missing_class
+from pdmd.io.libraries.requirements import LibraryError, missing_class
 from pdmd.teachers.families.stock.loop import refusal
 from pdmd.teachers.families.stock.teacher import StockTeacher
 from pdmd.teachers.runtime.embeddings import model_class

@@ -25,7 +25,7 @@ from torch.nn.functional import pad
 
 from pdmd.errors import UserError
 from pdmd.io.checksums import json_sha256
-from pdmd.io.progress import Update
+from pdmd.io.console.progress import Update
 from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.families.stock.loop import refusing
 from pdmd.teachers.families.stock.recording import Condition, Conditions, PromptImage, Recording

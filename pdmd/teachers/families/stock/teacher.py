@@ -33,8 +33,8 @@ from pdmd.distributed import processes
 from pdmd.distributed.sharding import is_sharded
 from pdmd.errors import OptionError, UserError, first_line
 from pdmd.flow import shift_of
+from pdmd.io.console.progress import Update
 from pdmd.io.files import parse_json
-from pdmd.io.progress import Update
 from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.families.stock import arguments, batches
 from pdmd.teachers.families.stock.loop import Loop, refusing

@@ -10,11 +10,11 @@ from pathlib import Path
 
 from pdmd.errors import UserError, first_line
 from pdmd.io.checksums import sha256
-from pdmd.io.file_formats import FILTER_ADVICE, format_problem, is_web_page
+from pdmd.io.console.progress import Update, add_bar, progress_bars
 from pdmd.io.files import write_atomically
-from pdmd.io.progress import Update, add_bar, progress_bars
-from pdmd.io.proxies import URLLIB, proxy_fault, setup_fault
-from pdmd.io.retries import is_transient, when_to_retry, with_retries
+from pdmd.io.network.file_formats import FILTER_ADVICE, format_problem, is_web_page
+from pdmd.io.network.proxies import URLLIB, proxy_fault, setup_fault
+from pdmd.io.network.retries import is_transient, when_to_retry, with_retries
 
 #: The seconds for which a server may stay silent. The whole download may take any time.
 TIMEOUT = 30

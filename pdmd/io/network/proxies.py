@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from urllib.parse import urlsplit
 
 from pdmd.errors import causes, first_line
-from pdmd.io.retries import status_of
+from pdmd.io.network.retries import status_of
 
 NEEDS_LOGIN = 407
 #: How a proxy answers a request without TLS if it refuses the server, or cannot reach it.

@@ -22,8 +22,8 @@ from types import ModuleType
 from typing import Any
 
 from pdmd.errors import UserError, explained, suggest
-from pdmd.io.module_clash import UserFile, check_no_clash, user_file
-from pdmd.io.python_imports import imports_of, package_root
+from pdmd.io.user_code.module_clash import UserFile, check_no_clash, user_file
+from pdmd.io.user_code.python_imports import imports_of, package_root
 
 
 class _WeakModule(ModuleType):

@@ -23,10 +23,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from pdmd.errors import INTERRUPTED, Stopped, UserError, causes, first_line, out_of_memory, print_message
+from pdmd.io.console.once import one_command
 from pdmd.io.files import with_home
-from pdmd.io.once import one_command
-from pdmd.libraries.installed import is_before
-from pdmd.libraries.requirements import missing_module
+from pdmd.io.libraries.installed import is_before
+from pdmd.io.libraries.requirements import missing_module
 from pdmd.version import __version__
 
 if TYPE_CHECKING:

@@ -18,7 +18,7 @@ from copy import copy
 from functools import partial
 from pathlib import Path
 
-from pdmd.io.python_imports import (
+from pdmd.io.user_code.python_imports import (
     folders_among,
     imports_in,
     package_root,

@@ -6,7 +6,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from pdmd.io.checksums import hub_sha256, sha256
-from pdmd.io.file_formats import FILTER_ADVICE, format_problem, is_web_page
+from pdmd.io.network.file_formats import FILTER_ADVICE, format_problem, is_web_page
 
 
 def check_arrival(path: Path) -> str:

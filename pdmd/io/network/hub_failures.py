@@ -10,10 +10,10 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from pdmd.errors import causes, first_line
-from pdmd.io.file_formats import FILTER_ADVICE
-from pdmd.io.proxies import HTTPX, REQUESTS, Client, proxy_fault, setup_fault
-from pdmd.io.retries import is_transient
-from pdmd.libraries.differences import has_answer, hub_uses_requests, server_message
+from pdmd.io.libraries.differences import has_answer, hub_uses_requests, server_message
+from pdmd.io.network.file_formats import FILTER_ADVICE
+from pdmd.io.network.proxies import HTTPX, REQUESTS, Client, proxy_fault, setup_fault
+from pdmd.io.network.retries import is_transient
 
 NOT_FOUND = 404
 #: An address in an error's text. The group leaves out the path and the query, which may have a signature.

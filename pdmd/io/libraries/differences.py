@@ -15,7 +15,7 @@ from contextlib import contextmanager, nullcontext
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
-from pdmd.libraries.installed import install_command, is_before, version_of
+from pdmd.io.libraries.installed import install_command, is_before, version_of
 
 if TYPE_CHECKING:
     import torch

@@ -23,7 +23,7 @@ from rich.table import Column
 from rich.text import Text
 
 from pdmd.errors import visible
-from pdmd.io.terminal import print_line
+from pdmd.io.console.terminal import print_line
 
 #: The shortest and the longest time between two lines of a bar in a log, in seconds.
 MIN_INTERVAL, MAX_INTERVAL = 10.0, 600.0

@@ -16,8 +16,8 @@ from pathlib import Path
 
 from pdmd.errors import UserError, warn_once
 from pdmd.io.files import relative_path
-from pdmd.io.python_imports import Import, folders_among, imports_in, imports_of, is_installed, users_imports
-from pdmd.io.reached_imports import reached_modules, statements_that_run
+from pdmd.io.user_code.python_imports import Import, folders_among, imports_in, imports_of, is_installed, users_imports
+from pdmd.io.user_code.reached_imports import reached_modules, statements_that_run
 
 
 @dataclass(frozen=True)

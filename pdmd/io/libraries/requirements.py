@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from pdmd.errors import UserError
-from pdmd.libraries.installed import OPENCV, install_command, is_before, package_of, version_of
+from pdmd.io.libraries.installed import OPENCV, install_command, is_before, package_of, version_of
 
 #: The lowest supported version of each package, its "floor", as in pyproject.toml. pdmd checks them itself, because
 #: pip may not have: a user who only compares samples can install pdmd with just a few of these packages.
