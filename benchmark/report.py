@@ -1,11 +1,13 @@
 """Step 6 of the benchmark, report: results and verdicts become files for people and for CI. Nothing is decided here.
 
-    write_report         one result: report.md and report.html beside its result.json
-    write_joint_report   several results: the same two files, which open with the verdicts and one table, and that table
-                         as table.csv and table.tex
-    write_comparison     `pdmd compare`: the terminal, a pull-request comment, JUnit XML and JSON
+    write_report        one result: report.md and report.html beside its result.json
+    overview_of         the table of several results, with each model's verdict
+    write_joint_report  several results: report.md and report.html, and that table as table.csv and table.tex
+    write_comparison    `pdmd compare`: the terminal, a pull-request comment, JUnit XML and JSON
+    write_page          `pdmd compare`: the HTML page
 
-Of several results, the first is the base. A label is the name under which a report shows a model.
+Of several results, the first is the base, against which the others are judged. A label is the name under which a report
+shows a model. render/ has the wording and the layout.
 """
 
 from __future__ import annotations
@@ -40,6 +42,40 @@ def write_report(result: Result, out: Path) -> None:
     saved = with_rows(out / "result.json", result)
     write_output(out / "report.md", markdown(saved, write_picture(saved, out)))
     write_output(out / "report.html", results_page({result.model: saved}, out))
+
+
+def overview_of(
+    results: Mapping[str, SavedResult],
+    verdicts: Mapping[str, Verdict],
+    command: str = "",
+    same_seed: Rule | None = None,
+    guessed_base: bool = False,
+) -> Overview:
+    """Return the table of several results, with the sentences around it. `verdicts` are by label, like `results`.
+
+    command       the command line that has just made the results, for the advice in the sentences
+    same_seed     if given, the table also compares each sample with the base's from the same seed, by this rule
+    guessed_base  whether pdmd has guessed the base. It then warns if the base looks like the faster model
+    """
+    base_row, *rows = model_rows(results, verdicts)
+    if same_seed:
+        rows = [_with_same_seed_columns(row, base_row, same_seed) for row in rows]
+    overview = overview_with_sentences(base_row, rows, verdicts, command)
+    if guessed_base:
+        warn_of_fast_base(overview)
+    return overview
+
+
+def _with_same_seed_columns(row: ModelRow, base: ModelRow, rule: Rule) -> ModelRow:
+    """Return a model's row with the columns of --same-seed: means such as the PSNR against the base's samples, and the
+    number of samples that the `rule` still counts as the same."""
+    try:
+        checks = check_all(pairs_of_results(base.saved, row.saved).pairs, rule, quiet=True)
+    except UserError as error:
+        return replace(row, details=[*row.details, f"no PSNR or SSIM: {error}"])
+    pairs = SameSeedComparison(base.label, row.label, rule, checks=checks)
+    same = f"{len(checks) - len(pairs.failed)} of {len(checks)}"
+    return replace(row, to_base=pairs.mean_cells() | {"same sample": (same, "")})
 
 
 def write_joint_report(results: Mapping[str, SavedResult], overview: Overview | None, out: Path) -> list[Path]:
@@ -93,37 +129,3 @@ def write_page(reporter: Reporter[Any], *paths: Path) -> None:
     for path in paths:
         write_output(path, page, COMPARISON)
     print(f"page: {visible(paths[-1])}")
-
-
-def overview_of(
-    results: Mapping[str, SavedResult],
-    verdicts: Mapping[str, Verdict],
-    command: str = "",
-    same_seed: Rule | None = None,
-    guessed_base: bool = False,
-) -> Overview:
-    """Return the table of several results, with the sentences around it. `verdicts` are by label, like `results`.
-
-    command       the command line that has just made the results, for the advice in the sentences
-    same_seed     if given, the table also compares each sample with the base's from the same seed, by this rule
-    guessed_base  whether pdmd has guessed the base. It then warns if the base looks like the faster model
-    """
-    base_row, *rows = model_rows(results, verdicts)
-    if same_seed:
-        rows = [_with_same_seed_columns(row, base_row, same_seed) for row in rows]
-    overview = overview_with_sentences(base_row, rows, verdicts, command)
-    if guessed_base:
-        warn_of_fast_base(overview)
-    return overview
-
-
-def _with_same_seed_columns(row: ModelRow, base: ModelRow, rule: Rule) -> ModelRow:
-    """Return a model's row with the columns of --same-seed: means such as the PSNR against the base's samples, and the
-    number of samples that the `rule` still counts as the same."""
-    try:
-        checks = check_all(pairs_of_results(base.saved, row.saved).pairs, rule, quiet=True)
-    except UserError as error:
-        return replace(row, details=[*row.details, f"no PSNR or SSIM: {error}"])
-    pairs = SameSeedComparison(base.label, row.label, rule, checks=checks)
-    same = f"{len(checks) - len(pairs.failed)} of {len(checks)}"
-    return replace(row, to_base=pairs.mean_cells() | {"same sample": (same, "")})

@@ -37,6 +37,26 @@ def is_archive(path: Path) -> bool:
     return path.suffix.lower() in SUFFIXES and path.is_file()
 
 
+@contextmanager
+def open_archive(path: Path) -> Iterator[Batch | Zipped]:
+    """Open an .npz or a .zip, and yield its images. Raises UserError if the file is damaged or too large. Damage that
+    only shows while the images are read becomes a UserError too."""
+    try:
+        with zipfile.ZipFile(path) as archive:
+            if path.suffix.lower() == ".zip":
+                with tempfile.TemporaryDirectory() as scratch:
+                    yield Zipped(path, archive, Path(scratch))
+            else:
+                names = archive.namelist()
+                first = "arr_0.npy" if "arr_0.npy" in names else names[0]
+                with archive.open(first) as array:
+                    yield Batch(path, array, [name for name in names if name != first])
+    except (zipfile.BadZipFile, zlib.error, OSError, EOFError, ValueError, IndexError, RuntimeError) as error:
+        if out_of_memory(error):
+            raise
+        raise UserError(f"cannot read {path}, which may be cut short: {first_line(error)}") from error
+
+
 class Batch:
     """The images in one array of an .npz, as uint8 (n, H, W, channels) or (n, channels, H, W), with 1 or 3 channels."""
 
@@ -132,26 +152,6 @@ class Zipped:
 
 def _suffix(member: zipfile.ZipInfo) -> str:
     return PurePosixPath(member.filename).suffix.lower()
-
-
-@contextmanager
-def open_archive(path: Path) -> Iterator[Batch | Zipped]:
-    """Open an .npz or a .zip, and yield its images. Raises UserError if the file is damaged or too large. Damage that
-    only shows while the images are read becomes a UserError too."""
-    try:
-        with zipfile.ZipFile(path) as archive:
-            if path.suffix.lower() == ".zip":
-                with tempfile.TemporaryDirectory() as scratch:
-                    yield Zipped(path, archive, Path(scratch))
-            else:
-                names = archive.namelist()
-                first = "arr_0.npy" if "arr_0.npy" in names else names[0]
-                with archive.open(first) as array:
-                    yield Batch(path, array, [name for name in names if name != first])
-    except (zipfile.BadZipFile, zlib.error, OSError, EOFError, ValueError, IndexError, RuntimeError) as error:
-        if out_of_memory(error):
-            raise
-        raise UserError(f"cannot read {path}, which may be cut short: {first_line(error)}") from error
 
 
 def _check_size(path: Path, total: int, largest: int) -> None:

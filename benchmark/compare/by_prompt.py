@@ -1,6 +1,11 @@
-"""The steps of the usual `pdmd compare`, which judges a student against its base prompt by prompt.
+"""The usual kind of `pdmd compare`, which judges a student against its base model prompt by prompt.
 
-The steps are: pair the files of both sides, score each side that has no usable result, align the results, and judge.
+Each of the two sides is a folder of samples, or a result: the result.json and CSV files of an earlier benchmark.
+
+1. `pair` matches the files of both sides, and finds out which sides have to be measured.
+2. `results_of` measures these, so that both sides have a result.
+3. `align` puts the two results' values side by side, for each metric and prompt.
+4. `judge` applies the gates. A gate fails if the student has lost more in one metric than the gate's margin allows.
 """
 
 from __future__ import annotations
@@ -66,6 +71,7 @@ def compare_sides(
     aligned = align(base_result, student_result, same_noise)
     comparison = judge(aligned, gates, ballots)
 
+    # A metric of optical flow is stored with the suffix DIS if the estimator of that name has measured it.
     measured = {name.removesuffix(DIS) for name in user_metrics_of(aligned.results.student.result)}
     for metric in user_metrics:
         # A margin means that the user wants a gate on this metric, so say if it was not even measured.
@@ -102,7 +108,7 @@ def results_of(sides: Sides) -> list[Path]:
 
         results = make_results(sides.request, list(sides.to_measure.values()), sides.gates)
         new_results = dict(zip(sides.to_measure, results, strict=True))
-    for folder, old_result in sides.replaced.items():
+    for folder, old_result in sides.replaced.items():  # a result that was measured again keeps its marks and gates
         _copy_stale_mark(old_result.path, new_results[folder])
         if recorded := recorded_gates(old_result.result):
             save(with_recorded_gates(load(new_results[folder]), *recorded), new_results[folder])
@@ -112,7 +118,7 @@ def results_of(sides: Sides) -> list[Path]:
 def _copy_stale_mark(old_result: Path, new_result: Path) -> None:
     """Mark a result that was measured again as stale if, and only if, the old result is stale.
 
-    Measuring a stale result's samples again makes them no newer.
+    A result is stale if a later benchmark in its folder broke off. Measuring its samples again makes them no newer.
     """
     mark = new_result.with_name(STALE)
     mark.unlink(missing_ok=True)
@@ -123,9 +129,9 @@ def _copy_stale_mark(old_result: Path, new_result: Path) -> None:
 def with_flow_of_base(base: SavedResult, student: SavedResult, metrics: Any = ()) -> SavedResult:
     """Return the student's result, measured again with the base's estimator of optical flow if that is needed.
 
-    Each of pdmd's test worlds, such as sprites, has a default version of the estimator DIS. A stored base may be older
-    than that default, and values of two versions cannot be compared. So a student that merely got the default is
-    measured again with the base's version. In all other cases, and if its clips are gone, the result stays as it is.
+    Values from two versions of the estimator cannot be compared, and a stored base may be older than today's default.
+    This only concerns pdmd's toy data sets (`is_world`), and a student for which nobody has chosen the version. In all
+    other cases, and if its clips are gone, the result stays as it is.
     """
     domain = domain_of(student.result.made.prompts.domain or "open")
     got_default = domain.is_world and flow_of(student) == domain.flow and not causes_of(student.result).chose_flow

@@ -1,4 +1,12 @@
-"""Which options of `pdmd compare` and `pdmd.compare` each kind of input ignores (../running/ignored_options.py)."""
+"""Warns of the options of `pdmd compare` that have no effect on the input that the user has given.
+
+For example, --device does nothing if both sides are stored results, since nothing is measured. Such an option is never
+refused, because scripts may pass it. It gets a warning, with the reason and perhaps with advice.
+
+A `Case` is a kind of input, with that reason and that advice. The table IGNORED lists, for each option, the cases that
+ignore it. Each kind of comparison calls one of the `warn_` functions with its `settings`, which are the options by
+their names in Python.
+"""
 
 from __future__ import annotations
 
@@ -29,31 +37,38 @@ from ..running.ignored_options import (
 from ..suites import DIVERSITY, SUITES
 from .pair.sides import Sides
 
+# Both sides are stored results.
 RESULTS = Case("stored results are read as they are")
 NOTHING_MEASURED = Case("stored results need no measuring")
 NO_NEW_RESULT = Case("stored results give no new result or page", "to get a page, add --html FILE")
 NO_CLIPS = Case("these results have no clips to measure again")
+# A side is a folder of samples, which is measured.
 FOLDERS = Case("a comparison samples no model")
+# Each sample is checked against its reference from the same seed.
 SAME_SEED = Case("samples from the same seed get no suite's metrics")
 SAME_SEED_RESULTS = Case("stored results have paired their samples already")
 NO_NETWORK = Case("this check runs no network", "to measure LPIPS, add --same-seed and --fetch")
 NEVER_UNDECIDED = Case("samples from the same seed either pass or fail")
+# The images are compared as two sets.
 SETS = Case("the images are compared as sets, without prompts or seeds", "to get pairs, see --names")
+# There is no place for an output.
 OWN_PAGE = Case("this comparison stores only a page, which --html names")
 NO_FILES = Case("pdmd.compare stores nothing for this kind of comparison")
 NO_BLIND_PAGE = Case("there is no page to vote on", "add --blind FILE")
+# --accept stores a result as the new baseline.
 ACCEPT = Case("--accept stores the result as it is", "leave that to pdmd bench, or to a comparison without --accept")
 NO_OLD_BASELINE = Case("there was no baseline that the result could be compared with")
 
-_UNPAIRED = (RESULTS, SAME_SEED_RESULTS, SETS, ACCEPT)
+#: The cases in which no file is matched to a prompt, and those in which no model is sampled.
+_NO_MATCHING = (RESULTS, SAME_SEED_RESULTS, SETS, ACCEPT)
 _NO_MODEL = (FOLDERS, NOTHING_MEASURED, SAME_SEED, SETS)
 
 IGNORED: Table = {
     # How folders are read and measured
-    "suite": _UNPAIRED,
-    "clips": _UNPAIRED,
+    "suite": _NO_MATCHING,
+    "clips": _NO_MATCHING,
     "images": (RESULTS, SAME_SEED_RESULTS, ACCEPT),
-    "prompts": _UNPAIRED,
+    "prompts": _NO_MATCHING,
     "name_patterns": (SAME_SEED_RESULTS, MANIFESTS),
     "weights": (RESULTS, ACCEPT),
     "fetch": (RESULTS, ACCEPT),
@@ -71,7 +86,7 @@ IGNORED: Table = {
     "question": (NO_BLIND_PAGE,),
     **dict.fromkeys(("markdown", "junit", "json"), (NO_OLD_BASELINE,)),
     # Only in Python
-    **dict.fromkeys(("domain", "limit"), _UNPAIRED),
+    **dict.fromkeys(("domain", "limit"), _NO_MATCHING),
     "first_frames": (RESULTS, SAME_SEED, SETS),
     "dynamic_degree": (RESULTS, NO_FLOW, SAME_SEED, SETS),
     **dict.fromkeys(("base", "command", "shard"), (NOTHING_MEASURED, SAME_SEED, SETS)),
@@ -89,12 +104,11 @@ def warn_of_settings(settings: Mapping[str, Any], *cases: Case) -> None:
     warn_of_ignored(IGNORED, _given(settings), cases)
 
 
-def _given(settings: Mapping[str, Any]) -> list[str]:
-    return [name for name, value in settings.items() if value and value != DEFAULTS.get(name)]
-
-
 def without_satisfied(settings: Mapping[str, Any], results: Sequence[SavedResult]) -> dict[str, Any]:
-    """Return the settings without those that only state what holds for all `results`, such as their suite."""
+    """Return the settings without those that only state what holds for all `results`.
+
+    For example, --suite motion needs no warning if both results are of that suite.
+    """
     is_satisfied = {
         "suite": all(saved.result.suite == settings.get("suite") for saved in results),
         "clips": all(saved.has_clips for saved in results),
@@ -105,12 +119,16 @@ def without_satisfied(settings: Mapping[str, Any], results: Sequence[SavedResult
     return {name: value for name, value in settings.items() if not is_satisfied.get(name)}
 
 
+def _given(settings: Mapping[str, Any]) -> list[str]:
+    return [name for name, value in settings.items() if value and value != DEFAULTS.get(name)]
+
+
 def _has_any(saved: SavedResult, metrics: Sequence[str]) -> bool:
     return any(can_compare(saved, metric) for metric in metrics)
 
 
 def warn_for_sides(sides: Sides, settings: Mapping[str, Any]) -> None:
-    """Name the settings that a comparison by prompts ignores."""
+    """Name the settings that the usual comparison ignores. `sides.request` is None if nothing has to be measured."""
     stored = [path for path in sides.paths if path.resolve() not in sides.to_measure and is_result(path)]
     if sides.request is None:
         warn_for_results(stored, settings)
@@ -150,8 +168,10 @@ def warn_for_accept(new: Path, settings: Mapping[str, Any]) -> None:
 
 
 def _warn_of_missing_networks(saved: SavedResult, settings: Mapping[str, Any]) -> None:
-    """Warn if only the folder gets a network of the paper's metrics, so that the comparison cannot use that network.
-    RAFT is not meant, since the stored result chooses the estimator of flow."""
+    """Warn if --fetch or --weights gives the folder a metric, such as LPIPS, that the stored result `saved` lacks.
+
+    The comparison cannot use such a metric. Optical flow is skipped, since the stored result chooses its estimator.
+    """
     for metric in causes_of(saved.result).no_weights:
         network = spec(metric).network or ""
         if spec(metric).of_flow or network not in SOURCES or not SOURCES[network].required:
@@ -164,16 +184,25 @@ def _warn_of_missing_networks(saved: SavedResult, settings: Mapping[str, Any]) -
             return
 
 
+# The advice on how to make an option take effect.
+
+
 def _how_to_measure_again(results: Sequence[SavedResult], options: Mapping[str, Any]) -> str:
-    """Return advice with the commands that measure the results' samples with further `options`."""
+    """Return advice with the commands that measure the results' samples with further `options`.
+
+    To add a network, a result's own benchmark can be repeated, which reuses its samples. Other options need a new
+    benchmark of the stored samples. If these are gone, the advice has no command.
+    """
     arguments = shlex.join(_as_arguments(options))
     only_adds_networks = options.keys() <= {"weights", "fetch"}
     commands = []
     for saved in results:
-        same_command = bench_command(saved.result) if only_adds_networks else ""  # it reuses the samples
-        if not (same_command or all(map(_can_measure_again, results))):
+        if only_adds_networks and (own_command := bench_command(saved.result)):
+            commands.append(f"{own_command} {arguments}")
+        elif all(map(_can_measure_again, results)):
+            commands.append(f"{_command_for_samples(results, options)} {arguments}")
+        else:
             return f"repeat the benchmark that made {saved.path.parent}, with {arguments}"
-        commands.append(f"{same_command or _command_for_samples(results, options)} {arguments}")
     return f"first run {' && '.join(dict.fromkeys(commands))} and then compare its results"
 
 

@@ -1,10 +1,16 @@
-"""The entry point of `pdmd compare` and `pdmd.compare`, which chooses how to compare a base with a student.
+"""The entry point of `pdmd compare` and `pdmd.compare`, which chooses how to compare a base model with its student.
 
-There are three kinds of comparison:
+Each side is a folder of samples, a result that a benchmark has saved, an archive of images, or a single file. The first
+row that applies decides:
 
-- As pairs, which is the usual kind. The samples of two folders or results are matched prompt by prompt (by_prompt.py).
-- As sets. Two folders of images that have no pairs are compared by their distributions (sets.py).
-- From the same seed. Each sample is checked against its reference, which it should nearly equal (same_seed.py).
+    input                                    kind of comparison
+    two single files, or --same-seed         same seed: each sample should nearly equal its reference (same_seed.py)
+    an .npz or a .zip, or --as sets          as sets: two distributions of images, without a verdict (sets.py)
+    files that pair up by prompt or by name  by prompt, the usual kind: gates judge each metric's loss (by_prompt.py)
+    two folders of images without pairs      as sets
+
+`settings` are the other options, by their names in Python, such as suite, weights and device. They say how folders
+are measured.
 """
 
 from __future__ import annotations
@@ -62,18 +68,13 @@ def choose_kind_and_compare(
     allow: Sequence[str] = (),
     **settings: Any,
 ) -> Comparison | SetComparison | SameSeedComparison:
-    """Compare two folders or results as pairs, unless the paths or the options call for another kind of comparison.
+    """Compare the two sides in the way that they and the options call for.
 
-    - Two single files, or any sides with `same_seed`, get the check from the same seed. `tolerance` multiplies its
-      limits, and `allow` names the differences that may pass.
-    - With `as_sets`, or if a side is an archive, the sides are compared as sets.
-    - Two folders of images that turn out to have no pairs are compared as sets too.
-
-    Some options need pairs, and so rule sets out: gates, the `ballots` of human voters, `needs_pairs`, and the settings
-    in NEED_PAIRS. The `settings` say how folders are measured.
-
-    Despite its similar name, `same_noise` does not choose the kind of comparison. It only demands that the two samples
-    of each pair have the same seed.
+    gates_file        the user's limits on each metric's loss, in place of the default gates
+    same_noise        demand that the two samples of a pair have the same seed. This does not choose the kind
+    ballots           people's votes on the pairs
+    needs_pairs       never fall back to sets. Gates, ballots and the settings in NEED_PAIRS imply this
+    tolerance, allow  for the same seed: a factor on the limits, and the names of the differences that may pass
 
     Raises UserError if the two sides cannot be compared, and if a comparison of sets lacks the weights of DINOv2.
     """
@@ -82,8 +83,7 @@ def choose_kind_and_compare(
     sides = [base, student]
     if same_seed or any(map(is_sample, sides)):
         _check_same_seed_options(sides, same_noise, ballots, as_sets, settings)
-        # Drop the settings that `compare_samples` does not take. Nothing is lost: the call above refuses "downscale"
-        # and "metrics" if they were set. "most_must_pair" demands that most files have a partner, and here all must.
+        # `compare_samples` does not take these. The first two are empty by now, and here every file needs a partner.
         for name in ("downscale", "metrics", "most_must_pair"):
             settings.pop(name, None)
         rule = Rule(1.0 if tolerance is None else tolerance, allow, has_metrics=same_seed)
@@ -110,11 +110,9 @@ def _as_pairs_or_else_sets(
 ) -> Comparison | SetComparison:
     """Compare the sides as pairs. If they have no pairs but enough images, fall back to a comparison of sets."""
     base, student = sides
-    # The suite DIVERSITY reads images, unless it is told to read clips.
-    asks_for_images = settings.get("suite") == DIVERSITY.name and not settings.get("clips")
     are_folders = all(side.is_dir() and not is_result(side) for side in sides)
     folders = read_folders(sides, keeps_previews=bool(settings.get("images"))) if are_folders else {}
-    image_count = 0 if needs_pairs else _fewest_images(folders, beside_videos=asks_for_images)
+    image_count = 0 if needs_pairs else _fewest_images(folders, settings)
     could_be_sets = image_count >= MIN_IMAGES
     try:
         # If sets are an alternative, a few names that agree by accident do not count as pairs.
@@ -132,6 +130,55 @@ def _as_pairs_or_else_sets(
             too_few = f"as sets, each folder needs {MIN_IMAGES} images, and the smaller has {image_count}"
             raise UserError(f"{refusal}; {too_few}") from refusal
         raise
+
+
+def _as_sets(
+    sides: list[Path],
+    folders: Mapping[Path, Folder],
+    refusal: NoPairsError | None,
+    same_noise: bool,
+    settings: dict[str, Any],
+) -> SetComparison:
+    """Compare two folders or archives as sets of images, by their DINOv2 embeddings.
+
+    `refusal` says why the sides have no pairs. It is None if the user asked for sets, or gave an archive.
+    """
+    from ..running.request import distinct_names
+    from .sets import compare_folders
+
+    for side in sides:
+        if not is_archive(side) and (is_result(side) or not side.is_dir()):
+            raise UserError(f"{side} is not a set of images; give a folder of images, an .npz or a .zip")
+    check_keeps_dinov2(settings.get("without", ()))
+    encoder = load("dinov2", settings.get("weights", {}), settings.get("device", "cpu"), settings.get("fetch", False))
+    if encoder is None:
+        advice = "add --fetch to compare the folders as sets, with DINOv2 (88 MB)"
+        raise UserError(f"{refusal}, or {advice}" if refusal else advice)
+    # Warn of the options that sets ignore. The suite DIVERSITY is not among them, since it only asks for images.
+    other_suite = settings.get("suite") not in (None, DIVERSITY.name)
+    warn_of_settings(settings | {"suite": other_suite, "other_noise": not same_noise}, SETS)
+    warn_of_ignored_weights(settings.get("weights", {}), ["dinov2"])
+    if refusal is None:
+        why_sets = ""
+    elif isinstance(refusal, OnlyCountersError):  # the files are merely numbered, and equal numbers differ in size
+        why_sets = OTHER_SIZES
+    else:
+        why_sets = OTHER_NAMES
+    return compare_folders(
+        [folders[side] for side in sides], distinct_names(sides), encoder, settings.get("quiet", False), why_sets
+    )
+
+
+def _fewest_images(folders: Mapping[Path, Folder], settings: Mapping[str, Any]) -> int:
+    """Return the number of images on the smaller side, or 0 unless both sides are folders of images.
+
+    A folder that also has videos only counts if the user has asked for images, with the suite DIVERSITY and no --clips.
+    """
+    asks_for_images = settings.get("suite") == DIVERSITY.name and not settings.get("clips")
+    is_about_videos = not asks_for_images and any(folder.has_clips for folder in folders.values())
+    if not folders or is_about_videos:
+        return 0
+    return min(len(folder.images.samples) for folder in folders.values())
 
 
 def _check_same_seed_options(
@@ -160,49 +207,3 @@ def _sets_have_no_pairs(has_archive: bool, as_sets: bool) -> str:
     if as_sets:
         remedies.append("leave out --as sets")
     return f"sets have no pairs, which {options} need; {', and '.join(remedies)}"
-
-
-def _fewest_images(folders: Mapping[Path, Folder], beside_videos: bool = False) -> int:
-    """Return the number of images on the smaller side, or 0 unless both sides are folders of images.
-
-    A folder that also has videos counts as a folder of images only with `beside_videos`.
-    """
-    if not folders or (not beside_videos and any(folder.has_clips for folder in folders.values())):
-        return 0
-    return min(len(folder.images.samples) for folder in folders.values())
-
-
-def _as_sets(
-    sides: list[Path],
-    folders: Mapping[Path, Folder],
-    refusal: NoPairsError | None,
-    same_noise: bool,
-    settings: dict[str, Any],
-) -> SetComparison:
-    """Compare two folders or archives as sets of images, by their DINOv2 embeddings.
-
-    `refusal` says why the sides have no pairs. It is None if the user asked for sets, or gave an archive.
-    """
-    from ..running.request import distinct_names
-    from .sets import compare_folders
-
-    for side in sides:
-        if not is_archive(side) and (is_result(side) or not side.is_dir()):
-            raise UserError(f"{side} is not a set of images; give a folder of images, an .npz or a .zip")
-    check_keeps_dinov2(settings.get("without", ()))
-    encoder = load("dinov2", settings.get("weights", {}), settings.get("device", "cpu"), settings.get("fetch", False))
-    if encoder is None:
-        advice = "add --fetch to compare the folders as sets, with DINOv2 (88 MB)"
-        raise UserError(f"{refusal}, or {advice}" if refusal else advice)
-    other_suite = settings.get("suite") not in (None, DIVERSITY.name)
-    warn_of_settings(settings | {"suite": other_suite, "other_noise": not same_noise}, SETS)
-    warn_of_ignored_weights(settings.get("weights", {}), ["dinov2"])
-    if refusal is None:
-        why_sets = ""
-    elif isinstance(refusal, OnlyCountersError):  # the files are merely numbered, and equal numbers differ in size
-        why_sets = OTHER_SIZES
-    else:
-        why_sets = OTHER_NAMES
-    return compare_folders(
-        [folders[side] for side in sides], distinct_names(sides), encoder, settings.get("quiet", False), why_sets
-    )

@@ -1,7 +1,12 @@
-"""Runs `pdmd compare` for two single files, or for two folders or results with --same-seed.
+"""Runs `pdmd compare` for two single files, or for two folders or saved results with --same-seed.
 
-This check is for changes that should leave the samples nearly the same, such as caching or quantisation. This module
-finds the pairs, and ../same_seed/ judges them.
+This check is for changes that should leave the samples nearly the same, such as caching or quantisation. Each sample of
+the base is a reference, and the student's sample from the same prompt and seed has to look like it:
+
+    pdmd compare before/cat.png after/cat.png
+    pdmd compare before after --same-seed
+
+This module finds the pairs of files, and ../same_seed/ judges each pair.
 """
 
 from __future__ import annotations
@@ -69,12 +74,16 @@ def compare_samples(
         raise UserError(
             f"gates {gates.source}: pairs from the same seed take only {keys}; give them a file of their own"
         )
+
+    # Decide what to measure. Each `warn_of_` names the options that the user gave, but that have no effect here.
     warn_of_ignored_weights(weights or (), {LPIPS_TRUNK} - networks_left_out(without))
     if rule.has_metrics or gates or weights or fetch:  # any of these asks for PSNR, SSIM and LPIPS to be measured
         rule = replace(rule, limits=gates.pair_limits if gates else {})
         rule = with_metrics(rule, weights or {}, device, fetch, without)
     if rule.lpips is None:
         warn_of_settings({"device": device}, NO_NETWORK)
+
+    # Check one pair, or all pairs.
     base_name, student_name = names_of(sides)
     if any(map(is_sample, sides)):
         _check_two_samples(sides, settings)
@@ -145,6 +154,8 @@ def pairs_in(paths: Sequence[Path], out: Path, suite: str | None = None, clips: 
     media = list({path.resolve(): path for path in paths if path not in saved}.values())  # each folder once
     if not media:
         return pairs_of_results(saved[paths[0]], saved[paths[1]])
+
+    # Read the folders, and choose between clips and images. Nothing is measured, so the Request only matches files.
     for path in media:
         check_not_above_results(path)
     stored_files = [file for side in saved.values() for file in side.sample_files]
@@ -153,6 +164,8 @@ def pairs_in(paths: Sequence[Path], out: Path, suite: str | None = None, clips: 
     if all(side.has_clips for side in saved.values()):
         chosen_suite = suite_for_folders(chosen_suite, list(folders.values()))
     request = Request(chosen_suite, models=(), out=out, media=media, folders=folders, reports=False, **settings)
+
+    # Pair them. `announce` tells the user which files were found, and which are left out.
     pairs, matched = _pair_by_name(paths, saved, request)
     pairs.caveats += stale_caveats(list(saved.values()))
     kind_is_settled = suite or saved  # a named suite or a saved result says whether clips or images are meant

@@ -1,9 +1,9 @@
 """Compares two folders or archives of images as whole sets, for `pdmd compare`. This is the fallback for files that
 cannot be paired by prompt. The first side is the base, and the second is the student.
 
-The images are embedded with DINOv2, and result.py computes the distances, precision and coverage. These metrics are
-only reported: no gate applies to them. The comparison fails only for too many unreadable files, or for a visible
-artefact in nearly all of the student's images.
+The images are embedded with DINOv2, and ../unpaired/result.py computes the kernel distance (as in KID), the Fréchet
+distance, precision and coverage. These metrics are only reported. The comparison fails only for too many unreadable
+files, or for a visible artefact in nearly all of the student's images.
 """
 
 from __future__ import annotations
@@ -39,20 +39,6 @@ SHARED_SUBJECTS = (
 )
 #: Repeated images are reported if fewer than this share of a set's images differ.
 MIN_DISTINCT = 0.95
-
-
-@dataclass
-class _Remarks:
-    """What reading the two sides has shown.
-
-    notes     lines for below the table, such as which files were left out
-    repeats   a line for each set that has many identical images
-    failures  a failed check for each set that has too many unreadable images
-    """
-
-    notes: list[str]
-    repeats: list[str] = field(default_factory=list)
-    failures: list[Check] = field(default_factory=list)
 
 
 def compare_folders(
@@ -108,6 +94,20 @@ def compare_folders(
     )
 
 
+@dataclass
+class _Remarks:
+    """What reading the two sides has shown.
+
+    notes     lines for below the table, such as which files were left out
+    repeats   a line for each set that has many identical images
+    failures  a failed check for each set that has too many unreadable images
+    """
+
+    notes: list[str]
+    repeats: list[str] = field(default_factory=list)
+    failures: list[Check] = field(default_factory=list)
+
+
 def _add_remarks_on_set(folder: Path, read: ReadSet, skipped: list[str], drawn: int, remarks: _Remarks) -> None:
     """Add what is wrong with one side to `remarks`: files that were left out, and unreadable or repeated images.
 
@@ -136,7 +136,7 @@ def _add_remarks_on_set(folder: Path, read: ReadSet, skipped: list[str], drawn: 
 
 
 class FolderImages:
-    """The images in a folder, with the same interface as the archives in archives.py. `left_out` describes the files
+    """The images in a folder, with the same interface as an archive (archives.py). `left_out` describes the files
     that do not count."""
 
     def __init__(self, folder: Folder) -> None:

@@ -1,7 +1,12 @@
-"""The steps of `pdmd.assert_same_sample`, with which a user's test checks that a model still makes the same samples.
+"""The steps of `pdmd.assert_same_sample`, with which a user's test checks that a model still makes the same samples:
 
-If a pair differs, the new sample and a picture of the difference are saved for the user to look at. With
-PDMD_UPDATE_REFERENCES=1, the new sample replaces the reference instead.
+    pdmd.assert_same_sample(pipe("a fox", generator=seeded), "references/fox.png")
+
+If a sample differs from its reference, it is saved for the user to look at, with a picture of the difference. With
+PDMD_UPDATE_REFERENCES=1, it replaces the reference instead.
+
+A `Golden` is one stored reference: its `files`, the `new` sample, and the `pairs` to check. A batch has a Golden for
+each sample, unless all its references are in one .npy. A checked pair has failed if it has any `damage`.
 """
 
 from __future__ import annotations
@@ -32,20 +37,6 @@ from .batches import Golden, goldens_of, is_folder, is_missing
 from .check import CheckedPair, Pair, Rule, check_pair
 from .pictures import sheet
 from .references import UPDATE, frame_rate, may_update, save, update
-
-
-def rule_of(
-    tolerance: float = 1.0, allow: Sequence[str] = (), min_psnr: float | None = None, min_ssim: float | None = None
-) -> Rule:
-    """Return the rule for the assertion's arguments. Raises UserError for a value that is out of range."""
-    limits = {}
-    for metric, limit, highest in (PSNR, min_psnr, MAX_PSNR), (SSIM, min_ssim, 1):
-        if limit is None:
-            continue
-        if not 0 <= limit <= highest:
-            raise UserError(f"min_{metric} = {limit:g} is out of range; give a number from 0 to {highest:g}")
-        limits[metric] = limit
-    return Rule(tolerance, allow, has_metrics=bool(limits), limits=limits)
 
 
 def failure_of(new: Any, reference: Any, rule: Rule, picture: Any = None, batch: bool | None = None) -> str:
@@ -81,6 +72,20 @@ def failure_of(new: Any, reference: Any, rule: Rule, picture: Any = None, batch:
         count = f" ({len(missing)} references are missing)" if len(missing) > 1 else ""
         raise UserError(missing[0] + count)
     return "\n\n".join(failures + missing)
+
+
+def rule_of(
+    tolerance: float = 1.0, allow: Sequence[str] = (), min_psnr: float | None = None, min_ssim: float | None = None
+) -> Rule:
+    """Return the rule for the assertion's arguments. Raises UserError for a value that is out of range."""
+    limits = {}
+    for metric, limit, highest in (PSNR, min_psnr, MAX_PSNR), (SSIM, min_ssim, 1):
+        if limit is None:
+            continue
+        if not 0 <= limit <= highest:
+            raise UserError(f"min_{metric} = {limit:g} is out of range; give a number from 0 to {highest:g}")
+        limits[metric] = limit
+    return Rule(tolerance, allow, has_metrics=bool(limits), limits=limits)
 
 
 def _failure_files(picture: Any, goldens: Sequence[Golden]) -> FailureFiles:

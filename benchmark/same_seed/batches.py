@@ -1,11 +1,18 @@
-"""Works out which new sample belongs to which reference, from the two arguments of `assert_same_sample`.
+"""Works out which new sample belongs to which reference, for `assert_same_sample(new, reference)` in a user's test.
 
 Either argument may be a file, a folder, an array, a tensor, a list, or the output of a diffusers pipeline. A reference
 that does not exist yet is to be written from the new sample.
 
-The difficulty is that several images may be either the frames of one clip, or a batch of separate samples. Their form
-decides where it can: for example, a reference that is an .mp4 means a clip. Otherwise their content decides, because
-the frames of a clip resemble their neighbours.
+The difficulty is that several images may be the frames of one clip, or a batch of separate samples:
+
+    new                    reference             is read as
+    an image               "fox.png"             one sample
+    16 images              "fox.mp4"             one clip
+    a pipeline's `images`  "refs/"               a batch, with refs/0000.png, refs/0001.png and so on
+    several clips          "refs.npy"            a batch, with all its references in one file
+    4 images               a folder, or an .npy  a clip if neighbouring images resemble each other, or else a batch
+
+The user can settle the question with batch=True or batch=False.
 """
 
 from __future__ import annotations
@@ -41,7 +48,7 @@ NEIGHBOURS = 5  # this many pairs of neighbouring images are compared to tell a 
 
 @dataclass(frozen=True)
 class Golden:
-    """A reference, together with the new sample that would be stored in its place if the reference were rewritten.
+    """A reference ("golden file"), with the new sample that replaces it if the user asks to update the references.
 
     files  where the reference is stored: one file or folder, or a file for each frame. Empty if it is in memory
     new    the new sample: a path, uint8 (frames, H, W, 3), or any array if the reference is an .npy. None if a batch
@@ -75,23 +82,13 @@ def goldens_of(new: Any, reference: Any, batch: bool | None, allows_length: bool
         return [_golden("", new, reference)]
 
     samples = _samples_in(new)
-    if isinstance(reference, Path) and holds_array(reference):
+    if isinstance(reference, Path) and holds_array(reference):  # an .npy
         return [_golden_of_array(new, samples, reference)]
     references = _reference_files(samples, reference) if isinstance(reference, Path) else _samples_in(reference)
     goldens = []
     for index, (sample, its_reference) in enumerate(zip_longest(samples, references)):
         goldens.append(_golden(f"sample {index}", sample, its_reference))
     return goldens
-
-
-def is_missing(path: Path) -> bool:
-    """Return whether a reference has yet to be written. An empty folder is missing, but an unreadable file is not."""
-    return not os.path.lexists(path) or (path.is_dir() and not any(path.iterdir()))
-
-
-def is_folder(path: Path) -> bool:
-    """Return whether a path is or will be a folder. A path that does not exist yet will be if it has no extension."""
-    return os.path.isdir(path) or not (path.suffix or os.path.lexists(path))
 
 
 def _made_rereadable(sample: Any) -> Any:
@@ -157,6 +154,16 @@ def _array_to_store(new: Any, pixels: Any) -> Any:
         return as_array(samples_of(new))
     is_one_image = isinstance(pixels, np.ndarray) and len(pixels) == 1 and pixels.ndim == 4
     return pixels[0] if is_one_image else pixels
+
+
+def is_missing(path: Path) -> bool:
+    """Return whether a reference has yet to be written. An empty folder is missing, but an unreadable file is not."""
+    return not os.path.lexists(path) or (path.is_dir() and not any(path.iterdir()))
+
+
+def is_folder(path: Path) -> bool:
+    """Return whether a path is or will be a folder. A path that does not exist yet will be if it has no extension."""
+    return os.path.isdir(path) or not (path.suffix or os.path.lexists(path))
 
 
 def _files_in(reference: Any) -> list[Path]:
@@ -239,29 +246,24 @@ def _reference_files(samples: list[Any], folder: Path) -> list[Path]:
 
 
 def _is_batch(new: Any, reference: Any, allows_length: bool) -> bool:
-    """Guess whether `new` is a batch of samples, rather than one image or clip.
-
-    Several clips are a batch, and so are the `images` in a pipeline's output. Other images are a clip if the user lets
-    the number of frames change (`allows_length`), and are otherwise left to `_are_separate_images`. Folders and single
-    samples are dealt with first.
-    """
+    """Guess whether `new` is a batch of samples, rather than one image or clip."""
     samples = _samples_in(new)
     if isinstance(new, Path) and new.is_dir():
-        if not frame_files(new):  # the folder has no numbered images
-            return False  # its files would have to be paired by name, which is `pdmd.compare`'s job
-        if not _may_hold_clips(reference):
-            # The reference has no clips, so a clip in the new folder is no sample. Count only the numbered images, or
-            # a seed42.mp4 beside frame_0.png and frame_1.png would turn the frames into a batch.
-            samples = frame_files(new)
-    if len(samples) == 1:  # a single image is a batch of one if its reference is a folder of separate samples
+        numbered_images = frame_files(new)
+        if not numbered_images:  # other files would have to be paired by name, which is the job of `pdmd.compare`
+            return False
+        if not _may_hold_clips(reference):  # a seed42.mp4 beside frame_0.png and frame_1.png is then no sample
+            samples = numbered_images
+
+    # One image is a batch of one if its reference is a folder of separate samples.
+    if len(samples) == 1:
         is_folder_for_batch = isinstance(reference, Path) and is_folder(reference) and _is_batch_folder(reference)
         return is_folder_for_batch and not _is_clip(samples[0])
-    is_image_pipeline_output = getattr(new, "images", None) is not None
-    if is_image_pipeline_output or any(map(_is_clip, samples)):
+    # Several clips are a batch, and so are the `images` of a pipeline.
+    if getattr(new, "images", None) is not None or any(map(_is_clip, samples)):
         return True
-    if allows_length:
-        return False
-    return _are_separate_images(samples, reference)
+    # What is left are several images. A user who lets the number of frames change means a clip.
+    return not allows_length and _are_separate_images(samples, reference)
 
 
 def _are_separate_images(images: list[Any], reference: Any) -> bool:

@@ -1,7 +1,15 @@
 """Checks whether a new image or clip still shows the same as its reference from the same seed, and says so in words.
 
-artefacts/same_sample.py returns a Damage for each kind of difference, even if that difference is harmless. The user may
-also set gates on the pair's PSNR, SSIM and LPIPS. A failed gate becomes a Damage too, whose cause is the metric's name.
+`check_pair` takes a `Pair` and the user's `Rule`, and returns a `CheckedPair`, whose `line` is "the same sample" or,
+for example, "damaged: blurred in frames 12 to 40".
+
+../artefacts/same_sample.py measures each kind of difference, and returns a `Damage` for it, even if it is harmless:
+
+    cause   the kind's name for the user, such as "blur". Its `fault` has the advice for that kind
+    words   the difference in words, with the `frames` and the `place` where it is
+    excess  its size divided by its limit, so it `fails` above 1. It is CERTAIN for what has no size, as a missing file
+
+The user may also set limits ("gates") on PSNR, SSIM and LPIPS. A missed limit becomes a Damage too.
 """
 
 from __future__ import annotations
@@ -34,6 +42,62 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 NAMED_CAUSES = 2  # a pair's line names at most this many causes, since a longer list would hide the main one
+
+
+def check_pair(pair: Pair, rule: Rule, task: TaskProgress | None = None) -> CheckedPair:
+    """Compare a new sample with its reference, and return the outcome. `task` is told of the progress.
+
+    Raises UserError if a file cannot be read, and ValueError if LPIPS fails.
+    """
+    if pair.problem:
+        return CheckedPair(pair, [Damage(FAULTS[UNREADABLE], pair.problem, CERTAIN)])
+    if pair.new is None:
+        missing = [Damage(FAULTS[MISSING], "the new sample is missing", CERTAIN)]
+        if MISSING in rule.allow:
+            return CheckedPair(pair, damage=[], allowed=missing, excess=0.0)
+        return CheckedPair(pair, damage=missing)
+
+    differences, findings, metrics = pair.read(lambda reference, new: _compare_frames(reference, new, rule, task))
+
+    failed_by_cause: dict[str, Damage] = {}  # the findings are sorted, so this keeps the main failure of each cause
+    for finding in findings:
+        if finding.fails:
+            failed_by_cause.setdefault(finding.cause, finding)
+    damage = [finding for cause, finding in failed_by_cause.items() if cause not in rule.allow]
+    is_another_scene = bool(damage) and damage[0].cause == SCENE
+    if is_another_scene:  # everything else then differs too. Only blur is kept, since it can look like another scene
+        damage = [finding for finding in damage if finding.cause in (SCENE, "blur")]
+    return CheckedPair(
+        pair,
+        damage=[*damage, *_failed_gates(metrics, rule.limits)],
+        allowed=[finding for cause, finding in failed_by_cause.items() if cause in rule.allow],
+        excess=max((finding.excess for finding in findings if finding.cause not in rule.allow), default=0.0),
+        distances=(differences.by_frame["distance"] / 3).tolist(),  # it was summed over the three channels
+        metrics=metrics,
+        is_redrawn=is_clean_redraw(differences, damage, rule.tolerance),
+    )
+
+
+def _compare_frames(
+    reference: Frames, new: Frames, rule: Rule, task: TaskProgress | None
+) -> tuple[Differences, list[Damage], dict[str, float]]:
+    """Compare two samples, and return their raw differences, the findings, and the metrics by name.
+
+    The findings are a Damage for every kind of difference, whether it fails or not, sorted with the main one first. A
+    difference does not fail if the reference's lossy compression explains it.
+    """
+    for sample in reference, new:
+        if isinstance(sample, np.ndarray):
+            check_picture(Path("a sample"), sample.shape[2], sample.shape[1])  # raises for an unusable size
+    passes = 2 if rule.has_metrics else 1  # the metrics go through the frames a second time
+    new_frames = FramesWithProgress(new, task, passes) if task else new
+    differences = replace(differences_of(reference, new_frames), rates=_differing_rates(reference, new))
+    findings = damage_beyond_compression(reference, new, differences, rule.tolerance, rule.allow)
+    metrics = _metrics(reference, new_frames, rule.lpips) if rule.has_metrics else {}
+    return differences, findings, metrics
+
+
+# The input and the outcome.
 
 
 @dataclass(frozen=True)
@@ -163,56 +227,7 @@ class CheckedPair:
         return f"{words} in {'all frames' if len(damage.frames) == len(self.distances) else _ranges(damage.frames)}"
 
 
-def check_pair(pair: Pair, rule: Rule, task: TaskProgress | None = None) -> CheckedPair:
-    """Compare a new sample with its reference, and return the outcome. `task` is told of the progress.
-
-    Raises UserError if a file cannot be read, and ValueError if LPIPS fails.
-    """
-    if pair.problem:
-        return CheckedPair(pair, [Damage(FAULTS[UNREADABLE], pair.problem, CERTAIN)])
-    if pair.new is None:
-        missing = [Damage(FAULTS[MISSING], "the new sample is missing", CERTAIN)]
-        if MISSING in rule.allow:
-            return CheckedPair(pair, damage=[], allowed=missing, excess=0.0)
-        return CheckedPair(pair, damage=missing)
-
-    differences, findings, metrics = pair.read(lambda reference, new: _compare_frames(reference, new, rule, task))
-    failed_by_cause: dict[str, Damage] = {}  # the findings are sorted, so this keeps the main failure of each cause
-    for finding in findings:
-        if finding.fails:
-            failed_by_cause.setdefault(finding.cause, finding)
-    damage = [finding for cause, finding in failed_by_cause.items() if cause not in rule.allow]
-    is_another_scene = bool(damage) and damage[0].cause == SCENE
-    if is_another_scene:  # everything else then differs too. Only blur is kept, since it can look like another scene
-        damage = [finding for finding in damage if finding.cause in (SCENE, "blur")]
-    return CheckedPair(
-        pair,
-        damage=[*damage, *_failed_gates(metrics, rule.limits)],
-        allowed=[finding for cause, finding in failed_by_cause.items() if cause in rule.allow],
-        excess=max((finding.excess for finding in findings if finding.cause not in rule.allow), default=0.0),
-        distances=(differences.by_frame["distance"] / 3).tolist(),  # it was summed over the three channels
-        metrics=metrics,
-        is_redrawn=is_clean_redraw(differences, damage, rule.tolerance),
-    )
-
-
-def _compare_frames(
-    reference: Frames, new: Frames, rule: Rule, task: TaskProgress | None
-) -> tuple[Differences, list[Damage], dict[str, float]]:
-    """Compare two samples, and return their raw differences, the findings, and the metrics by name.
-
-    The findings are a Damage for every kind of difference, whether it fails or not, sorted with the main one first. A
-    difference does not fail if the reference's lossy compression explains it.
-    """
-    for sample in reference, new:
-        if isinstance(sample, np.ndarray):
-            check_picture(Path("a sample"), sample.shape[2], sample.shape[1])  # raises for an unusable size
-    passes = 2 if rule.has_metrics else 1  # the metrics go through the frames a second time
-    new_frames = FramesWithProgress(new, task, passes) if task else new
-    differences = replace(differences_of(reference, new_frames), rates=_differing_rates(reference, new))
-    findings = damage_beyond_compression(reference, new, differences, rule.tolerance, rule.allow)
-    metrics = _metrics(reference, new_frames, rule.lpips) if rule.has_metrics else {}
-    return differences, findings, metrics
+# Frame rates and metrics.
 
 
 def _differing_rates(reference: Frames, new: Frames) -> tuple[float, float] | None:
@@ -258,6 +273,9 @@ def _failed_gates(metrics: Mapping[str, float], limits: Mapping[str, float]) -> 
                 Damage(FAULTS[name], f"{metric.title} is {metrics[name]:.4g}, but {metric.gate} is {limit:g}", CERTAIN)
             )
     return failed
+
+
+# Places and frames in words.
 
 
 def _place(x: float, y: float) -> str:

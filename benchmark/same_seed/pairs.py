@@ -1,6 +1,10 @@
-"""Lists the pairs of files that a same-seed comparison has to check.
+"""Lists the pairs of files of a same-seed comparison, and checks them all in parallel.
 
-The base's samples are the references. Each is paired with the student's "new" sample of the same prompt and seed.
+Such a comparison asks whether a change to a model, such as quantisation, has left its samples the same. The samples of
+the base are the references. Each is paired with the "new" sample of the student for the same prompt and seed.
+
+`pairs_of_results` lists the pairs of two saved benchmark results, and `pairs_of_table` those of any two sides whose
+files have been matched. `check_all` then gives each pair its verdict, by a `Rule`, which has the user's tolerance.
 """
 
 from __future__ import annotations
@@ -59,7 +63,7 @@ def pairs_of_results(base: SavedResult, student: SavedResult) -> Pairs:
 def pairs_of_table(table: JointTable, paths: Sequence[Path], files: Sequence[FileOf]) -> Pairs:
     """Return a pair for each of the base's samples, even if the student's sample is missing or unusable.
 
-    `paths` and `files` each have the base's entry and then the student's. The `paths` name the sides in errors.
+    `table.sides`, `paths` and `files` each have the base's entry and then the student's. Errors name the `paths`.
     Raises UserError if there is no pair, if the seeds differ, or if a reference is unusable.
     """
     check_any_pair(table, paths)
@@ -112,7 +116,7 @@ def stale_caveats(results: Sequence[SavedResult]) -> Iterator[str]:
 
 # Checking the pairs.
 
-LPIPS_TRUNK = "lpips_trunk"
+LPIPS_TRUNK = "lpips_trunk"  # the name of the network behind LPIPS, as in --weights
 
 
 def check_all(pairs: Sequence[Pair], rule: Rule, quiet: bool = False) -> list[Check]:

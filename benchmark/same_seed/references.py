@@ -1,7 +1,10 @@
-"""Writes a new sample as the reference that later runs of `assert_same_sample` compare with.
+"""Writes a new sample as the reference that later runs of `assert_same_sample` compare with. `update` does so if
+the user runs a test with PDMD_UPDATE_REFERENCES=1.
 
 Each file or folder is first written as a draft. Unless it is an .npy, the draft is checked against the new sample,
 since a lossy format might damage the sample. Only then does the draft replace the old reference.
+
+A sample is a path or an array. `measure_clip(sample, function)` opens either, and calls `function(frames, fps)`.
 """
 
 from __future__ import annotations
@@ -42,7 +45,7 @@ def may_update() -> bool:
 
 
 def update(golden: Golden, rule: Rule) -> None:
-    """Make the new sample the reference, which is one file or folder, or a file for each frame.
+    """Write the sample `golden.new` to `golden.files`, which are one file or folder, or a file for each frame.
 
     Raises UserError, and leaves the old reference, if the new reference cannot be written or would not pass the check.
     """

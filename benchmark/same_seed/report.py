@@ -1,4 +1,10 @@
-"""Supplies the content of a same-seed comparison's reports, which the base class Reporter writes in each format."""
+"""The content of the reports of `pdmd compare --same-seed`, which checks that each new sample still looks like its
+reference. The base class Reporter lays this content out for the terminal, Markdown, JUnit XML, JSON and an HTML page.
+
+`comparison.with_evidence(CheckedPair)` gives two records for each pair, the worst pair first. The `Check` has the
+pair's name and verdict. The `CheckedPair` has its numbers: the `damage` that fails it, the `distances` of its frames in
+grey levels, and its `excess`, which is its largest difference as a multiple of the limit.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,11 @@
-"""The result of a same-seed comparison, as data and in words. `pdmd.compare` returns it to the user."""
+"""The result of `pdmd.compare` for samples from the same seed, as data and in words.
+
+Each pair is a reference and a new sample that should look the same. A pair fails if it has `damage`, such as blur,
+unless the user has `allowed` that cause. It is "redrawn" if the scene is the same, but some things look different. Its
+main `fault` decides the advice.
+
+The base class has a `Check` for each pair, and derives `verdict` and `passed` from them.
+"""
 
 from __future__ import annotations
 

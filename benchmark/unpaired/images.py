@@ -1,7 +1,8 @@
 """Makes an ImageSet: the DINOv2 embeddings of a set of images, which the metrics need, and a few images for reports.
 
-Sampling an unconditional model is slow, so the images are cached, and pdmd ships the sets of one published teacher
-(shipped.py).
+`generated` samples the images from an unconditional model, and `read_set` reads them from files. Sampling is slow, so
+generated images are cached, and pdmd ships the sets of one published teacher. Both are looked up by the model's
+`identity`, a dict with the checksum of its weights and its settings for sampling.
 """
 
 from __future__ import annotations
@@ -161,8 +162,7 @@ def _write_cache(path: Path, pixels: np.ndarray, embeddings: np.ndarray) -> None
 # a record of what made them. `python -m tests.scripts.ship_sets` makes the files.
 
 SHIPPED_FOLDER = Path(__file__).with_name("shipped_sets")
-#: A model's "identity" is the dict that says which model it is. These keys of it say where and how the model is
-#: computed. They are ignored when a set is looked up, because their effect on a metric is far smaller than chance.
+#: These keys of an identity are ignored when a set is looked up: their effect on a metric is far smaller than chance.
 OF_THE_MACHINE = ("path", "dtype", "device")
 
 

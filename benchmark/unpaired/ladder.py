@@ -1,7 +1,8 @@
-"""Expresses a model's quality as a number of the teacher's steps, as in "as good as 16 steps of Euler".
+"""Expresses a model's quality as a number of its teacher's steps, as in "as good as 16 steps of Euler".
 
-Each rung has a kernel distance (as in KID) to the teacher's reference images, which falls as the steps rise. A model's
-kernel distance places it between two rungs.
+A ladder is the teacher sampled with more and more steps of one solver, and each number of steps is a rung. Each rung
+has a kernel distance (as in KID) to the teacher's converged images, which falls as the steps rise. A model's kernel
+distance places it between two rungs.
 """
 
 from __future__ import annotations

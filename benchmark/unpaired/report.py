@@ -1,6 +1,11 @@
 """Reports a comparison of unpaired sets of images, for `pdmd compare` and for `pdmd bench` on unconditional models.
 
-No metric has a pass mark. A check can fail only for damaged files, or for an artefact in nearly all images.
+The report is a table with a row for each set and a column for each metric, such as the Fréchet distance to the
+reference set. No metric has a pass mark, so a check can fail only for damaged files, or for an artefact in nearly all
+images.
+
+`SetsReporter` supplies the content, which its base class lays out for the terminal, Markdown, JUnit XML, JSON and an
+HTML page. `write` saves the reports of a benchmark.
 """
 
 from __future__ import annotations
@@ -31,16 +36,6 @@ from .result import LEGEND, SCHEMA_VERSION, SET_METRICS, SetComparison, SetScore
 
 #: The side of a tile in a sheet of samples, in pixels.
 TILE = 64
-
-
-def cells(row: SetScores) -> list[tuple[str, str]]:
-    """Return each metric's value and interval as text, such as ("0.81", "0.76 to 0.85")."""
-    texts = []
-    for name in row.shown:
-        estimate = row.metrics[name]
-        style = "z" + SET_METRICS[name].style  # "z" prints -0 as 0
-        texts.append((f"{estimate.value:{style}}", f"{estimate.low:{style}} to {estimate.high:{style}}"))
-    return texts
 
 
 class SetsReporter(Reporter[SetComparison]):
@@ -110,6 +105,16 @@ class SetsReporter(Reporter[SetComparison]):
             "sheets": sheets,
             "sides": sides_id(self.comparison.reference.name, self.comparison.rows[0].images.name),
         }
+
+
+def cells(row: SetScores) -> list[tuple[str, str]]:
+    """Return each metric's value and interval as text, such as ("0.81", "0.76 to 0.85")."""
+    texts = []
+    for name in row.shown:
+        estimate = row.metrics[name]
+        style = "z" + SET_METRICS[name].style  # "z" prints -0 as 0
+        texts.append((f"{estimate.value:{style}}", f"{estimate.low:{style}} to {estimate.high:{style}}"))
+    return texts
 
 
 def sides_id(base: str, student: str) -> str:

@@ -1,5 +1,8 @@
 """Computes the metrics of a set of images against a reference set, and holds the outcome of a comparison of sets.
 
+The metrics work on DINOv2 embeddings. Their intervals come from a jackknife: the images are dealt out to groups, and a
+"replicate" is the metric without some of the groups.
+
 The kernel distance (as in KID) has two estimates. The paired estimate is more precise, but needs the reference model's
 images from the same noise as the set.
 """
@@ -23,6 +26,20 @@ from .images import ImageSet
 
 SCHEMA_VERSION = 1
 KERNEL, PAIRED_KERNEL = "kernel_distance", "paired_kernel_distance"
+
+
+def score_set(reference: np.ndarray, images: ImageSet, twins: np.ndarray | None = None) -> SetScores:
+    """Return all metrics of a set against the reference's embeddings.
+
+    `twins` are the embeddings of the reference model's images from the same noise as this set. Without them, the paired
+    kernel distance is left out.
+    """
+    metrics, replicates = {}, {}
+    for name, metric in SET_METRICS.items():
+        against = twins if name == PAIRED_KERNEL else reference
+        if against is not None:
+            metrics[name], replicates[name] = metric.estimate(against, images.embeddings)
+    return SetScores(images, metrics, replicates)
 
 
 @dataclass(frozen=True)
@@ -107,20 +124,6 @@ class SetScores:
         name = self.kernel
         difference = self.metrics[name].value - other.metrics[name].value
         return SET_METRICS[name].jackknife.interval(difference, self.replicates[name] - other.replicates[name])
-
-
-def score_set(reference: np.ndarray, images: ImageSet, twins: np.ndarray | None = None) -> SetScores:
-    """Return all metrics of a set against the reference's embeddings.
-
-    `twins` are the embeddings of the reference model's images from the same noise as this set. Without them, the paired
-    kernel distance is left out.
-    """
-    metrics, replicates = {}, {}
-    for name, metric in SET_METRICS.items():
-        against = twins if name == PAIRED_KERNEL else reference
-        if against is not None:
-            metrics[name], replicates[name] = metric.estimate(against, images.embeddings)
-    return SetScores(images, metrics, replicates)
 
 
 @dataclass(frozen=True, repr=False)

@@ -73,6 +73,24 @@ class MeasuredSet:
     provenance: Mapping[str, Any] = field(default_factory=dict)
 
 
+def save(measured: MeasuredSet, folder: Path) -> None:
+    """Write the result with its reports into a folder. If another process works there, wait for it.
+
+    If the folder has different images for the same seeds, its old result first moves into its subfolder earlier/.
+    """
+    with lock_folder(folder, log):
+        make_room_for_result(folder)
+        if _has_other_images(folder, measured):
+            _remove_earlier_copy(folder)
+            set_aside(folder, FILES, "samples", "other samples")
+        files = _write_images(measured, folder)
+        write_text(folder / "items.csv", _items_csv(measured, files))
+        write_text(folder / "prompts.csv", _groups_csv(measured.metrics))
+        saved = _as_result(measured)
+        write_report(saved, folder)
+        schema.save(saved, folder / "result.json")
+
+
 def result_folders(names: Sequence[str], out: Path, suite: str) -> list[Path]:
     """Return a separate folder in `out` for each model. Models with the same name get NAME, NAME-2 and so on. Raises
     UserError if a folder holds the result of another suite."""
@@ -89,24 +107,6 @@ def result_folders(names: Sequence[str], out: Path, suite: str) -> list[Path]:
             raise UserError(f"{folder} holds a result of suite {other_suite!r}; give another --out")
         folders.append(folder)
     return folders
-
-
-def save(measured: MeasuredSet, folder: Path) -> None:
-    """Write the result with its reports into a folder. If another process works there, wait for it.
-
-    If the folder has different images for the same seeds, its files first move into its subfolder earlier/.
-    """
-    with lock_folder(folder, log):
-        make_room_for_result(folder)
-        if _has_other_images(folder, measured):
-            _remove_earlier_copy(folder)
-            set_aside(folder, FILES, "samples", "other samples")
-        files = _write_images(measured, folder)
-        write_text(folder / "items.csv", _items_csv(measured, files))
-        write_text(folder / "prompts.csv", _groups_csv(measured.metrics))
-        saved = _as_result(measured)
-        write_report(saved, folder)
-        schema.save(saved, folder / "result.json")
 
 
 def _as_result(measured: MeasuredSet) -> Result:

@@ -1,19 +1,20 @@
-"""Measures unconditional image models for `pdmd bench`. Start with `bench`.
+"""Measures unconditional image models for `pdmd bench`. The answer for each model is the number of steps that its
+teacher needs to be as good, as in "as good as 16 steps of Euler".
 
-The answer for each model is the number of steps that the teacher needs to be as good.
+These sets of images are sampled, and embedded with DINOv2:
 
-Two ladders give that number: one of Euler steps, and one of a predictor-corrector solver.
+    set          sampler                                           seeds
+    reference    the teacher, with enough steps to converge        0, 1, 2 ...
+    second draw  the same, to show what chance alone does          from SECOND_DRAW
+    rungs        the teacher with 4, 8, 12 ... steps               from SECOND_DRAW
+    models       each model that is measured                       from SECOND_DRAW
 
-By default the reference is "converged": the teacher takes so many steps that more would hardly change its images. If
-the user names a number of steps, the reference is the teacher with that many Euler steps instead, and there is only
-Euler's ladder.
+The rungs of one solver make a ladder, on which a model is placed by its kernel distance (as in KID). There is a ladder
+for Euler and one for a predictor-corrector solver. The kernel distance is measured to the second draw, which is more
+precise because it starts from the same noise. All other metrics are measured to the reference.
 
-All other sets share a second range of seeds, which begins at SECOND_DRAW, and are scored against the reference. They
-are the measured models, the rungs, and the "second draw". The second draw is the reference's sampler once more, and
-shows what chance alone does.
-
-There is one exception. With a converged reference, the kernel distance is measured against the second draw, because
-those images start from the same noise as the model's.
+If the user names a number of steps, the reference takes that many Euler steps instead. It then serves for the kernel
+distance too, and there is only Euler's ladder.
 """
 
 from __future__ import annotations
@@ -53,82 +54,9 @@ CONVERGED_STEPS = 24
 SOLVER_SHRINK = 1.25
 #: Images in each set by default.
 IMAGES = 256
+#: The first seed of every set except the reference. The reference starts at 0, so it shares no noise with them.
+SECOND_DRAW = 1_000_000
 SECOND_NAME = "teacher, second draw"
-
-
-@dataclass(frozen=True)
-class TeacherSamplers:
-    """The samplers of the teacher: one for the `reference`, and one for each rung of the two ladders, keyed by its
-    steps."""
-
-    reference: Guided
-    euler: Mapping[int, Guided]
-    best_solver: Mapping[int, Guided]
-
-    @property
-    def converged(self) -> bool:
-        return isinstance(self.reference, PredictorCorrector)
-
-    def by_name(self) -> dict[str, Guided]:
-        """Return the samplers that draw from the second range of seeds, keyed by the names of their sets.
-
-        If the reference's sampler is also Euler's highest rung, it is listed only once, as the second draw.
-        """
-        named = {
-            f"teacher, {steps} steps": sampler for steps, sampler in self.euler.items() if sampler is not self.reference
-        }
-        named |= {f"best solver, {steps} steps": sampler for steps, sampler in self.best_solver.items()}
-        return named | {SECOND_NAME: self.reference}
-
-
-@dataclass(frozen=True)
-class SampledSets:
-    """All images of a benchmark.
-
-    reference      the set that all others are scored against
-    models         a set for each measured model
-    teacher        a set for each rung and for the second draw, keyed by its sampler
-    identities     the record of each model's weights and sampling settings, keyed by its name
-    speeds         each model's speed, keyed by its name
-    teacher_speed  the speed of the teacher with its full number of Euler steps
-    """
-
-    reference: ImageSet
-    models: Sequence[ImageSet]
-    teacher: Mapping[Guided, ImageSet]
-    identities: Mapping[str, Any]
-    speeds: Mapping[str, Speed]
-    teacher_speed: Speed
-
-    @property
-    def shipped(self) -> dict[str, Any]:
-        """Return the provenance of the sets whose embeddings came precomputed with pdmd, keyed by their names."""
-        return {images.name: images.shipped for images in (self.reference, *self.teacher.values()) if images.shipped}
-
-
-def samplers_of(teacher: Guided, converged: bool = True) -> TeacherSamplers:
-    """Return the samplers for the reference and the ladders. The teacher as given is the highest rung of Euler's
-    ladder.
-
-    If `converged` is False, the teacher as given is also the reference, and there is no second ladder.
-    """
-    euler = {steps: rung(teacher, EULER, steps) for steps in EULER_RUNGS if steps < teacher.steps}
-    euler[teacher.steps] = teacher
-    if not converged:
-        return TeacherSamplers(teacher, euler, {})
-    best = {steps: rung(teacher, PREDICTOR_CORRECTOR, steps, SOLVER_SHRINK) for steps in SOLVER_RUNGS}
-    return TeacherSamplers(PredictorCorrector(teacher.teacher, CONVERGED_STEPS, teacher.compute), euler, best)
-
-
-def teacher_among(sources: Sequence[ModelSource]) -> ModelSource:
-    """Return the first teacher among the models. If all are students, return the first student's teacher.
-
-    Raises UserError if that teacher is a local folder that cannot be found.
-    """
-    for source in sources:
-        if not source.student:
-            return source
-    return origin_of(sources[0])
 
 
 def bench(
@@ -197,6 +125,84 @@ def bench(
     return SetComparison(title, summary, sets.reference, all_scores, details, notes=notes)
 
 
+# Sampling the sets.
+
+
+@dataclass(frozen=True)
+class TeacherSamplers:
+    """The samplers of the teacher: one for the `reference`, and one for each rung of the two ladders, keyed by its
+    steps."""
+
+    reference: Guided
+    euler: Mapping[int, Guided]
+    best_solver: Mapping[int, Guided]
+
+    @property
+    def converged(self) -> bool:
+        return isinstance(self.reference, PredictorCorrector)
+
+    def by_name(self) -> dict[str, Guided]:
+        """Return the samplers that draw from the second range of seeds, keyed by the names of their sets.
+
+        If the reference's sampler is also Euler's highest rung, it is listed only once, as the second draw.
+        """
+        named = {
+            f"teacher, {steps} steps": sampler for steps, sampler in self.euler.items() if sampler is not self.reference
+        }
+        named |= {f"best solver, {steps} steps": sampler for steps, sampler in self.best_solver.items()}
+        return named | {SECOND_NAME: self.reference}
+
+
+def samplers_of(teacher: Guided, converged: bool = True) -> TeacherSamplers:
+    """Return the samplers for the reference and the ladders. The teacher as given is the highest rung of Euler's
+    ladder.
+
+    If `converged` is False, the teacher as given is also the reference, and there is no second ladder.
+    """
+    euler = {steps: rung(teacher, EULER, steps) for steps in EULER_RUNGS if steps < teacher.steps}
+    euler[teacher.steps] = teacher
+    if not converged:
+        return TeacherSamplers(teacher, euler, {})
+    best = {steps: rung(teacher, PREDICTOR_CORRECTOR, steps, SOLVER_SHRINK) for steps in SOLVER_RUNGS}
+    return TeacherSamplers(PredictorCorrector(teacher.teacher, CONVERGED_STEPS, teacher.compute), euler, best)
+
+
+def teacher_among(sources: Sequence[ModelSource]) -> ModelSource:
+    """Return the first teacher among the models. If all are students, return the first student's teacher.
+
+    Raises UserError if that teacher is a local folder that cannot be found.
+    """
+    for source in sources:
+        if not source.student:
+            return source
+    return origin_of(sources[0])
+
+
+@dataclass(frozen=True)
+class SampledSets:
+    """All images of a benchmark.
+
+    reference      the set that all others are scored against
+    models         a set for each measured model
+    teacher        a set for each rung and for the second draw, keyed by its sampler
+    identities     the record of each model's weights and sampling settings, keyed by its name
+    speeds         each model's speed, keyed by its name
+    teacher_speed  the speed of the teacher with its full number of Euler steps
+    """
+
+    reference: ImageSet
+    models: Sequence[ImageSet]
+    teacher: Mapping[Guided, ImageSet]
+    identities: Mapping[str, Any]
+    speeds: Mapping[str, Speed]
+    teacher_speed: Speed
+
+    @property
+    def shipped(self) -> dict[str, Any]:
+        """Return the provenance of the sets whose embeddings came precomputed with pdmd, keyed by their names."""
+        return {images.name: images.shipped for images in (self.reference, *self.teacher.values()) if images.shipped}
+
+
 def _sample_sets(
     models: Mapping[str, ModelSource],
     teacher: Guided,
@@ -230,6 +236,9 @@ def _sample_sets(
         name = "teacher, converged" if samplers.converged else f"teacher, {teacher.steps} steps"
         reference = generated(samplers.reference, name, range(images), encoder, batch_size, add_bar(bars, name))
     return SampledSets(reference, model_sets, teacher_sets, identities, speeds, teacher_speed)
+
+
+# The answer.
 
 
 def _ladders(samplers: TeacherSamplers, scores: Mapping[Guided, SetScores]) -> dict[str, Ladder]:
@@ -309,9 +318,6 @@ def _by_name(sources: Sequence[ModelSource]) -> dict[str, ModelSource]:
 
 
 # A model's scores as a result to save.
-
-#: The first seed of every set except the reference. The reference starts at 0, so it shares no noise with them.
-SECOND_DRAW = 1_000_000
 
 
 @dataclass(frozen=True)

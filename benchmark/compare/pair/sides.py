@@ -1,11 +1,15 @@
-"""Finds out what has to be measured before a base and a student can be compared. Nothing is measured here.
+"""Plans `pdmd compare BASE STUDENT`: finds out which of the two sides have to be measured, and how. Nothing is
+measured here, so bad input is refused at once.
 
-Each of the two paths, or sides, is one of three things:
+Each side is one of three things:
 
-- A folder of media, which has to be measured.
-- A saved result (a result.json with its CSV files), which is used as it is.
-- An outdated result, which was measured with other estimators than the base, such as another estimator of optical flow.
-  Its values are not comparable, so its samples are measured again.
+- A folder of images or clips, which has to be measured.
+- A saved result (a benchmark's result.json with its CSV files), which is used as it is.
+- An outdated result. For example, the base's optical flow is from the network RAFT, but the student's is from OpenCV's
+  DIS. These values cannot be compared, so the student's samples are measured again.
+
+A suite is a set of prompts with its metrics, such as "motion". A gate is a limit on the student's loss in one metric.
+The gates matter here because their metrics must be among those that are measured.
 """
 
 from __future__ import annotations
@@ -56,29 +60,6 @@ class Sides:
     replaced: Mapping[Path, SavedResult] = field(default_factory=dict)
 
 
-@dataclass(frozen=True)
-class _Inputs:
-    """What the user's paths have turned out to be.
-
-    folders     the resolved paths of the sides that are folders of media
-    saved       all results, by the path that the user gave
-    outdated    the paths in `saved` whose results have to be measured again
-    unmeasured  all that has to be measured: the `folders`, and the folders with the samples of the `outdated` results.
-                Each is listed once, by resolved path
-    flow        the estimator of optical flow that both sides must have; None if nothing has chosen it
-    """
-
-    folders: Sequence[Path]
-    saved: Mapping[Path, SavedResult]
-    outdated: Sequence[Path]
-    unmeasured: Mapping[Path, Path]
-    flow: str | None
-
-    @property
-    def replaced(self) -> dict[Path, SavedResult]:
-        return {self.saved[path].home.resolve(): self.saved[path] for path in self.outdated}
-
-
 def pair(
     paths: Sequence[Path],
     gates: Gates | None = None,
@@ -123,7 +104,7 @@ def pair(
     media = list(inputs.unmeasured.values())
     folders = folders or read_folders(media, stored_files, keeps_previews=bool(settings.get("images")))
     chosen_suite = _choose_suite(paths, inputs, folders, suite, clips, downscale)
-    if gates:
+    if gates:  # a file of gates may extend the suite's default gates, which are only known now
         gates = extended(gates, chosen_suite.name, chosen_suite.metrics)
     paths, saved = _without_outdated(paths, inputs)
 
@@ -151,14 +132,15 @@ def pair(
     if needs_pairing:
         to_measure = pair_and_check(paths, saved, request, same_noise, most_must_pair, downscale)
     else:
+        # There is only one path, or both sides have been results, whose samples are paired later by their ids.
         to_measure = dict(zip(inputs.unmeasured, request.match_media(), strict=True))
         request.announce(list(to_measure.values()))
     if not to_measure:  # --downscale has found nothing to downscale
         return Sides(paths)
     only_student_is_saved = bool(saved) and paths[0] not in saved
     if only_student_is_saved:
-        # The base is about to be measured. With gates, that would need the networks of the student's gated metrics,
-        # and fail without one. This is too strict here, since an optional gate is skipped if the base lacks its metric.
+        # With gates, measuring the base would fail for want of any network that the student's result has used. That is
+        # too strict, since the comparison skips an optional gate if one side lacks its metric.
         gates = NO_GATES
     return _sides_to_measure(paths, to_measure, request, gates, inputs)
 
@@ -179,6 +161,29 @@ def _sides_to_measure(
 
 
 # What the paths are.
+
+
+@dataclass(frozen=True)
+class _Inputs:
+    """What the user's paths have turned out to be.
+
+    folders     the resolved paths of the sides that are folders of media
+    saved       all results, by the path that the user gave
+    outdated    the paths in `saved` whose results have to be measured again
+    unmeasured  all that has to be measured: the `folders`, and the folders with the samples of the `outdated` results.
+                Each is listed once, by resolved path
+    flow        the estimator of optical flow that both sides must have; None if nothing has chosen it
+    """
+
+    folders: Sequence[Path]
+    saved: Mapping[Path, SavedResult]
+    outdated: Sequence[Path]
+    unmeasured: Mapping[Path, Path]
+    flow: str | None
+
+    @property
+    def replaced(self) -> dict[Path, SavedResult]:
+        return {self.saved[path].home.resolve(): self.saved[path] for path in self.outdated}
 
 
 def _read_inputs(paths: Sequence[Path], gates: Gates | None, flow: str | None, user_metrics: Any) -> _Inputs:
@@ -225,20 +230,15 @@ def check_not_above_results(folder: Path) -> None:
 def _outdated_results(
     paths: Sequence[Path], saved: Mapping[Path, SavedResult], gates: Gates | None, flow: str | None
 ) -> list[Path]:
-    """Return the paths of the results that have to be measured again.
-
-    A result is outdated if its estimator of optical flow is not `flow`. If neither is outdated for that reason, the
-    student's result is outdated if it was measured without the base's networks, or with other weights for them.
-
-    Two kinds of result are never measured again. One is a result whose samples are gone. The other is a base that the
-    user has stored with --accept in place of an earlier base, which it keeps for comparisons (`first_of`).
-    """
+    """Return the paths of the results that have to be measured again: those with another estimator of optical flow
+    than `flow`, or else the student's, if its networks differ from the base's."""
     base, student = saved.get(paths[0]), saved.get(paths[-1])
     if base and student and base.result.suite != student.result.suite:  # they cannot be compared anyway
         return []
     outdated = [path for path, side in saved.items() if flow and flow_of(side) not in (None, flow)]
     if base and student and not outdated and _has_other_weights(base, student, gates):
         outdated = [paths[-1]]
+    # A result stays if its samples are gone, or if it is a baseline that keeps an older one beside it (`first_of`).
     return [path for path in outdated if _has_samples(saved[path]) and not first_of(path)]
 
 
@@ -317,6 +317,7 @@ def _choose_suite(
             raise UserError("--downscale needs pairs, which a result without prompts lacks; leave it out")
         path, *_ = inputs.unmeasured.values()
         raise UserError(f"{path} is not a result; a result without prompts needs another from pdmd bench --model")
+    # The diversity suite reads images unless it is asked for clips, or unless the sides have only clips.
     had_clips = any(side.has_clips for side in inputs.replaced.values())
     suite = get_suite(name, clips or (had_clips and name == DIVERSITY.name))
     new_folders = [folder for folder in folders.values() if folder.path.resolve() in inputs.folders]

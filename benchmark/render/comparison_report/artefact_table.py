@@ -1,8 +1,14 @@
-"""Builds the table that says how many samples of a base and of its students have each artefact, such as flicker.
+"""Builds the table that says how many samples of a base model and of its students have each artefact:
+
+    clips that   base     student
+    flicker      0 of 20  5 of 20: FAILED
+    stand still  1 of 20  2 of 20
 
 An artefact can be counted in two ways. The unpaired count covers all samples of one model. The paired count covers only
 the samples that a comparison has matched with the base's, and the verdict rests on it. This module starts from the
 unpaired counts and puts in the paired counts, so that the table agrees with the verdicts.
+
+A comparison gives each paired count as an `ArtefactCount`, and a cell of the table is a `ModelCount`.
 """
 
 from __future__ import annotations

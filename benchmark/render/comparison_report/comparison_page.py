@@ -1,7 +1,13 @@
-"""Chooses the samples and plots that show a comparison in a browser or in a notebook.
+"""Chooses the samples and plots that show a comparison of a student with its base, in a browser or in a notebook.
 
-The page shows the prompts that changed most, with base and student side by side. A notebook shows only the summary, and
-the pair of samples that lost most.
+`exhibits` gathers what the page's template needs. From the top, the page has:
+
+- the opening: a few samples that show what the headline is about, and a plot if the clips decay over time;
+- the table, with a forest plot of each metric's change, and a plot of where the motion went;
+- the gallery: the prompts with artefacts and those that changed most, with base and student side by side.
+
+A `Change` is one metric's change, and lists its `prompts` from the greatest loss to the greatest gain. An
+`ArtefactCount` says how many samples of each side have an artefact, and in which `prompts`.
 """
 
 from __future__ import annotations
@@ -42,9 +48,6 @@ PICTURE = Markup(
 LATEST_PAGE = "compare.html"
 MAX_NAME_BYTES = 100  # of a model's name in a page's file name; file systems allow 255 in all
 SHOWN_PROMPTS = 3  # under each heading of the gallery, such as a metric's greatest losses
-
-
-# The page.
 
 
 def exhibits(comparison: Comparison) -> dict[str, Any]:
@@ -100,6 +103,9 @@ def file_name(names: Sequence[str]) -> str:
     return f"compare-{'-'.join(short_names)}.html"
 
 
+# The opening and the gallery.
+
+
 def opening_evidence(comparison: Comparison) -> dict[str, str]:
     """Choose the prompt that best shows what the headline is about, for the top of the page.
 
@@ -143,10 +149,6 @@ def _gained_in(count: ArtefactCount, comparison: Comparison) -> str:
     return next((prompt for prompt in count.prompts if prompt not in in_base), count.prompts[0])
 
 
-def _has_loss(change: Change) -> bool:
-    return bool(change.prompts) and change.prompts[0].loss > 0
-
-
 def prompts_to_show(comparison: Comparison) -> list[PromptGroup]:
     """Return the groups of prompts for the page's gallery, each with its heading.
 
@@ -184,6 +186,9 @@ def _gains_or_rises(change: Change, comparison: Comparison) -> str:
     greatest_gains = change.prompts[-SHOWN_PROMPTS:]
     is_suspicious = any(prompt.student > max_factor * prompt.base for prompt in greatest_gains)
     return "rises" if is_suspicious or any(count.notable for count in comparison.faults) else "gains"
+
+
+# The forest plot.
 
 
 def forest(row: tables.TableRow | tables.CheckRow) -> dict[str, float] | None:
@@ -278,6 +283,10 @@ def notebook_cell(comparison: Comparison) -> str:
     headline, *answers = map(visible, comparison.summary)
     items = Markup("").join(Markup("<li>{}</li>").format(answer) for answer in answers)
     return str(Markup("<p><b>{}</b></p><ul>{}</ul>{}").format(headline, items, worst_pair(comparison)))
+
+
+def _has_loss(change: Change) -> bool:
+    return bool(change.prompts) and change.prompts[0].loss > 0
 
 
 def worst_pair(comparison: Comparison) -> Markup:

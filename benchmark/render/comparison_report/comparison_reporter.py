@@ -1,4 +1,13 @@
-"""Supplies the content of the reports of `pdmd compare`: the terminal, Markdown, JUnit XML, JSON and the HTML page."""
+"""The content of the reports of `pdmd compare`, for a student and its base model that were compared prompt by prompt.
+
+People read a headline, a few lines on further findings ("answers"), a table, notes and advice. The base class Reporter
+lays these out for the terminal, for Markdown and for the HTML page. Programs read JUnit XML and JSON. The wording comes
+from ../verdict/, so this module only chooses what each format shows.
+
+A `Check` is a rule with its status. It is either a gate, which limits the loss in one metric and has an Outcome as its
+`evidence`, or an ArtefactCount, as in "5 of 10 clips flicker". If the base is a stored baseline that has replaced
+others, `comparison.first` is the comparison with the first of them.
+"""
 
 from __future__ import annotations
 
@@ -134,6 +143,9 @@ def _without_means(cells: Sequence[str]) -> list[str]:
     return [cell for head, cell in zip(tables.HEAD, cells, strict=True) if head not in ("base", "student")]
 
 
+# The lines between the headline and the table.
+
+
 def _answers_beside_the_table(
     comparison: Comparison, headline: Headline, medium: Medium, is_brief: bool
 ) -> dict[str, bool]:
@@ -195,6 +207,9 @@ def _line_of_count(check: Check, count: ArtefactCount, headline: Headline, is_br
     return ""
 
 
+# Markdown.
+
+
 def _folded_sections(comparison: Comparison) -> list[tuple[str, str]]:
     """Return the collapsible sections at the end of the Markdown, each as a heading and the Markdown below it."""
     gates = markdown_table(tables.GATE_HEAD, tables.gate_rows(comparison))
@@ -225,6 +240,9 @@ def _changed_most(change: Change) -> list[list[str]]:
 def _prompt_row(prompt: PromptChange) -> list[str]:
     text = prompt.prompt if len(prompt.prompt) <= PROMPT_LENGTH else prompt.prompt[: PROMPT_LENGTH - 1] + "…"
     return [prompt.id, text, f"{prompt.base:.4g}", f"{prompt.student:.4g}"]
+
+
+# JUnit XML and JSON.
 
 
 def _junit_cases(comparison: Comparison) -> list[Check]:

@@ -1,7 +1,17 @@
-"""Fills the overview from the verdicts of the models.
+"""Fills the overview, the table of several models that `pdmd bench` and `pdmd report` show, from their verdicts.
 
-A student's headline stands above the table, and that of an undistilled teacher goes into the details of its row. A
-model whose result does not fit the gates has an empty status.
+Each model has been compared with the first, the base. `model_rows` makes a row for each, with what it keeps of the base
+in topics such as motion. `overview_with_sentences` adds the text around the table:
+
+    student FAILED: it keeps only 48 % of the motion (39 to 62).    <- a headline for each student
+    model    NFE  optical flow  mean motion kept  verdict
+    teacher  80   2.10          100 %             base
+    student  4    1.01          48 % (39 to 62)   FAILED
+    What to do: the student moves too little: ...                   <- details, notes and advice
+
+An undistilled teacher is the teacher run with fewer steps, to show what training has gained. Its headline only goes
+into the details of its row. A model has an empty status if it could not be judged. All mappings are by label, the name
+under which the report shows a model.
 """
 
 from __future__ import annotations
@@ -61,6 +71,45 @@ def model_rows(results: Mapping[str, SavedResult], verdicts: Mapping[str, Verdic
     return rows
 
 
+def overview_with_sentences(
+    base_row: ModelRow, rows: list[ModelRow], verdicts: Mapping[str, Verdict], command: str
+) -> Overview:
+    """Return the overview of these rows, with the headlines above the table, and the notes and the advice below it.
+
+    `command` is the benchmark that has just made the results. The advice uses it to say how to add seeds.
+    """
+    base_label, base = base_row.label, base_row.saved
+    results = [row.saved for row in (base_row, *rows)]
+    comparisons = {label: verdict.comparison for label, verdict in verdicts.items()}
+    side_by_side = {base_label: base}  # all results, with the same ids for samples that belong together
+    for row in rows:
+        side_by_side[row.label] = with_ids_of_base(row.saved, base, comparisons[row.label])
+
+    students = [row for row in rows if row.is_student]
+    answers = [_answer(row, base_label, comparisons[row.label]) for row in students]
+    script_lines = _script_lines(students, base_label, comparisons)
+    notes = against_undistilled(rows)
+    if any(saved.result.stopped_early for saved in results):
+        notes.append(f"{EARLY_STOP[0].upper()}{EARLY_STOP[1:]}.")
+    judged = {row.label: comparisons[row.label] for row in students or rows if row.status}
+    return Overview(
+        rows=[base_row, *rows],
+        answers=answers,
+        artefacts=artefact_table(side_by_side, comparisons),
+        side_by_side=side_by_side,
+        notes=notes,
+        advice=advice_for(judged, command),
+        gates=next((verdict.own_gates for verdict in verdicts.values()), ""),  # all verdicts have the same gates
+        compare_commands=[_compare_command(verdicts[row.label]) for row in students if row.status],
+        script_lines=script_lines,
+        has_speed_gate=any(SPEED in comparison.statuses for comparison in comparisons.values()),
+        intervals=list(dict.fromkeys(map(about_intervals, judged.values()))),
+    )
+
+
+# A model's row.
+
+
 def _row(label: str, base: SavedResult, model: SavedResult, verdict: Verdict, is_student: bool) -> ModelRow:
     """Return a model's row, still without its shares."""
     comparison = verdict.comparison
@@ -117,8 +166,38 @@ def _details(base: SavedResult, model: SavedResult, verdict: Verdict, is_student
     return details
 
 
+def differences(comparison: Comparison) -> list[str]:
+    """Return a line on the change in each metric that has no share in the overview.
+
+    A metric is skipped if it has too few prompts for a confidence interval, unless some prompts have lost all motion.
+    """
+    lines = []
+    # A metric's change may be measured in several ways. `with_leading_row` puts the one to quote into `change.judged`.
+    for change in map(words.with_leading_row, further_changes(comparison)):
+        has_frozen_prompts = change.judged.stopped > 0
+        if not (change.judged.interval or has_frozen_prompts):
+            continue
+        line = f"{title(change.metric)}: {words.change_words(change)}"
+
+        # Artefacts can raise a metric. So a gain gets a caveat if the model fails on quality.
+        _, most_loss = change.losses  # the ends of the confidence interval; a loss is positive if the model is worse
+        is_clear_gain = most_loss < 0
+        measures_quality = spec_in(comparison.results.student.result, change.metric).is_guard
+        if comparison.fails_on_quality and is_clear_gain and not measures_quality:
+            line += f", but {words.ARTEFACT_CAVEAT}"
+
+        # LIKENESS is the similarity of the model's samples to the base's. It belongs to neither result alone, so the
+        # report's page has no values of it, and the least similar prompts are named here.
+        worst = [prompt.id for prompt in change.prompts[:NAMED_PROMPTS] if prompt.loss > 0]
+        if change.metric == LIKENESS and worst:
+            line += f"; least in {', '.join(worst)}"
+        lines.append(line)
+    return lines
+
+
 def _remarks_on_frozen_clips(comparison: Comparison) -> list[str]:
-    """Return the remarks on prompts that have lost all motion, if the overview names as many frozen or blank clips."""
+    """Return the remarks such as "3 of 20 prompts have lost all motion" that a terminal may leave out, because another
+    line of the overview names at least as many frozen or blank clips."""
     named: set[str] = set()
     for count in comparison.faults:
         if count.name in TOTAL_FAILURES and count.stands_out:
@@ -126,40 +205,7 @@ def _remarks_on_frozen_clips(comparison: Comparison) -> list[str]:
     return [words.stopped_words(change) for change in comparison.changes if 0 < change.judged.stopped <= len(named)]
 
 
-def overview_with_sentences(
-    base_row: ModelRow, rows: list[ModelRow], verdicts: Mapping[str, Verdict], command: str
-) -> Overview:
-    """Return the overview of these rows, with the headlines above the table, and the notes and the advice below it.
-
-    `command` is the benchmark that has just made the results. The advice uses it to say how to add seeds.
-    """
-    base_label, base = base_row.label, base_row.saved
-    results = [row.saved for row in (base_row, *rows)]
-    comparisons = {label: verdict.comparison for label, verdict in verdicts.items()}
-    side_by_side = {base_label: base}  # all results, with the same ids for samples that belong together
-    for row in rows:
-        side_by_side[row.label] = with_ids_of_base(row.saved, base, comparisons[row.label])
-
-    students = [row for row in rows if row.is_student]
-    answers = [_answer(row, base_label, comparisons[row.label]) for row in students]
-    script_lines = _script_lines(students, base_label, comparisons)
-    notes = against_undistilled(rows)
-    if any(saved.result.stopped_early for saved in results):
-        notes.append(f"{EARLY_STOP[0].upper()}{EARLY_STOP[1:]}.")
-    judged = {row.label: comparisons[row.label] for row in students or rows if row.status}
-    return Overview(
-        rows=[base_row, *rows],
-        answers=answers,
-        artefacts=artefact_table(side_by_side, comparisons),
-        side_by_side=side_by_side,
-        notes=notes,
-        advice=advice_for(judged, command),
-        gates=next((verdict.own_gates for verdict in verdicts.values()), ""),  # all verdicts have the same gates
-        compare_commands=[_compare_command(verdicts[row.label]) for row in students if row.status],
-        script_lines=script_lines,
-        has_speed_gate=any(SPEED in comparison.statuses for comparison in comparisons.values()),
-        intervals=list(dict.fromkeys(map(about_intervals, judged.values()))),
-    )
+# The lines above the table, and those for scripts.
 
 
 def _compare_command(verdict: Verdict) -> str:
@@ -196,7 +242,7 @@ def _script_lines(students: Sequence[ModelRow], base_label: str, comparisons: Ma
     return lines
 
 
-# The lines below the table: advice, changes in further metrics, and warnings.
+# The lines below the table: advice, notes on undistilled teachers, and a warning.
 
 NAMED_PROMPTS = 3  # in one line
 #: An undistilled teacher keeps as much as a model if none of its shares is lower by more than this.
@@ -312,32 +358,3 @@ def _why_base_looks_faster(base: ModelRow, other: ModelRow) -> str:
 def _nfe(row: ModelRow) -> int:
     """Return the model's network evaluations per sample, or 0 if they are not known."""
     return nfe_of(row.saved.result)
-
-
-def differences(comparison: Comparison) -> list[str]:
-    """Return a line on the change in each metric that has no share in the overview.
-
-    A metric is skipped if it has too few prompts for a confidence interval, unless some prompts have lost all motion.
-    """
-    lines = []
-    # A metric's change may be measured in several ways. `with_leading_row` puts the one to quote into `change.judged`.
-    for change in map(words.with_leading_row, further_changes(comparison)):
-        has_frozen_prompts = change.judged.stopped > 0
-        if not (change.judged.interval or has_frozen_prompts):
-            continue
-        line = f"{title(change.metric)}: {words.change_words(change)}"
-
-        # Artefacts can raise a metric. So a gain gets a caveat if the model fails on quality.
-        _, most_loss = change.losses  # the ends of the confidence interval; a loss is positive if the model is worse
-        is_clear_gain = most_loss < 0
-        measures_quality = spec_in(comparison.results.student.result, change.metric).is_guard
-        if comparison.fails_on_quality and is_clear_gain and not measures_quality:
-            line += f", but {words.ARTEFACT_CAVEAT}"
-
-        # LIKENESS is the similarity of the model's samples to the base's. It belongs to neither result alone, so the
-        # report's page has no values of it, and the least similar prompts are named here.
-        worst = [prompt.id for prompt in change.prompts[:NAMED_PROMPTS] if prompt.loss > 0]
-        if change.metric == LIKENESS and worst:
-            line += f"; least in {', '.join(worst)}"
-        lines.append(line)
-    return lines

@@ -1,6 +1,7 @@
-"""Lays out the findings of a comparison for people, in the terminal or as Markdown.
+"""Lays out the `Findings` of a comparison of two models for people: a headline, a list, a table, notes and advice.
 
-The texts may hold names from users' files, so they are escaped here.
+`terminal` lays them out with rich, and `markdown` for a comment on a pull request. The texts may hold names from users'
+files, so they are escaped here, or their control characters are made `visible`.
 """
 
 from __future__ import annotations

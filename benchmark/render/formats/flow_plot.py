@@ -26,6 +26,28 @@ MAX_POINTS = 50  # of a curve
 TICK_SHARES = 0, 0.04, 0.15, 0.35, 0.65  # of the highest flow; about evenly spaced on the axes
 
 
+def flow_plot(by_label: Mapping[str, SavedResult]) -> FlowPlot | None:
+    """Return the plot of these results against the first one, which is the base.
+
+    Return None if there is nothing to see: no result shares enough prompts with the base, or none differs in flow.
+    """
+    quantiles = _quantiles_against_base(by_label)
+    highest = max((float(pairs.max()) for pairs in quantiles.values()), default=0.0)
+    if highest <= 0 or all(np.array_equal(pairs[:, 0], pairs[:, 1]) for pairs in quantiles.values()):
+        return None
+
+    def position(flow: float) -> float:
+        return round(100 * math.sqrt(max(flow, 0) / highest), 2)
+
+    curves = []
+    for number, (label, saved) in enumerate(by_label.items(), 1):
+        if label in quantiles:
+            points = " ".join(f"{position(x)},{100 - position(y):.2f}" for x, y in quantiles[label])
+            curves.append(FlowCurve(number, label, points, is_undistilled(saved.result)))
+    ticks = [float(f"{share * highest:.1g}") for share in TICK_SHARES]  # rounded to one significant digit
+    return FlowPlot(without_overlap([(position(tick), f"{tick:g}") for tick in ticks]), curves)
+
+
 @dataclass(frozen=True)
 class FlowCurve:
     """One model's curve.
@@ -49,28 +71,6 @@ class FlowPlot:
 
     ticks: Sequence[tuple[float, str]]
     curves: Sequence[FlowCurve]
-
-
-def flow_plot(by_label: Mapping[str, SavedResult]) -> FlowPlot | None:
-    """Return the plot of these results against the first one, which is the base.
-
-    Return None if there is nothing to see: no result shares enough prompts with the base, or none differs in flow.
-    """
-    quantiles = _quantiles_against_base(by_label)
-    highest = max((float(pairs.max()) for pairs in quantiles.values()), default=0.0)
-    if highest <= 0 or all(np.array_equal(pairs[:, 0], pairs[:, 1]) for pairs in quantiles.values()):
-        return None
-
-    def position(flow: float) -> float:
-        return round(100 * math.sqrt(max(flow, 0) / highest), 2)
-
-    curves = []
-    for number, (label, saved) in enumerate(by_label.items(), 1):
-        if label in quantiles:
-            points = " ".join(f"{position(x)},{100 - position(y):.2f}" for x, y in quantiles[label])
-            curves.append(FlowCurve(number, label, points, is_undistilled(saved.result)))
-    ticks = [float(f"{share * highest:.1g}") for share in TICK_SHARES]  # rounded to one significant digit
-    return FlowPlot(without_overlap([(position(tick), f"{tick:g}") for tick in ticks]), curves)
 
 
 def _quantiles_against_base(by_label: Mapping[str, SavedResult]) -> dict[str, np.ndarray]:

@@ -32,6 +32,62 @@ if TYPE_CHECKING:
 COMMAND = re.compile(r": ((?:pdmd|python -m pdmd|hf) [^;]+|\(to=.+; done\))(?:; )?")
 
 
+def render(template: str, linked: bool = False, style: str = "style.css.j2", script: str = "", **context: Any) -> str:
+    """Return the HTML page that a template makes of the variables in `context`.
+
+    `template`, `style` and the optional `script` name files in render/templates. The style sheet and the script become
+    part of the page. `linked` says that the page links to its samples, as a large page for a blind vote does.
+    """
+    inline = {"style": _environment().get_template(style).render()}
+    if script:
+        inline["script"] = _environment().get_template(script).render()
+    context |= {kind: Markup(text) for kind, text in inline.items()}  # Markup keeps them from being escaped
+    return _environment().get_template(template).render(policy=_policy(inline, linked), linked=linked, **context)
+
+
+def _policy(inline: Mapping[str, str], linked: bool) -> str:
+    """Return a page's content security policy. `inline` has the text of its "style", and of its "script" if any.
+
+    The policy allows these two by their hashes, and the images and videos that are embedded in the page. A `linked`
+    page may also load videos from files beside it, and images too if it has a script.
+    """
+    directives = ["default-src 'none'"]
+    for kind, text in inline.items():
+        checksum = base64.b64encode(hashlib.sha256(text.encode()).digest()).decode()
+        directives.append(f"{kind}-src 'sha256-{checksum}'")
+    media_sources = "data: 'self' file:" if linked else "data:"
+    image_sources = media_sources if "script" in inline else "data:"
+    directives += [f"img-src {image_sources}", f"media-src {media_sources}", "base-uri 'none'", "form-action 'none'"]
+    return "; ".join(directives)
+
+
+@cache
+def _environment() -> Environment:
+    """Return Jinja's environment, with the filters and functions that all templates may use."""
+    from jinja2 import Environment, FileSystemLoader, StrictUndefined  # slow to import, and only needed for pages
+
+    env = Environment(
+        loader=FileSystemLoader(Path(__file__).parents[1] / "templates"),
+        autoescape=True,
+        undefined=StrictUndefined,
+        trim_blocks=True,
+        lstrip_blocks=True,
+    )
+    env.filters |= {
+        "visible": visible,
+        "isolated": isolated,
+        "with_code_blocks": with_code_blocks,
+        "metric_title": title,
+    }
+    env.globals |= {
+        "spec": spec,
+        "figure": charts.figure,
+        "answer": charts.prompt_figure,  # formats one prompt's value, which may be "yes" or "no"
+        "tick_text": charts.tick_text,
+    }
+    return env
+
+
 def split_commands(text: str) -> tuple[list[tuple[str, str]], str]:
     """Split a text at the commands that it suggests. Return a list of (preceding words, command), and the rest.
 
@@ -66,59 +122,3 @@ def relative_url(file: Path, folder: Path) -> str:
     if os.path.isabs(path):  # there is no relative path, as between two drives
         return Path(path).as_uri()
     return quote(os.fsencode(path.replace(os.sep, "/")))
-
-
-@cache
-def _environment() -> Environment:
-    """Return Jinja's environment, with the filters and functions that all templates may use."""
-    from jinja2 import Environment, FileSystemLoader, StrictUndefined  # slow to import, and only needed for pages
-
-    env = Environment(
-        loader=FileSystemLoader(Path(__file__).parents[1] / "templates"),
-        autoescape=True,
-        undefined=StrictUndefined,
-        trim_blocks=True,
-        lstrip_blocks=True,
-    )
-    env.filters |= {
-        "visible": visible,
-        "isolated": isolated,
-        "with_code_blocks": with_code_blocks,
-        "metric_title": title,
-    }
-    env.globals |= {
-        "spec": spec,
-        "figure": charts.figure,
-        "answer": charts.prompt_figure,  # formats one prompt's value, which may be "yes" or "no"
-        "tick_text": charts.tick_text,
-    }
-    return env
-
-
-def render(template: str, linked: bool = False, style: str = "style.css.j2", script: str = "", **context: Any) -> str:
-    """Return the HTML page that a template makes of the variables in `context`.
-
-    `template`, `style` and the optional `script` name files in render/templates. The style sheet and the script become
-    part of the page. `linked` says that the page links to its samples, as a large page for a blind vote does.
-    """
-    inline = {"style": _environment().get_template(style).render()}
-    if script:
-        inline["script"] = _environment().get_template(script).render()
-    context |= {kind: Markup(text) for kind, text in inline.items()}  # Markup keeps them from being escaped
-    return _environment().get_template(template).render(policy=_policy(inline, linked), linked=linked, **context)
-
-
-def _policy(inline: Mapping[str, str], linked: bool) -> str:
-    """Return a page's content security policy. `inline` has the text of its "style", and of its "script" if any.
-
-    The policy allows these two by their hashes, and the images and videos that are embedded in the page. A `linked`
-    page may also load videos from files beside it, and images too if it has a script.
-    """
-    directives = ["default-src 'none'"]
-    for kind, text in inline.items():
-        checksum = base64.b64encode(hashlib.sha256(text.encode()).digest()).decode()
-        directives.append(f"{kind}-src 'sha256-{checksum}'")
-    media_sources = "data: 'self' file:" if linked else "data:"
-    image_sources = media_sources if "script" in inline else "data:"
-    directives += [f"img-src {image_sources}", f"media-src {media_sources}", "base-uri 'none'", "form-action 'none'"]
-    return "; ".join(directives)

@@ -1,8 +1,14 @@
-"""Loads the samples of a page, as many as there is room for.
+"""Loads the samples for the HTML page of a report, as many as the page has room for. They are embedded in it.
 
-The opening gets its room first. The gallery below has groups of prompts, each under a heading. The groups take turns,
-so that a full page still has the best example of every heading. Clips whose videos do not fit are shown as still
-frames. Once pictures do not fit either, the other prompts are left out.
+The page has samples in two places, whose prompts the caller has chosen (prompt_choice.py):
+
+- The opening, at the top, shows what the headline is about. It gets its room first.
+- The gallery below has groups of prompts, each under a heading. The groups take turns, so that a full page still has
+  the best example of every heading.
+
+`PageMedia` keeps count of the room. Clips whose videos do not fit are shown as still frames. Once pictures do not fit
+either, the other prompts are left out. `results` has each model's result by its label, the base first, and a `Shown` is
+one loaded sample.
 """
 
 from __future__ import annotations
@@ -38,23 +44,6 @@ from .prompt_choice import Means, Opening, PromptGroup, all_are_images
 
 MAX_SEEDS = 16  # samples of one model for one prompt
 MAX_CLIPS = 120  # the gallery ends once it has this many clips, since a browser plays all of them at once
-
-
-@dataclass(frozen=True)
-class Block:
-    """One prompt of the gallery. The mappings are by label.
-
-    has_seeds  whether a model has several samples. Each model then gets a row, and otherwise they stand side by side
-    hidden     the number of further seeds, which are not shown
-    numbers    the title and the formatted value of each metric for this prompt
-    """
-
-    id: str
-    prompt: str
-    samples: SamplesByModel
-    has_seeds: bool
-    hidden: Mapping[str, int]
-    numbers: Mapping[str, Sequence[tuple[str, str]]]
 
 
 def gallery(
@@ -101,6 +90,26 @@ def gallery(
         "shown": len(blocks),
         "savings": _savings(media, len(blocks), len(wanted)),
     }
+
+
+# The gallery.
+
+
+@dataclass(frozen=True)
+class Block:
+    """One prompt of the gallery. The mappings are by label.
+
+    has_seeds  whether a model has several samples. Each model then gets a row, and otherwise they stand side by side
+    hidden     the number of further seeds, which are not shown
+    numbers    the title and the formatted value of each metric for this prompt
+    """
+
+    id: str
+    prompt: str
+    samples: SamplesByModel
+    has_seeds: bool
+    hidden: Mapping[str, int]
+    numbers: Mapping[str, Sequence[tuple[str, str]]]
 
 
 def _all_samples(block: Block) -> list[Shown]:
@@ -204,26 +213,6 @@ MAX_SCENE_SEEDS, MAX_SMALL_SEEDS = 4, 8  # the columns of the layout SEEDS, and 
 Row = Mapping[str, str]  # a sample's row of items.csv
 
 
-@dataclass(frozen=True)
-class Scene:
-    """One prompt of the opening: the `reason` why it is shown, its text, and its samples by the model's label."""
-
-    layout: str
-    reason: str
-    id: str
-    prompt: str
-    samples: SamplesByModel
-
-    @property
-    def is_small(self) -> bool:
-        return all(samples[0].small for samples in self.samples.values())
-
-    @property
-    def aspect(self) -> float:
-        """The width of one sample of each model together, over their height."""
-        return sum(samples[0].width / samples[0].height for samples in self.samples.values())
-
-
 def opening_scenes(results: Mapping[str, SavedResult], opening: Opening, media: PageMedia) -> list[Scene]:
     """Return the scenes of the `opening`, and take their room from `media`.
 
@@ -249,6 +238,26 @@ def opening_scenes(results: Mapping[str, SavedResult], opening: Opening, media: 
         if scene.layout == SEEDS or width_with_one_more > (SMALL_ROW_ASPECT if scene.is_small else ROW_ASPECT):
             break
     return [*scenes, *over_time]
+
+
+@dataclass(frozen=True)
+class Scene:
+    """One prompt of the opening: the `reason` why it is shown, its text, and its samples by the model's label."""
+
+    layout: str
+    reason: str
+    id: str
+    prompt: str
+    samples: SamplesByModel
+
+    @property
+    def is_small(self) -> bool:
+        return all(samples[0].small for samples in self.samples.values())
+
+    @property
+    def aspect(self) -> float:
+        """The width of one sample of each model together, over their height."""
+        return sum(samples[0].width / samples[0].height for samples in self.samples.values())
 
 
 def _suite_of(models: Mapping[str, SavedResult]) -> str:

@@ -1,6 +1,10 @@
-"""Shows how the results of a suite develop over time, as history.html and history.png with a curve for each metric.
+"""Shows how benchmark results develop over time or over a training run, for `pdmd history`.
 
-A baseline also records the metrics of the baselines that it replaced, so these appear as points too.
+`histories` reads the results, and turns each into a `Point`. `write` draws a `Curve` for each metric, with a `Dot` for
+each point, into history.html and history.png. The page also shows one prompt's samples from each result.
+
+A baseline is a result that the user has accepted as the one to judge later models against. It also records the metrics
+of the baselines that it replaced, so these appear as points too.
 """
 
 from __future__ import annotations
@@ -41,6 +45,56 @@ MIN_PROMPT_SHARE = 0.9
 MAX_SHOWN_RESULTS = 8  # results whose samples a page shows
 HEIGHT, PADDING = 150, 8  # of a curve, in pixels, and the space above and below it
 ACCEPTED_COLOUR, LINE_COLOUR = "#1a7f37", "#2f6feb"
+
+
+def histories(paths: Iterable[Path]) -> dict[str, list[Point]]:
+    """Read all results in these folders, and return their points in order, by suite.
+
+    A result that stopped early is left out with a warning. Raises UserError if there is no result, or if one is
+    damaged.
+    """
+    by_suite: dict[str, dict[tuple[str, str], Point]] = {}
+    for path in paths:
+        files = saved_in(path)
+        if not files:
+            raise UserError(f"{path}: there is no result.json; pdmd bench and pdmd compare write them")
+        results = []
+        for file in files:
+            results += [(file, loaded) for loaded in schema.load_all(file)]
+        for file, loaded in results:
+            if loaded.stopped_early:
+                warn(f"{file} is left out, since it stopped after {loaded.round}; {schema.HOW_TO_COMPLETE}")
+                continue
+            for point in _points(loaded, file):
+                known = by_suite.setdefault(loaded.suite, {})
+                key = point.model, point.created  # a result and the baseline made from it have the same key
+                known[key] = _merged(known[key], point) if key in known else point
+    if not by_suite:
+        raise UserError("every result stopped early, so there is nothing to plot; name a baseline or a whole result")
+    return {suite: in_order([*points.values()]) for suite, points in by_suite.items()}
+
+
+def write(by_suite: Mapping[str, Sequence[Point]], out: Path, prompt: str | None = None) -> list[Path]:
+    """Write history.html into `out`, and history.png if matplotlib is installed. Return the paths of these files.
+
+    The page shows the samples of the prompt with the id `prompt`, by default of the prompt that changed most. Raises
+    UserError if no result has that prompt.
+    """
+    share = 1 / max(len(by_suite), 1)
+    sections = [(suite, points, curves(points), samples(points, share, prompt)) for suite, points in by_suite.items()]
+    galleries = [suite_gallery for _, _, _, suite_gallery in sections if suite_gallery]
+    if prompt and not galleries:
+        raise UserError(f"--prompt {prompt}: no result has it; {suggest(prompt, _prompt_ids(by_suite))}")
+    page = markup.render("history.html.j2", title=f"history: {', '.join(by_suite)}", sections=sections)
+    paths = [out / "history.html"]
+    write_output(paths[0], page)
+    if find_spec("matplotlib"):  # an installation for comparing alone lacks it
+        paths.append(out / "history.png")
+        plot(by_suite, paths[1])
+    return paths
+
+
+# The points, in their order.
 
 
 @dataclass(frozen=True)
@@ -98,42 +152,6 @@ class Point:
         return old.estimator == new.estimator and has_same_format and fewer_prompts >= MIN_PROMPT_SHARE * more_prompts
 
 
-def stored_metrics_of(replaced: Result) -> list[dict[str, Any]]:
-    """Return the metrics of a baseline that is being replaced, in the short form in which its successor stores them."""
-    rows = []
-    for metric in replaced.metrics:
-        details = {key: metric.details[key] for key in CURVE_DETAILS if key in metric.details}
-        rows.append(asdict(replace(metric, details=details)))
-    return rows
-
-
-def histories(paths: Iterable[Path]) -> dict[str, list[Point]]:
-    """Read all results in these folders, and return their points in order, by suite.
-
-    A result that stopped early is left out with a warning. Raises UserError if there is no result, or if one is
-    damaged.
-    """
-    by_suite: dict[str, dict[tuple[str, str], Point]] = {}
-    for path in paths:
-        files = saved_in(path)
-        if not files:
-            raise UserError(f"{path}: there is no result.json; pdmd bench and pdmd compare write them")
-        results = []
-        for file in files:
-            results += [(file, loaded) for loaded in schema.load_all(file)]
-        for file, loaded in results:
-            if loaded.stopped_early:
-                warn(f"{file} is left out, since it stopped after {loaded.round}; {schema.HOW_TO_COMPLETE}")
-                continue
-            for point in _points(loaded, file):
-                known = by_suite.setdefault(loaded.suite, {})
-                key = point.model, point.created  # a result and the baseline made from it have the same key
-                known[key] = _merged(known[key], point) if key in known else point
-    if not by_suite:
-        raise UserError("every result stopped early, so there is nothing to plot; name a baseline or a whole result")
-    return {suite: in_order([*points.values()]) for suite, points in by_suite.items()}
-
-
 def _merged(first: Point, second: Point) -> Point:
     """Merge two points of the same result, such as the original and the baseline that was made from it.
 
@@ -165,6 +183,15 @@ def _points(loaded: Result, file: Path) -> Iterator[Point]:
         reason = str(entry.get("reason", ""))
     now = point(loaded.model, loaded.provenance, loaded.metrics)
     yield replace(now, path=file, accepted=bool(acceptances), reason=reason, is_teacher=schema.is_teacher(loaded))
+
+
+def stored_metrics_of(replaced: Result) -> list[dict[str, Any]]:
+    """Return the metrics of a baseline that is being replaced, in the short form in which its successor stores them."""
+    rows = []
+    for metric in replaced.metrics:
+        details = {key: metric.details[key] for key in CURVE_DETAILS if key in metric.details}
+        rows.append(asdict(replace(metric, details=details)))
+    return rows
 
 
 def in_order(points: Sequence[Point]) -> list[Point]:
@@ -206,6 +233,9 @@ def places(points: Sequence[Point]) -> list[float]:
             width, step_range = len(steps) - 1, steps[-1] - steps[0]
             positions += [start + width * (step - steps[0]) / step_range for step in steps]
     return positions
+
+
+# The curves.
 
 
 @dataclass(frozen=True)
@@ -256,24 +286,7 @@ def curves(points: Sequence[Point]) -> list[Curve]:
     return all_curves
 
 
-def write(by_suite: Mapping[str, Sequence[Point]], out: Path, prompt: str | None = None) -> list[Path]:
-    """Write history.html into `out`, and history.png if matplotlib is installed. Return the paths of these files.
-
-    The page shows the samples of the prompt with the id `prompt`, by default of the prompt that changed most. Raises
-    UserError if no result has that prompt.
-    """
-    share = 1 / max(len(by_suite), 1)
-    sections = [(suite, points, curves(points), samples(points, share, prompt)) for suite, points in by_suite.items()]
-    galleries = [suite_gallery for _, _, _, suite_gallery in sections if suite_gallery]
-    if prompt and not galleries:
-        raise UserError(f"--prompt {prompt}: no result has it; {suggest(prompt, _prompt_ids(by_suite))}")
-    page = markup.render("history.html.j2", title=f"history: {', '.join(by_suite)}", sections=sections)
-    paths = [out / "history.html"]
-    write_output(paths[0], page)
-    if find_spec("matplotlib"):  # an installation for comparing alone lacks it
-        paths.append(out / "history.png")
-        plot(by_suite, paths[1])
-    return paths
+# One prompt's samples over time.
 
 
 def _prompt_ids(by_suite: Mapping[str, Sequence[Point]]) -> list[str]:
@@ -332,20 +345,7 @@ def _change_over_time(means: Means, names: Sequence[str], prompt_id: str) -> flo
     return 0.0
 
 
-def _ticks(points: Sequence[Point]) -> dict[float, str]:
-    """Return the labels of the time axis, by position. The last point always has one, and earlier points if there is
-    room."""
-    ticks: dict[float, str] = {}
-    gap = len(points) / (MAX_DATES if points[0].by_date else MAX_NAMES)
-    for place, point in reversed(list(zip(places(points), points, strict=True))):
-        if not ticks or min(ticks) - place >= gap:
-            ticks[place] = point.label
-    return ticks
-
-
-def _shortened(label: str) -> str:
-    """Keep the end of a long label, where a checkpoint's number is, so that the plot keeps its room."""
-    return label if len(label) <= MAX_LABEL_LENGTH else f"…{label[1 - MAX_LABEL_LENGTH :]}"
+# history.png
 
 
 def plot(points: Mapping[str, Sequence[Point]], path: Path) -> None:
@@ -368,6 +368,22 @@ def plot(points: Mapping[str, Sequence[Point]], path: Path) -> None:
         ax.tick_params(axis="y", labelsize=8)
         ax.spines[["top", "right"]].set_visible(False)
     write_plot(path, figure)
+
+
+def _ticks(points: Sequence[Point]) -> dict[float, str]:
+    """Return the labels of the time axis, by position. The last point always has one, and earlier points if there is
+    room."""
+    ticks: dict[float, str] = {}
+    gap = len(points) / (MAX_DATES if points[0].by_date else MAX_NAMES)
+    for place, point in reversed(list(zip(places(points), points, strict=True))):
+        if not ticks or min(ticks) - place >= gap:
+            ticks[place] = point.label
+    return ticks
+
+
+def _shortened(label: str) -> str:
+    """Keep the end of a long label, where a checkpoint's number is, so that the plot keeps its room."""
+    return label if len(label) <= MAX_LABEL_LENGTH else f"…{label[1 - MAX_LABEL_LENGTH :]}"
 
 
 def _draw_curve(ax: Axes, curve: Curve) -> None:

@@ -1,4 +1,8 @@
-"""Writes the text of report.md, for one result or for several results on the same prompts."""
+"""Writes the text of report.md: `markdown` for one benchmark result, and `joint` for several on the same prompts.
+
+One result's report has a summary, a table of its metrics, its artefacts, a picture, and how it was made. The joint
+report begins with the overview, which has each model's verdict against the base, and links to the single reports.
+"""
 
 from __future__ import annotations
 
@@ -29,6 +33,72 @@ NOTES = {
     "motion": "Noise and artefacts also count as motion, so always read it together with steadiness and prompt "
     "accuracy.",
 }
+
+
+def markdown(saved: SavedResult, picture: Sequence[str]) -> str:
+    """Return the report of one result. `picture` has the lines of Markdown that show its picture (contact_sheet.py)."""
+    result = saved.result
+    artefacts = unpaired_table({saved.name: saved})
+    lines = [f"# {escape(result.suite)}: {escape(result.model)}", ""]
+    lines += [f"**{escape(summary(result))}**", ""]
+    lines += [table([result]), "", *_legend_of_intervals([result]), ""]
+    lines += _how_to_read(result)
+    lines += _paragraphs(artefacts.ruined_lines())
+    lines += _folded_artefacts(artefacts)
+    lines += _quirks(result)
+    lines += picture
+    lines += ["## The metrics", "", *(metric_details(metric, result) for metric in result.metrics)]
+    lines += _section("Not measured", _missing_metrics(result))
+    lines += _section("Problems", _problems(result))
+    lines += _section("How this result was made", [f"- {key}: {escape(text)}" for key, text in facts(result).items()])
+    return "\n".join(lines) + "\n"
+
+
+def joint(saved: Mapping[str, SavedResult], folder: Path, overview: Overview | None) -> str:
+    """Return the report of several results, given by label, for a report.md in `folder`.
+
+    It begins with the `overview`, if there is one. All metrics follow, and then links to each result's separate report.
+    """
+    results = [entry.result for entry in saved.values()]
+    lines = [f"# {escape(results[0].suite)}", ""]
+    paragraphs = [table(results, list(saved)), *_legend_of_intervals(results)]
+    for label, entry in saved.items():
+        if speed := entry.result.speed:
+            is_in_overview = overview is not None and not speed.doubt
+            timing = f"timed {speed.breakdown()}" if is_in_overview else speed.in_detail()
+            paragraphs.append(escape(f"{label}: {timing}"))
+    all_metrics = "\n\n".join(paragraphs)
+    if overview:
+        lines += [*_overview(overview), folded("All metrics", all_metrics), ""]
+    else:
+        artefacts = unpaired_table(saved)
+        lines += [all_metrics, "", *_paragraphs(artefacts.ruined_lines()), *_folded_artefacts(artefacts)]
+    lines += _how_to_read(results[0])
+    for label, entry in saved.items():
+        lines.append(f"- [{escape(label)}]({relative_url(entry.path.with_name('report.md'), folder)})")
+    if command := next_command([*saved.values()], folder, overview):
+        lines += ["", f"Next, in this folder: {code(command)}"]
+    return "\n".join(lines) + "\n"
+
+
+def _overview(overview: Overview) -> list[str]:
+    """Return the lines of an overview: a headline for each student, the table of all models with its notes, the
+    artefacts, and how each model's further metrics changed."""
+    lines = []
+    for answer in overview.answers:
+        lines += [f"**{escape(answer.headline)}**", ""]
+        if answer.remarks:
+            lines += [*(f"- {with_code(remark)}" for remark in answer.remarks), ""]
+    rows = [list(map(escape, overview.cells(row))) for row in overview.rows]
+    lines += [grid(overview.head, rows), ""]
+    lines += _paragraphs([*overview.remarks, *overview.caveats, *overview.notes, *overview.advice])
+    lines += [folded("How to read the table", "\n\n".join(map(escape, overview.legend))), ""]
+    lines += _folded_artefacts(overview.artefacts)
+    for row in overview.rows:
+        if row.changes:
+            lines += [f"## {escape(f'{row.label} against {overview.base.label}')}", ""]
+            lines += [*(f"- {escape(change)}" for change in row.changes), ""]
+    return lines
 
 
 def number(metric: Metric | None) -> str:
@@ -71,25 +141,6 @@ def _folded_artefacts(artefacts: ArtefactTable) -> list[str]:
         return []
     head = [f"{artefacts.what} that", *map(escape, artefacts.columns)]
     return [folded(artefacts.in_one_line(), f"{grid(head, rows)}\n\n{artefacts.legend}"), ""]
-
-
-def markdown(saved: SavedResult, picture: Sequence[str]) -> str:
-    """Return the report of one result. `picture` has the lines of Markdown that show its picture (contact_sheet.py)."""
-    result = saved.result
-    artefacts = unpaired_table({saved.name: saved})
-    lines = [f"# {escape(result.suite)}: {escape(result.model)}", ""]
-    lines += [f"**{escape(summary(result))}**", ""]
-    lines += [table([result]), "", *_legend_of_intervals([result]), ""]
-    lines += _how_to_read(result)
-    lines += _paragraphs(artefacts.ruined_lines())
-    lines += _folded_artefacts(artefacts)
-    lines += _quirks(result)
-    lines += picture
-    lines += ["## The metrics", "", *(metric_details(metric, result) for metric in result.metrics)]
-    lines += _section("Not measured", _missing_metrics(result))
-    lines += _section("Problems", _problems(result))
-    lines += _section("How this result was made", [f"- {key}: {escape(text)}" for key, text in facts(result).items()])
-    return "\n".join(lines) + "\n"
 
 
 def _section(heading: str, lines: Sequence[str]) -> list[str]:
@@ -160,53 +211,6 @@ def metric_details(metric: Metric, result: Result) -> str:
         sentences.append(f"Details: {'; '.join(details)}")
     key = "" if title(metric.name) == metric.name else f" ({code(metric.name)} in result.json and in gates)"
     return f"- **{escape(title(metric.name))}**{key}: {escape('. '.join(sentences))}."
-
-
-def joint(saved: Mapping[str, SavedResult], folder: Path, overview: Overview | None) -> str:
-    """Return the report of several results, given by label, for a report.md in `folder`.
-
-    It begins with the `overview`, if there is one. All metrics follow, and then links to each result's separate report.
-    """
-    results = [entry.result for entry in saved.values()]
-    lines = [f"# {escape(results[0].suite)}", ""]
-    paragraphs = [table(results, list(saved)), *_legend_of_intervals(results)]
-    for label, entry in saved.items():
-        if speed := entry.result.speed:
-            is_in_overview = overview is not None and not speed.doubt
-            timing = f"timed {speed.breakdown()}" if is_in_overview else speed.in_detail()
-            paragraphs.append(escape(f"{label}: {timing}"))
-    all_metrics = "\n\n".join(paragraphs)
-    if overview:
-        lines += [*_overview(overview), folded("All metrics", all_metrics), ""]
-    else:
-        artefacts = unpaired_table(saved)
-        lines += [all_metrics, "", *_paragraphs(artefacts.ruined_lines()), *_folded_artefacts(artefacts)]
-    lines += _how_to_read(results[0])
-    for label, entry in saved.items():
-        lines.append(f"- [{escape(label)}]({relative_url(entry.path.with_name('report.md'), folder)})")
-    if command := next_command([*saved.values()], folder, overview):
-        lines += ["", f"Next, in this folder: {code(command)}"]
-    return "\n".join(lines) + "\n"
-
-
-def _overview(overview: Overview) -> list[str]:
-    """Return the lines of an overview: a headline for each student, the table of all models with its notes, the
-    artefacts, and how each model's further metrics changed."""
-    lines = []
-    for answer in overview.answers:
-        lines += [f"**{escape(answer.headline)}**", ""]
-        if answer.remarks:
-            lines += [*(f"- {with_code(remark)}" for remark in answer.remarks), ""]
-    rows = [list(map(escape, overview.cells(row))) for row in overview.rows]
-    lines += [grid(overview.head, rows), ""]
-    lines += _paragraphs([*overview.remarks, *overview.caveats, *overview.notes, *overview.advice])
-    lines += [folded("How to read the table", "\n\n".join(map(escape, overview.legend))), ""]
-    lines += _folded_artefacts(overview.artefacts)
-    for row in overview.rows:
-        if row.changes:
-            lines += [f"## {escape(f'{row.label} against {overview.base.label}')}", ""]
-            lines += [*(f"- {escape(change)}" for change in row.changes), ""]
-    return lines
 
 
 def next_command(saved: Sequence[SavedResult], folder: Path, overview: Overview | None = None) -> str:

@@ -1,8 +1,15 @@
-"""The table that compares several models, with the sentences above and below it.
+"""The overview: the table of several models that `pdmd bench` and `pdmd report` show, with the sentences around it.
 
-A row shows what a model costs, its main metrics, how much it keeps in each topic, and its verdict. Motion may have two
-columns: "mean motion" compares the means over all prompts, and "typical motion" is the geometric mean of the prompts'
-ratios, in which a slow clip counts as much as a fast one.
+    model    NFE  speed-up  optical flow  mean motion kept  sharpness kept   verdict
+    teacher  80   –         2.10          100 %             100 %            base
+    student  4    17x       1.01          48 % (39 to 62)   97 % (95 to 99)  FAILED
+
+A row has a model's cost, the means of its main metrics, its share of the base in each topic, and its verdict. A topic
+is a property such as motion, which several metrics can measure. The verdict comes from the gates, which limit each
+metric's loss against the base. A "head" is a column's title, and a "label" is a model's name.
+
+`Overview` chooses the columns and formats the cells, and has a `ModelRow` for each model. Both are filled by
+../comparison_report/fill_overview.py, and read by the terminal, the Markdown report and the page.
 """
 
 from __future__ import annotations
@@ -41,105 +48,6 @@ DISTANCE = "distance to the base"
 DISTANCE_LEGEND = "0 means that DINOv2 cannot tell the two models apart, and no gate judges it"
 
 
-def distance_text(distance: Estimate, interval: str = " ({})") -> str:
-    """Return a distance with its interval, such as "37 (18 to 56)". `interval` is the format string of the interval."""
-    return f"{distance.value:z.0f}" + interval.format(f"{distance.low:z.0f} to {distance.high:z.0f}")
-
-
-@dataclass(frozen=True)
-class Answer:
-    """What a report says first about a student: one sentence, and a short list of further causes and caveats."""
-
-    headline: str
-    remarks: Sequence[str] = ()
-
-
-@dataclass(frozen=True)
-class ModelRow:
-    """One model's row in the table, with what the report says about that model.
-
-    verdict           the text in the column "verdict"
-    kept              its value as a share of the base's, by topic; a `share` of 1 means the same as the base
-    details           further findings about it, which `Overview.remarks` joins into a line below the table
-    repeats           those `details` and remarks on its verdict that are about samples which other lines report
-    changes           a line on the change of each metric that has no share in the table
-    distance          the distance between its samples and the base's, in DINOv2's embeddings
-    fails_on_quality  whether it fails on quality, which makes its gains doubtful (see `has_false_gain`)
-    status            the verdict as one of STATUS_ORDER; empty for the base, and if the gates do not fit its result
-    to_base           with --same-seed, its PSNR, SSIM and LPIPS to the base's samples: (value, interval) by head
-    is_student        whether it counts as a student, and so has an `Answer` above the table
-    evidence          the prompt whose samples best illustrate that answer, as {the prompt's id: the reason to show it}
-    key_metrics       the metrics that decide its verdict, or answer the suite's question
-    key_topics        the topics in `kept` that belong to these metrics
-    """
-
-    label: str
-    saved: SavedResult
-    verdict: str
-    speedup: Speedup | None = None
-    kept: Mapping[str, ShareOfBase] = field(default_factory=dict)
-    details: Sequence[str] = ()
-    repeats: Collection[str] = ()
-    changes: Sequence[str] = ()
-    distance: Estimate | None = None
-    fails_on_quality: bool = False
-    status: str = ""
-    to_base: Mapping[str, tuple[str, str]] = field(default_factory=dict)
-    is_student: bool = False
-    evidence: Mapping[str, str] = field(default_factory=dict)
-    key_metrics: Collection[str] = ()
-    key_topics: Collection[str] = ()
-    motion_is_at_fault: bool = False
-
-    @property
-    def caveats(self) -> list[str]:
-        """Warnings about this model's means: a line if blank clips inflate the dynamic degree (the share of clips that
-        count as moving), and the `missing_values`."""
-        lines = [f"{self.label}: {blank_note(metric)}" for metric in self.saved.result.metrics if blank_note(metric)]
-        return [*lines, self.missing_values] if self.missing_values else lines
-
-    @property
-    def missing_values(self) -> str:
-        """A line that says if a metric has no value for some of the prompts; otherwise empty."""
-        result = self.saved.result
-        sparsest = min(result.metrics, key=lambda metric: metric.n, default=None)
-        if sparsest is None or sparsest.n >= result.expected:
-            return ""
-        return f"{self.label}: {title(sparsest.name)} has {sparsest.n} of {result.expected} {result.units}"
-
-    def has_false_gain(self, topic: str) -> bool:
-        """Return whether the model fails on quality, and yet exceeds the base in a topic that artefacts inflate."""
-        is_higher = topic in self.kept and round(self.kept[topic].share, 2) > 1
-        return self.fails_on_quality and topic.endswith(RAISED_BY_ARTEFACTS) and is_higher
-
-    @property
-    def speed(self) -> Speed | None:
-        return self.saved.result.speed
-
-    def value_cell(self, name: str, interval: str = "") -> str:
-        """Return the mean of a metric, or ABSENT if this model lacks it. `interval` is the format string of the
-        interval, such as " ({})"; the default shows no interval."""
-        metric = self.saved.result.metric(name)
-        if metric is None:
-            return ABSENT
-        text = figure(metric.value, metric.unit)
-        if metric.interval:
-            ends = f"{figure(metric.interval.low, metric.unit)} to {figure(metric.interval.high, metric.unit)}"
-            text += interval.format(ends.replace("\xa0%", ""))  # only the mean shows the per cent sign
-        return text.replace("\xa0", " ")
-
-    def cost_cells(self) -> dict[str, str]:
-        """Return the cells of the NFE, the seconds and the speed-up, by head. UNRELIABLE replaces a doubtful time."""
-        cells = dict.fromkeys((NFE, SECONDS, SPEEDUP), ABSENT)
-        if self.speed is None:
-            return cells
-        cells[NFE] = str(self.speed.network_calls or ABSENT)
-        cells[SECONDS] = UNRELIABLE if self.speed.doubt else rounded(self.speed.seconds)
-        if self.speedup and self.speedup.end_to_end is not None:
-            cells[SPEEDUP] = UNRELIABLE if self.speedup.doubt else f"{rounded(self.speedup.end_to_end)}x"
-        return cells
-
-
 @dataclass(frozen=True)
 class Overview:
     """The table of several models. `head` and `cells` give its text.
@@ -173,6 +81,8 @@ class Overview:
     @property
     def base(self) -> ModelRow:
         return self.rows[0]
+
+    # The columns, and the cells.
 
     @property
     def topics(self) -> list[str]:
@@ -235,7 +145,8 @@ class Overview:
 
     @property
     def shares_head(self) -> list[str]:
-        """The heads of the share columns. Motion is "mean motion", since another column may show typical motion."""
+        """The heads of the share columns. Motion is "mean motion", since another column may show "typical motion", in
+        which a slow clip counts as much as a fast one."""
         return [f"mean {topic} kept" if topic == "motion" else f"{topic} kept" for topic in self.topics]
 
     @property
@@ -284,6 +195,8 @@ class Overview:
         footnote = "*" if row.has_false_gain(topic) else ""
         # If the interval's two ends are equal, the words "all alike" replace them.
         return kept.percent + footnote + interval.format(kept.interval("all alike"))
+
+    # The text around the table, and the order of the models on the page.
 
     @property
     def remarks(self) -> list[str]:
@@ -375,6 +288,105 @@ class Overview:
         else:
             sentences.append("Seconds are for one sample, from prompt to pixels.")
         return sentences
+
+
+@dataclass(frozen=True)
+class ModelRow:
+    """One model's row in the table, with what the report says about that model.
+
+    verdict           the text in the column "verdict"
+    kept              its value as a share of the base's, by topic; a `share` of 1 means the same as the base
+    details           further findings about it, which `Overview.remarks` joins into a line below the table
+    repeats           the `details` and remarks that a terminal leaves out, since other lines name the same samples
+    changes           a line on the change of each metric that has no share in the table
+    distance          the distance between its samples and the base's, in DINOv2's embeddings
+    fails_on_quality  whether it fails on quality, which makes its gains doubtful (see `has_false_gain`)
+    status            the verdict as one of STATUS_ORDER; empty for the base, and if the gates do not fit its result
+    to_base           with --same-seed, its PSNR, SSIM and LPIPS to the base's samples: (value, interval) by head
+    is_student        whether it counts as a student, and so has an `Answer` above the table
+    evidence          the prompt whose samples best illustrate that answer, as {the prompt's id: the reason to show it}
+    key_metrics       the metrics that decide its verdict, or answer the suite's question
+    key_topics        the topics in `kept` that belong to these metrics
+    """
+
+    label: str
+    saved: SavedResult
+    verdict: str
+    speedup: Speedup | None = None
+    kept: Mapping[str, ShareOfBase] = field(default_factory=dict)
+    details: Sequence[str] = ()
+    repeats: Collection[str] = ()
+    changes: Sequence[str] = ()
+    distance: Estimate | None = None
+    fails_on_quality: bool = False
+    status: str = ""
+    to_base: Mapping[str, tuple[str, str]] = field(default_factory=dict)
+    is_student: bool = False
+    evidence: Mapping[str, str] = field(default_factory=dict)
+    key_metrics: Collection[str] = ()
+    key_topics: Collection[str] = ()
+    motion_is_at_fault: bool = False
+
+    @property
+    def caveats(self) -> list[str]:
+        """Warnings about this model's means: a line if blank clips inflate the dynamic degree (the share of clips that
+        count as moving), and the `missing_values`."""
+        lines = [f"{self.label}: {blank_note(metric)}" for metric in self.saved.result.metrics if blank_note(metric)]
+        return [*lines, self.missing_values] if self.missing_values else lines
+
+    @property
+    def missing_values(self) -> str:
+        """A line that says if a metric has no value for some of the prompts; otherwise empty."""
+        result = self.saved.result
+        sparsest = min(result.metrics, key=lambda metric: metric.n, default=None)
+        if sparsest is None or sparsest.n >= result.expected:
+            return ""
+        return f"{self.label}: {title(sparsest.name)} has {sparsest.n} of {result.expected} {result.units}"
+
+    def has_false_gain(self, topic: str) -> bool:
+        """Return whether the model fails on quality, and yet exceeds the base in a topic that artefacts inflate."""
+        is_higher = topic in self.kept and round(self.kept[topic].share, 2) > 1
+        return self.fails_on_quality and topic.endswith(RAISED_BY_ARTEFACTS) and is_higher
+
+    @property
+    def speed(self) -> Speed | None:
+        return self.saved.result.speed
+
+    def value_cell(self, name: str, interval: str = "") -> str:
+        """Return the mean of a metric, or ABSENT if this model lacks it. `interval` is the format string of the
+        interval, such as " ({})"; the default shows no interval."""
+        metric = self.saved.result.metric(name)
+        if metric is None:
+            return ABSENT
+        text = figure(metric.value, metric.unit)
+        if metric.interval:
+            ends = f"{figure(metric.interval.low, metric.unit)} to {figure(metric.interval.high, metric.unit)}"
+            text += interval.format(ends.replace("\xa0%", ""))  # only the mean shows the per cent sign
+        return text.replace("\xa0", " ")
+
+    def cost_cells(self) -> dict[str, str]:
+        """Return the cells of the NFE, the seconds and the speed-up, by head. UNRELIABLE replaces a doubtful time."""
+        cells = dict.fromkeys((NFE, SECONDS, SPEEDUP), ABSENT)
+        if self.speed is None:
+            return cells
+        cells[NFE] = str(self.speed.network_calls or ABSENT)
+        cells[SECONDS] = UNRELIABLE if self.speed.doubt else rounded(self.speed.seconds)
+        if self.speedup and self.speedup.end_to_end is not None:
+            cells[SPEEDUP] = UNRELIABLE if self.speedup.doubt else f"{rounded(self.speedup.end_to_end)}x"
+        return cells
+
+
+@dataclass(frozen=True)
+class Answer:
+    """What a report says first about a student: one sentence, and a short list of further causes and caveats."""
+
+    headline: str
+    remarks: Sequence[str] = ()
+
+
+def distance_text(distance: Estimate, interval: str = " ({})") -> str:
+    """Return a distance with its interval, such as "37 (18 to 56)". `interval` is the format string of the interval."""
+    return f"{distance.value:z.0f}" + interval.format(f"{distance.low:z.0f} to {distance.high:z.0f}")
 
 
 def _each_once(groups: Iterable[Iterable[str]]) -> list[str]:

@@ -3,6 +3,9 @@
 The paper has four metrics: optical flow, dynamic degree, DINOv3 similarity and LPIPS. Each needs a network whose
 weights the user may not have downloaded. A metric without weights then stands in. For example, OpenCV's DIS replaces
 the network RAFT for optical flow, and the metric's name ends in _dis, which is the constant DIS.
+
+`paper_rows` gives the paper's table for a report, and `not_run` and `not_run_in_brief` give the notes, such as "DIS
+stands in for RAFT to measure the flow (--fetch gets the weights)".
 """
 
 from __future__ import annotations

@@ -5,6 +5,9 @@ names the network or estimator that has measured it, such as "LPIPS (AlexNet)". 
 LaTeX table follows Tables 2 and 3 of the Phased DMD paper: arrows show the better direction, and the best student is
 bold.
 
+The functions share `results` and `judged`, which are both by the model's label. `judged` has each model's verdict
+against the base, and is empty if nothing was judged.
+
 pandas lays out the LaTeX table. An installation that only compares may lack pandas, and then gets table.csv alone.
 """
 
@@ -51,26 +54,6 @@ OPENING = r"""% To use this table, put \usepackage{booktabs} into your preamble,
 CLOSING = r"\ifdefined\pdmdalone\def\pdmdalone{\end{document}}\expandafter\pdmdalone\fi"
 
 
-@dataclass(frozen=True)
-class Column:
-    """One metric, as one network has measured it. Values from another network get another column.
-
-    name       the metric's name in results, such as "optical_flow_dis"
-    network    the network or estimator, such as "DIS"; empty for a user's metric
-    direction  "higher" or "lower"; empty if a user's metric does not say which values are better
-    metrics    the value of each model that has one, by the model's label
-    """
-
-    name: str
-    network: str
-    direction: str
-    metrics: dict[str, Metric] = field(default_factory=dict)
-
-    @property
-    def title(self) -> str:
-        return title(self.name.removesuffix(DIS) if self.network else self.name)
-
-
 def paper_tables(results: Mapping[str, SavedResult], rows: Sequence[ModelRow] = ()) -> dict[str, str]:
     """Return the text of table.csv and table.tex, by file name. Without pandas, table.tex is left out.
 
@@ -108,6 +91,26 @@ def _can_write_latex() -> bool:
 
 
 # Columns and rows
+
+
+@dataclass(frozen=True)
+class Column:
+    """One metric, as one network has measured it. Values from another network get another column.
+
+    name       the metric's name in results, such as "optical_flow_dis"
+    network    the network or estimator, such as "DIS"; empty for a user's metric
+    direction  "higher" or "lower"; empty if a user's metric does not say which values are better
+    metrics    the value of each model that has one, by the model's label
+    """
+
+    name: str
+    network: str
+    direction: str
+    metrics: dict[str, Metric] = field(default_factory=dict)
+
+    @property
+    def title(self) -> str:
+        return title(self.name.removesuffix(DIS) if self.network else self.name)
 
 
 def _columns(results: Mapping[str, SavedResult]) -> list[Column]:

@@ -1,6 +1,11 @@
-"""Chooses the prompts whose samples a page shows: ordinary ones, extreme ones, and those with artefacts.
+"""Chooses the prompts whose samples the HTML page of a report shows, since it has no room for all of them.
 
-An "ordinary" prompt is one whose values are near the median, so that it gives a fair impression of a model.
+- `groups_to_show` fills the gallery with groups under headings such as "Near the median", "Clips that flicker" and
+  "Most motion".
+- `choose_opening` picks the few prompts for the top of the page: those that show a student's fault, then ordinary ones.
+
+An "ordinary" prompt is one whose values are near the median, so that it gives a fair impression of a model. `results`
+has each model's result by its label, the base first. gallery.py then loads the samples.
 """
 
 from __future__ import annotations
@@ -201,18 +206,6 @@ def _first_with_values(means: Means, names: Iterable[str]) -> str | None:
 # The opening.
 
 
-@dataclass(frozen=True)
-class Opening:
-    """The plan of the opening: the `labels` of the models to show, and the `reasons` to show each prompt, by prompt id.
-
-    If a student decays, `decaying` has the reason to show its worst clip over time, by that clip's prompt id.
-    """
-
-    labels: Sequence[str]
-    reasons: Mapping[str, str]
-    decaying: Mapping[str, str] = field(default_factory=dict)
-
-
 def choose_opening(
     results: Mapping[str, SavedResult],
     ordinary: Sequence[str],
@@ -239,6 +232,18 @@ def choose_opening(
         if count.name == DRIFTING and count.stands_out and count.prompts:
             decaying = {count.prompts[0]: f"Clips that {description}{whose}"}
     return Opening(labels, reasons, decaying)
+
+
+@dataclass(frozen=True)
+class Opening:
+    """The plan of the opening: the `labels` of the models to show, and the `reasons` to show each prompt, by prompt id.
+
+    If a student decays, `decaying` has the reason to show its worst clip over time, by that clip's prompt id.
+    """
+
+    labels: Sequence[str]
+    reasons: Mapping[str, str]
+    decaying: Mapping[str, str] = field(default_factory=dict)
 
 
 def _labels_to_show(results: Mapping[str, SavedResult], failed: str) -> list[str]:

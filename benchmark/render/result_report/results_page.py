@@ -1,4 +1,12 @@
-"""Builds report.html, the page of one result or of several results on the same prompts."""
+"""Builds report.html, the page of one benchmark result or of several results on the same prompts.
+
+From the top, the page has the verdicts, a few samples (the opening), the table of the models, plots, a gallery of
+further samples, and the value of each prompt. `results_page` gathers all that, and the template results.html.j2 lays it
+out.
+
+Results are given by label, the name under which the page shows a model, with the base first. If the others were judged
+against the base, the `overview` has their table, with an "answer" (a headline) for each student.
+"""
 
 from __future__ import annotations
 
@@ -26,20 +34,6 @@ from .visible_artefacts import ArtefactTable, unpaired_table
 
 MAX_LISTED_PROMPTS = 2000  # in the folded table of all prompts, which must not make the page too large to send
 MAX_FIRST_ANSWERS = 3  # more would push the samples off the first screen
-
-
-@dataclass(frozen=True)
-class FirstScreen:
-    """What a page of several models says above its samples. The other answers and advice follow the table.
-
-    tally       all verdicts in one line, if there is no room for all answers
-    all_passed  whether every student has passed, in which case there is no advice
-    """
-
-    answers: Sequence[Answer] = ()
-    advice: Sequence[str] = ()
-    tally: str = ""
-    all_passed: bool = False
 
 
 def results_page(saved: Mapping[str, SavedResult], folder: Path, overview: Overview | None = None) -> str:
@@ -92,6 +86,20 @@ def results_page(saved: Mapping[str, SavedResult], folder: Path, overview: Overv
         motion_is_at_fault=bool(overview and any(row.motion_is_at_fault for row in overview.rows if row.is_student)),
         **gallery(saved, means, groups, opening),
     )
+
+
+@dataclass(frozen=True)
+class FirstScreen:
+    """What a page of several models says above its samples. The other answers and advice follow the table.
+
+    tally       all verdicts in one line, if there is no room for all answers
+    all_passed  whether every student has passed, in which case there is no advice
+    """
+
+    answers: Sequence[Answer] = ()
+    advice: Sequence[str] = ()
+    tally: str = ""
+    all_passed: bool = False
 
 
 def _first_screen(overview: Overview) -> FirstScreen:

@@ -1,8 +1,11 @@
-"""Prints a benchmark's results in the terminal. `show_results` is the entrance.
+"""Prints a benchmark's results in the terminal.
 
-A single result gets a small table of its metrics. Several models get their overview, with each student's headline above
-it, and the notes and the advice below. A terminal is short, so remarks are dropped until the output fits. Output to a
-pipe or a file, such as a CI log, has all remarks.
+A single result gets a small table of its metrics. Several models get their overview: a table with a row for each model,
+the base first. Above it stands each student's verdict (its "answer": a headline with remarks), and below it the notes
+and the advice.
+
+A terminal is small, so remarks and columns are dropped until the output fits. Output to a pipe or a file, such as a CI
+log, has all remarks. `visible` makes the control characters in a user's text harmless.
 """
 
 from __future__ import annotations

@@ -3,7 +3,8 @@
 There is a plot for each topic, such as motion or diversity. Its x axis is the cost of a sample, in seconds or in
 network evaluations (NFE). Its y axis is the share that a model keeps of the base's value.
 
-templates/overview.html.j2 draws the plots. Positions are in percent of the plot, from its top left.
+The `overview` is the table of these models, with a row for each, the base first. templates/overview.html.j2
+draws the plots. Positions are in percent of the plot, from its top left.
 """
 
 from __future__ import annotations
@@ -19,6 +20,16 @@ from .overview import NFE, Overview
 WHOLE_SHARE = ShareOfBase(1.0, 1.0, 1.0)  # the base's own share: 100 %, as are both ends of its interval
 MARGIN = 1.3  # the factor by which the axis of costs extends beyond the cheapest and the dearest model
 MAX_TICKS = 7  # on the axis of costs
+
+
+def plots(overview: Overview) -> list[Plot]:
+    """Return a plot for each topic in which the models differ. There are no plots unless two models have a cost."""
+    cost_name, costs = _costs(overview)
+    if len(costs) < 2:
+        return []
+    titles = dict(zip(overview.topics, overview.shares_head, strict=True))
+    topics = [topic for topic in titles if _models_differ(overview, topic)]
+    return [_plot(overview, topic, titles[topic], cost_name, costs) for topic in topics]
 
 
 @dataclass(frozen=True)
@@ -49,16 +60,6 @@ class Plot:
     y_ticks: Sequence[tuple[float, str]]
     base_y: float
     points: Sequence[Point]
-
-
-def plots(overview: Overview) -> list[Plot]:
-    """Return a plot for each topic in which the models differ. There are no plots unless two models have a cost."""
-    cost_name, costs = _costs(overview)
-    if len(costs) < 2:
-        return []
-    titles = dict(zip(overview.topics, overview.shares_head, strict=True))
-    topics = [topic for topic in titles if _models_differ(overview, topic)]
-    return [_plot(overview, topic, titles[topic], cost_name, costs) for topic in topics]
 
 
 def _costs(overview: Overview) -> tuple[str, dict[int, float]]:

@@ -1,8 +1,14 @@
-"""The table that counts how many samples of each model have each visible artefact, such as flicker or a frozen clip.
+"""The table that counts how many samples of each model have each visible artefact:
 
-A count alone is no alarm, because good models have artefacts too. Only a comparison can fail it. A student's count
-"stands out" if it is clearly above the base's, or if the base has no such sample at all. Ruined samples are also named
-in lines outside the table.
+    clips that   base     student
+    flicker      0 of 20  5 of 20: FAILED
+    stand still  1 of 20  2 of 20
+
+`unpaired_table` counts each model's samples alone. That is no alarm, because good models have artefacts too. Only a
+comparison with the base can fail a count, and ../comparison_report/artefact_table.py puts such counts in. A student's
+count "stands out" if it is clearly above the base's, or if the base has no such sample at all.
+
+A sample is "ruined" if it is blank, pure noise or frozen. Such samples are also named in lines outside the table.
 """
 
 from __future__ import annotations
@@ -20,6 +26,13 @@ from ...results.saved import SavedResult
 NOT_COUNTED = "–"
 
 
+def unpaired_table(by_label: Mapping[str, SavedResult]) -> ArtefactTable:
+    """Return the table of the artefacts that can be detected in each result alone, without comparing it with a base."""
+    first = next(iter(by_label.values()))
+    what = "clips" if any(row["frames"] not in ("0", "1") for row in first.items) else "images"
+    return ArtefactTable(what, {label: _unpaired_counts(saved) for label, saved in by_label.items()})
+
+
 @dataclass(frozen=True)
 class ModelCount:
     """How many samples of one model have one artefact.
@@ -27,18 +40,16 @@ class ModelCount:
     name        the artefact's key in artefacts/faults.py
     affected    the number of samples that have it, out of `total`
     prompts     the prompt ids of these samples
-    files       the names under which these samples are listed
+    files       the names under which reports list these samples
 
     Only a comparison with the base sets the other fields:
 
-    in_base     the base's count in that comparison
-    stands_out  whether the rise over the base stands out
-    failed      whether the count has failed the comparison
-    in_pairs    the count among only the samples that have a partner. It is set if the comparison has left out blank or
-                noisy samples, which `affected` still counts
-
-    An artefact that is too infrequent to matter alone is judged jointly with others, by the number of samples that have
-    any of them. That joint count has its own row.
+    in_base            the base's count in that comparison
+    stands_out         whether the rise over the base stands out
+    failed             whether the count has failed the comparison
+    in_pairs           the count among the compared samples, if the comparison has left out some of the `affected`
+    is_judged_jointly  whether it is too rare to matter alone, and so was judged by the number of samples that have
+                       any of several artefacts. That joint count has its own row
     """
 
     name: str
@@ -220,13 +231,6 @@ class ArtefactTable:
         return prompts
 
 
-def unpaired_table(by_label: Mapping[str, SavedResult]) -> ArtefactTable:
-    """Return the table of the artefacts that can be detected in each result alone, without comparing it with a base."""
-    first = next(iter(by_label.values()))
-    what = "clips" if any(row["frames"] not in ("0", "1") for row in first.items) else "images"
-    return ArtefactTable(what, {label: _unpaired_counts(saved) for label, saved in by_label.items()})
-
-
 def is_read_exactly(artefact: str, saved: SavedResult) -> bool:
     """Return whether this artefact need not be counted, because the result has an exact measure of the same thing.
 
@@ -250,7 +254,7 @@ def _unpaired_counts(saved: SavedResult) -> dict[str, ModelCount]:
     counts = {}
     for name, has_artefact in find_artefacts(samples, student=False).items():
         detector = detectors()[name]
-        # A detector with `in_base` treats the base and a student differently.
+        # Some detectors look at a sample's partner in the base, or have another rule for the base (`in_base`).
         needs_comparison = detector.compares_partners or detector.in_base
         if needs_comparison:
             continue

@@ -1,15 +1,22 @@
-"""Chooses the main finding of a comparison that did not pass.
+"""Chooses the main finding of a comparison in which a student did not pass against its base model.
 
-A comparison of a student with its base often has several findings. The headline, the advice and the samples at the top
-of the page must all be about the same finding, so they all take it from here:
+The headline, the advice and the samples at the top of the page must all be about the same finding, so they all take it
+from here:
 
 - For a failed comparison, it is the first of `ranked_failures`.
 - For an undecided comparison, it is the `leading_count`, or else the first of `ranked_estimates`.
+- `doubtful_prompts` and `greatest_loss` choose the prompts whose samples show it best.
+
+A finding is a `Check`, of one of two kinds. A gate limits the loss in one metric, and its `evidence` is an Outcome. A
+count says how many samples have an artefact (its `fault`), as in "5 of 10 clips flicker", and its evidence is an
+ArtefactCount. A check that `is_repeat` is skipped, because another check has a better name for the same fault. A check
+`since_first` compares the student with the oldest stored baseline instead of the base.
 """
 
 from __future__ import annotations
 
 import math
+from enum import IntEnum, auto
 
 from ...artefacts.faults import MISSING, TOTAL_FAILURES
 from ...judging.align.paired_values import contrast_gain
@@ -26,43 +33,42 @@ from .words import each_count_once, notable_counts
 SINCE_FIRST = " since the first baseline"
 
 
-def since_words(check: Check) -> str:
-    return SINCE_FIRST if check.since_first else ""
-
-
 def ranked_failures(comparison: Comparison) -> list[Check]:
-    """Return the failed checks, with the most important first. Failures since the first baseline come last."""
-    failures = each_count_once(check for check in comparison.failed_checks if not check.is_repeat)
-    return sorted(failures, key=lambda check: (check.since_first, *_rank(check, comparison)))
+    """Return the failed checks, with the most important first. Within a rank, more frequent artefacts come first."""
+
+    def order(check: Check) -> tuple[bool, _Rank, int]:
+        affected_samples = check.evidence.student if isinstance(check.evidence, ArtefactCount) and check.fault else 0
+        return check.since_first, _rank(check, comparison), -affected_samples
+
+    return sorted(each_count_once(check for check in comparison.failed_checks if not check.is_repeat), key=order)
 
 
-def _rank(check: Check, comparison: Comparison) -> tuple[int, int]:
-    """Return the key by which a failure is sorted. Within a rank, the most frequent artefact comes first.
+class _Rank(IntEnum):
+    """The kinds of failure, the most important first."""
 
-    0  samples that are missing, show nothing or stand still, and other faults that bring about further failures
-    1  artefacts in most samples, which a viewer sees first
-    2  the suite's main metrics
-    3  other artefacts
-    4  sharpness
-    5  damage that no detector has a better name for (`is_catch_all`)
-    6  the other gates
-    7  guesses at something that a metric measures exactly, such as whether a sample shows its prompt
-    """
-    if not isinstance(check.evidence, ArtefactCount) or check.fault is None:  # a gate
+    ROOT_CAUSE = auto()  # samples that are missing, show nothing or stand still, or a fault that causes others
+    IN_MOST_SAMPLES = auto()  # an artefact that a viewer sees at once
+    MAIN_METRIC = auto()  # what the suite asks about, such as the motion
+    ARTEFACT = auto()
+    SHARPNESS = auto()
+    UNNAMED_DAMAGE = auto()  # no detector has a better name for it
+    OTHER_METRIC = auto()
+    GUESS = auto()  # an artefact that only guesses at what one of the result's metrics measures exactly
+
+
+def _rank(check: Check, comparison: Comparison) -> _Rank:
+    is_gate = not isinstance(check.evidence, ArtefactCount)
+    if is_gate or check.fault is None:
         if is_main_metric(check.name, comparison.suite):
-            return 2, 0
-        return (4, 0) if check.name == SHARPNESS else (6, 0)
+            return _Rank.MAIN_METRIC
+        return _Rank.SHARPNESS if check.name == SHARPNESS else _Rank.OTHER_METRIC
     if is_read_exactly(check.name, comparison.results.student):
-        rank = 7
-    elif check.fault.is_root_cause or check.name in TOTAL_FAILURES:
-        rank = 0
-    elif is_in_most_samples(check):
-        rank = 1
-    elif check.fault.is_catch_all:
-        rank = 5
-    else:
-        rank = 3
-    return rank, -check.evidence.student
+        return _Rank.GUESS
+    if check.fault.is_root_cause or check.name in TOTAL_FAILURES:
+        return _Rank.ROOT_CAUSE
+    if is_in_most_samples(check):
+        return _Rank.IN_MOST_SAMPLES
+    return _Rank.UNNAMED_DAMAGE if check.fault.is_catch_all else _Rank.ARTEFACT
 
 
 def open_checks(comparison: Comparison) -> list[Check]:
@@ -114,6 +120,9 @@ def judged_change(check: Check, comparison: Comparison) -> tuple[Change, Outcome
     return None
 
 
+# The prompts that show the finding.
+
+
 def doubtful_prompts(comparison: Comparison) -> tuple[list[str], str]:
     """Return the ids of the prompts that best show what an undecided comparison is about, and the reason to look.
 
@@ -135,7 +144,8 @@ def doubtful_prompts(comparison: Comparison) -> tuple[list[str], str]:
     # A metric's greatest loss may be chance, such as another scene, so a sample with an artefact is the better witness.
     if artefact := _most_gained_artefact(comparison):
         worst = max(artefact.prompts, key=lambda prompt: losses.get(prompt, -math.inf))
-        if losses.get(worst, 0) > 0 or artefact.student >= HEADLINE_RISE * artefact.of:
+        is_common = artefact.student >= HEADLINE_RISE * artefact.of  # `of` is the number of samples
+        if is_common or losses.get(worst, 0) > 0:
             return [worst], f"{comparison.results.what} that {artefact.says}"
     worst = greatest_loss(estimate.change, comparison)
     if not worst:
@@ -178,6 +188,13 @@ def _losses_by_prompt(change: Change, comparison: Comparison) -> dict[str, float
             # and the losses are logarithms of ratios, so adding 2 log(gain) takes the contrast out.
             losses = {key: losses[key] + 2 * math.log(gain) for key, gain in zip(losses, gains, strict=True)}
     return losses
+
+
+# Small questions about a check.
+
+
+def since_words(check: Check) -> str:
+    return SINCE_FIRST if check.since_first else ""
 
 
 def is_in_most_samples(check: Check) -> bool:

@@ -1,10 +1,21 @@
-"""Writes the headline of a comparison: the verdict, the answer to the suite's question, and the cause of the verdict.
+"""Writes the headline of a comparison of a student with its base model. It has one form for each verdict:
 
-An example is "FAILED: 5 of 10 clips stand still, and it keeps only 48 % of the motion (39 to 62)". A failure begins
-with its cause, and the other verdicts begin with the answer.
+    passed: it keeps 96 % of the motion (92 to 103)
+    undecided: it keeps 95 % of the motion, but 3 of 10 clips flicker, so look at them; 10 prompts are too few
+    FAILED: 5 of 10 clips stand still, and it keeps only 48 % of the motion (39 to 62)
 
-A headline has at most MAX_WORDS words. Each verdict therefore has a few wordings, and the fullest wording that fits is
-used. Advice such as "try 4 seeds" is dropped first, and the answer never. What does not fit follows as remarks.
+A headline has at most MAX_WORDS words. So each form has a few wordings, and the fullest that fits is used. What does
+not fit follows as remarks. The parts are:
+
+    answer    how much of the motion or the diversity the student keeps. It is never dropped.
+              `answer.before(text)` and `answer.after(text)` join it to the rest with the right conjunction
+    check     a rule with its status. Its `evidence` is an Outcome if it is a gate, which limits the loss in one metric
+              to a margin. It is an ArtefactCount if it counts samples, as in "5 of 10 clips stand still"
+    estimate  the loss that an undecided gate has measured, as in "it may have lost 30 % of the motion"
+    caveat    something that the verdict does not cover, such as missing prompts
+    tone      a change in contrast, colour or brightness, which no gate judges
+
+If the base is a stored baseline that has replaced others, some checks are against the first of them (`since_first`).
 """
 
 from __future__ import annotations
@@ -38,10 +49,25 @@ from .suite_answer import SuiteAnswer, subjects_clause, suite_answer
 from .words import with_and
 
 MAX_WORDS = 35
-OPENING = "motion: student against base: FAILED"  # never shown; `_fits` counts its words as the start of a headline
+OPENING = "motion: student against base: FAILED"  # stands for what precedes any reason, when its words are counted
 NAMED_COUNTS = 3  # so many further failed counts get a remark each; the rest are listed by their titles alone
 LARGE_GAP = 0.1  # if more than this share of the student's frames or prompts is missing, the headline says so
 VERDICT_VERBS = {PASSED: "passed", UNDECIDED: "is undecided", FAILED: "FAILED"}
+
+
+def headline_of(comparison: Comparison) -> Headline:
+    """Return the headline for the comparison's verdict.
+
+    A pass also gets a remark if some of the metrics that the paper reports did not run.
+    """
+    if comparison.verdict == FAILED:
+        return _failed(comparison)
+    if comparison.verdict == UNDECIDED:
+        return _undecided(comparison)
+    headline = _passed(comparison)
+    if not_run := not_run_in_brief(comparison.results.student.result):
+        return replace(headline, remarks=[*headline.remarks, Remark(not_run)])
+    return headline
 
 
 @dataclass(frozen=True)
@@ -85,21 +111,6 @@ class Headline:
         return f"{comparison.suite}: {comparison.student.model} against {comparison.base_label}: {self}"
 
 
-def headline_of(comparison: Comparison) -> Headline:
-    """Return the headline for the comparison's verdict.
-
-    A pass also gets a remark if some of the metrics that the paper reports did not run.
-    """
-    if comparison.verdict == FAILED:
-        return _failed(comparison)
-    if comparison.verdict == UNDECIDED:
-        return _undecided(comparison)
-    headline = _passed(comparison)
-    if not_run := not_run_in_brief(comparison.results.student.result):
-        return replace(headline, remarks=[*headline.remarks, Remark(not_run)])
-    return headline
-
-
 def with_summary(comparison: Comparison) -> Comparison:
     """Return the comparison with the lines of its `summary`: the headline, its caveats, and a line for each metric.
 
@@ -135,7 +146,7 @@ def _failed(comparison: Comparison) -> Headline:
     answer = suite_answer(comparison, cause.name)
     after, since = _after_round(comparison), since_words(cause)
     failure = _describe_failure(cause, comparison) + since
-    if isinstance(cause.evidence, Outcome):
+    if isinstance(cause.evidence, Outcome):  # for a gate, add what puts its number into perspective
         addition = _missing_clause(comparison, "and") or subjects_clause(comparison, cause.name)
     else:
         addition = _second_artefact(others[0]) if others else ""
@@ -220,14 +231,14 @@ def _short_caveats(opening: str, remarks: Sequence[Remark]) -> tuple[str, Sequen
     The reason begins with `opening`. A caveat that appears in its short form is repeated in full among the remarks.
     """
     caveats = [remark for remark in remarks if not remark.is_tone]  # they precede the remark on tone
-    for included_count in range(len(caveats), 0, -1):
-        short_forms = dict.fromkeys(caveat.short or caveat.text for caveat in caveats[:included_count])
+    for included in range(len(caveats), 0, -1):
+        short_forms = dict.fromkeys(caveat.short or caveat.text for caveat in caveats[:included])
         reason = f"{opening}, but {with_and(list(short_forms))}"
-        if included_count < len(caveats):
+        if included < len(caveats):
             reason += ", among other caveats"
         if _fits(reason):
-            shortened = [caveat for caveat in caveats[:included_count] if caveat.short]
-            return reason, [*shortened, *remarks[included_count:]]
+            shortened = [caveat for caveat in caveats[:included] if caveat.short]
+            return reason, [*shortened, *remarks[included:]]
     return f"{opening}, but with caveats", remarks
 
 
@@ -238,7 +249,8 @@ def _undecided(comparison: Comparison) -> Headline:
     """Say what was seen, and why that decides nothing. Visible artefacts come before the estimate of a loss."""
     estimates = ranked_estimates(comparison)
     leading = leading_count(comparison)
-    only_lacks_network = comparison.needs_network and len(open_checks(comparison)) == 1  # so prompts are not too few
+    # If all that is missing is a network's weights, a count's "too few prompts" would name the wrong reason.
+    only_lacks_network = comparison.needs_network and len(open_checks(comparison)) == 1
     if leading and not only_lacks_network:
         check, count = leading
         return _undecided_with_count(check, count, estimates, comparison)
@@ -262,7 +274,7 @@ def _undecided_with_estimate(estimates: Sequence[Estimate], comparison: Comparis
 
     # An estimate that `is_from_contrast` mentions the change of tone already.
     tone_changes = [] if worst.is_from_contrast else words.tone_changes(comparison)
-    if tone_changes:
+    if tone_changes:  # such as "its sharpness is uncertain (94 % kept), with 32 % more colour"
         first_tone, *other_tones = tone_changes
         seen = answer.before(f"{worst.neutral_words}, with {first_tone}")
         reason = _with_fullest_ending(seen + missing, too_few.endings)
@@ -306,7 +318,8 @@ def _undecided_with_count(
 
 
 def _endings_after_count(check: Check, answer: SuiteAnswer, comparison: Comparison) -> list[str]:
-    # A fault has its own `advice` if more prompts would not help.
+    """Return the ways to end a reason that quotes the count of this `check`, the fullest first."""
+    # An artefact has its own `advice` only if more prompts would not help.
     more_prompts_cannot_decide = check.blocks_pass and check.fault and check.fault.advice
     if more_prompts_cannot_decide:
         return [f"; look at the {comparison.results.what}"]
@@ -387,6 +400,7 @@ def _fullest(*reasons: str) -> str:
 
 
 def _with_fullest_ending(seen: str, endings: Sequence[str]) -> str:
+    """Return a reason that says what was `seen`, with the first of the `endings` that fits."""
     return _fullest(*(f": {seen}{ending}" for ending in endings))
 
 

@@ -1,8 +1,14 @@
 """Puts into words the one number that the headline of a comparison quotes. There is a function for each verdict:
 
-passed     `kept_words`     "it keeps 96 % of the motion (92 to 103)"
-failed     `failure_words`  "it keeps only 48 % of the motion (39 to 62)"
-undecided  `estimate_of`    "it may have lost 30 % of the motion"
+    passed     `kept_words`     "it keeps 96 % of the motion (92 to 103)"
+    failed     `failure_words`  "it keeps only 48 % of the motion (39 to 62)"
+    undecided  `estimate_of`    "it may have lost 30 % of the motion"
+
+A `Change` says how one metric differs between the base model and its student. An `Outcome` is what the metric's gate
+made of that. A gate allows a loss up to its `margin`, and is undecided if the confidence interval includes the margin.
+
+A change has a row for each way of measuring it, and `change.judged` is the row to quote. Most metrics have one plain
+row. Two have a second:
 
 - Motion is also measured in the "typical prompt", which gives each moving prompt the same weight.
 - Sharpness grows with contrast, so it is also measured "at equal contrast". Words about that row also give the
@@ -25,46 +31,6 @@ from .shares_kept import by_noun, share_kept, share_words
 from .words import LARGE_CHANGE, ROW_WORDS
 
 SUBJECTS = "subjects' motion"  # the `topic_noun` of the metric `subject_motion`
-
-
-class Concern(IntEnum):
-    """How worrying an undecided gate is, by where its estimated loss lies."""
-
-    FINE = 0  # within half of the margin
-    BORDERLINE = 1  # within the margin
-    POSSIBLE = 2  # beyond the margin, but the interval leaves open whether there is any loss
-    PROBABLE = 3  # beyond the margin, and the interval shows some loss
-
-
-@dataclass(frozen=True)
-class Estimate:
-    """What an undecided gate suggests about the student.
-
-    change            the metric's change, with `judged` set to the row that the words quote
-    n                 the number of prompts behind the estimate
-    words             the estimate with a judgement, such as "its motion looks fine (95 % kept)"
-    neutral_words     a wording that never calls the estimate fine, such as "its motion is uncertain (95 % kept)"
-    is_from_contrast  whether less contrast explains the loss; both wordings then mention the contrast
-    """
-
-    change: Change
-    n: int
-    concern: Concern
-    words: str
-    neutral_words: str
-    is_from_contrast: bool
-
-    @property
-    def topic(self) -> str:
-        """Return what the words call the metric, such as "motion". Several metrics are about "diversity"."""
-        if is_similarity(self.change.metric):
-            return "diversity"
-        return topic_noun(self.change) or plain_title(self.change.metric)
-
-
-def plain_title(metric: str) -> str:
-    """Return a metric's title without its estimator of optical flow, which the table names anyway."""
-    return title(metric.removesuffix(DIS))
 
 
 def kept_words(comparison: Comparison) -> str:
@@ -130,6 +96,44 @@ def estimate_of(change: Change, outcome: Outcome, comparison: Comparison, since:
     return Estimate(change, n, concern, text, neutral_text, is_from_contrast=contrast is not None)
 
 
+# The estimate of an undecided gate.
+
+
+class Concern(IntEnum):
+    """How worrying an undecided gate is, by where its estimated loss lies."""
+
+    FINE = 0  # within half of the margin
+    BORDERLINE = 1  # within the margin
+    POSSIBLE = 2  # beyond the margin, but the interval leaves open whether there is any loss
+    PROBABLE = 3  # beyond the margin, and the interval shows some loss
+
+
+@dataclass(frozen=True)
+class Estimate:
+    """What an undecided gate suggests about the student.
+
+    change            the metric's change, with `judged` set to the row that the words quote
+    n                 the number of prompts behind the estimate
+    words             the estimate with a judgement, such as "its motion looks fine (95 % kept)"
+    neutral_words     a wording that never calls the estimate fine, such as "its motion is uncertain (95 % kept)"
+    is_from_contrast  whether less contrast explains the loss; both wordings then mention the contrast
+    """
+
+    change: Change
+    n: int
+    concern: Concern
+    words: str
+    neutral_words: str
+    is_from_contrast: bool
+
+    @property
+    def topic(self) -> str:
+        """Return what the words call the metric, such as "motion". Several metrics are about "diversity"."""
+        if is_similarity(self.change.metric):
+            return "diversity"
+        return topic_noun(self.change) or plain_title(self.change.metric)
+
+
 def _concern(loss: float, margin: float, change: Change) -> Concern:
     if loss > margin:
         least_loss, _ = change.losses
@@ -169,18 +173,6 @@ def _share_wordings(noun: str, share: float, suffix: str, concern: Concern, seco
     return f"its {noun} {judgement} ({figures})", neutral_text
 
 
-def _as_measured(change: Change) -> str:
-    """Return the plain change of a sharpness that is quoted at equal contrast, such as "9 % more as measured".
-
-    Returns "" for any other row. A crisp student can lose sharpness at equal contrast, so one figure would mislead.
-    """
-    if change.judged.name != AT_EQUAL_CONTRAST:
-        return ""
-    plain_change = change.by_row("").judged.change  # the plain row of sharpness has the name ""
-    percent = round(100 * plain_change)
-    return f"{abs(percent)} % {'more' if percent > 0 else 'less'} as measured" if percent else "no change as measured"
-
-
 def _difference_wordings(change: Change, suffix: str, concern: Concern) -> tuple[str, str]:
     """Return the words and the neutral words for a change that cannot be given as a share of the base."""
     name, size = plain_title(change.metric), _unsigned_amount(change)
@@ -200,12 +192,27 @@ def _difference_wordings(change: Change, suffix: str, concern: Concern) -> tuple
     return text, text
 
 
+# Sharpness and contrast.
+
+
 def _lower_contrast_behind(change: Change, outcome: Outcome, comparison: Comparison) -> ChangeRow | None:
     """Return the fall in contrast if it explains a loss of sharpness, and None otherwise."""
     contrast = next((tone for tone in comparison.tone if tone.name == "contrast"), None)
     if contrast is None or contrast.change >= 0:
         return None
     return contrast if is_from_contrast(change, outcome) else None
+
+
+def _as_measured(change: Change) -> str:
+    """Return the plain change of a sharpness that is quoted at equal contrast, such as "9 % more as measured".
+
+    Returns "" for any other row. A crisp student can lose sharpness at equal contrast, so one figure would mislead.
+    """
+    if change.judged.name != AT_EQUAL_CONTRAST:
+        return ""
+    plain_change = change.by_row("").judged.change  # the plain row of sharpness has the name ""
+    percent = round(100 * plain_change)
+    return f"{abs(percent)} % {'more' if percent > 0 else 'less'} as measured" if percent else "no change as measured"
 
 
 def is_from_contrast(change: Change, outcome: Outcome) -> bool:
@@ -225,6 +232,14 @@ def is_from_contrast(change: Change, outcome: Outcome) -> bool:
     # main cause if its factor is the smaller of the two. With 0.9 at equal contrast, kept_plain must be below 0.81.
     is_mostly_gone = kept_plain < kept_at_equal_contrast**2
     return remaining_loss <= outcome.margin and is_mostly_gone
+
+
+# The names and the sizes of changes.
+
+
+def plain_title(metric: str) -> str:
+    """Return a metric's title without its estimator of optical flow, which the table names anyway."""
+    return title(metric.removesuffix(DIS))
 
 
 def is_similarity(metric: str) -> bool:

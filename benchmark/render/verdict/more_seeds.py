@@ -1,4 +1,11 @@
-"""Works out how many seeds would decide an undecided verdict, how long they take, and which command samples them."""
+"""Works out the advice for a comparison whose confidence intervals are too wide for a verdict, such as:
+
+    sample more seeds (about 4 min): pdmd bench --model base --model student --seeds 4
+
+`next_seeds` gives the number, `time_for` the time, and `command_for_both` the command. `how_to_add_seeds` joins them.
+The number follows from `comparison.prompts_needed`, the estimate of how many prompts would decide the verdict. The time
+and the command come from the files that the benchmark has left.
+"""
 
 from __future__ import annotations
 
@@ -34,18 +41,6 @@ BENCH_COMMAND = re.compile(r"(python -m )?pdmd(\.exe)? bench\b")
 SEEDS_OPTION = re.compile(r" --seeds[ =]\d+")
 
 
-def seeds_needed(comparison: Comparison) -> int:
-    """Estimate how many seeds per prompt would decide the gates with the same prompts. Returns 0 if seeds cannot.
-
-    The estimate lets a further seed count as much as a further prompt. In truth, more seeds only help as far as the
-    losses vary by chance and not by prompt.
-    """
-    prompt_count = _prompt_count(comparison)
-    if prompt_count < MIN_PROMPTS or not comparison.has_prompts:
-        return 0
-    return math.ceil(_seeds_now(comparison) * comparison.prompts_needed / prompt_count)
-
-
 def next_seeds(comparison: Comparison) -> int:
     """Return the number to give to `pdmd bench --seeds` next.
 
@@ -60,6 +55,29 @@ def next_seeds(comparison: Comparison) -> int:
     if has_other_tools_samples:
         return 0
     return needed if _seeds_now(comparison) < needed <= MAX_ADVISED_SEEDS else 0
+
+
+def seeds_needed(comparison: Comparison) -> int:
+    """Estimate how many seeds per prompt would decide the gates with the same prompts. Returns 0 if seeds cannot.
+
+    The estimate lets a further seed count as much as a further prompt. In truth, more seeds only help as far as the
+    losses vary by chance and not by prompt.
+    """
+    prompt_count = _prompt_count(comparison)
+    if prompt_count < MIN_PROMPTS or not comparison.has_prompts:
+        return 0
+    return math.ceil(_seeds_now(comparison) * comparison.prompts_needed / prompt_count)
+
+
+def how_to_add_seeds(seeds: int, command: str, cost: str = "") -> str:
+    """Return the advice to repeat a benchmark with this many seeds. `cost` is the text from `time_for`, or empty.
+
+    If `command` is a `pdmd bench` command, the advice ends with that command and the new --seeds.
+    """
+    in_brackets = f" ({cost})" if cost else ""
+    if BENCH_COMMAND.match(command):
+        return f"sample more seeds{in_brackets}: {SEEDS_OPTION.sub('', command)} --seeds {seeds}"
+    return f"repeat the benchmark of both models with --seeds {seeds}, or seeds={seeds} in Python{in_brackets}"
 
 
 def is_out_of_reach(comparison: Comparison) -> bool:
@@ -90,6 +108,9 @@ def _seeds_now(comparison: Comparison) -> int:
     """Return the smallest number of samples that were compared for any prompt."""
     _, student_samples_by_prompt = comparison.results.readable
     return min(map(len, student_samples_by_prompt.values()), default=1)
+
+
+# The time.
 
 
 def time_for(comparison: Comparison, seeds: int) -> str:
@@ -166,10 +187,7 @@ def _times_of_new_samples(folder: Path, batch_seconds: float) -> list[float]:
     return new_times
 
 
-def _are_from_one_run(base: SavedResult, student: SavedResult) -> bool:
-    """Return whether one command made both results. The models of one run have different names."""
-    have_same_command = base.result.measured.command == (student.result.measured.command or "")
-    return have_same_command and base.result.model != student.result.model
+# The command.
 
 
 def command_for_both(comparison: Comparison, running: str = "") -> str:
@@ -189,6 +207,12 @@ def command_for_both(comparison: Comparison, running: str = "") -> str:
     return recorded if _is_found_here(base) and _is_found_here(student) else ""
 
 
+def _are_from_one_run(base: SavedResult, student: SavedResult) -> bool:
+    """Return whether one command made both results. The models of one run have different names."""
+    have_same_command = base.result.measured.command == (student.result.measured.command or "")
+    return have_same_command and base.result.model != student.result.model
+
+
 def _is_found_here(saved: SavedResult) -> bool:
     """Return whether the paths in a result's recorded command seem to work from the current folder.
 
@@ -198,14 +222,3 @@ def _is_found_here(saved: SavedResult) -> bool:
     model = saved.result.made.model
     has_model = not model.is_student or Path(str(model.path)).exists()
     return has_model and saved.path.resolve().is_relative_to(Path.cwd().resolve())
-
-
-def how_to_add_seeds(seeds: int, command: str, cost: str = "") -> str:
-    """Return the advice to repeat a benchmark with this many seeds. `cost` is the text from `time_for`, or empty.
-
-    If `command` is a `pdmd bench` command, the advice ends with that command and the new --seeds.
-    """
-    in_brackets = f" ({cost})" if cost else ""
-    if BENCH_COMMAND.match(command):
-        return f"sample more seeds{in_brackets}: {SEEDS_OPTION.sub('', command)} --seeds {seeds}"
-    return f"repeat the benchmark of both models with --seeds {seeds}, or seeds={seeds} in Python{in_brackets}"

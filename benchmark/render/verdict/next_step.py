@@ -1,8 +1,16 @@
-"""Writes the line "What to do" that follows a comparison that did not pass.
+"""Writes the line "What to do" that follows a comparison in which a student did not pass against its base model.
 
 After a failure, the advice is about the most important cause, and usually says what to change in training
-(remedies.py). After an undecided verdict, it says which samples to look at, and how to get enough samples for a verdict
-(more_seeds.py).
+(remedies.py). After an undecided verdict, it says which samples to look at, and how to get a verdict. That is the first
+of these that helps:
+
+1. something cheap, such as downloading a network or giving both models the same seeds;
+2. more seeds for the same prompts (more_seeds.py);
+3. more prompts;
+4. judging by eye, if a verdict would take too many samples.
+
+A `Check` is either a gate, which limits the loss in one metric and has an Outcome as its `evidence`, or a count of the
+samples with an artefact, which is its `fault`. Some faults have a fixed `advice`.
 """
 
 from __future__ import annotations
@@ -91,7 +99,8 @@ def _after_failure(comparison: Comparison, max_remedies: int | None) -> str:
         if check.fault and check.fault.is_root_cause and not check.since_first:
             return check.fault.advice
     cause = next(check for check in failures if check.name != SPEED)
-    if isinstance(cause.evidence, Outcome) and cause.evidence.bound is None:  # a gate without a confidence interval
+    # A strict gate also fails if it has no confidence interval, so that no loss is known and there is none to mend.
+    if isinstance(cause.evidence, Outcome) and cause.evidence.bound is None:
         has_too_few_values = bool(cause.evidence.rows)  # a gate without any comparable values has no rows
         if has_too_few_values:
             return more_prompts(comparison)
@@ -191,6 +200,8 @@ def _advice_on_more_samples(comparison: Comparison, command: str) -> str:
     if seeds := next_seeds(comparison):
         command = command_for_both(comparison, command)
         return how_to_add_seeds(seeds, command, time_for(comparison, seeds)) + _then_accept(comparison)
+
+    # Give up if the verdict needs too much. "Shipped" are the prompts that come with pdmd for this suite.
     shipped = _shipped_prompts(comparison)
     in_suite = shipped.count if shipped else 0
     needs_too_many = needs_too_many_prompts(comparison, in_suite)
@@ -200,6 +211,8 @@ def _advice_on_more_samples(comparison: Comparison, command: str) -> str:
     if needs_too_many and not has_prompts_left:
         most = realistic_prompts(comparison, in_suite)
         return f"a verdict would probably take more than {most} prompts, {JUDGE_BY_EYE}"
+
+    # Ask for more samples of an unconditional model, or for more prompts.
     if not comparison.has_prompts:
         return f"{more_prompts(comparison)} (a larger --limit in the benchmark of both models)"
     results = comparison.results

@@ -1,4 +1,10 @@
-"""Expresses a student's metrics as shares of its base's metrics, such as "93 % of the motion (88 to 98)"."""
+"""Expresses a student's metrics as shares of its base model's, such as "93 % of the motion (88 to 98)".
+
+A report gives one share for each topic, such as motion or diversity. Several metrics can measure a topic, and the first
+that both models have is used. Its `Change` has a row for each way of measuring it, and `change.judged` is the row to
+quote. Most metrics have one row, but motion is also measured in the "typical prompt", and sharpness "at equal
+contrast".
+"""
 
 from __future__ import annotations
 
@@ -14,15 +20,6 @@ from .number_format import is_open_ended
 
 #: What precedes a topic's noun in the head of a column, if the column shows a metric's second row.
 ROW_ADJECTIVES = {TYPICAL: "typical ", AT_EQUAL_CONTRAST: "equal-contrast "}
-
-
-@dataclass(frozen=True)
-class AtLeast(ShareOfBase):
-    """A share that is shown by its lower bound alone, because the upper bound of its interval is uninformative."""
-
-    def interval(self, without_width: str = "") -> str:
-        lowest = round(100 * self.low)
-        return f"at least {lowest}" if lowest else "very uncertain"
 
 
 def by_noun(comparison: Comparison, nouns: Mapping[str, str]) -> dict[str, Change]:
@@ -62,10 +59,22 @@ def share_kept(change: Change) -> ShareOfBase | None:
     return ShareOfBase(share, low, high)
 
 
+@dataclass(frozen=True)
+class AtLeast(ShareOfBase):
+    """A share that is shown by its lower bound alone, because the upper bound of its interval is uninformative."""
+
+    def interval(self, without_width: str = "") -> str:
+        lowest = round(100 * self.low)
+        return f"at least {lowest}" if lowest else "very uncertain"
+
+
 def share_words(noun: str, change: Change, kept: ShareOfBase) -> str:
     """Return a phrase such as "93 % of the motion (88 to 98)"."""
     qualifier = words.ROW_WORDS.get(change.judged.name, "")
     return f"{kept.percent} of the {noun} {qualifier}({kept.interval()})"
+
+
+# The table of several models.
 
 
 def share_columns(comparisons: Iterable[Comparison]) -> dict[str, set[str]]:

@@ -1,10 +1,17 @@
-"""Answers the question of a comparison's suite: how much of the motion, or of the diversity, has the student kept?
+"""Answers the question that a benchmark suite asks: how much of its base model's motion, or of its diversity, has the
+student kept?
 
-A headline has two parts: this answer, and the cause of the verdict (causes.py). Often they are the same finding, and
+A comparison's headline has two parts: this answer, and the cause of the verdict. Often they are the same finding, and
 the headline says it once. Otherwise a SuiteAnswer joins the two:
 
     FAILED: it keeps only 76 % of the sharpness (73 to 80), although it keeps 98 % of the motion
     undecided: it keeps 102 % of the diversity, but its sharpness is uncertain (94 % kept)
+
+The answer is usually a share of the base. It has no figure if artefacts may have inflated the metric, as flicker does
+to optical flow. A metric of similarity has no share, so its difference is given instead.
+
+A `Change` says how one metric differs between the two models. `change.judged` is the number to quote, and its `status`
+is what the metric's gate decided: whether the loss is within the allowed margin. It is empty without a gate.
 """
 
 from __future__ import annotations
@@ -59,11 +66,12 @@ CAMERA_SHARE = 0.3
 class SuiteAnswer:
     """What a student keeps of the motion or the diversity.
 
-    words       a clause such as "it keeps 98 % of the motion"; empty if the headline needs no such clause
-    interval    the interval of that share, such as " (92 to 103)", for a headline that has room for it
-    is_bad      whether the clause reports a loss beyond the gate's margin, or calls the answer uncertain
-    has_passed  whether the gate on this metric has passed
-    has_figure  False if the clause says why there is no reliable figure
+    words        a clause such as "it keeps 98 % of the motion"; empty if the headline needs no such clause
+    interval     the interval of that share, such as " (92 to 103)", for a headline that has room for it
+    is_bad       whether the clause reports a loss beyond the gate's margin, or calls the answer uncertain
+    has_passed   whether the gate on this metric has passed
+    has_figure   False if the clause says why there is no reliable figure
+    spoilt_noun  "motion" or "diversity" if artefacts are that reason; otherwise empty
     """
 
     words: str = ""
@@ -71,7 +79,7 @@ class SuiteAnswer:
     is_bad: bool = False
     has_passed: bool = False
     has_figure: bool = True
-    noun_spoilt_by_artefacts: str = ""
+    spoilt_noun: str = ""
 
     def after(self, cause_words: str) -> str:
         """Return the cause of a verdict, followed by the answer."""
@@ -138,13 +146,13 @@ def gained_and_kept(comparison: Comparison) -> str:
     caveats = words.artefacts_in_brief(comparison)
     answer = suite_answer(comparison)
     shares = []
-    other_changes = [answer.words] if answer.noun_spoilt_by_artefacts else []
+    other_changes = [answer.words] if answer.spoilt_noun else []
     for noun, change in by_noun(comparison, TOPIC_NOUNS).items():
         kept = share_kept(change)
         if kept is None:
             other_changes.append(in_words(change))
             continue
-        if noun != answer.noun_spoilt_by_artefacts:
+        if noun != answer.spoilt_noun:
             shares.append(share_words(noun, change, kept))
         if change.judged.stopped > 0:
             caveats.append(words.stopped_words(change))
@@ -161,7 +169,7 @@ def gained_and_kept(comparison: Comparison) -> str:
     sentence = "; ".join(clauses + other_changes) or "no metric can be compared"
     if not caveats:
         return sentence
-    separator = "; " if answer.noun_spoilt_by_artefacts else ", but "
+    separator = "; " if answer.spoilt_noun else ", but "
     return sentence + separator + " and ".join(caveats)
 
 
@@ -212,7 +220,7 @@ def _spoilt_by_artefacts(comparison: Comparison, suite_noun: str) -> SuiteAnswer
         text = f"artefacts make its {suite_noun} impossible to judge"
     else:
         text = f"its {suite_noun} cannot be judged, as artefacts may inflate the metric"
-    return SuiteAnswer(text, has_figure=False, noun_spoilt_by_artefacts=suite_noun)
+    return SuiteAnswer(text, has_figure=False, spoilt_noun=suite_noun)
 
 
 def _without_share(change: Change, comparison: Comparison, suite_noun: str) -> SuiteAnswer:

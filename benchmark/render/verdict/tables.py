@@ -1,10 +1,15 @@
-"""Builds the rows and legends of the tables that compare a student with its base.
+"""Builds the rows and legends of the two tables that compare a student with its base model. The main table is:
 
-The main table has a row for each metric and for each other reason why the student has not passed. The table of gates
-says how large a loss each gate could have caught.
+    metric              base  student  change              allowed  verdict
+    optical flow, mean  2.10  1.34     -36 % (-38 to -34)  -20 %    FAILED
+    flicker             0     5        +5 of 20 clips               FAILED
 
-An ordinary ("not-worse") gate fails if the loss is shown to exceed the margin. A non-inferior gate fails unless the
-loss is shown to be within the margin.
+A gate allows a metric a certain loss, its margin. An ordinary ("not-worse") gate fails if the loss is shown to exceed
+the margin. A non-inferior gate fails unless the loss is shown to be within the margin. The second table, that of the
+gates, says how large a loss each gate could have caught.
+
+A `Change` says how one metric differs, with a `ChangeRow` for each way of measuring that. An `Outcome` is what the
+metric's gate has decided. A `Check` is any rule with its status, be it a gate or a count of artefacts.
 """
 
 from __future__ import annotations
@@ -35,6 +40,14 @@ HEAD = "metric", "base", "student", "change", "allowed", "verdict"
 GATE_HEAD = "gate", "allowed loss", "loss", "catches"
 NOT_COUNTED, GEOMETRIC = "*", "†"  # the marks of two footnotes in the legend
 TONE_DECIMALS = 3
+
+
+def main_rows(comparison: Comparison) -> list[CheckRow | TableRow]:
+    """Return all rows of the main table: counts of artefacts, then the metrics, and then the speed."""
+    return [*check_rows(comparison), *table_rows(comparison), *speed_rows(comparison)]
+
+
+# The main table.
 
 
 @dataclass(frozen=True)
@@ -93,13 +106,6 @@ class CheckRow:
     cells: list[str]
     status: str
     is_key: bool = False
-
-
-# The main table.
-
-
-def main_rows(comparison: Comparison) -> list[CheckRow | TableRow]:
-    return [*check_rows(comparison), *table_rows(comparison), *speed_rows(comparison)]
 
 
 def table_rows(comparison: Comparison) -> list[TableRow]:

@@ -1,4 +1,15 @@
-"""Describes the findings of a comparison in plain words, which all report formats share."""
+"""Describes in plain words how a student differs from its base model. All report formats share these phrases.
+
+`answers` gives a sentence for each metric, such as "36 % less motion (34 to 38), more than the 20 % allowed". The later
+sections have the phrases for artefacts, for tone, and for differences in sampling.
+
+    Change         how one metric differs. Its `losses` are the ends of its confidence interval, positive if worse
+    row            one way of measuring a change. Most metrics have one row, and `change.judged` is the one to quote.
+                   Motion has a second for the "typical prompt", and sharpness a second "at equal contrast"
+    Outcome        what the metric's gate has decided. A gate allows a loss up to its `margin`
+    ArtefactCount  how many samples have an artefact, as in "5 of 10 clips flicker"
+    Check          a name, a status and a sentence. Its `evidence` may be an Outcome or an ArtefactCount
+"""
 
 from __future__ import annotations
 
