@@ -180,7 +180,9 @@ def _check_fast_motion_options(teacher: str, i2v_teacher: str, overrides: Sequen
 
 def _make_tables(names: Sequence[str], options: ReproduceOptions, trains_ablations: bool) -> None:
     """Make these tables, and print the path of each page."""
-    from pdmd.reproduce import fast_motion, make_table, modes, one_dimension, three_methods
+    from pdmd.reproduce import modes, one_dimension
+    from pdmd.reproduce.on_pans import fast_motion
+    from pdmd.reproduce.on_sprites import make_table, three_methods
 
     if FAST_MOTION in names:
         print(fast_motion.make(options, trains_ablations), flush=True)

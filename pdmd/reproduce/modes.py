@@ -23,7 +23,7 @@ from pdmd.sample import Guided, load_model
 from pdmd.sample.modes import SAMPLES, measure
 from pdmd.teachers.families.mixture import WEIGHTS, Modes
 
-from .model_results import find_line, save_line
+from .on_sprites.model_results import find_line, save_line
 from .paper_page import MODES, Section, mean_text, origin, publish, seeds_text
 from .students import MIXTURES, ReproduceOptions, StudentRun, train_all
 from .tables import ALL_METHODS, BASE, BOUNDARIES, INTERVALS, INTERVALS_4, PHASE_COUNTS, TARGETS, Variant, pairs_of

@@ -8,9 +8,9 @@ from pdmd.benchmark import features
 from pdmd.config import make_config
 from pdmd.errors import UserError
 from pdmd.pans import grammar, world
-from pdmd.reproduce import pans_spread
-from pdmd.reproduce.pans_protocol import HEADINGS, PHASED
-from pdmd.reproduce.pans_worlds import PANS
+from pdmd.reproduce.on_pans import pans_spread
+from pdmd.reproduce.on_pans.pans_protocol import HEADINGS, PHASED
+from pdmd.reproduce.on_pans.pans_worlds import PANS
 from pdmd.reproduce.students import ReproduceOptions
 from pdmd.sample import load_model
 from tests.scripts import image_diversity, pans_diversity, paper_tables

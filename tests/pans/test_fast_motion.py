@@ -10,10 +10,10 @@ import pytest
 
 from pdmd.config import make_config
 from pdmd.pans import teacher
-from pdmd.reproduce import fast_motion, pans_protocol
-from pdmd.reproduce.pans_protocol import JudgedStudents, MotionAndBlur
-from pdmd.reproduce.pans_trials import RAFT, Teacher, Trial, saved_line, true_motion
-from pdmd.reproduce.replicates import training_compute
+from pdmd.reproduce.on_pans import fast_motion, pans_protocol
+from pdmd.reproduce.on_pans.pans_protocol import JudgedStudents, MotionAndBlur
+from pdmd.reproduce.on_pans.pans_trials import RAFT, Teacher, Trial, saved_line, true_motion
+from pdmd.reproduce.on_sprites.replicates import training_compute
 from pdmd.reproduce.students import ReproduceOptions
 from pdmd.sample import load_model
 from tests.scripts import paper_tables

@@ -7,7 +7,7 @@ import pytest
 import torch
 
 import pdmd
-from pdmd.reproduce.pans_protocol import PHASED, SGTS, SGTS_FINISHED, TRAJECTORY
+from pdmd.reproduce.on_pans.pans_protocol import PHASED, SGTS, SGTS_FINISHED, TRAJECTORY
 from pdmd.reproduce.students import ReproduceOptions
 from tests.scripts import saved_students
 from tests.scripts.training_length import page, students

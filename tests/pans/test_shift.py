@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 import torch
 
-from pdmd.reproduce.pans_protocol import MotionAndBlur
+from pdmd.reproduce.on_pans.pans_protocol import MotionAndBlur
 from pdmd.reproduce.students import ReproduceOptions
 from pdmd.sample import load_model
 from tests.scripts import saved_students

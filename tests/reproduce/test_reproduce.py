@@ -18,8 +18,9 @@ from pdmd.domains.sprites import SpritesReader
 from pdmd.errors import UserError
 from pdmd.io.files import lock_folder
 from pdmd.media import read_video
-from pdmd.reproduce import one_dimension, readings, students, verdict
-from pdmd.reproduce.make_table import learning_rates
+from pdmd.reproduce import one_dimension, students, verdict
+from pdmd.reproduce.on_sprites import readings
+from pdmd.reproduce.on_sprites.make_table import learning_rates
 from pdmd.reproduce.paper_page import LEGEND, Section, cell, publish
 from pdmd.reproduce.students import ReproduceOptions, StudentRun
 from pdmd.reproduce.tables import DMD, FLOW_READ, PHASED, TABLES, Part, Variant

@@ -10,10 +10,10 @@ from scipy.stats import t as student_t
 
 from pdmd.benchmark.features import weights
 from pdmd.config import make_config
-from pdmd.reproduce import three_methods
-from pdmd.reproduce.replicates import REPLICATES, Replicate, training_compute
+from pdmd.reproduce.on_sprites import three_methods
+from pdmd.reproduce.on_sprites.replicates import REPLICATES, Replicate, training_compute
+from pdmd.reproduce.on_sprites.three_methods import LABELS, PROTOCOLS, Replicates
 from pdmd.reproduce.students import ReproduceOptions
-from pdmd.reproduce.three_methods import LABELS, PROTOCOLS, Replicates
 from tests.support import tiny_pipelines
 from tests.support.trained_weights import NETWORKS, file_or_skip
 

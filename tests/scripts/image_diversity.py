@@ -21,10 +21,10 @@ from pdmd.benchmark.render.formats.markdown_text import grid
 from pdmd.benchmark.results import provenance
 from pdmd.errors import UserError
 from pdmd.pans.world import path_and_blur
-from pdmd.reproduce.pans_protocol import SGTS, SGTS_FINISHED
-from pdmd.reproduce.pans_spread import LATENT_CLIPS, NOISES
-from pdmd.reproduce.pans_trials import LPIPS, Trial, column
-from pdmd.reproduce.replicates import Values
+from pdmd.reproduce.on_pans.pans_protocol import SGTS, SGTS_FINISHED
+from pdmd.reproduce.on_pans.pans_spread import LATENT_CLIPS, NOISES
+from pdmd.reproduce.on_pans.pans_trials import LPIPS, Trial, column
+from pdmd.reproduce.on_sprites.replicates import Values
 from pdmd.reproduce.saved_lines import read_line, write_line
 from pdmd.reproduce.students import ReproduceOptions
 from pdmd.sample import Sampler, load_model

@@ -18,9 +18,17 @@ from pdmd.benchmark.render.formats.markdown_text import grid
 from pdmd.errors import UserError
 from pdmd.io.files import named_files
 from pdmd.io.outputs import write_output
-from pdmd.reproduce.fast_motion import EQUAL_BLUR, with_interval
-from pdmd.reproduce.pans_protocol import FEW_STEP, HEADINGS, MAIN_SEEDS, PHASED, SGTS, SGTS_FINISHED, JudgedStudents
-from pdmd.reproduce.pans_trials import (
+from pdmd.reproduce.on_pans.fast_motion import EQUAL_BLUR, with_interval
+from pdmd.reproduce.on_pans.pans_protocol import (
+    FEW_STEP,
+    HEADINGS,
+    MAIN_SEEDS,
+    PHASED,
+    SGTS,
+    SGTS_FINISHED,
+    JudgedStudents,
+)
+from pdmd.reproduce.on_pans.pans_trials import (
     DINOV2,
     LPIPS,
     PANS_DIVERSITY,
@@ -32,9 +40,9 @@ from pdmd.reproduce.pans_trials import (
     measured_values,
     saved_line,
 )
-from pdmd.reproduce.pans_worlds import PANS, World
+from pdmd.reproduce.on_pans.pans_worlds import PANS, World
+from pdmd.reproduce.on_sprites.replicates import Values
 from pdmd.reproduce.paper_page import origin
-from pdmd.reproduce.replicates import Values
 from pdmd.reproduce.students import ReproduceOptions
 from pdmd.reproduce.verdict import ALPHA, holm, t_test, why_fidelities_differ
 

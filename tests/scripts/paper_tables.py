@@ -14,10 +14,10 @@ import numpy as np
 
 from pdmd.benchmark.render.formats.markdown_text import grid
 from pdmd.benchmark.render.result_report.paper import PAPER, PHASED, SGTS
-from pdmd.reproduce import pans_protocol as pans
-from pdmd.reproduce.pans_trials import RAFT, PansModel, Teacher, column, saved_line
-from pdmd.reproduce.pans_worlds import PANS
-from pdmd.reproduce.replicates import STUDENTS, TEACHER, Values, means_of, measured_replicates
+from pdmd.reproduce.on_pans import pans_protocol as pans
+from pdmd.reproduce.on_pans.pans_trials import RAFT, PansModel, Teacher, column, saved_line
+from pdmd.reproduce.on_pans.pans_worlds import PANS
+from pdmd.reproduce.on_sprites.replicates import STUDENTS, TEACHER, Values, means_of, measured_replicates
 from pdmd.reproduce.students import ReproduceOptions
 from tests.scripts.pans_diversity import saved_results
 

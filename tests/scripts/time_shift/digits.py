@@ -15,7 +15,7 @@ from torch import Tensor
 from pdmd.api import distill
 from pdmd.flow_model import FlowModel
 from pdmd.io.files import lock_folder
-from pdmd.reproduce.replicates import Values
+from pdmd.reproduce.on_sprites.replicates import Values
 from pdmd.reproduce.students import ReproduceOptions
 from pdmd.sample import load_model
 from tests.support.own_modules import frechet_distance

@@ -11,11 +11,11 @@ from matplotlib.figure import Figure
 from pdmd.benchmark import stats
 from pdmd.benchmark.render.formats.markdown_text import grid
 from pdmd.io.outputs import write_plot
-from pdmd.reproduce import pans_protocol
-from pdmd.reproduce.fast_motion import EQUAL_BLUR, TEACHER, with_interval
-from pdmd.reproduce.pans_pictures import COLOURS, GREY
-from pdmd.reproduce.pans_protocol import PHASED, SGTS, SGTS_FINISHED, MotionAndBlur
-from pdmd.reproduce.pans_trials import PansMethod, column
+from pdmd.reproduce.on_pans import pans_protocol
+from pdmd.reproduce.on_pans.fast_motion import EQUAL_BLUR, TEACHER, with_interval
+from pdmd.reproduce.on_pans.pans_pictures import COLOURS, GREY
+from pdmd.reproduce.on_pans.pans_protocol import PHASED, SGTS, SGTS_FINISHED, MotionAndBlur
+from pdmd.reproduce.on_pans.pans_trials import PansMethod, column
 from tests.scripts.saved_students import complete
 
 from . import students

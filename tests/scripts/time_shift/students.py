@@ -9,9 +9,17 @@ from types import SimpleNamespace
 from typing import Any
 
 from pdmd.api import distill
-from pdmd.reproduce.pans_protocol import PHASED, RATES, SGTS, SGTS_FINISHED, TRAJECTORY, TUNING_SEEDS, MotionAndBlur
-from pdmd.reproduce.pans_trials import PansMethod, Teacher, Trial, column, measured_values, true_motion
-from pdmd.reproduce.replicates import Values
+from pdmd.reproduce.on_pans.pans_protocol import (
+    PHASED,
+    RATES,
+    SGTS,
+    SGTS_FINISHED,
+    TRAJECTORY,
+    TUNING_SEEDS,
+    MotionAndBlur,
+)
+from pdmd.reproduce.on_pans.pans_trials import PansMethod, Teacher, Trial, column, measured_values, true_motion
+from pdmd.reproduce.on_sprites.replicates import Values
 from pdmd.reproduce.students import ReproduceOptions
 from pdmd.sample import Sampler
 from tests.scripts.saved_students import complete

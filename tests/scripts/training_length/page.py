@@ -11,9 +11,9 @@ from matplotlib.figure import Figure
 
 from pdmd.benchmark.render.formats.markdown_text import grid
 from pdmd.io.outputs import write_plot
-from pdmd.reproduce.fast_motion import with_interval
-from pdmd.reproduce.pans_pictures import COLOURS, GREY
-from pdmd.reproduce.pans_protocol import PHASED, SGTS
+from pdmd.reproduce.on_pans.fast_motion import with_interval
+from pdmd.reproduce.on_pans.pans_pictures import COLOURS, GREY
+from pdmd.reproduce.on_pans.pans_protocol import PHASED, SGTS
 from tests.scripts.time_shift.page import SHORT_LABELS
 
 from .students import DEFAULT_LENGTH, LENGTHS, RATES, TUNED_METHODS, Outcome, Study, on_curve

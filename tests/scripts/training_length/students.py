@@ -18,9 +18,9 @@ from pdmd.benchmark.run import run_suite
 from pdmd.benchmark.running.request import Request
 from pdmd.benchmark.suites import MOTION
 from pdmd.pans import teacher as pans
-from pdmd.reproduce.pans_protocol import PHASED, SGTS, SGTS_FINISHED, SWEEP, TRAJECTORY, TUNING_SEEDS
-from pdmd.reproduce.pans_trials import PansMethod, Trial, column, true_motion
-from pdmd.reproduce.replicates import Values, means_of
+from pdmd.reproduce.on_pans.pans_protocol import PHASED, SGTS, SGTS_FINISHED, SWEEP, TRAJECTORY, TUNING_SEEDS
+from pdmd.reproduce.on_pans.pans_trials import PansMethod, Trial, column, true_motion
+from pdmd.reproduce.on_sprites.replicates import Values, means_of
 from pdmd.reproduce.students import ReproduceOptions
 from pdmd.sample import Sampler, load_model
 from tests.scripts.saved_students import complete

@@ -24,8 +24,8 @@ from pdmd.pans.decoder import decode
 from pdmd.pans.world import CELLS, FRAMES, HEADINGS, TOP_SPEED, path_and_blur, spot, velocity_of, wrapped
 from pdmd.sample import Sampler
 
+from ..on_sprites.replicates import Values
 from .pans_worlds import PANS, World
-from .replicates import Values
 
 #: The number of clips per prompt whose latents are measured.
 LATENT_CLIPS = 512

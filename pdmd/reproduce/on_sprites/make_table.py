@@ -18,12 +18,12 @@ from pdmd.errors import UserError
 from pdmd.io.outputs import write_output, write_plot
 from pdmd.media import contact_sheet, path_inside, read_video
 
+from ..paper_page import PartResult, learning_rates_text, origin, publish, section
+from ..students import ReproduceOptions, StudentRun, base_model, train, train_all
+from ..tables import ALL_METHODS, BASE, TABLES, Part
+from ..verdict import judge_part
 from .model_results import find_result, read_values, results_of, suite_prompts, teacher_of
-from .paper_page import PartResult, learning_rates_text, origin, publish, section
 from .sections import SECTIONS
-from .students import ReproduceOptions, StudentRun, base_model, train, train_all
-from .tables import ALL_METHODS, BASE, TABLES, Part
-from .verdict import judge_part
 
 SWEEP = "sweep"  # names what the sweep's students generate, as a part's `sample_kind` does, and the sweep's page
 LEARNING_RATES = (1e-4, 2e-4, 4e-4)

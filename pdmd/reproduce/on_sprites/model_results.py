@@ -26,10 +26,10 @@ from pdmd.prompt_files.prompt_set import PromptSet, same_prompts
 from pdmd.sample import Guided, load_model
 from pdmd.teachers.load import load_teacher
 
+from ..saved_lines import file_to_read, lines_file, read_line, write_line
+from ..students import SPEED_ONLY, ReproduceOptions, StudentRun, base_model, teacher_sha256
+from ..tables import BASE, FLOW_READ
 from . import readings
-from .saved_lines import file_to_read, lines_file, read_line, write_line
-from .students import SPEED_ONLY, ReproduceOptions, StudentRun, base_model, teacher_sha256
-from .tables import BASE, FLOW_READ
 
 #: A student, or the teacher as base model.
 Model = StudentRun | Guided

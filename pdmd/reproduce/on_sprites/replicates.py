@@ -36,9 +36,9 @@ from pdmd.sample import Guided, Sampler, load_model
 from pdmd.teachers.interface import Teacher
 from pdmd.teachers.load import load_teacher
 
+from ..students import ReproduceOptions, StudentRun, base_model, train_all
+from ..tables import THREE_METHODS, Variant
 from .model_results import find_line, save_line
-from .students import ReproduceOptions, StudentRun, base_model, train_all
-from .tables import THREE_METHODS, Variant
 
 REPLICATES, FIRST_SEED = 8, 100
 #: The rows that are not students.

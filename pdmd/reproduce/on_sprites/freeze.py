@@ -18,12 +18,12 @@ from pdmd.benchmark.render.formats.markdown_text import grid
 from pdmd.domains.sprites import SpritesReader
 from pdmd.sprites import reader
 
+from ..paper_page import PartResult, Section
+from ..students import ReproduceOptions, base_model
+from ..tables import BASE
+from ..verdict import Ordering, ordering_of, paired_values, with_verdicts
 from .model_results import find_readings, teacher_of
-from .paper_page import PartResult, Section
 from .readings import ClipReading, Clips
-from .students import ReproduceOptions, base_model
-from .tables import BASE
-from .verdict import Ordering, ordering_of, paired_values, with_verdicts
 
 #: The labels of the two students' rows.
 SHORT, LONG = "1 x", "4 x"

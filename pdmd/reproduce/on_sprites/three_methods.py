@@ -19,7 +19,10 @@ from pdmd.benchmark import stats
 from pdmd.benchmark.render.formats.markdown_text import grid
 from pdmd.io.outputs import write_output, write_plot
 
-from .paper_page import origin
+from ..paper_page import origin
+from ..students import ReproduceOptions
+from ..tables import PAPER_BASELINES, THREE_METHODS
+from ..verdict import ALPHA, holm, t_test, why_fidelities_differ
 from .replicates import (
     FIRST_SEED,
     REPLICATES,
@@ -31,9 +34,6 @@ from .replicates import (
     measured_replicates,
     training_compute,
 )
-from .students import ReproduceOptions
-from .tables import PAPER_BASELINES, THREE_METHODS
-from .verdict import ALPHA, holm, t_test, why_fidelities_differ
 
 #: For each replicate, the saved measurements of each row: `replicates[0]["sgts"]["values"]["lpips"]` is a number.
 Replicates = Sequence[Mapping[str, Mapping[str, Any]]]

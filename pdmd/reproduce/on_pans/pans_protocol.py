@@ -12,9 +12,9 @@ from itertools import product
 
 import numpy as np
 
+from ..students import ReproduceOptions
 from .pans_trials import LATENTS, PansMethod, PansModel, Teacher, Trial, column, measured_values, saved_line
 from .pans_worlds import PANS, World
-from .students import ReproduceOptions
 
 FEW_STEP = PansMethod("few-step", "DMD, four steps", "few-step")
 SGTS = PansMethod("sgts", "SGTS", "sgts")

@@ -18,6 +18,10 @@ from pdmd.benchmark.suites import MOTION, load_prompts
 from pdmd.io.outputs import write_output
 from pdmd.pans.world import speed_and_blur
 
+from ..paper_page import origin
+from ..students import ReproduceOptions
+from ..tables import FAST_MOTION
+from ..verdict import ALPHA, holm, t_test
 from . import pans_pictures as pictures
 from . import pans_protocol as protocol
 from .pans_protocol import (
@@ -33,10 +37,6 @@ from .pans_protocol import (
 )
 from .pans_trials import DIS, LATENTS, RAFT, PansMethod, PansModel, Teacher, Trial, column, measured_values, saved_line
 from .pans_worlds import PANS, World
-from .paper_page import origin
-from .students import ReproduceOptions
-from .tables import FAST_MOTION
-from .verdict import ALPHA, holm, t_test
 
 #: The teacher with all its steps, and with as few steps as a student takes.
 TEACHER, UNDISTILLED = Teacher(), Teacher(steps=4)

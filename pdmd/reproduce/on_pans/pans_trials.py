@@ -31,13 +31,13 @@ from pdmd.pans.world import speed_and_blur
 from pdmd.sample import Guided, Sampler, load_model
 from pdmd.teachers.sources.run_layout import CHECKPOINTS
 
+from ..on_sprites.replicates import Values, means_of, training_compute
+from ..saved_lines import read_line, write_line
+from ..students import ReproduceOptions
+from ..tables import FAST_MOTION
 from . import pans_spread
 from .pans_spread import LATENT_CLIPS, STUDENT_CLIPS, TEACHER_CLIPS
 from .pans_worlds import PANS, World, teacher_of
-from .replicates import Values, means_of, training_compute
-from .saved_lines import read_line, write_line
-from .students import ReproduceOptions
-from .tables import FAST_MOTION
 
 #: The true speed and the blur are means over this many clips.
 CLIPS = 2400

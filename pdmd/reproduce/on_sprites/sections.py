@@ -16,12 +16,10 @@ from scipy import stats
 from pdmd.io.outputs import write_plot
 from pdmd.sprites import grammar
 
-from . import freeze
-from .model_results import base_at_guidance, read_values
-from .paper_page import PartResult, Section, means_table
-from .students import ReproduceOptions
-from .tables import BASE, CURVE_METHODS, FLOW_READ, GUIDANCE_SCALES, Part, at_equal_compute, label_at
-from .verdict import (
+from ..paper_page import PartResult, Section, means_table
+from ..students import ReproduceOptions
+from ..tables import BASE, CURVE_METHODS, FLOW_READ, GUIDANCE_SCALES, Part, at_equal_compute, label_at
+from ..verdict import (
     Ordering,
     RowValues,
     judge_part,
@@ -32,6 +30,8 @@ from .verdict import (
     why_rows_are_unequal,
     with_verdicts,
 )
+from . import freeze
+from .model_results import base_at_guidance, read_values
 
 LOWER_GUIDANCE = (1.0, 2.0)
 OPEN, STATED = "leaves the motion open", "states the motion"
