@@ -135,6 +135,18 @@ def _flow_shift(scheduler: Any) -> float | None:
 # Sampling at stated timesteps or sigmas
 
 
+def with_levels(pipeline: Any, levels: Mapping[str, Any]) -> Any:
+    """Return the scheduler with which a pipeline samples at exactly these levels, without shifting them.
+
+    Raises UserError if the pipeline's scheduler cannot take the levels.
+    """
+    scheduler = pipeline.scheduler
+    arguments = _arguments_for(scheduler, levels)
+    if passes_levels(pipeline, levels):
+        return scheduler
+    return _with_fixed_levels(scheduler, levels, arguments)
+
+
 def passes_levels(pipeline: Any, levels: Mapping[str, Any]) -> bool:
     """Return whether the levels can be passed as arguments of the pipeline's call.
 
@@ -152,18 +164,6 @@ def stops_at_last_sigma(scheduler: Any, sigmas: Sequence[float]) -> bool:
     except (TypeError, ValueError):  # `with_levels` says what is wrong
         return False
     return len(scheduler.timesteps) < len(sigmas)
-
-
-def with_levels(pipeline: Any, levels: Mapping[str, Any]) -> Any:
-    """Return the scheduler with which a pipeline samples at exactly these levels, without shifting them.
-
-    Raises UserError if the pipeline's scheduler cannot take the levels.
-    """
-    scheduler = pipeline.scheduler
-    arguments = _arguments_for(scheduler, levels)
-    if passes_levels(pipeline, levels):
-        return scheduler
-    return _with_fixed_levels(scheduler, levels, arguments)
 
 
 def _with_fixed_levels(scheduler: Any, levels: Mapping[str, Any], arguments: Mapping[str, Any]) -> Any:

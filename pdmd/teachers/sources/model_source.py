@@ -519,6 +519,14 @@ def of_module(module: FlowModel) -> ModelSource:
     return ModelSource(module.name, module.name, MODULE, PipelineFolder(Path(), (), {}), module=module)
 
 
+def needs_module(name: object) -> MissingModuleError:
+    """Return the error for a student or a checkpoint of a user's own module, when that module is not given."""
+    return MissingModuleError(
+        f"{name} is a student of your own module, whose code is not in its folder; add --teacher FILE.py:make, or "
+        f"load it in Python with pdmd.load_student({str(name)!r}, teacher)"
+    )
+
+
 def find_teacher(name: str, recorded: Mapping[str, Any], student: object, moved: MovedTeacher | None) -> ModelSource:
     """Resolve the teacher of a student or a run. `recorded` is what the student or the run has stored about it.
 
@@ -562,14 +570,6 @@ def _local_model_with_weights(recorded: Mapping[str, Any], name: str) -> ModelSo
         if not model.needs_download and model.may_have_weights(recorded.get("sha256")):
             return model.without_alias
     return None
-
-
-def needs_module(name: object) -> MissingModuleError:
-    """Return the error for a student or a checkpoint of a user's own module, when that module is not given."""
-    return MissingModuleError(
-        f"{name} is a student of your own module, whose code is not in its folder; add --teacher FILE.py:make, or "
-        f"load it in Python with pdmd.load_student({str(name)!r}, teacher)"
-    )
 
 
 # Aliases
