@@ -338,7 +338,7 @@ def _with_folders(requests: list[Request]) -> list[Request]:
         return requests
     stored = read_saved(first.base_file) if first.base_file and first.base not in first.names else None
     bases = [path for path, name in zip(first.media, first.media_names, strict=True) if name == first.base]
-    folders = read_folders([*bases, *first.media], stored.sample_files if stored else (), first.images)
+    folders = read_folders([*bases, *first.media], stored.samples if stored else (), first.images)
     if not first.models and (stored is None or stored.has_clips):  # a base of images needs images
         requests = [replace(request, suite=suite_for_folders(request.suite, folders.values())) for request in requests]
     return [replace(request, folders=folders) for request in requests]

@@ -158,8 +158,8 @@ def pairs_in(paths: Sequence[Path], out: Path, suite: str | None = None, clips: 
     # Read the folders, and choose between clips and images. Nothing is measured, so the Request only matches files.
     for path in media:
         check_not_above_results(path)
-    stored_files = [file for side in saved.values() for file in side.sample_files]
-    folders = read_folders([path for path in paths if path not in saved], stored_files, bool(settings.get("images")))
+    stored_samples = [sample for side in saved.values() for sample in side.samples]
+    folders = read_folders([path for path in paths if path not in saved], stored_samples, bool(settings.get("images")))
     chosen_suite = get_suite(suite or suite_of(paths, folders), clips)
     if all(side.has_clips for side in saved.values()):
         chosen_suite = suite_for_folders(chosen_suite, list(folders.values()))

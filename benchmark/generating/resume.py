@@ -27,6 +27,7 @@ from pdmd.io.checksums import digest
 from pdmd.io.files import PART, identity_without_path, parse_json, temporary_path, write_text
 from pdmd.io.outputs import keeping_earlier, move_aside
 from pdmd.io.records import differences
+from pdmd.io.terminal import log
 from pdmd.media import read_video
 from pdmd.prompt_files.prompt_file import count
 from pdmd.prompt_files.prompt_set import Prompt
@@ -253,6 +254,9 @@ def _follow_edited_list(generation: Generation, out: Path, wanted: Mapping[str, 
                 break
     if moves:
         _move_samples(out, listed, moves)
+        if renamed := [key for key, sample in moves.items() if sample.file != listed[key].file]:
+            example = f"{listed[renamed[0]].file} is now {moves[renamed[0]].file}"
+            log(f"{out}: keeping {count(len(renamed), 'sample')} of unchanged prompts under new names: {example}")
 
     # If each prompt has seeds of its own, they follow from its line, so a prompt that has moved needs new samples.
     with_other_seed -= {sample.id for sample in moves.values()}

@@ -54,6 +54,7 @@ def caveats_of(aligned: Aligned, gates: Gates, outcomes: Sequence[Outcome]) -> t
     return (
         *_swapped_sides(results, gates),
         *_stale_results(results),
+        *_stray_bars(results),
         *_missing_frames(results),
         *_unmeasured_decay(results),
         *_roughly_judged_noise(results),
@@ -98,6 +99,11 @@ def _stale_results(results: AlignedResults) -> Iterator[Caveat]:
     for side, saved in ("base", results.base), ("student", results.student):
         if error := why_stale(saved.path):
             yield Caveat(f"the {side}'s result is from an earlier run", f"its last benchmark ended with: {error}")
+
+
+def _stray_bars(results: AlignedResults) -> Iterator[Caveat]:
+    if versions.has_stray_bars(results.base) and not versions.has_stray_bars(results.student):
+        yield Caveat("only the base's prompts began with ||", "an earlier pdmd misread their list; sample it again")
 
 
 def _missing_frames(results: AlignedResults) -> Iterator[Caveat]:

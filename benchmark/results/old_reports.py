@@ -122,11 +122,11 @@ def _is_users(path: Path) -> bool:
         text = path.read_text("utf-8-sig", "replace")
     except OSError:
         return True
-    is_edited_table = _is_edited_csv(text) if path.name.endswith(TABLE_CSV) else _is_edited_latex(text)
+    is_edited_table = _is_edited_csv(text, path.parent) if path.name.endswith(TABLE_CSV) else _is_edited_latex(text)
     return not is_edited_table
 
 
-def _is_edited_csv(text: str) -> bool:
+def _is_edited_csv(text: str, out: Path) -> bool:
     """Return whether a text is pdmd's table with other columns or in another layout, and without appended rows."""
     lines = [line for line in text.splitlines() if line.strip() and not line.startswith("#")]
     if not lines or (CHECKSUM in text and CHECKSUM not in lines[-1]):
@@ -138,19 +138,26 @@ def _is_edited_csv(text: str) -> bool:
     if any(len(row) != len(rows[0]) for row in rows):
         return False
     transposed = [list(column) for column in zip(*rows, strict=True)]
-    return _has_pdmds_layout(rows) or _has_pdmds_layout(transposed)
+    return _has_pdmds_layout(rows, out) or _has_pdmds_layout(transposed, out)
 
 
-def _has_pdmds_layout(rows: list[list[str]]) -> bool:
-    """Return whether rows begin with pdmd's titles, and have each model once. A log has a model once for each night."""
+def _has_pdmds_layout(rows: list[list[str]], out: Path) -> bool:
+    """Return whether rows begin with pdmd's titles, and have each model once. A log has a model once for each night.
+
+    A table with titles of the user's, or without any metric, also has to name a model that has a result in `out`.
+    """
     header = [_folded(cell) for cell in rows[0]]
+    metric_titles = {_folded(title(name)) for name in METRICS}
+    metrics = [cell for cell in header if cell.rpartition(" (")[0] in metric_titles]
+    telling = [cell for cell in header if cell in TELLING_TITLES or cell in metrics]
+    has_only_pdmds_titles = all(cell in telling or cell in COMMON_TITLES for cell in header)
     if "model" in header:
         models = [row[header.index("model")] for row in rows[1:]]
         if len(set(models)) < len(models):
             return False
-    metric_titles = {_folded(title(name)) for name in METRICS}
-    telling = [cell for cell in header if cell in TELLING_TITLES or cell.rpartition(" (")[0] in metric_titles]
-    has_only_pdmds_titles = all(cell in telling or cell in COMMON_TITLES for cell in header)
+        measured = {file.parent.name for file in out.glob("*/result.json")}
+        if not (metrics and has_only_pdmds_titles) and measured.isdisjoint(models):
+            return False
     return len(telling) >= (1 if has_only_pdmds_titles else 2)
 
 

@@ -131,10 +131,6 @@ class SavedResult:
     def has_clips(self) -> bool:
         return any(row["frames"] not in ("0", "1") for row in self.items)
 
-    @property
-    def sample_files(self) -> list[str]:
-        return [row["file"] for row in self.items]
-
     def file_of(self, row: Mapping[str, str]) -> Path:
         """Return the file of a row of items.csv. Raises UserError if the file has changed since it was measured, or
         lies outside the folder of the samples."""

@@ -94,6 +94,11 @@ def has_dropped_factors(saved: SavedResult) -> bool:
     return on_disk is not None and on_disk.result.metric(FACTOR_DIVERSITY) != saved.result.metric(FACTOR_DIVERSITY)
 
 
+def has_stray_bars(saved: SavedResult) -> bool:
+    """Return whether the prompts begin with two bars, which versions up to 0.15.0 left of the lines IMAGE|||PROMPT."""
+    return any(row["prompt"].startswith("||") for row in saved.items)
+
+
 def skips_black_images(result: Result) -> bool:
     """Return whether a result's metrics leave out the all-black images that safety checkers save.
 

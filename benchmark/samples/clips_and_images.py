@@ -26,7 +26,7 @@ import cv2
 import numpy as np
 
 from pdmd.errors import UserError
-from pdmd.media import STILL_CLIPS, VIDEOS, is_named_as_frame
+from pdmd.media import STILL_CLIPS, VIDEOS, is_named_as_frame, read_through
 from pdmd.media.image_file import image_frames
 
 from .grids_and_copies import grids_and_copies
@@ -47,9 +47,8 @@ from .listing import TOP, Directory, File
 from .manifest import NAME, Sample
 
 WITH_SOUND = "-audio"  # ComfyUI's VideoHelperSuite adds it to a clip's name for a second copy that has sound
-#: Numbered images beside videos are only frames if there are at least this many, and this many for each video. Fewer
-#: are rather the videos' inputs, or their first and last frames.
-MIN_FRAMES_BESIDE_VIDEOS, MIN_FRAMES_PER_VIDEO = 5, 3
+MIN_FRAMES_BESIDE_VIDEOS = 5  # fewer images beside a video are rather its inputs, or its first and last frame
+MIN_FRAMES_PER_VIDEO = 3  # fewer images that are called frames are rather the videos' first and last frames
 COMFYUI_ANIMATION = re.compile(r".*_\d{5}_\.webp")  # as the node SaveAnimatedWEBP names a clip, even a frozen one
 MIN_COMFYUI_FRAMES = 14  # other nodes give frames such names, but a clip has more frames than a prompt has seeds
 MIN_CHANGE_IN_STEPS = 1.5  # over a whole clip, the picture changes this many times as much as in one frame
@@ -93,7 +92,13 @@ def inventory_of_clips(top: Directory, base_files: Collection[str] = ()) -> Inve
 
     names = [folder.name for folder in frame_folders] + [file.name for file in clip_files]
     frozen = frozenset(file.name for file in stills if file in clip_files)
-    return Inventory("clip", _as_samples(names), frames, _in_order(left_out, top), frozen)
+    warnings = []
+    if misread := next((frame for frame in frames if frame in base_files), None):
+        warnings.append(
+            f"{top.path / misread} is a frame of a moving clip, but the base has a frozen clip of that name; if the "
+            "base's files are frames too, measure it again"
+        )
+    return Inventory("clip", _as_samples(names), frames, _in_order(left_out, top), frozen, warnings)
 
 
 def inventory_of_images(top: Directory, base_files: Collection[str] = (), keeps_previews: bool = False) -> Inventory:
@@ -245,8 +250,20 @@ def videos_come_first(folder: Directory, base_files: Collection[str] = ()) -> bo
         return False
     if folder.name in base_files:
         return False
-    too_few_frames = len(images) < max(MIN_FRAMES_BESIDE_VIDEOS, MIN_FRAMES_PER_VIDEO * clip_count)
-    return too_few_frames or any(video.name in base_files for video in videos)
+    if len(images) < MIN_FRAMES_BESIDE_VIDEOS or any(video.name in base_files for video in videos):
+        return True
+    # Beside several videos, many images may still be their references. So it takes a sign that they are frames.
+    if is_named_as_frame(images[0].path) and len(images) >= MIN_FRAMES_PER_VIDEO * clip_count:
+        return False
+    return clip_count >= len(images) or not any(_length(video) == len(images) for video in videos)
+
+
+def _length(video: File) -> int:
+    """Return a video's number of frames, or 0 if it cannot be read."""
+    try:
+        return 0 if video.problem else read_through(video.path, len)
+    except UserError:
+        return 0
 
 
 def _is_one_clip(top: Directory, base_files: Collection[str]) -> bool:

@@ -25,25 +25,25 @@ from ..suites import DIVERSITY, Suite, for_clips_only
 from .clips_and_images import count_clips, folders_of_frames, inventory_of_clips, inventory_of_images, previews_among
 from .inventory import Inventory, SampleKind
 from .listing import TOP, Directory, list_folder
-from .manifest import MANIFEST_FILE, is_foreign
-from .recorded import Manifests, inventory_by_manifest, manifests_above, read_manifests
+from .manifest import MANIFEST_FILE, Sample, is_foreign
+from .recorded import Manifests, inventory_by_manifest, knows_only_by_name, manifests_above, read_manifests
 from .sample_folder import read_record
 
 MODEL_FILES = ("model_index.json", "student.json", "metrics.jsonl")  # files that show a pipeline, a student or a run
 
 
 def read_folders(
-    paths: Sequence[Path], stored_files: Collection[str] = (), keeps_previews: bool = False
+    paths: Sequence[Path], stored_samples: Sequence[Sample] = (), keeps_previews: bool = False
 ) -> dict[Path, Folder]:
     """Return a Folder for each path. A folder that is named twice is read once.
 
-    Files that can be read in two ways are read like the base's. The base is a stored result with the `stored_files` as
-    its samples, or else the first path. `keeps_previews` is the option --images.
+    Files that can be read in two ways are read like the base's. The base is a stored result with the
+    `stored_samples`, or else the first path. `keeps_previews` is the option --images.
     """
     folders: dict[Path, Folder] = {}  # by resolved path
     for path in paths:
-        base = None if stored_files else next(iter(folders.values()), None)
-        folders.setdefault(path.resolve(), Folder(path, paths, base, frozenset(stored_files), keeps_previews))
+        base = None if stored_samples else next(iter(folders.values()), None)
+        folders.setdefault(path.resolve(), Folder(path, paths, base, stored_samples, keeps_previews))
     return {path: folders[path.resolve()] for path in paths}
 
 
@@ -53,14 +53,14 @@ class Folder:
 
     others          the folders that are measured too. If one lies inside this folder, its files are skipped
     base            the base, if that is a folder too
-    stored_files    the files of the base's samples, if the base is a stored result
+    stored_samples  the base's samples, if the base is a stored result
     keeps_previews  whether an image is a sample even if a video has its name
     """
 
     path: Path
     others: Collection[Path] = ()
     base: Folder | None = None
-    stored_files: frozenset[str] = frozenset()
+    stored_samples: Sequence[Sample] = ()
     keeps_previews: bool = False
 
     def inventory(self, kind: SampleKind) -> Inventory:
@@ -92,7 +92,7 @@ class Folder:
 
     def _base_files(self, kind: SampleKind) -> frozenset[str]:
         if self.base is None:
-            return self.stored_files
+            return frozenset(sample.file for sample in self.stored_samples)
         return frozenset((self.base.clips if kind == "clip" else self.base.images).files)
 
     # What is recorded
@@ -109,7 +109,20 @@ class Folder:
 
     @cached_property
     def manifests_above(self) -> Manifests | None:
+        """Return pdmd's manifests one folder up, which give the prompts of a folder media/.
+
+        A stored base that knows the same files only by their names could not be paired with these prompts. So beside
+        such a base, this folder is read by its names too.
+        """
+        if knows_only_by_name(self.stored_samples, {file.name for file in self.listing.files}):
+            return None
         return manifests_above(self.path)
+
+    @property
+    def base_prompts(self) -> dict[str, str]:
+        """Return the texts of the base's prompts by id, as far as a result or a manifest has recorded them."""
+        manifests = self.base and (self.base.manifests or self.base.manifests_above)
+        return {sample.id: sample.prompt for sample in (manifests.samples if manifests else self.stored_samples)}
 
     @cached_property
     def record(self) -> dict[str, Any] | None:

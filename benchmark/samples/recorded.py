@@ -16,7 +16,7 @@ it, with the prompt and the seed that the manifests one folder up give it.
 from __future__ import annotations
 
 import os
-from collections.abc import Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path, PurePosixPath
@@ -37,7 +37,7 @@ from .inventory import (
     SampleKind,
 )
 from .listing import Directory, File
-from .manifest import MANIFEST_FILE, OTHER_SAMPLES, RANK_MANIFESTS, Sample, read_manifest, with_relative_paths
+from .manifest import MANIFEST, MANIFEST_FILE, OTHER_SAMPLES, RANK_MANIFESTS, Sample, read_manifest, with_relative_paths
 from .record import GenerationRecord
 from .sample_folder import read_record
 
@@ -199,3 +199,16 @@ def with_recorded_prompts(inventory: Inventory, manifests: Manifests) -> Invento
             dropped.append(LeftOut(file, EARLIER_SAMPLE, f"shows an earlier text of the prompt {sample.id}"))
     warnings = [manifests.unfinished] if manifests.unfinished else []
     return replace(inventory.with_samples(samples, dropped), warnings=warnings)
+
+
+def knows_only_by_name(stored_samples: Sequence[Sample], files: Collection[str]) -> bool:
+    """Return whether a stored result has samples with the names of these files, and had no manifest for them."""
+    return any(sample.why != MANIFEST and sample.file in files for sample in stored_samples)
+
+
+def only_add_words(samples: Sequence[Sample], base_prompts: Mapping[str, str]) -> bool:
+    """Return whether the samples' prompts differ from the base's of the same id, but only by words that one side adds
+    at the start or the end, such as a LoRA's trigger word."""
+    texts = [(sample.prompt, base_prompts[sample.id]) for sample in samples if base_prompts.get(sample.id)]
+    differing = [(text, base_text) for text, base_text in texts if text != base_text]
+    return bool(differing) and all(text in base_text or base_text in text for text, base_text in differing)

@@ -6,7 +6,8 @@ Each side is one of three things:
 - A folder of images or clips, which has to be measured.
 - A saved result (a benchmark's result.json with its CSV files), which is used as it is.
 - An outdated result. For example, the base's optical flow is from the network RAFT, but the student's is from OpenCV's
-  DIS. These values cannot be compared, so the student's samples are measured again.
+  DIS. These values cannot be compared, so the student's samples are measured again. So are those of a student whose
+  folder was read in another way than the base's.
 
 A suite is a set of prompts with its metrics, such as "motion". A gate is a limit on the student's loss in one metric.
 The gates matter here because their metrics must be among those that are measured.
@@ -19,6 +20,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from pdmd.domains import domain_of
 from pdmd.errors import UserError, listed
 from pdmd.io.console.terminal import log
 
@@ -33,7 +35,10 @@ from ...results import schema
 from ...results.saved import SavedResult, is_result, locate, read_saved, saved_in
 from ...results.stored_user_metrics import user_metrics_of
 from ...samples.folder import Folder, read_folders, suite_for_folders
+from ...samples.manifest import MANIFEST, MANIFEST_FILE
+from ...samples.matching.pairing import joint_table
 from ...samples.record import GenerationRecord
+from ...samples.recorded import knows_only_by_name, only_add_words
 from ...samples.sample_folder import SampleFolder, read_record
 from ...suites import DIVERSITY, MIXTURE, UNCONDITIONAL, Suite, get_suite
 from .folders import pair_and_check
@@ -100,9 +105,10 @@ def pair(
         return Sides(paths)
 
     # Decide how to measure. From here on, the samples of an outdated result stand for that result.
-    stored_files = [file for side in inputs.saved.values() for file in side.sample_files]
+    first_result = next(iter(inputs.saved.values()), None)  # the folders are read like its samples
+    stored_samples = first_result.samples if first_result else ()
     media = list(inputs.unmeasured.values())
-    folders = folders or read_folders(media, stored_files, keeps_previews=bool(settings.get("images")))
+    folders = folders or read_folders(media, stored_samples, keeps_previews=bool(settings.get("images")))
     chosen_suite = _choose_suite(paths, inputs, folders, suite, clips, downscale)
     if gates:  # a file of gates may extend the suite's default gates, which are only known now
         gates = extended(gates, chosen_suite.name, chosen_suite.metrics)
@@ -156,7 +162,7 @@ def _sides_to_measure(
         request = replace(request, media=paths_of_media, name_patterns=(), out=request.out / "downscaled")
     for folder, outdated in inputs.replaced.items():  # the new result keeps the old result's sampling speed
         to_measure[folder] = replace(to_measure[folder], speed=outdated.result.speed)
-        log(f"{outdated.path.parent} has to be measured again, so that both sides have the same estimators")
+        log(f"{outdated.path.parent} has to be measured again, so that both sides are measured alike")
     return Sides(paths, to_measure, request, gates, inputs.replaced)
 
 
@@ -231,13 +237,14 @@ def _outdated_results(
     paths: Sequence[Path], saved: Mapping[Path, SavedResult], gates: Gates | None, flow: str | None
 ) -> list[Path]:
     """Return the paths of the results that have to be measured again: those with another estimator of optical flow
-    than `flow`, or else the student's, if its networks differ from the base's."""
+    than `flow`, or else the student's, if its networks differ from the base's or its folder was read differently."""
     base, student = saved.get(paths[0]), saved.get(paths[-1])
     if base and student and base.result.suite != student.result.suite:  # they cannot be compared anyway
         return []
     outdated = [path for path, side in saved.items() if flow and flow_of(side) not in (None, flow)]
-    if base and student and not outdated and _has_other_weights(base, student, gates):
-        outdated = [paths[-1]]
+    if base and student and not outdated:
+        is_unlike_base = _has_other_weights(base, student, gates) or _was_read_differently(base, student)
+        outdated = [paths[-1]] if is_unlike_base else []
     # A result stays if its samples are gone, or if it is a baseline that keeps an older one beside it (`first_of`).
     return [path for path in outdated if _has_samples(saved[path]) and not first_of(path)]
 
@@ -251,8 +258,28 @@ def _has_other_weights(base: SavedResult, student: SavedResult, gates: Gates | N
     return False
 
 
+def _was_read_differently(base: SavedResult, student: SavedResult) -> bool:
+    """Return whether a student's folder, which was measured without the base at hand, would be read differently beside
+    it, and cannot be compared as it was read (samples/folder.py)."""
+    if not base.items or student.home == student.path.parent or (student.home / MANIFEST_FILE).is_file():
+        return False
+    base_samples, samples = base.samples, student.samples
+    files = {sample.file for sample in samples}
+    # The folder has the base's kind of samples too, such as images beside the clips that were measured.
+    if files.isdisjoint(sample.file for sample in base_samples):
+        return (student.home / base_samples[0].file).exists() and base.home != student.home
+    # The student's prompts are from the manifest above its folder media/.
+    if any(sample.why != MANIFEST for sample in samples):
+        return False
+    if not knows_only_by_name(base_samples, files):
+        return only_add_words(samples, {sample.id: sample.prompt for sample in base_samples})
+    domain, base_domain = (GenerationRecord.read(side.result.generation).model.domain for side in (student, base))
+    has_other_metrics = domain != base_domain and domain_of(domain).is_world
+    return has_other_metrics or bool(joint_table(base_samples, samples).alone[1])
+
+
 def _has_samples(saved: SavedResult) -> bool:
-    return bool(saved.items) and (saved.home / saved.items[0]["file"]).is_file()
+    return bool(saved.items) and (saved.home / saved.items[0]["file"]).exists()
 
 
 def _check_keeps_metrics(saved: SavedResult, available: Sequence[str]) -> None:
@@ -318,7 +345,7 @@ def _choose_suite(
         path, *_ = inputs.unmeasured.values()
         raise UserError(f"{path} is not a result; a result without prompts needs another from pdmd bench --model")
     # The diversity suite reads images unless it is asked for clips, or unless the sides have only clips.
-    had_clips = any(side.has_clips for side in inputs.replaced.values())
+    had_clips = bool(inputs.replaced) and next(iter(inputs.saved.values())).has_clips
     suite = get_suite(name, clips or (had_clips and name == DIVERSITY.name))
     new_folders = [folder for folder in folders.values() if folder.path.resolve() in inputs.folders]
     if all(side.has_clips for side in inputs.saved.values()):  # a result of images can only be compared with images

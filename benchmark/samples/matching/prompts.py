@@ -33,7 +33,7 @@ from ..folder import Folder
 from ..inventory import BEYOND_LIMIT, BEYOND_LIMIT_OF_OWN_PROMPTS, SAME_PROMPT_AND_SEED, UNMATCHED, Inventory, LeftOut
 from ..manifest import NO_SEED, Sample, grouped
 from ..record import GenerationRecord
-from ..recorded import Manifests, with_recorded_prompts
+from ..recorded import Manifests, only_add_words, with_recorded_prompts
 from ..sample_folder import SampleFolder
 from .file_names import names_of
 from .name_pattern import NamePattern, ambiguity_warning, samples_by_pattern
@@ -110,8 +110,8 @@ def match(
         matched = _match_manifest(folder.manifests, wanted)
     elif pattern:
         matched = _match_pattern(folder.path, inventory.files, pattern, wanted)
-    elif folder.manifests_above:
-        inventory, matched = _match_manifests_above(inventory, folder.manifests_above, wanted)
+    elif domain != NO_PROMPTS and folder.manifests_above:
+        inventory, matched = _match_manifests_above(inventory, folder.manifests_above, wanted, folder.base_prompts)
     if matched is None:
         other_files = [file.path.name for other in others if other is not folder for file in other.listing.files]
         matched = _match_by_names(folder.path, inventory, wanted, alone, other_files)
@@ -143,14 +143,21 @@ def _match_manifest(manifests: Manifests, wanted: _Wanted) -> Match:
     return Match(rows, str(made.model.domain), "by its own record", record=record)
 
 
-def _match_manifests_above(inventory: Inventory, above: Manifests, wanted: _Wanted) -> tuple[Inventory, Match | None]:
+def _match_manifests_above(
+    inventory: Inventory, above: Manifests, wanted: _Wanted, base_prompts: Mapping[str, str]
+) -> tuple[Inventory, Match | None]:
     """Return the inventory of a folder media/ with its recorded prompts, and its match.
 
     If the manifests do not fit the files or the user's prompts, there is no match, and the inventory gets a warning.
+    The same holds for the base's prompts with a trigger word, because other texts would stop the comparison.
     """
     domain_above = str(GenerationRecord.read(above.record).model.domain)
-    problem = "does not list all of them"
-    if recorded := with_recorded_prompts(inventory, above):
+    recorded = with_recorded_prompts(inventory, above)
+    if recorded is None:
+        problem = "does not list all of them"
+    elif only_add_words(recorded.samples, base_prompts):
+        problem = "has the base's prompts with more or fewer words"
+    else:
         in_sets = [_rows_in_set(recorded.samples, prompts) for prompts in wanted.prompt_sets]
         in_one_set = _best_within_limit([match for match in in_sets if not match.unmatched], wanted.limit)
         if in_one_set or not wanted.prompt_file:

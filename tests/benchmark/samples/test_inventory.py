@@ -14,8 +14,10 @@ from PIL import Image
 import pdmd
 from pdmd.benchmark.samples.folder import Folder, read_folders
 from pdmd.benchmark.samples.inventory import Inventory
+from pdmd.benchmark.samples.manifest import Sample
 from pdmd.benchmark.suites import DIVERSITY, MOTION
 from pdmd.errors import UserError
+from pdmd.media import write_video
 from tests.support.generated_folders import Case, clip, picture, write, write_case
 from tests.support.read_folders import clips_in, match
 
@@ -132,7 +134,16 @@ def test_frames_beside_videos_are_one_clip_if_they_are_many_or_the_base_says_so(
     write_frames(tmp_path / "fox", "frame_{:04}.png", frames)
     for video in videos:
         write(tmp_path / "fox" / video, clip(0, Path(video).suffix))
-    assert read_folders([tmp_path], stored_files=base)[tmp_path].clips.files == clips
+    stored = [Sample("fox", "", 0, file) for file in base]
+    assert read_folders([tmp_path], stored)[tmp_path].clips.files == clips
+
+
+@pytest.mark.parametrize(("length", "clips"), [(6, ["fox"]), (5, ["fox/a.mp4", "fox/b.mp4"])])
+def test_images_beside_several_videos_are_references_unless_they_have_a_videos_length(tmp_path, length, clips) -> None:
+    write_frames(tmp_path / "fox", "{}.png", 6)
+    for name in "a.mp4", "b.mp4":
+        write_video(tmp_path / "fox" / name, np.zeros((length, 32, 32, 3), np.uint8), 8)
+    assert clips_in(tmp_path).files == clips
 
 
 @pytest.mark.parametrize("place", [".", "fox"])
@@ -169,6 +180,8 @@ def test_images_beside_their_animations_are_measured_like_the_base_or_on_request
     assert measured("--base", "stored/base") == images
     assert measured("--images") == images
     assert {Path(file).suffix for file in measured()} == {".mp4"}
+    comparison = pdmd.compare("stored/base", "new/student")  # measures the images, as the base has them
+    assert {row["file"] for row in comparison.results.student.items} == images
     assert cli("bench", "--suite", "motion", "--media", "student", "--images") == 2
 
 
@@ -219,6 +232,24 @@ def test_media_folders_of_two_lists_are_not_compared(sample, cli, capsys) -> Non
     assert sample("base") == sample("student", prompts=["a tram stops", "a swan glides", "a leaf falls"]) == 0
     assert cli("compare", "base/media", "student/media") == 2
     assert "a tram stops" in capsys.readouterr().err
+
+
+def test_a_trigger_word_does_not_stop_the_comparison_of_media_folders(sample, cli, capsys) -> None:
+    assert sample("base") == sample("student", prompts=[f"TOK {text}" for text in PROMPTS]) == 0
+    assert cli("compare", "base/media", "student/media") == 0
+    assert "the base's prompts with more or fewer words" in capsys.readouterr().err
+
+
+@pytest.mark.integration
+def test_media_is_read_by_its_names_beside_a_base_that_was(tmp_path, sample, cli) -> None:
+    """Up to 0.15.0, every folder media/ was read like that. Here the names would give other prompts than the ids."""
+    ids = ["cat_1", "cat_2", "dog_1", "dog_2", "dog_3"]
+    assert sample("out", "--seed", "42", prompts=[f"{id}.png|a {id} moves" for id in ids]) == 0
+    shutil.copytree(tmp_path / "out" / "media", tmp_path / "copy")
+    assert cli("bench", "--suite", "motion", "--media", "copy", "--out", "old") == 0
+    assert cli("bench", "--suite", "motion", "--media", "out/media", "--out", "new") == 0
+    for base, student in ("copy", "out/media"), ("old/copy", "out/media"), ("old/copy", "new/media"):
+        assert cli("compare", base, student) == 0
 
 
 def test_media_with_files_from_elsewhere_is_read_by_names_as_ever_and_with_a_warning(tmp_path, sample) -> None:
