@@ -24,10 +24,10 @@ from typing import Any
 
 from pdmd.errors import UserError, warn
 from pdmd.io.checksums import digest
+from pdmd.io.console.terminal import log
 from pdmd.io.files import PART, identity_without_path, parse_json, temporary_path, write_text
 from pdmd.io.outputs import keeping_earlier, move_aside
 from pdmd.io.records import differences
-from pdmd.io.terminal import log
 from pdmd.media import read_video
 from pdmd.prompt_files.prompt_file import count
 from pdmd.prompt_files.prompt_set import Prompt
