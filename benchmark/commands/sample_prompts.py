@@ -1,6 +1,8 @@
 """`pdmd sample --prompts`, which samples a file of prompts into a folder, as the benchmark does, and measures nothing.
 
-The samples are made one at a time, so each equals what `pdmd sample --prompt` gives for its seed.
+The samples are made one at a time, so each equals what `pdmd sample --prompt` gives for its seed. The command
+calls `check_prompts` before it loads the model, and then `sample_prompts`. An Outline is what is known of a model
+before it is loaded. A Generation is the plan of all samples: the model, the prompts and their seeds.
 """
 
 from __future__ import annotations

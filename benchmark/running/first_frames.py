@@ -1,11 +1,11 @@
 """Provides the input image of each prompt: the first frame in the image-to-video suite, or the image that an editing
 model edits in the diversity suite. This file calls both "first frames".
 
-They come from one of three places:
+A run calls `with_first_frames`, which takes them from one of three places:
 
 1. The folder of --first-frames (`attach`).
 2. The image files that the user's prompt file names (`named_files`).
-3. The renderer of a test world (`Renders`).
+3. The renderer of a test world, which is a built-in toy such as `sprites` (`Renders`).
 
 To fill such a folder, `pdmd bench prepare-i2v` calls `prepare`. A prompt's `image` field describes its first frame in
 words, and a text-to-image or text-to-video model gets this description as its prompt. The frames are generated like
@@ -64,78 +64,82 @@ UNKNOWN_PARAMETERS = "unknown_parameters"
 IMAGE_MODEL = HUB_IDS["flux.2-klein-base-4b"]
 
 
-class Renders:
-    """A test world's renderer with the interface of a model. A sample shows what its prompt states, and the seed
-    decides the rest."""
+def with_first_frames(
+    generation: Generation,
+    folder: Path | None,
+    prompt_file: Path | None,
+    limit: int | None,
+    out: Path,
+    shard: Shard = ALONE,
+) -> Generation:
+    """Return the generation with a first frame for each prompt.
 
-    name = "renders"
-    first_frames = False
-
-    def __init__(self, domain: str) -> None:
-        renderer = domain_of(domain).renderer
-        assert renderer, f"{domain} is not a test world"
-        self.domain = domain
-        self.renderer = renderer
-        self.fps = renderer.fps
-        self.frames = renderer.frames
-
-    @property
-    def identity(self) -> dict[str, Any]:
-        return {"kind": "renders", "path": self.renderer.name}
-
-    def generate(
-        self, prompts: Sequence[str], seeds: Sequence[int], frames: int | None = None, images: object = None
-    ) -> np.ndarray:
-        """Return the rendered pixels, uint8 (n, frames, H, W, 3)."""
-        length = frames or self.frames
-        return np.stack([self.renderer.render(text, seed, length) for text, seed in zip(prompts, seeds, strict=True)])
-
-
-def first_frame_prompt(prompt: Prompt, domain: str) -> Prompt:
-    """Return the prompt from which a prompt's first frame is made. Its text is the description in `prompt.image`.
-
-    In a test world the text states the motion too, so that the objects start where they have room to move. Raises
-    UserError if the prompt has no `image`.
+    The frames come from `folder` if it is given, and otherwise from the files that `prompt_file` names. Failing both,
+    the prompts are those of a test world, and the frames are rendered into `out`/first-frames.
     """
-    if prompt.image is None:
-        raise UserError(f"prompt {prompt.id} has no 'image'; describe its first frame there, or supply {prompt.id}.png")
-    renderer = domain_of(domain).renderer
-    if renderer is None:
-        return replace(prompt, text=prompt.image, image=None)
-    try:
-        return replace(prompt, text=renderer.merged(prompt.image, prompt.text), image=None)
-    except ValueError as error:
-        raise UserError(f"prompt {prompt.id}: {error}") from error
+    if folder is None:
+        prompts = named_files(generation.prompts, prompt_file, edits=generation.model.frames == 1)
+        if prompts:
+            return replace(generation, prompts=prompts)
+        folder = out / FOLDER
+        renders = Renders(generation.prompts.domain)
+        prepare(Generation(generation.suite, generation.prompts, renders), folder, shard=shard)
+        shard.wait()
+    command = prepare_command(generation.suite, generation.model, prompt_file, limit, folder)
+    return replace(generation, prompts=attach(_with_descriptions(generation), folder, command))
 
 
-def prepare(generation: Generation, out: Path, progress: Update = no_progress, shard: Shard = ALONE) -> list[Sample]:
-    """Generate the first frames that `out` does not hold yet, as media/ID-SEED.png, and return the manifest.
+def attach(prompts: PromptSet, folder: Path, command: str = "") -> PromptSet:
+    """Return the prompts with their first frames from a folder.
 
-    `generation.model` makes them, except in a test world, where they are rendered. Raises UserError if a prompt
-    describes no first frame, or if the model itself needs a first frame.
+    The frames are found by the folder's manifest, or else by their names (ID.png or ID-SEED.png). `command` is the
+    command that completes a folder with a manifest; it is suggested if a frame is missing.
+
+    Raises UserError if a frame is missing, unreadable or damaged, or if it belongs to another prompt.
     """
-    prompts = _with_descriptions(generation)
-    frame_prompts = tuple(first_frame_prompt(prompt, prompts.domain) for prompt in prompts.prompts)
-    descriptions = replace(prompts, prompts=frame_prompts)
-    model = Renders(prompts.domain) if domain_of(prompts.domain).renderer else generation.model
-    if model.first_frames:
-        raise UserError(f"model {model.name} needs first frames itself; use a text-to-image or text-to-video model")
-    one_image_each = replace(generation.suite, frames=1, seeds=generation.suite.seeds[:1], seed_stride=0)
-    frame_generation = replace(generation, suite=one_image_each, prompts=descriptions, model=model)
-    with lock_folder(out) if shard.rank == 0 else nullcontext():
-        return generate(frame_generation, out, progress, shard)
+    frame_prompts = {}
+    for prompt in prompts.prompts:  # a prompt that describes no first frame is matched by its own text
+        frame_prompts[prompt.id] = first_frame_prompt(prompt, prompts.domain) if prompt.image else prompt
+    if not folder.is_dir():
+        raise UserError(f"there is no folder of first frames {folder}")
+    has_manifest = (folder / "manifest.jsonl").is_file()
+    if has_manifest:
+        matched = Match(read_manifest(folder / "manifest.jsonl"), prompts.domain, "by manifest")
+    else:
+        images = Folder(folder)
+        files = images.with_any_sample(all_images(images.listing)).files
+        matched = match_names(files, replace(prompts, prompts=tuple(frame_prompts.values())))
+
+    frames = {sample.id: sample for sample in matched.samples}
+    media = SampleFolder(folder, FIRST_FRAMES, folder.name, prompts.domain, matched.samples)
+    with_frames = []
+    for prompt in prompts.prompts:
+        if prompt.id not in frames:
+            raise UserError(_missing_frame(folder, prompt, matched, command if has_manifest else ""))
+        sample = frames[prompt.id]
+        path = media.file_of(sample)
+        if sample.prompt and sample.prompt != frame_prompts[prompt.id].text:
+            raise UserError(f"{path} was made for another prompt than {prompt.id}: {sample.prompt!r}")
+        read_video(path)  # raises for an unreadable file
+        with_frames.append(replace(prompt, first_frame=FirstFrame(path, digest(path))))
+    return replace(prompts, prompts=tuple(with_frames))
 
 
-def _with_descriptions(generation: Generation) -> PromptSet:
-    """Return the generation's prompts, with a description of each image to edit if the suite is one of images.
+def _missing_frame(folder: Path, prompt: Prompt, matched: Match, command: str) -> str:
+    """Return the error for a prompt that has no first frame in a folder. It lists the files that were left out."""
+    left_out = [f"{entry.file} {entry.why}" for entry in matched.unmatched]
+    unused = f" ({listed(left_out, '; ')})" if left_out else ""
+    advice = f"make it with: {command}" if command else f"add it as {prompt.id}.png"
+    return f"{folder} has no first frame of prompt {prompt.id}{unused}; {advice}"
 
-    The description is the prompt's `image`. A prompt without one uses its own text. A suite of clips needs no change.
-    """
-    prompts = generation.prompts
-    is_suite_of_images = generation.suite.frames == 1
-    if not is_suite_of_images:
-        return prompts
-    return replace(prompts, prompts=tuple(replace(p, image=p.image or p.text) for p in prompts.prompts))
+
+def _first_frame(names: Sequence[str], folder: Path) -> FirstFrame:
+    """Return the FirstFrame for these files in `folder`. Any files after the first are further references of an
+    edit."""
+    paths = [typed_path(name, folder) for name in names]
+    for path in paths:
+        read_video(path)  # raises for a missing or unreadable file
+    return FirstFrame(paths[0], " ".join(map(digest, paths)), tuple(paths[1:]))
 
 
 def named_files(prompts: PromptSet, file: Path | None, edits: bool = False) -> PromptSet | None:
@@ -191,99 +195,34 @@ def _missing_image(file: Path, prompt: Prompt, name: str) -> str:
     return f"{file}: prompt {prompt.id} has no image file {path}; correct its path, which is relative to {file.name}"
 
 
-def unused_files(file: Path, model: Model, replaced_by: str = "", names_samples: bool = False) -> str:
-    """Return a warning if a prompt file has columns of images or clips that the model does not get, or else "".
+class Renders:
+    """A test world's renderer with the interface of a model. A sample shows what its prompt states, and the seed
+    decides the rest."""
 
-    `replaced_by` is the option that gives the model other images. With `names_samples`, the column `file_name` counts
-    as used, since the samples are named after it.
-    """
-    takes_them = model.first_frames and not replaced_by
-    unused = unused_file_columns(read_rows(file), takes_them, edits=model.frames == 1)
-    if names_samples and "file_name" in unused:
-        unused.remove("file_name")
-    if not unused:
-        return ""
-    if takes_them:
-        reason = f"{model.name} starts from those of another column"
-    elif model.first_frames:
-        reason = f"{replaced_by} replaces them"
-    else:
-        reason = f"{model.name} takes no image; to use them, name such a model"
-    columns = "" if unused == ["file_name"] else f" in {' and '.join(map(repr, unused))}"  # a text file has no header
-    return f"{file}: its images{columns} are not used, since {reason}"
+    name = "renders"
+    first_frames = False
 
+    def __init__(self, domain: str) -> None:
+        renderer = domain_of(domain).renderer
+        assert renderer, f"{domain} is not a test world"
+        self.domain = domain
+        self.renderer = renderer
+        self.fps = renderer.fps
+        self.frames = renderer.frames
 
-def shape_warnings(model: Any, prompts: PromptSet) -> list[str]:
-    """Return a warning if some first frames have another aspect ratio than the model's samples, and otherwise [].
+    @property
+    def identity(self) -> dict[str, Any]:
+        return {"kind": "renders", "path": self.renderer.name}
 
-    Only pdmd's own models get this warning. They would also warn by themselves, but only of the first such image that
-    they meet. To avoid two warnings, this function sets the model's flag `has_warned_of_shape`.
-    """
-    warns_of_shapes = hasattr(model, "has_warned_of_shape")
-    if not warns_of_shapes:
-        return []
-    if not all(model.size):  # a side of 0 is unknown until the model has made a sample
-        return []
-    paths = [prompt.first_frame.path for prompt in prompts.prompts if prompt.first_frame]
-    ratios = {str(path): aspect_ratio(read_video(path).frames[0]) for path in paths}
-    warning = shape_warning(ratios, model.size)
-    if not warning:
-        return []
-    model.has_warned_of_shape = True
-    return [warning]
+    def generate(
+        self, prompts: Sequence[str], seeds: Sequence[int], frames: int | None = None, images: object = None
+    ) -> np.ndarray:
+        """Return the rendered pixels, uint8 (n, frames, H, W, 3)."""
+        length = frames or self.frames
+        return np.stack([self.renderer.render(text, seed, length) for text, seed in zip(prompts, seeds, strict=True)])
 
 
-def _first_frame(names: Sequence[str], folder: Path) -> FirstFrame:
-    """Return the FirstFrame for these files in `folder`. Any files after the first are further references of an
-    edit."""
-    paths = [typed_path(name, folder) for name in names]
-    for path in paths:
-        read_video(path)  # raises for a missing or unreadable file
-    return FirstFrame(paths[0], " ".join(map(digest, paths)), tuple(paths[1:]))
-
-
-def attach(prompts: PromptSet, folder: Path, command: str = "") -> PromptSet:
-    """Return the prompts with their first frames from a folder.
-
-    The frames are found by the folder's manifest, or else by their names (ID.png or ID-SEED.png). `command` is the
-    command that completes a folder with a manifest; it is suggested if a frame is missing.
-
-    Raises UserError if a frame is missing, unreadable or damaged, or if it belongs to another prompt.
-    """
-    frame_prompts = {}
-    for prompt in prompts.prompts:  # a prompt that describes no first frame is matched by its own text
-        frame_prompts[prompt.id] = first_frame_prompt(prompt, prompts.domain) if prompt.image else prompt
-    if not folder.is_dir():
-        raise UserError(f"there is no folder of first frames {folder}")
-    has_manifest = (folder / "manifest.jsonl").is_file()
-    if has_manifest:
-        matched = Match(read_manifest(folder / "manifest.jsonl"), prompts.domain, "by manifest")
-    else:
-        images = Folder(folder)
-        files = images.with_any_sample(all_images(images.listing)).files
-        matched = match_names(files, replace(prompts, prompts=tuple(frame_prompts.values())))
-
-    frames = {sample.id: sample for sample in matched.samples}
-    media = SampleFolder(folder, FIRST_FRAMES, folder.name, prompts.domain, matched.samples)
-    with_frames = []
-    for prompt in prompts.prompts:
-        if prompt.id not in frames:
-            raise UserError(_missing_frame(folder, prompt, matched, command if has_manifest else ""))
-        sample = frames[prompt.id]
-        path = media.file_of(sample)
-        if sample.prompt and sample.prompt != frame_prompts[prompt.id].text:
-            raise UserError(f"{path} was made for another prompt than {prompt.id}: {sample.prompt!r}")
-        read_video(path)  # raises for an unreadable file
-        with_frames.append(replace(prompt, first_frame=FirstFrame(path, digest(path))))
-    return replace(prompts, prompts=tuple(with_frames))
-
-
-def _missing_frame(folder: Path, prompt: Prompt, matched: Match, command: str) -> str:
-    """Return the error for a prompt that has no first frame in a folder. It lists the files that were left out."""
-    left_out = [f"{entry.file} {entry.why}" for entry in matched.unmatched]
-    unused = f" ({listed(left_out, '; ')})" if left_out else ""
-    advice = f"make it with: {command}" if command else f"add it as {prompt.id}.png"
-    return f"{folder} has no first frame of prompt {prompt.id}{unused}; {advice}"
+# --- Checks and warnings
 
 
 def check_model(suite: Suite, model: Model, folder: Path | None, prompts: Path | None, limit: int | None) -> None:
@@ -336,6 +275,98 @@ def _how_to_supply(suite: Suite, model: Model, file: Path | None, limit: int | N
     return f"{problem}; make them with any text-to-image or text-to-video model, for example: {command}"
 
 
+def unused_files(file: Path, model: Model, replaced_by: str = "", names_samples: bool = False) -> str:
+    """Return a warning if a prompt file has columns of images or clips that the model does not get, or else "".
+
+    `replaced_by` is the option that gives the model other images. With `names_samples`, the column `file_name` counts
+    as used, since the samples are named after it.
+    """
+    takes_them = model.first_frames and not replaced_by
+    unused = unused_file_columns(read_rows(file), takes_them, edits=model.frames == 1)
+    if names_samples and "file_name" in unused:
+        unused.remove("file_name")
+    if not unused:
+        return ""
+    if takes_them:
+        reason = f"{model.name} starts from those of another column"
+    elif model.first_frames:
+        reason = f"{replaced_by} replaces them"
+    else:
+        reason = f"{model.name} takes no image; to use them, name such a model"
+    columns = "" if unused == ["file_name"] else f" in {' and '.join(map(repr, unused))}"  # a text file has no header
+    return f"{file}: its images{columns} are not used, since {reason}"
+
+
+def shape_warnings(model: Any, prompts: PromptSet) -> list[str]:
+    """Return a warning if some first frames have another aspect ratio than the model's samples, and otherwise [].
+
+    Only pdmd's own models get this warning. They would also warn by themselves, but only of the first such image that
+    they meet. To avoid two warnings, this function sets the model's flag `has_warned_of_shape`.
+    """
+    warns_of_shapes = hasattr(model, "has_warned_of_shape")
+    if not warns_of_shapes:
+        return []
+    if not all(model.size):  # a side of 0 is unknown until the model has made a sample
+        return []
+    paths = [prompt.first_frame.path for prompt in prompts.prompts if prompt.first_frame]
+    ratios = {str(path): aspect_ratio(read_video(path).frames[0]) for path in paths}
+    warning = shape_warning(ratios, model.size)
+    if not warning:
+        return []
+    model.has_warned_of_shape = True
+    return [warning]
+
+
+# --- pdmd bench prepare-i2v
+
+
+def prepare(generation: Generation, out: Path, progress: Update = no_progress, shard: Shard = ALONE) -> list[Sample]:
+    """Generate the first frames that `out` does not hold yet, as media/ID-SEED.png, and return the manifest.
+
+    `generation.model` makes them, except in a test world, where they are rendered. Raises UserError if a prompt
+    describes no first frame, or if the model itself needs a first frame.
+    """
+    prompts = _with_descriptions(generation)
+    frame_prompts = tuple(first_frame_prompt(prompt, prompts.domain) for prompt in prompts.prompts)
+    descriptions = replace(prompts, prompts=frame_prompts)
+    model = Renders(prompts.domain) if domain_of(prompts.domain).renderer else generation.model
+    if model.first_frames:
+        raise UserError(f"model {model.name} needs first frames itself; use a text-to-image or text-to-video model")
+    one_image_each = replace(generation.suite, frames=1, seeds=generation.suite.seeds[:1], seed_stride=0)
+    frame_generation = replace(generation, suite=one_image_each, prompts=descriptions, model=model)
+    with lock_folder(out) if shard.rank == 0 else nullcontext():
+        return generate(frame_generation, out, progress, shard)
+
+
+def first_frame_prompt(prompt: Prompt, domain: str) -> Prompt:
+    """Return the prompt from which a prompt's first frame is made. Its text is the description in `prompt.image`.
+
+    In a test world the text states the motion too, so that the objects start where they have room to move. Raises
+    UserError if the prompt has no `image`.
+    """
+    if prompt.image is None:
+        raise UserError(f"prompt {prompt.id} has no 'image'; describe its first frame there, or supply {prompt.id}.png")
+    renderer = domain_of(domain).renderer
+    if renderer is None:
+        return replace(prompt, text=prompt.image, image=None)
+    try:
+        return replace(prompt, text=renderer.merged(prompt.image, prompt.text), image=None)
+    except ValueError as error:
+        raise UserError(f"prompt {prompt.id}: {error}") from error
+
+
+def _with_descriptions(generation: Generation) -> PromptSet:
+    """Return the generation's prompts, with a description of each image to edit if the suite is one of images.
+
+    The description is the prompt's `image`. A prompt without one uses its own text. A suite of clips needs no change.
+    """
+    prompts = generation.prompts
+    is_suite_of_images = generation.suite.frames == 1
+    if not is_suite_of_images:
+        return prompts
+    return replace(prompts, prompts=tuple(replace(p, image=p.image or p.text) for p in prompts.prompts))
+
+
 def prepare_command(suite: Suite, model: Model, prompts: Path | None, limit: int | None, out: Path) -> str:
     """Return the command that makes the first frames for a model's benchmark, on that model's device."""
     # A test world's built-in teacher has the same name as the world.
@@ -350,28 +381,3 @@ def prepare_command(suite: Suite, model: Model, prompts: Path | None, limit: int
     if device := model.identity.get("device"):
         words += ["--device", device]
     return shlex.join(words)
-
-
-def with_first_frames(
-    generation: Generation,
-    folder: Path | None,
-    prompt_file: Path | None,
-    limit: int | None,
-    out: Path,
-    shard: Shard = ALONE,
-) -> Generation:
-    """Return the generation with a first frame for each prompt.
-
-    The frames come from `folder` if it is given, and otherwise from the files that `prompt_file` names. Failing both,
-    the prompts are those of a test world, and the frames are rendered into `out`/first-frames.
-    """
-    if folder is None:
-        prompts = named_files(generation.prompts, prompt_file, edits=generation.model.frames == 1)
-        if prompts:
-            return replace(generation, prompts=prompts)
-        folder = out / FOLDER
-        renders = Renders(generation.prompts.domain)
-        prepare(Generation(generation.suite, generation.prompts, renders), folder, shard=shard)
-        shard.wait()
-    command = prepare_command(generation.suite, generation.model, prompt_file, limit, folder)
-    return replace(generation, prompts=attach(_with_descriptions(generation), folder, command))

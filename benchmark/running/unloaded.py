@@ -2,6 +2,9 @@
 
 A LazyModel stands in for the real model, and loads it again when a sample is needed. Any other model is always in
 memory.
+
+For example, a teacher and its student are two Groups that share one Memory. `Memory.lazy_models_of` loads each once,
+and returns its LazyModel. When the student's `load` is called later, the Memory first frees the teacher.
 """
 
 from __future__ import annotations

@@ -1,8 +1,10 @@
 """Counts the existing samples that a benchmark would reuse, so that `pdmd bench --dry-run` charges only for the rest.
 
-Only a loaded model knows its whole identity, on which reuse depends. So this file borrows the identity from the record
-of a folder of samples. It accepts that identity if the settings, the size of the samples and the weights all agree with
-the planned model.
+A sample is reused if its model has the same identity, which is a dict of the weights' checksums and the settings. Only
+a loaded model knows its whole identity, and a dry run has just a PlannedModel, read from configuration files.
+
+So this file borrows the identity from a folder's record, the generation.json beside its samples. It accepts that
+identity if the settings, the size of the samples and the weights all agree with the planned model.
 """
 
 from __future__ import annotations
