@@ -1,10 +1,11 @@
 """Decides which files are samples, in a folder that has no manifest. A suite reads either clips or images.
 
-The clips of a folder are, in the order of preference:
+The clips of a folder are usually its video files, and an animated image counts as a video. A clip's second copy, as a
+GIF or with sound, is left out.
 
-1. Its video files and animations. A clip's second copy, as a GIF or with sound, is left out.
-2. Its folders of frames: subfolders of numbered images, such as fox/frame_0001.png and fox/frame_0002.png. A video
-   inside such a folder is only another form of its frames, so it does not count under 1.
+A clip may also be a folder of frames: a subfolder of numbered images, such as fox/frame_0001.png and
+fox/frame_0002.png. Videos inside it, such as fox/video.mp4, are then left out. But if there is any video outside such
+subfolders, all video files are the clips, and the frames are left out.
 
 An encoder saves an animation that does not move as a single image, so a still WebP file may be a frozen clip.
 
@@ -50,7 +51,8 @@ WITH_SOUND = "-audio"  # ComfyUI's VideoHelperSuite adds it to a clip's name for
 MIN_FRAMES_BESIDE_VIDEOS = 5  # fewer images beside a video are rather its inputs, or its first and last frame
 MIN_FRAMES_PER_VIDEO = 3  # fewer images that are called frames are rather the videos' first and last frames
 COMFYUI_ANIMATION = re.compile(r".*_\d{5}_\.webp")  # as the node SaveAnimatedWEBP names a clip, even a frozen one
-MIN_COMFYUI_FRAMES = 14  # other nodes give frames such names, but a clip has more frames than a prompt has seeds
+#: Other nodes give frames such names. A subfolder with this many holds frames, since a prompt has fewer seeds.
+MIN_COMFYUI_FRAMES = 14
 MIN_CHANGE_IN_STEPS = 1.5  # over a whole clip, the picture changes this many times as much as in one frame
 THUMBNAIL_SIZE = (12, 12)  # even a fast camera moves such a thumbnail by only about a pixel a frame
 
@@ -245,17 +247,27 @@ def videos_come_first(folder: Directory, base_files: Collection[str] = ()) -> bo
     are_animations = any(image.kind == "video" for image in images)  # as ComfyUI's numbered WebP files are
     if are_animations or previews_among(images, videos):
         return True
+    return not _are_frames_beside_videos(folder, base_files)
+
+
+def _are_frames_beside_videos(folder: Directory, base_files: Collection[str]) -> bool:
+    """Return whether a folder's numbered images are frames, and not the inputs or references of its videos."""
+    images, videos = folder.numbered_images, folder.videos
     clip_count = count_clips(videos)
-    if clip_count == 1 and len(images) >= MIN_FRAMES_BESIDE_VIDEOS:  # the frames, and the same clip as a video
-        return False
-    if folder.name in base_files:
-        return False
-    if len(images) < MIN_FRAMES_BESIDE_VIDEOS or any(video.name in base_files for video in videos):
+    are_many = len(images) >= MIN_FRAMES_BESIDE_VIDEOS
+    if are_many and clip_count == 1:  # the usual case: the frames, and the same clip as a video
         return True
-    # Beside several videos, many images may still be their references. So it takes a sign that they are frames.
-    if is_named_as_frame(images[0].path) and len(images) >= MIN_FRAMES_PER_VIDEO * clip_count:
+
+    base_has_frames = folder.name in base_files
+    base_has_videos = any(video.name in base_files for video in videos)
+    if base_has_frames or base_has_videos:
+        return base_has_frames
+
+    # Beside several videos, such as video.mp4 and preview.gif, it takes a further sign.
+    if not are_many or len(images) <= clip_count:
         return False
-    return clip_count >= len(images) or not any(_length(video) == len(images) for video in videos)
+    are_called_frames = is_named_as_frame(images[0].path) and len(images) >= MIN_FRAMES_PER_VIDEO * clip_count
+    return are_called_frames or any(_length(video) == len(images) for video in videos)
 
 
 def _length(video: File) -> int:
@@ -291,7 +303,7 @@ def _stills_in_place_of_clips(stills: Sequence[File], videos: Sequence[File]) ->
     """
     if not videos:
         return [file for file in stills if _is_named_as_animation(file)]
-    animated_endings = {video.path.suffix.lower() for video in videos} - VIDEOS  # such as .webp and .png
+    animated_endings = {video.path.suffix.lower() for video in videos} - VIDEOS  # those of animated images
     return [file for file in stills if file.path.suffix.lower() in animated_endings]
 
 

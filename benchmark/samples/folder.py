@@ -109,7 +109,7 @@ class Folder:
 
     @cached_property
     def manifests_above(self) -> Manifests | None:
-        """Return pdmd's manifests one folder up, which give the prompts of a folder media/.
+        """Return pdmd's manifests one folder up, from which matching/ takes the prompts of a folder media/.
 
         A stored base that knows the same files only by their names could not be paired with these prompts. So beside
         such a base, this folder is read by its names too.

@@ -3,7 +3,7 @@
 A user may write a manifest.jsonl for another tool's samples. pdmd itself writes these files:
 
     generation.json     the record: which model, suite and prompts made the samples
-    manifest.jsonl      the samples that the last command asked for
+    manifest.jsonl      the samples that the last command asked for. It exists before the first is made
     manifest-K.jsonl    while that command is unfinished, the samples that its rank K has made so far
     others.jsonl        the samples of earlier commands, such as those of other seeds
     media/              the files of all these samples
@@ -84,7 +84,8 @@ def read_manifests(folder: Path) -> Manifests:
     made = GenerationRecord.read(record)
     planned = made.prompts.n * len(made.suite.seeds)
     unfinished = ""
-    if len(samples) < planned and (parts or not samples or made.only_samples):
+    may_have_stopped_on_purpose = samples and not parts and not made.only_samples
+    if len(samples) < planned and not may_have_stopped_on_purpose:
         unfinished = (
             f"the sampling in {folder} is unfinished, with {len(samples)} of {planned} samples; "
             "repeat its command to continue"

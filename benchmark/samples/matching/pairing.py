@@ -1,6 +1,6 @@
 """Pairs the samples of a base and a student, and gives partners the same id and seeds that can be compared.
 
-For example, `joint_table` pairs the base's a_red_fox-0.png with the student's "A red fox_seed0.png", in three steps:
+For example, `joint_table` pairs the base's a_red_fox-0.png with "student_A red fox_seed0.png", in three steps:
 
 1. It groups the samples of each side by their prompt. If no manifest, pattern or suite has told a sample's prompt,
    name_rule.py guesses it from the file's name.
@@ -139,7 +139,7 @@ def joint_table(base: Sequence[Sample], student: Sequence[Sample]) -> JointTable
     else:
         return replace(_joined((base, student), [], (base_groups, student_groups), [UNCOUNTABLE]), is_uncountable=True)
 
-    partner = dict(pairs.keys())  # the student's group, by the base's group
+    partner = {base_group: student_group for base_group, student_group in pairs}  # noqa: C416 - `pairs` is a dict
     in_base_order = [(group, partner[group]) for group in base_groups if group in partner]
     paired = {*partner, *partner.values()}
     only_base = [group for group in base_groups if group not in paired]
@@ -254,8 +254,8 @@ def _prompt_groups(
 
 def _keys_of_guessed_prompt(sample: Sample, label: Label) -> dict[Key, set[str]]:
     """Return the keys of a group that is known only by its file names. `sample` is its first sample."""
-    # A key also fits a longer key that begins with it, in case a tool has cut the name. That is not wanted for these
-    # two exact spellings, and a final newline or the file's extension prevents it.
+    # In the round of cut keys, "a cat" would fit "a cat sleeps". An exact spelling must not, so it ends in a newline or
+    # in the file's extension.
     spelling = f"{label.prompt}\n" if label.prompt else sample.file
     spellings = {Key.ID: {spelling}, Key.SPELLING: {spelling.replace("_", " ").replace("-", " ")}}
     return {key: set[str]() for key in Key} | spellings | _keys_of_name(label)
