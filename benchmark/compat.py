@@ -70,6 +70,7 @@ MOVED_MODULES = {
     "pdmd.benchmark.judging.wrong_starts": "pdmd.benchmark.judging.counts.damaged_pairs",
     "pdmd.benchmark.measuring": "pdmd.benchmark.result",
     "pdmd.benchmark.metric_table": "pdmd.benchmark.metrics.table",
+    "pdmd.benchmark.metrics.common.diagnoses": "pdmd.benchmark.metrics.common.spec",
     "pdmd.benchmark.render.answer": "pdmd.benchmark.render.verdict.shares_kept",
     "pdmd.benchmark.render.artefact_table": "pdmd.benchmark.render.comparison_report.artefact_table",
     "pdmd.benchmark.render.base_ids": "pdmd.benchmark.render.comparison_report.base_ids",

@@ -22,7 +22,7 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from ..metrics.common.diagnoses import ALIKE, BURNT, DECAYS, OFF_PROMPT, STILL, UNFINISHED, UNSTABLE
+from ..metrics.common.spec import ALIKE, BURNT, DECAYS, OFF_PROMPT, STILL, UNFINISHED, UNSTABLE
 from ..metrics.quality.to_base import PAIR_METRICS
 from ..samples.black import is_black
 from . import detectors as find
@@ -54,7 +54,7 @@ class Fault:
     These fields describe a fault that is counted among a model's samples:
 
     description       completes the sentence "5 of 20 clips ..."; empty for a fault that is not counted
-    diagnosis         what the fault says about a student (metrics/common/diagnoses.py), from which the advice follows
+    diagnosis         what the fault says about a student (metrics/common/spec.py), from which the advice follows
     detector          finds the fault in the samples' statistics; without a detector, a rule in judging/ counts it
     advice            what to do, for a fault without a diagnosis. If the count is undecided, reports give this advice
                       instead of suggesting more prompts, which would not help

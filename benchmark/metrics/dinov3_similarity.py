@@ -7,10 +7,9 @@ cosine over all pairs of those embeddings. Lower is more diverse.
 from __future__ import annotations
 
 from .common.arithmetic import pair_mean
-from .common.diagnoses import ALIKE
 from .common.inputs import SeedsView
 from .common.similarity import cosines
-from .common.spec import MetricSpec, bounded
+from .common.spec import ALIKE, MetricSpec, bounded
 
 
 def dinov3_similarity(samples: SeedsView) -> float:

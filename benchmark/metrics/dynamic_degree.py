@@ -19,9 +19,8 @@ from typing import Any
 import numpy as np
 
 from .common.arithmetic import NO_FRAME_RATE, finite, magnitude
-from .common.diagnoses import STILL
 from .common.inputs import ClipsByPrompt, ClipView, PairFlow
-from .common.spec import MetricSpec, yes_or_no
+from .common.spec import STILL, MetricSpec, yes_or_no
 
 KEPT_FPS = 8  # frames a second, to which VBench thins a clip
 TOP_SHARE = 0.05  # a pair's score is the mean flow of this share of the pixels, the fastest ones

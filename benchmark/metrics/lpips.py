@@ -9,9 +9,8 @@ from __future__ import annotations
 import math
 
 from .common.arithmetic import pair_mean
-from .common.diagnoses import ALIKE
 from .common.inputs import SeedsView
-from .common.spec import MetricSpec, bounded
+from .common.spec import ALIKE, MetricSpec, bounded
 
 
 def lpips(samples: SeedsView) -> float:

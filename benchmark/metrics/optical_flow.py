@@ -17,9 +17,8 @@ from typing import Any
 import numpy as np
 
 from .common.arithmetic import ONE_FRAME, finite, magnitude, mean, mean_over_prompts
-from .common.diagnoses import STILL
 from .common.inputs import ClipsByPrompt, ClipView, PairFlow
-from .common.spec import MetricSpec, bounded
+from .common.spec import STILL, MetricSpec, bounded
 
 #: The column of items.csv with the clip's value if blank frame pairs count as still.
 WITHOUT_BLANK = "optical_flow_without_blank"

@@ -24,7 +24,7 @@ from pdmd.commands.training.preflight import advise_on_training_device
 from pdmd.commands.training.report_to import checked_trackers
 from pdmd.commands.training.request import Job, warn_on_rank_0
 from pdmd.errors import INTERRUPTED, Interrupted, UserError, print_message, visible
-from pdmd.io.console.warning_signals import warnings_as_sigterm
+from pdmd.io.console.command import warnings_as_sigterm
 from pdmd.io.files import as_json, check_no_checkpoint
 from pdmd.io.outputs import json_output
 from pdmd.io.user_code.function_name import FUNCTION_NAME

@@ -9,7 +9,6 @@ open.py      the open domain, and the interface of a test world
 sprites.py   the test world `sprites`
 pans.py      the test world `pans`
 captions.py  the default training prompts of the open domain
-compat.py    the default training prompts of earlier versions
 
 General code asks `domain_of(teacher.domain)` and never names a test world. To add a test world:
 

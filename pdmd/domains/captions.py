@@ -26,6 +26,8 @@ from itertools import count
 from random import Random
 from typing import TypeVar
 
+import numpy as np
+
 #: `{red|blue}` is a random choice. Choices in a line that have the same number agree: `{1:She|He} ... {1:her|his}`.
 CHOICE = re.compile(r"\{(?:(\d):)?([^{}]*)\}")
 # The probabilities that a caption ...
@@ -59,18 +61,6 @@ Fits = Callable[[str], bool]
 T = TypeVar("T")
 
 
-@cache
-def read_scenes() -> list[Scene]:
-    scenes: list[Scene] = []
-    for line in files("pdmd.prompts").joinpath("scenes.txt").read_text(encoding="utf-8").splitlines():
-        if line.startswith("=="):
-            scenes.append({})
-        elif line and not line.startswith("#"):
-            name, _, text = line.partition(": ")
-            scenes[-1].setdefault(name, []).append(text)
-    return scenes
-
-
 def compose(n: int, seed: int, clips: bool, fits: Fits | None = None) -> list[str]:
     """Return at most n distinct captions. The same seed gives the same captions.
 
@@ -97,6 +87,18 @@ def compose(n: int, seed: int, clips: bool, fits: Fits | None = None) -> list[st
         if len(captions) >= n or mostly_duplicates:
             break
     return list(captions)[:n]
+
+
+@cache
+def read_scenes() -> list[Scene]:
+    scenes: list[Scene] = []
+    for line in files("pdmd.prompts").joinpath("scenes.txt").read_text(encoding="utf-8").splitlines():
+        if line.startswith("=="):
+            scenes.append({})
+        elif line and not line.startswith("#"):
+            name, _, text = line.partition(": ")
+            scenes[-1].setdefault(name, []).append(text)
+    return scenes
 
 
 def _draw_sentences(scene: Scene, actions: list[str], rng: Random, clips: bool) -> list[Sentence]:
@@ -182,3 +184,10 @@ def pick(options: Sequence[T], rng: Random) -> T:
 
 def shuffled(items: Iterable[T], rng: Random) -> list[T]:
     return sorted(items, key=lambda _: rng.random())
+
+
+def earlier_captions(n: int, seed: int) -> list[str]:
+    """Return the default prompts of earlier versions, with which their runs resume: at most n random lines of
+    prompts/training.txt. The same seed gives the same lines."""
+    lines = files("pdmd.prompts").joinpath("training.txt").read_text(encoding="utf-8").splitlines()
+    return [lines[i] for i in np.random.default_rng(seed).permutation(len(lines))[:n]]

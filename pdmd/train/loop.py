@@ -26,8 +26,8 @@ from types import FrameType
 
 from pdmd.distributed import processes
 from pdmd.errors import Interrupted, UserError, during
+from pdmd.io.console.command import warnings_as_sigterm
 from pdmd.io.console.progress import Bars
-from pdmd.io.console.warning_signals import warnings_as_sigterm
 from pdmd.io.modes import Modes
 from pdmd.plan import WARM_START
 from pdmd.run import Run

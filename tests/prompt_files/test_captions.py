@@ -11,8 +11,7 @@ from types import SimpleNamespace
 import pytest
 
 from pdmd.config import Config, make_config
-from pdmd.domains.captions import compose, read_scenes
-from pdmd.domains.compat import earlier_captions
+from pdmd.domains.captions import compose, earlier_captions, read_scenes
 from pdmd.prompt_files.prompt_summary import count_words, short_warning, summary
 from pdmd.teachers import PIPELINE, Prompts, load_teacher
 from pdmd.train.data.batches import Batches

@@ -19,7 +19,7 @@ from pdmd.config import make_config
 from pdmd.draw import random_stream
 from pdmd.errors import Interrupted, UserError
 from pdmd.io.checksums import SUMS, sha256
-from pdmd.io.console.warning_signals import WARNINGS
+from pdmd.io.console.command import WARNINGS
 from pdmd.io.files import PART
 from pdmd.run import Run
 from pdmd.sample import load_model

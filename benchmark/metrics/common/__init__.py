@@ -2,7 +2,6 @@
 
 spec.py        `MetricSpec`, which describes a metric, and the confidence intervals that a metric can choose from
 inputs.py      what a metric's formula gets: a sample, a prompt's images, or optical flow
-diagnoses.py   what it says about a student if a metric has got worse
 arithmetic.py  means that refuse NaN, and other small calculations
 similarity.py  cosine similarities of embeddings
 """

@@ -1,4 +1,10 @@
-"""`MetricSpec`, which describes a metric to pdmd, and the confidence intervals that a metric can choose from."""
+"""`MetricSpec`, which describes a metric to pdmd, and the confidence intervals that a metric can choose from.
+
+Each metric's file ends with one MetricSpec, and a user's own metric is a MetricSpec too. The benchmark measures the
+samples with the spec's formula, and averages over prompts. A "suite" is a set of prompts with its metrics, such as
+`motion`. A "gate" is the test of whether a student has lost more than an allowed margin against its base model. A "test
+world" is a built-in toy data set, in whose samples a program, the "reader", can tell what is shown.
+"""
 
 from __future__ import annotations
 
@@ -19,6 +25,16 @@ MIN_PROMPTS_FOR_RANGE = 6
 Direction = Literal["higher", "lower"]
 #: Maps one value per prompt to the interval of their mean.
 MeanInterval = Callable[[Sequence[float]], stats.Interval | None]
+
+# Diagnoses: what it says about a student if a comparison with its base model fails.
+STILL = "the student moves too little"
+ALIKE = "the samples are too much alike"
+OFF_PROMPT = "the samples do not show their prompts"
+UNFINISHED = "the student looks unfinished"
+BURNT = "the samples are burnt"
+UNSTABLE = "training may have been unstable"
+DECAYS = "errors add up along the clip"
+FAR = "the student is too far from its teacher"
 
 
 def bounded(low: float, high: float) -> MeanInterval:
@@ -97,7 +113,7 @@ class MetricSpec:
     max_margin      a margin must be below this, which catches a percentage that was meant as a share
     when_low        what a low value says about a sample. Setting it makes the metric a guard: more motion or diversity
                     is not a gain if a guard gets worse
-    diagnosis       what a failed gate says about the student. The sentences in diagnoses.py come with remedies
+    diagnosis       what a failed gate says about the student. STILL and the others above come with remedies
     secondary       whether the metric only backs up the suite's question, and needs far more prompts to be decided. If
                     its gate is undecided but shows no loss, it then does not hold up the verdict
     max_sound_rise  with scale="ratio", the factor by which a model without artefacts may raise the metric. A clear rise

@@ -8,9 +8,8 @@ from __future__ import annotations
 
 import numpy as np
 
-from ..common.diagnoses import ALIKE
 from ..common.similarity import by_cosines
-from ..common.spec import MetricSpec, bounded
+from ..common.spec import ALIKE, MetricSpec, bounded
 
 
 def nearest(thumbnails: np.ndarray) -> np.ndarray:

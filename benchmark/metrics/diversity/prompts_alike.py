@@ -11,9 +11,8 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from ..common.diagnoses import ALIKE
 from ..common.similarity import BySeed, seed_means
-from ..common.spec import MetricSpec, bounded
+from ..common.spec import ALIKE, MetricSpec, bounded
 
 
 def prompts_alike(samples: Sequence[BySeed]) -> np.ndarray:

@@ -12,9 +12,8 @@ from collections.abc import Sequence
 import numpy as np
 
 from ..common.arithmetic import pair_mean
-from ..common.diagnoses import ALIKE
 from ..common.similarity import BySeed, cosines
-from ..common.spec import MetricSpec, bounded
+from ..common.spec import ALIKE, MetricSpec, bounded
 
 
 def seeds_alike(prompts: Sequence[BySeed]) -> np.ndarray:

@@ -14,9 +14,8 @@ from typing import Any
 import numpy as np
 
 from ..common.arithmetic import MAD, ONE_FRAME, mean
-from ..common.diagnoses import OFF_PROMPT
 from ..common.inputs import ClipsByPrompt, ClipView, PairFlow
-from ..common.spec import MetricSpec, bounded
+from ..common.spec import OFF_PROMPT, MetricSpec, bounded
 
 #: The moves that a prompt can state, each with its index in `CameraPath.moved` and its sign there.
 MOVES = {"right": (0, 1), "left": (0, -1), "up": (1, 1), "down": (1, -1), "in": (2, 1), "out": (2, -1)}

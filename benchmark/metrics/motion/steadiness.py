@@ -18,9 +18,8 @@ import cv2
 import numpy as np
 
 from ..common.arithmetic import NO_FRAME_RATE, ONE_FRAME, magnitude, mean_over_prompts
-from ..common.diagnoses import UNSTABLE
 from ..common.inputs import ClipsByPrompt, ClipView, PairFlow
-from ..common.spec import MetricSpec, bounded
+from ..common.spec import UNSTABLE, MetricSpec, bounded
 
 #: A point is followed for WINDOW seconds. It takes one step for each pair of consecutive frames, and at least MIN_PAIRS
 #: steps, because the median of fewer steps cannot tell a jump from motion.

@@ -24,9 +24,8 @@ import cv2
 import numpy as np
 
 from ..common.arithmetic import ONE_FRAME, finite, magnitude, percentiles
-from ..common.diagnoses import STILL
 from ..common.inputs import ClipView, PairFlow
-from ..common.spec import MetricSpec, bounded
+from ..common.spec import STILL, MetricSpec, bounded
 
 # Further columns of items.csv, which are means over the frame like the metric itself
 ACROSS = "subject_across_camera"  # the part of the subject's motion at right angles to the camera's move

@@ -13,9 +13,8 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from ..common.diagnoses import OFF_PROMPT
 from ..common.similarity import BySeed, by_cosines, seed_means
-from ..common.spec import MetricSpec, bounded
+from ..common.spec import OFF_PROMPT, MetricSpec, bounded
 from .dinov3_likeness import likeness
 
 #: Each prompt is compared with at most this many others, evenly spaced, so that the time does not grow quadratically.

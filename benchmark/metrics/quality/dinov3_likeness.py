@@ -11,9 +11,8 @@ from __future__ import annotations
 import numpy as np
 
 from ..common.arithmetic import mean
-from ..common.diagnoses import OFF_PROMPT
 from ..common.similarity import BySeed
-from ..common.spec import MetricSpec, bounded
+from ..common.spec import OFF_PROMPT, MetricSpec, bounded
 
 
 def likeness(ours: BySeed, base: BySeed) -> float:

@@ -6,9 +6,8 @@ rating divided by 100.
 
 from __future__ import annotations
 
-from ..common.diagnoses import UNFINISHED
 from ..common.inputs import SampleView
-from ..common.spec import MetricSpec, bounded
+from ..common.spec import UNFINISHED, MetricSpec, bounded
 
 
 def imaging_quality(sample: SampleView) -> float:

@@ -6,9 +6,8 @@ value is the probability that it answers "Yes".
 
 from __future__ import annotations
 
-from ..common.diagnoses import OFF_PROMPT
 from ..common.inputs import SampleView
-from ..common.spec import MetricSpec, bounded
+from ..common.spec import OFF_PROMPT, MetricSpec, bounded
 
 
 def prompt_match(sample: SampleView) -> float:

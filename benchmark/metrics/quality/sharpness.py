@@ -17,9 +17,8 @@ import cv2
 import numpy as np
 
 from ..common.arithmetic import squared_difference
-from ..common.diagnoses import UNFINISHED
 from ..common.inputs import SampleView
-from ..common.spec import MetricSpec, bounded
+from ..common.spec import UNFINISHED, MetricSpec, bounded
 
 #: A blank frame has this value, so that ratios stay finite.
 MIN_SHARPNESS = 0.25

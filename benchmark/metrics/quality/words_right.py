@@ -11,9 +11,8 @@ from itertools import chain
 from typing import Any
 
 from ..common.arithmetic import mean
-from ..common.diagnoses import OFF_PROMPT
 from ..common.inputs import ClipsByPrompt, SampleView
-from ..common.spec import MetricSpec, share
+from ..common.spec import OFF_PROMPT, MetricSpec, share
 
 QUOTED = re.compile(r'"([^"]*)"|“([^”]*)”')  # straight or curly quotation marks
 

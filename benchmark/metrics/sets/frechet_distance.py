@@ -5,8 +5,7 @@ from __future__ import annotations
 import numpy as np
 
 from ...stats import t_interval
-from ..common.diagnoses import FAR
-from ..common.spec import MetricSpec
+from ..common.spec import FAR, MetricSpec
 
 SPEC = MetricSpec(
     unit="squared distance",

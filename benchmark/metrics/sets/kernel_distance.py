@@ -9,8 +9,7 @@ from __future__ import annotations
 import numpy as np
 
 from ...stats import t_interval
-from ..common.diagnoses import FAR
-from ..common.spec import MetricSpec
+from ..common.spec import FAR, MetricSpec
 from .jackknife import GROUPS, kept_rows
 from .pairs import cosine_blocks
 

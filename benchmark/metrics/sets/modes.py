@@ -9,8 +9,7 @@ mode_spread   by how much the points' standard deviation around their modes diff
 from __future__ import annotations
 
 from ...stats import t_interval
-from ..common.diagnoses import FAR
-from ..common.spec import MetricSpec
+from ..common.spec import FAR, MetricSpec
 
 WEIGHTS = MetricSpec(
     unit="total variation",

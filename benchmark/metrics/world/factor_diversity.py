@@ -16,9 +16,8 @@ import numpy as np
 from pdmd.domains.open import Reader
 
 from ..common.arithmetic import mean
-from ..common.diagnoses import ALIKE
 from ..common.inputs import ClipsByPrompt, SeedsView
-from ..common.spec import MetricSpec, bounded
+from ..common.spec import ALIKE, MetricSpec, bounded
 
 
 def entropy(readings: Sequence[str | None], values: int) -> float:

@@ -11,9 +11,8 @@ from typing import Any
 from pdmd.domains.open import Reader, WorldReading
 
 from ..common.arithmetic import mean
-from ..common.diagnoses import OFF_PROMPT
 from ..common.inputs import ClipsByPrompt, ReadingView
-from ..common.spec import MetricSpec, share
+from ..common.spec import OFF_PROMPT, MetricSpec, share
 
 
 def fidelity(reader: Reader, prompt: str, reading: WorldReading, first_frame: str = "") -> float:

@@ -28,7 +28,7 @@ from pdmd.teachers.sources.model_files import read_student
 from pdmd.teachers.sources.run_layout import CHECKPOINTS, STUDENT, best_students
 
 from ...artefacts.faults import FAULTS
-from ...metrics.common.diagnoses import ALIKE, BURNT, DECAYS, FAR, OFF_PROMPT, STILL, UNFINISHED, UNSTABLE
+from ...metrics.common.spec import ALIKE, BURNT, DECAYS, FAR, OFF_PROMPT, STILL, UNFINISHED, UNSTABLE
 from ...metrics.table import gate_spec
 from ...results.schema import Result, is_undistilled
 from ...results.stored_user_metrics import gate_spec_in

@@ -15,9 +15,11 @@ import io
 import os
 import signal
 import sys
+import threading
 import time
 import traceback
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from itertools import pairwise
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -38,27 +40,8 @@ TEXT_OPTIONS = ("--prompt", "--negative-prompt", "--reason")  # their values are
 DEBUG = "--debug"
 #: The exit code after an error that pdmd did not expect.
 DEFECT = 3
-
-
-def arguments() -> list[str]:
-    """Return the command line's arguments, without --debug, which may stand anywhere.
-
-    A ~ at the start of a path is expanded, as in `--out=~/runs`, because a shell expands it only at the start of a
-    word.
-    """
-    words = []
-    for previous, word in pairwise(["", *sys.argv[1:]]):
-        if previous in TEXT_OPTIONS:
-            words.append(word)
-        elif word != DEBUG:
-            words.append(with_home(word))
-    return words
-
-
-def is_debugging() -> bool:
-    """Return whether the user has asked for tracebacks, with --debug or PDMD_DEBUG."""
-    has_debug_option = len(arguments()) < len(sys.argv[1:])  # `arguments` leaves out nothing else
-    return has_debug_option or os.environ.get("PDMD_DEBUG", "") not in ("", "0")
+#: With these signals, a scheduler such as SLURM or LSF warns a job that its time is nearly up. Windows has neither.
+WARNINGS = [getattr(signal, name) for name in ("SIGUSR1", "SIGUSR2") if hasattr(signal, name)]
 
 
 def run_command(command: Callable[[], object]) -> None:
@@ -94,6 +77,27 @@ def run_command(command: Callable[[], object]) -> None:
     finally:
         for number, handler in previous_handlers.items():
             signal.signal(number, handler)
+
+
+def arguments() -> list[str]:
+    """Return the command line's arguments, without --debug, which may stand anywhere.
+
+    A ~ at the start of a path is expanded, as in `--out=~/runs`, because a shell expands it only at the start of a
+    word.
+    """
+    words = []
+    for previous, word in pairwise(["", *sys.argv[1:]]):
+        if previous in TEXT_OPTIONS:
+            words.append(word)
+        elif word != DEBUG:
+            words.append(with_home(word))
+    return words
+
+
+def is_debugging() -> bool:
+    """Return whether the user has asked for tracebacks, with --debug or PDMD_DEBUG."""
+    has_debug_option = len(arguments()) < len(sys.argv[1:])  # `arguments` leaves out nothing else
+    return has_debug_option or os.environ.get("PDMD_DEBUG", "") not in ("", "0")
 
 
 def _let_threads_sleep_if_busy() -> None:
@@ -207,3 +211,21 @@ def _line_for(error: Exception) -> str | None:
 def _exit(line: str, code: int) -> None:
     print_message(f"pdmd: {line}")
     sys.exit(code)
+
+
+@contextmanager
+def warnings_as_sigterm() -> Iterator[None]:
+    """Make USR1 and USR2 do what SIGTERM does inside this block, instead of killing the process.
+
+    `pdmd train` then saves its state and stops. A signal that the program handles itself, as under submitit, is left
+    alone.
+    """
+    is_main = threading.current_thread() is threading.main_thread()  # only that thread gets signals
+    numbers = [number for number in WARNINGS if is_main and signal.getsignal(number) == signal.SIG_DFL]
+    for number in numbers:
+        signal.signal(number, lambda *_: signal.raise_signal(signal.SIGTERM))
+    try:
+        yield
+    finally:
+        for number in numbers:
+            signal.signal(number, signal.SIG_DFL)

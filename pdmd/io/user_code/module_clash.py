@@ -3,21 +3,40 @@
 For example, a user compares two forks of one repository, a/model.py:make and b/model.py:make, and each file imports the
 package `net` that lies beside it. All files of a process share `sys.modules` and `sys.path`, so the second file would
 silently get a/net, and pdmd would measure the same code twice. That is a clash.
+
+After a file has run, `user_file` records which module each of its imports should get. `check_no_clash` compares that
+record with the modules that Python really uses. A clash is an error only if the file would reach the import. A
+repository often has a clashing import in a function that pdmd never calls, such as its training loop, and that gets a
+warning.
 """
 
 from __future__ import annotations
 
+import ast
 import filecmp
 import sys
 from collections.abc import Mapping, Sequence, Set
+from copy import copy
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
 from pdmd.errors import UserError, warn_once
 from pdmd.io.files import relative_path
-from pdmd.io.user_code.python_imports import Import, folders_among, imports_in, imports_of, is_installed, users_imports
-from pdmd.io.user_code.reached_imports import reached_modules, statements_that_run
+from pdmd.io.user_code.python_imports import (
+    Import,
+    folders_among,
+    imports_in,
+    imports_of,
+    is_installed,
+    package_root,
+    source_of,
+    syntax_tree,
+    users_imports,
+    without_main_block,
+    without_unused,
+    words_in,
+)
 
 
 @dataclass(frozen=True)
@@ -63,25 +82,6 @@ def user_file(
     imported = {parts[0] for parts, _ in imports_in(plain_statements)}
     deferred = [name for name in modules if name not in sys.modules and name.partition(".")[0] not in imported]
     return UserFile(file, added, modules, deferred, folders, called)
-
-
-def _search_path_if_alone(folders: Sequence[Path], earlier: Sequence[UserFile]) -> list[Path]:
-    """Return where a file would look for modules if the `earlier` files had not extended `sys.path`."""
-    added_by_others: set[Path] = set()
-    for other in earlier:
-        added_by_others.update(other.added_to_path)
-    return [*folders, *(folder for folder in _sys_path() if folder not in added_by_others)]
-
-
-def _locate_absolute_imports(imports: Sequence[Import], search_path: Sequence[Path]) -> dict[str, Path]:
-    """Return the path of each imported module or package, by name. pdmd and the standard library are left out."""
-    modules: dict[str, Path] = {}
-    absolute_names = dict.fromkeys(parts for parts, leading_dots in imports if not leading_dots)
-    for parts in absolute_names:
-        top_name = parts[0]
-        if top_name != "pdmd" and top_name not in sys.stdlib_module_names and top_name not in modules:
-            modules |= _locate(parts, search_path)
-    return modules
 
 
 def check_no_clash(new: UserFile, earlier: Sequence[UserFile]) -> None:
@@ -141,6 +141,25 @@ def _refuse_or_warn(file: UserFile, clashes: Mapping[str, Path]) -> None:
         )
 
 
+def _search_path_if_alone(folders: Sequence[Path], earlier: Sequence[UserFile]) -> list[Path]:
+    """Return where a file would look for modules if the `earlier` files had not extended `sys.path`."""
+    added_by_others: set[Path] = set()
+    for other in earlier:
+        added_by_others.update(other.added_to_path)
+    return [*folders, *(folder for folder in _sys_path() if folder not in added_by_others)]
+
+
+def _locate_absolute_imports(imports: Sequence[Import], search_path: Sequence[Path]) -> dict[str, Path]:
+    """Return the path of each imported module or package, by name. pdmd and the standard library are left out."""
+    modules: dict[str, Path] = {}
+    absolute_names = dict.fromkeys(parts for parts, leading_dots in imports if not leading_dots)
+    for parts in absolute_names:
+        top_name = parts[0]
+        if top_name != "pdmd" and top_name not in sys.stdlib_module_names and top_name not in modules:
+            modules |= _locate(parts, search_path)
+    return modules
+
+
 def _sys_path() -> list[Path]:
     return [Path(entry).resolve() for entry in sys.path]
 
@@ -197,3 +216,96 @@ def _files_in(module: Path) -> set[Path]:
         if path.is_file() and not is_hidden:
             files.add(file)
     return files
+
+
+# Which imports are reached?
+#
+# A statement is reached if code that runs mentions its name. The search begins with the file's top-level code and with
+# the functions that pdmd calls, whose names are in `called`. It goes by words alone, so it is an estimate.
+#
+# For that search, each statement gets its "triggers": the names whose mention makes the statement run. The trigger of
+# `def fit` is `fit`, and that of a top-level statement in utils.py is `utils`. Without triggers, it always runs.
+
+
+def statements_that_run(file: Path, called: Sequence[str]) -> list[ast.stmt]:
+    """Return a file's top-level statements, without the functions that cannot run.
+
+    A function can run if it is in `called`, or if the top-level code or another such function mentions its name.
+    If `called` is empty, it is not known what pdmd calls, and all functions stay.
+    """
+    statements = without_main_block(syntax_tree(file))
+    if not called:
+        return statements
+    triggers = {statement: _names_to_call(statement) for statement in statements}
+    return without_unused(triggers, called, words_in)
+
+
+def reached_modules(file: Path, folders: Sequence[Path], called: Sequence[str]) -> set[str]:
+    """Return the top-level names of the modules that a file would import. `called` names its functions that pdmd calls.
+
+    The search continues into the user's modules in these `folders`. A module, a function or a method counts as running
+    if running code names it. All those modules are parsed, which takes seconds for a large repository.
+    """
+    # First collect the statements of the file, and those of each file of the user's that it may import.
+    statements = statements_that_run(file, called)
+    triggers = _triggers_by_statement(statements, module_names=set())  # the file's top-level code always runs
+    for module in users_imports(file, find=partial(folders_among, folders), imports=imports_in(statements)):
+        name = module.parent.name if module.stem == "__init__" else module.stem
+        triggers |= _triggers_by_statement(without_main_block(syntax_tree(module)), module_names={name})
+
+    # Then search through all of them, from the called functions, or from every name in the file if those are unknown.
+    # The packages that contain the file count as imported, since a relative import runs them without naming them.
+    own_packages = file.relative_to(package_root(file)).parts[:-1]
+    first_names = called or words_in(statements)
+    reached = without_unused(triggers, [*own_packages, *first_names], words_in)
+    reached = _without_type_checking(reached)
+    imported_names = [parts[0] for parts, level in imports_in(reached) if not level]  # absolute imports have level 0
+    return {*own_packages, *imported_names}
+
+
+def _without_type_checking(statements: Sequence[ast.stmt]) -> list[ast.stmt]:
+    """Return the statements without those under `if TYPE_CHECKING`, which only a type checker reads."""
+    running = []
+    for statement in statements:
+        if isinstance(statement, ast.If) and source_of(statement.test) in ("TYPE_CHECKING", "typing.TYPE_CHECKING"):
+            running += statement.orelse
+        else:
+            running.append(statement)
+    return running
+
+
+def _triggers_by_statement(statements: Sequence[ast.stmt], module_names: set[str]) -> dict[ast.stmt, set[str]]:
+    """Map each statement of a module to its triggers: the names whose mention makes the statement run.
+
+    A function's trigger is its name. Any other statement runs when its module is imported, so its triggers are the
+    `module_names`. They are empty for the user's file itself, because a statement without triggers always runs.
+
+    Each method of a plain class is listed separately, like a function. A class with a base or a decorator is one
+    statement, so all its methods run when the module is imported. That is because a base or a decorator may call a
+    method that the user's code never names, as torch calls `forward`.
+    """
+    triggers: dict[ast.stmt, set[str]] = {}
+    for statement in statements:
+        if isinstance(statement, ast.ClassDef) and _is_plain_class(statement):
+            without_methods = copy(statement)
+            without_methods.body = []
+            triggers[without_methods] = module_names
+            triggers |= _triggers_by_statement(statement.body, module_names)
+        else:
+            triggers[statement] = _names_to_call(statement) or module_names
+    return triggers
+
+
+def _is_plain_class(statement: ast.ClassDef) -> bool:
+    return not (statement.bases or statement.keywords or statement.decorator_list)
+
+
+def _names_to_call(statement: ast.stmt) -> set[str]:
+    """Return {name} for a function that runs only if some code names it, and an empty set for any other statement.
+
+    Two kinds of functions run without being named: a decorator may register a function, and Python itself calls
+    functions such as `__init__`.
+    """
+    if not isinstance(statement, ast.FunctionDef) or statement.decorator_list or statement.name.endswith("__"):
+        return set()
+    return {statement.name}

@@ -22,8 +22,7 @@ from torch import Tensor
 
 from pdmd.config import Config
 from pdmd.domains import domain_of
-from pdmd.domains.captions import compose
-from pdmd.domains.compat import earlier_captions
+from pdmd.domains.captions import compose, earlier_captions
 from pdmd.errors import UserError, during
 from pdmd.io.console.progress import Update, add_bar, progress_bars
 from pdmd.prompt_files.compat import READINGS, with_only_image

@@ -16,7 +16,7 @@ import pdmd
 from pdmd.benchmark.artefacts.detectors import Detector, Samples
 from pdmd.benchmark.artefacts.faults import FAULTS, TITLES, Fault
 from pdmd.benchmark.compare.accept import accept
-from pdmd.benchmark.metrics.common.diagnoses import UNFINISHED
+from pdmd.benchmark.metrics.common.spec import UNFINISHED
 from pdmd.benchmark.render.comparison_report.comparison_reporter import ComparisonReporter
 from pdmd.benchmark.render.formats.reporter import Medium
 from tests.support import scrambled, wording

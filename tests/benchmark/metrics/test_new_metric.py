@@ -15,9 +15,8 @@ import pdmd
 from pdmd.benchmark.compare import compare
 from pdmd.benchmark.judging.comparison import Comparison
 from pdmd.benchmark.metrics import table
-from pdmd.benchmark.metrics.common.diagnoses import UNFINISHED
 from pdmd.benchmark.metrics.common.inputs import ClipView, PairFlow, SeedsView
-from pdmd.benchmark.metrics.common.spec import MetricSpec, bounded
+from pdmd.benchmark.metrics.common.spec import UNFINISHED, MetricSpec, bounded
 from pdmd.benchmark.render.verdict.remedies import diagnosis_of, remedy
 from pdmd.benchmark.results import schema
 from pdmd.benchmark.run import Request, run_suite

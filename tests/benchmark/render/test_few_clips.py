@@ -16,7 +16,7 @@ from pdmd.benchmark.artefacts.faults import FAULTS
 from pdmd.benchmark.judge import judge_all
 from pdmd.benchmark.judging.comparison import Comparison
 from pdmd.benchmark.judging.gates import AT_EQUAL_CONTRAST
-from pdmd.benchmark.metrics.common.diagnoses import BURNT
+from pdmd.benchmark.metrics.common.spec import BURNT
 from pdmd.benchmark.metrics.table import title
 from pdmd.benchmark.render.comparison_report.comparison_page import opening_evidence
 from pdmd.benchmark.render.comparison_report.comparison_reporter import ComparisonReporter

@@ -17,7 +17,7 @@ from pdmd.benchmark.judging.changes import change_of
 from pdmd.benchmark.judging.gate_files import NON_INFERIOR, NOT_WORSE, Gate, Gates
 from pdmd.benchmark.judging.gates import AT_EQUAL_CONTRAST, decide
 from pdmd.benchmark.judging.paired_tests import PairedValues
-from pdmd.benchmark.metrics.common.diagnoses import BURNT
+from pdmd.benchmark.metrics.common.spec import BURNT
 from pdmd.benchmark.metrics.table import spec, title
 from pdmd.benchmark.render.comparison_report.comparison_page import prompts_to_show
 from pdmd.benchmark.render.result_report.prompt_choice import ORDINARY
