@@ -1,25 +1,4 @@
-"""The networks and the estimators of optical flow, which turn frames into the features that metrics are computed from.
-
-Nothing here knows about suites. Open estimators.py first.
-
-estimators.py       the interfaces that all networks and estimators implement
-raft.py             optical flow by RAFT, which needs weights
-dis.py              optical flow by OpenCV's DIS, which needs none
-vbench.py           VBench's own dynamic degree, as a reference
-dino.py             embeddings by DINOv2 and DINOv3
-lpips.py            perceptual distances
-musiq.py            image quality
-qwen_vl.py          a vision-language model that checks whether a sample shows its prompt
-ocr.py              reads the text in an image
-sprites.py          the small encoder for the built-in test world `sprites`
-optional.py         keeps the failure of an optional network from ending a benchmark
-weights.py          finds and downloads the networks' weights
-weights_sources.py  the table of the networks whose weights need a download
-weights_file.py     reads a file of weights
-without.py          which networks --without leaves out
-
-A network is required if the metrics of the Phased DMD paper need it, and otherwise optional.
-"""
+"""The networks and the estimators of optical flow that metrics are computed with. README.md has the map."""
 
 from __future__ import annotations
 

@@ -63,16 +63,6 @@ _RENAMES = (
 _UNUSED = re.compile(r"mask_token$|^rope_embed\.periods$|\.bias_mask$")
 
 
-def preprocess(images: np.ndarray, side: int) -> torch.Tensor:
-    """Resize images, uint8 (n, H, W, 3), to a square, and normalise them. Returns float32 (n, 3, side, side)."""
-    import torch
-    from torchvision.transforms.v2 import functional as tvf
-
-    x = torch.from_numpy(check_images(images)).permute(0, 3, 1, 2)
-    x = tvf.to_dtype(tvf.resize(x, [side, side], antialias=True), torch.float32, scale=True)
-    return tvf.normalize(x, MEAN, STD)
-
-
 class Dinov2(Network):
     """DINOv2 ViT-S/14 (Oquab et al., arXiv 2304.07193) through transformers, which a laptop can run."""
 
@@ -166,6 +156,16 @@ class Dinov3(Network):
             batches = preprocess(images, SIDE3).split(BATCH)
             tokens = torch.cat([self.net(batch.to(self.device)).float().cpu() for batch in batches])
             return torch.nn.functional.normalize(tokens, dim=-1).numpy()
+
+
+def preprocess(images: np.ndarray, side: int) -> torch.Tensor:
+    """Resize images, uint8 (n, H, W, 3), to a square, and normalise them. Returns float32 (n, 3, side, side)."""
+    import torch
+    from torchvision.transforms.v2 import functional as tvf
+
+    x = torch.from_numpy(check_images(images)).permute(0, 3, 1, 2)
+    x = tvf.to_dtype(tvf.resize(x, [side, side], antialias=True), torch.float32, scale=True)
+    return tvf.normalize(x, MEAN, STD)
 
 
 def to_timm(tensors: Mapping[str, torch.Tensor]) -> dict[str, torch.Tensor]:

@@ -1,4 +1,9 @@
-"""The interfaces that the benchmark's networks and estimators of optical flow implement, and the helpers they share."""
+"""The interfaces that the benchmark's networks and estimators of optical flow implement, and the helpers they share.
+
+An `Estimator` is anything that turns frames into what a metric is computed from. A `Network` is an estimator with
+weights, such as DINOv2. A `FlowEstimator`, such as RAFT, yields a `PairFlow`, the optical flow between two frames, for
+each pair of a clip's frames. The functions at the end resize and warp frames for the estimators of flow.
+"""
 
 from __future__ import annotations
 

@@ -32,67 +32,6 @@ CLASSIFIER = "classifier.", "pre_logits.", "head."
 MIN_IMAGE_SIDE = 32  # pixels; AlexNet's last layers are empty for a shorter side
 
 
-def read_heads(file: Path) -> dict[str, torch.Tensor]:
-    """Return the package's linear heads by name, each float32 (1, channels, 1, 1).
-
-    Their file has torch's legacy format, which torch 2.16 refuses under `weights_only`. So it is parsed here, and
-    nothing is unpickled. The file consists of five pickles, followed by the tensors' storages.
-    """
-    heads = {}
-    with file.open("rb") as stream:
-        for _ in range(3):  # the format's header
-            _strings_of_next_pickle(stream)
-
-        # The state dict gives each tensor's name, and the key of its storage, which is a number.
-        strings = _strings_of_next_pickle(stream)
-        keys = [string for string in strings if string.isdigit()]
-        names = [string for string in strings if string.endswith(".weight")]
-        name_by_key = dict(zip(keys, names, strict=True))
-
-        # The last pickle lists the keys in the order of the storages. Each storage is its length, then its values.
-        for key in _strings_of_next_pickle(stream):
-            length = int.from_bytes(stream.read(8), "little")
-            values = bytearray(stream.read(4 * length))
-            heads[name_by_key[key]] = torch.frombuffer(values, dtype=torch.float32).reshape(1, -1, 1, 1)
-    return heads
-
-
-def _strings_of_next_pickle(stream: BinaryIO) -> list[str]:
-    """Read one pickle from a stream without running it, and return the strings in it."""
-    return [value for _, value, _ in pickletools.genops(stream) if isinstance(value, str)]
-
-
-def load_network(trunk: str, tensors: Mapping[str, torch.Tensor]) -> lpips.LPIPS:
-    """Return the package's network with its own heads, and with the `tensors` of torchvision's or timm's file in its
-    trunk.
-
-    `trunk` is a key of TRUNKS. This draws no random numbers and downloads nothing. Raises ValueError if the tensors
-    belong to another network.
-    """
-    with warnings.catch_warnings(), torch.device("meta"):
-        warnings.simplefilter("ignore")  # the package calls torchvision in an old way
-        net = lpips.LPIPS(net=trunk, version=VERSION, pretrained=False, pnet_rand=True, verbose=False)
-    # The network has no weights yet. The heads' file fills only the heads, hence `strict=False`.
-    heads_file = Path(lpips.__file__).parent / "weights" / f"v{VERSION}" / f"{trunk}.pth"
-    net.load_state_dict(read_heads(heads_file), strict=False, assign=True)
-    _load_trunk(net.net, tensors)
-    return net.eval().requires_grad_(False)
-
-
-def _load_trunk(trunk: torch.nn.Module, tensors: Mapping[str, torch.Tensor]) -> None:
-    """Load a file's convolutions into the package's trunk. Raises ValueError if they do not fit."""
-    expected = trunk.state_dict()
-    convolutions = {name: tensor for name, tensor in tensors.items() if not name.startswith(CLASSIFIER)}
-    check(convolutions, {_name_in_file(name): tensor for name, tensor in expected.items()})
-    trunk.load_state_dict({name: convolutions[_name_in_file(name)].float() for name in expected}, assign=True)
-
-
-def _name_in_file(name_in_package: str) -> str:
-    """Return torchvision's name for a tensor of the package's trunk: "slice1.0.bias" gives "features.0.bias"."""
-    _, layer_and_parameter = name_in_package.split(".", 1)
-    return f"features.{layer_and_parameter}"
-
-
 class Lpips(Network):
     """The network behind the metric `lpips`. The weights decide whether its trunk is AlexNet or VGG-16."""
 
@@ -154,3 +93,64 @@ class Lpips(Network):
                     total[i, i + 1 :] += scores
                     total[i + 1 :, i] += scores
             return total.numpy()
+
+
+def read_heads(file: Path) -> dict[str, torch.Tensor]:
+    """Return the package's linear heads by name, each float32 (1, channels, 1, 1).
+
+    Their file has torch's legacy format, which torch 2.16 refuses under `weights_only`. So it is parsed here, and
+    nothing is unpickled. The file consists of five pickles, followed by the tensors' storages.
+    """
+    heads = {}
+    with file.open("rb") as stream:
+        for _ in range(3):  # the format's header
+            _strings_of_next_pickle(stream)
+
+        # The state dict gives each tensor's name, and the key of its storage, which is a number.
+        strings = _strings_of_next_pickle(stream)
+        keys = [string for string in strings if string.isdigit()]
+        names = [string for string in strings if string.endswith(".weight")]
+        name_by_key = dict(zip(keys, names, strict=True))
+
+        # The last pickle lists the keys in the order of the storages. Each storage is its length, then its values.
+        for key in _strings_of_next_pickle(stream):
+            length = int.from_bytes(stream.read(8), "little")
+            values = bytearray(stream.read(4 * length))
+            heads[name_by_key[key]] = torch.frombuffer(values, dtype=torch.float32).reshape(1, -1, 1, 1)
+    return heads
+
+
+def _strings_of_next_pickle(stream: BinaryIO) -> list[str]:
+    """Read one pickle from a stream without running it, and return the strings in it."""
+    return [value for _, value, _ in pickletools.genops(stream) if isinstance(value, str)]
+
+
+def load_network(trunk: str, tensors: Mapping[str, torch.Tensor]) -> lpips.LPIPS:
+    """Return the package's network with its own heads, and with the `tensors` of torchvision's or timm's file in its
+    trunk.
+
+    `trunk` is a key of TRUNKS. This draws no random numbers and downloads nothing. Raises ValueError if the tensors
+    belong to another network.
+    """
+    with warnings.catch_warnings(), torch.device("meta"):
+        warnings.simplefilter("ignore")  # the package calls torchvision in an old way
+        net = lpips.LPIPS(net=trunk, version=VERSION, pretrained=False, pnet_rand=True, verbose=False)
+    # The network has no weights yet. The heads' file fills only the heads, hence `strict=False`.
+    heads_file = Path(lpips.__file__).parent / "weights" / f"v{VERSION}" / f"{trunk}.pth"
+    net.load_state_dict(read_heads(heads_file), strict=False, assign=True)
+    _load_trunk(net.net, tensors)
+    return net.eval().requires_grad_(False)
+
+
+def _load_trunk(trunk: torch.nn.Module, tensors: Mapping[str, torch.Tensor]) -> None:
+    """Load a file's convolutions into the package's trunk. Raises ValueError if they do not fit."""
+    expected = trunk.state_dict()
+    convolutions = {name: tensor for name, tensor in tensors.items() if not name.startswith(CLASSIFIER)}
+    check(convolutions, {_name_in_file(name): tensor for name, tensor in expected.items()})
+    trunk.load_state_dict({name: convolutions[_name_in_file(name)].float() for name in expected}, assign=True)
+
+
+def _name_in_file(name_in_package: str) -> str:
+    """Return torchvision's name for a tensor of the package's trunk: "slice1.0.bias" gives "features.0.bias"."""
+    _, layer_and_parameter = name_in_package.split(".", 1)
+    return f"features.{layer_and_parameter}"

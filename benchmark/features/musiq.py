@@ -71,70 +71,6 @@ SHAPES = OUTER_SHAPES | {
 }
 
 
-def from_flax(tensors: Mapping[str, Tensor]) -> dict[str, Tensor]:
-    """Return the network's tensors by name, from the tensors in its file. Raises ValueError if they are not MUSIQ's.
-
-    The kernels of convolutions get torch's order of axes. They are also standardised here once, to a mean of 0 and a
-    deviation of 1 for each output channel.
-    """
-    state = {name.removeprefix(PREFIX): t.float() for name, t in tensors.items() if name.startswith(PREFIX)}
-    for name in state:
-        if name.startswith(("gn_root", "block1/unit1/gn")):  # flax stores a group norm's vectors as (1, 1, 1, C)
-            state[name] = state[name].flatten()
-    with torch.device("meta"):
-        # This compares only names and shapes, so the expected tensors need no memory.
-        check(state, {name: torch.empty(shape) for name, shape in SHAPES.items()})
-    convolutions = [name for name in state if "conv" in name]
-    for name in convolutions:
-        kernel = state[name].permute(3, 2, 0, 1)
-        centred = kernel - kernel.mean((1, 2, 3), keepdim=True)
-        state[name] = centred / (centred.std((1, 2, 3), keepdim=True) + 1e-5)
-    return state
-
-
-def shrunk(pixels: Tensor) -> Tensor:
-    """Return images (n, 3, H, W), from 0 to 255, with a longer side of at most LONGEST. Resized pixels are rounded, as
-    in VBench."""
-    height, width = pixels.shape[2:]
-    scale = LONGEST / max(height, width)
-    if scale >= 1:
-        return pixels
-    return F.interpolate(pixels, (int(scale * height), int(scale * width)), mode="bilinear").round()
-
-
-def patches(images: Tensor) -> tuple[Tensor, Tensor, Tensor]:
-    """Cut images (n, 3, H, W) into patches at all three sizes. Each patch becomes one of the transformer's t tokens.
-
-    Returns the patches (n, t, 3, PATCH, PATCH), each patch's cell in the grid of positions (t,), and the index of the
-    size that it comes from (t,).
-    """
-    height, width = images.shape[2:]
-    own_size = max(height, width)
-    by_size, positions, size_indices = [], [], []
-    for size_index, longer_side in enumerate((*SIZES, own_size)):
-        if longer_side == own_size:
-            scaled = images
-        else:
-            ratio = longer_side / own_size
-            scaled = F.interpolate(images, (round(height * ratio), round(width * ratio)), mode="bicubic")
-        cut = _cut_into_patches(scaled)
-        rows, columns = cut.shape[1:3]
-        by_size.append(cut.flatten(1, 2))
-        grid_rows = torch.arange(rows) * GRID // rows
-        grid_columns = torch.arange(columns) * GRID // columns
-        positions.append((grid_rows[:, None] * GRID + grid_columns).flatten())
-        size_indices.append(torch.full((rows * columns,), size_index))
-    return torch.cat(by_size, 1), torch.cat(positions), torch.cat(size_indices)
-
-
-def _cut_into_patches(images: Tensor) -> Tensor:
-    """Return the patches (n, rows, columns, 3, PATCH, PATCH) of images (n, 3, H, W), padded with zeros on all sides."""
-    height, width = images.shape[2:]
-    down, across = -height % PATCH, -width % PATCH  # the pixels that are missing from a multiple of PATCH
-    padded = F.pad(images, (across // 2, across - across // 2, down // 2, down - down // 2))
-    return padded.unfold(2, PATCH, PATCH).unfold(3, PATCH, PATCH).permute(0, 2, 3, 1, 4, 5)
-
-
 class Musiq(Network):
     """The network behind `imaging_quality`."""
 
@@ -226,3 +162,67 @@ class Musiq(Network):
 
     def _group_norm(self, x: Tensor, name: str, eps: float = 1e-4) -> Tensor:
         return F.group_norm(x, 32, self.tensors[f"{name}/scale"], self.tensors[f"{name}/bias"], eps)
+
+
+def from_flax(tensors: Mapping[str, Tensor]) -> dict[str, Tensor]:
+    """Return the network's tensors by name, from the tensors in its file. Raises ValueError if they are not MUSIQ's.
+
+    The kernels of convolutions get torch's order of axes. They are also standardised here once, to a mean of 0 and a
+    deviation of 1 for each output channel.
+    """
+    state = {name.removeprefix(PREFIX): t.float() for name, t in tensors.items() if name.startswith(PREFIX)}
+    for name in state:
+        if name.startswith(("gn_root", "block1/unit1/gn")):  # flax stores a group norm's vectors as (1, 1, 1, C)
+            state[name] = state[name].flatten()
+    with torch.device("meta"):
+        # This compares only names and shapes, so the expected tensors need no memory.
+        check(state, {name: torch.empty(shape) for name, shape in SHAPES.items()})
+    convolutions = [name for name in state if "conv" in name]
+    for name in convolutions:
+        kernel = state[name].permute(3, 2, 0, 1)
+        centred = kernel - kernel.mean((1, 2, 3), keepdim=True)
+        state[name] = centred / (centred.std((1, 2, 3), keepdim=True) + 1e-5)
+    return state
+
+
+def shrunk(pixels: Tensor) -> Tensor:
+    """Return images (n, 3, H, W), from 0 to 255, with a longer side of at most LONGEST. Resized pixels are rounded, as
+    in VBench."""
+    height, width = pixels.shape[2:]
+    scale = LONGEST / max(height, width)
+    if scale >= 1:
+        return pixels
+    return F.interpolate(pixels, (int(scale * height), int(scale * width)), mode="bilinear").round()
+
+
+def patches(images: Tensor) -> tuple[Tensor, Tensor, Tensor]:
+    """Cut images (n, 3, H, W) into patches at all three sizes. Each patch becomes one of the transformer's t tokens.
+
+    Returns the patches (n, t, 3, PATCH, PATCH), each patch's cell in the grid of positions (t,), and the index of the
+    size that it comes from (t,).
+    """
+    height, width = images.shape[2:]
+    own_size = max(height, width)
+    by_size, positions, size_indices = [], [], []
+    for size_index, longer_side in enumerate((*SIZES, own_size)):
+        if longer_side == own_size:
+            scaled = images
+        else:
+            ratio = longer_side / own_size
+            scaled = F.interpolate(images, (round(height * ratio), round(width * ratio)), mode="bicubic")
+        cut = _cut_into_patches(scaled)
+        rows, columns = cut.shape[1:3]
+        by_size.append(cut.flatten(1, 2))
+        grid_rows = torch.arange(rows) * GRID // rows
+        grid_columns = torch.arange(columns) * GRID // columns
+        positions.append((grid_rows[:, None] * GRID + grid_columns).flatten())
+        size_indices.append(torch.full((rows * columns,), size_index))
+    return torch.cat(by_size, 1), torch.cat(positions), torch.cat(size_indices)
+
+
+def _cut_into_patches(images: Tensor) -> Tensor:
+    """Return the patches (n, rows, columns, 3, PATCH, PATCH) of images (n, 3, H, W), padded with zeros on all sides."""
+    height, width = images.shape[2:]
+    down, across = -height % PATCH, -width % PATCH  # the pixels that are missing from a multiple of PATCH
+    padded = F.pad(images, (across // 2, across - across // 2, down // 2, down - down // 2))
+    return padded.unfold(2, PATCH, PATCH).unfold(3, PATCH, PATCH).permute(0, 2, 3, 1, 4, 5)

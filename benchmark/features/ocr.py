@@ -7,6 +7,7 @@ are imported when the first image is read.
 from __future__ import annotations
 
 import logging
+from collections.abc import Iterable
 from functools import cached_property
 from importlib.metadata import version
 from typing import Any
@@ -16,7 +17,6 @@ import numpy as np
 
 from pdmd.io.libraries.requirements import require
 
-from ..metrics.quality.words_right import asked_words, words_right
 from .estimators import NETWORK_LOCK, Estimator
 
 
@@ -56,20 +56,13 @@ class Ocr(Estimator):
         bgr = np.ascontiguousarray(image[..., ::-1])
         return list(self.engine(bgr).txts or ())
 
-    def words_right(self, prompt: str, image: np.ndarray, facts: dict[str, Any]) -> float:
-        """Return the share of the prompt's quoted words that can be read in the image.
+    def read_for(self, words: Iterable[str], image: np.ndarray) -> list[str]:
+        """Return the text in an image in which these words are sought. Several threads may call this at once.
 
-        What was read is stored in `facts["read"]`, which becomes a column in the result's table of samples. Raises
-        ValueError if the prompt quotes no word, or if it asks for a letter that the model does not know.
+        Raises ValueError if the words have a letter that the model does not know, and so could never read.
         """
-        facts["read"] = ""
-        words = asked_words(prompt)
-        if not words:
-            raise ValueError("its prompt has no words in quotation marks")
         with NETWORK_LOCK:
             unknown = [c for c in "".join(words) if c.isalnum() and c not in self.characters]
             if unknown:
                 raise ValueError(f"the text reader does not know {unknown[0]!r}, which the prompt asks for")
-            lines = self.read(image)
-        facts["read"] = " | ".join(lines)
-        return words_right(words, lines)
+            return self.read(image)

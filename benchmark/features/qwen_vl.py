@@ -47,17 +47,6 @@ MODELS = {
 }
 
 
-def seen_frame_indices(frames: int, fps: float | Fraction | None) -> np.ndarray:
-    """Return the indices of the frames that the model sees of a clip with this many `frames`.
-
-    They are evenly spaced at about FPS a second, and their number is even. For example, the model sees 40 of 81 frames
-    at 16 frames a second. A clip without a frame rate is taken to have FPS.
-    """
-    wanted = frames * FPS / float(fps or FPS)
-    count = int(min(max(wanted, MIN_FRAMES), MAX_FRAMES, frames)) // 2 * 2
-    return np.linspace(0, frames - 1, count).round().astype(int)
-
-
 class QwenVL(Network):
     """The model behind `prompt_match`.
 
@@ -177,6 +166,17 @@ class QwenVL(Network):
         size = smart_resize(*frame.shape[:2], token_side, min_pixels=MIN_PIXELS, max_pixels=MAX_PIXELS)
         pixels = torch.from_numpy(frame.copy()).permute(2, 0, 1)
         return tvf.resize(pixels, list(size), interpolation=InterpolationMode.BICUBIC, antialias=True)
+
+
+def seen_frame_indices(frames: int, fps: float | Fraction | None) -> np.ndarray:
+    """Return the indices of the frames that the model sees of a clip with this many `frames`.
+
+    They are evenly spaced at about FPS a second, and their number is even. For example, the model sees 40 of 81 frames
+    at 16 frames a second. A clip without a frame rate is taken to have FPS.
+    """
+    wanted = frames * FPS / float(fps or FPS)
+    count = int(min(max(wanted, MIN_FRAMES), MAX_FRAMES, frames)) // 2 * 2
+    return np.linspace(0, frames - 1, count).round().astype(int)
 
 
 def model_name(folder: Path) -> str:

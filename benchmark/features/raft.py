@@ -50,145 +50,6 @@ CUDNN_BATCH = 2**16  # cuDNN's grid_sample refuses a batch of this size (pytorch
 RAFT_THINGS_SHA256 = "fcfa4125d6418f4de95d84aec20a3c5f4e205101715a79f193243c186ac9a7e1"
 
 
-def _residual_layer_name(match: re.Match[str]) -> str:
-    """Return torchvision's name for a convolution or a norm of a residual block. It keeps both in one Sequential."""
-    block, kind, number = match.groups()
-    position = 0 if kind == "conv" else 1
-    return f"{block}.convnormrelu{number}.{position}."
-
-
-#: RAFT's own module names -> torchvision's, applied in this order.
-_RENAMES = (
-    (r"^module\.", ""),
-    (r"^fnet\.", "feature_encoder."),
-    (r"^cnet\.", "context_encoder."),
-    (r"(encoder\.layer\d\.\d)\.(conv|norm)([12])\.", _residual_layer_name),
-    (r"encoder\.conv1\.", "encoder.convnormrelu.0."),
-    (r"encoder\.norm1\.", "encoder.convnormrelu.1."),
-    (r"encoder\.conv2\.", "encoder.conv."),
-    (r"^update_block\.encoder\.conv\.", "update_block.motion_encoder.conv.0."),
-    (r"^update_block\.encoder\.convc(\d)\.", r"update_block.motion_encoder.convcorr\1.0."),
-    (r"^update_block\.encoder\.convf(\d)\.", r"update_block.motion_encoder.convflow\1.0."),
-    (r"^update_block\.gru\.conv([zrq])([12])\.", r"update_block.recurrent_block.convgru\2.conv\1."),
-    (r"^update_block\.mask\.0\.", "mask_predictor.convrelu.0."),
-    (r"^update_block\.mask\.2\.", "mask_predictor.conv."),
-)
-
-
-def from_raft_names(state: Mapping[str, torch.Tensor]) -> dict[str, torch.Tensor]:
-    """Rename a state dict from princeton-vl/RAFT's names to torchvision's.
-
-    RAFT stores the norm of a residual shortcut twice (norm3 and downsample.1); only the second is used.
-    """
-    renamed = {}
-    for name, tensor in state.items():
-        if ".norm3." in name:
-            continue
-        for pattern, replacement in _RENAMES:
-            name = re.sub(pattern, replacement, name)
-        renamed[name] = tensor
-    return renamed
-
-
-def load_weights(path: Path) -> tuple[WeightsFile, str]:
-    """Return the weights under torchvision's names, and the name of their training: "C_T_V1" or "unrecognised".
-
-    torchvision publishes RAFT-large from several trainings, on different data, and the file's checksum tells which one
-    it is. A file with an unknown checksum is accepted as "unrecognised".
-    Raises UserError if the file is not RAFT-large, is damaged, or is known to be from another training.
-    """
-    weights = read(path, "raft")
-    training = _training_of(weights.sha256)
-    if training not in ("C_T_V1", "unrecognised"):
-        advice = f"use {SOURCES['raft'].accepted}"
-        raise UserError(f"RAFT-large weights: {weights.path} is from another training ({training}); {advice}")
-
-    tensors = weights.tensors
-    has_raft_names = any(name.removeprefix("module.").startswith("fnet.") for name in tensors)
-    if has_raft_names:
-        tensors = from_raft_names(tensors)
-    with torch.device("meta"):
-        expected = raft_large(weights=None).state_dict()
-    counters = {name: torch.zeros((), dtype=torch.int64) for name in expected if name.endswith("num_batches_tracked")}
-    tensors = counters | tensors  # old files lack the batch counters
-    with weights_errors("raft", weights.path):
-        check(tensors, expected)
-    converted = {name: tensor.to(expected[name].dtype) for name, tensor in tensors.items()}
-    return replace(weights, tensors=converted), training
-
-
-def _training_of(sha256: str) -> str:
-    """Return torchvision's name for the training of the weights with this checksum, or "unrecognised"."""
-    if sha256 == RAFT_THINGS_SHA256:
-        return "C_T_V1"
-    trainings = {}
-    for published in Raft_Large_Weights:  # the name of each file ends in the start of its sha256
-        hash_start = re.sub(r".*-([0-9a-f]{8})\.pth$", r"\1", published.url)
-        trainings[hash_start] = published.name
-    return trainings.get(sha256[:8], "unrecognised")
-
-
-@dataclass(frozen=True)
-class Gru:
-    """The weights of torchvision's ConvGRU, split so that the context's part can be computed once for all iterations.
-
-    A ConvGRU has three gates z, r and q. Each is a convolution over the channels [hidden state, context, motion]. A
-    convolution is a sum over its input channels, so the context's channels can be convolved apart and added later.
-
-    context, bias  the weights for the context's channels, and the bias, of all three gates
-    zr             the weights of the gates z and r for the other channels: the hidden state and the motion features
-    q              the weights of the gate q for those other channels
-    """
-
-    context: torch.Tensor
-    bias: torch.Tensor
-    zr: torch.Tensor
-    q: torch.Tensor
-    padding: tuple[int, int]
-
-    @staticmethod
-    def of(gru: ConvGRU) -> Gru:
-        """Split the weights of one of torchvision's recurrent units."""
-        convs = gru.convz, gru.convr, gru.convq
-        weight = torch.cat([conv.weight for conv in convs])
-        bias = torch.cat([conv.bias for conv in convs])
-        c = len(convs[0].weight)  # channels of the hidden state; the input is [hidden state, context, motion]
-        without_context = torch.cat([weight[:, :c], weight[:, c + CONTEXT :]], dim=1)
-        return Gru(
-            context=weight[:, c : c + CONTEXT].contiguous(),
-            bias=bias,
-            zr=without_context[: 2 * c],
-            q=without_context[2 * c :],
-            padding=convs[0].padding,
-        )
-
-    def step(self, h: torch.Tensor, motion: torch.Tensor, context_term: torch.Tensor) -> torch.Tensor:
-        """Return the next hidden state. This is ConvGRU.forward(h, [context, motion]), summed in another order.
-
-        `h` is the hidden state, with c channels. `context_term` has 3 c channels, and is what the context adds to the
-        three gates in every iteration.
-        """
-        c = h.shape[1]
-        gates = F.conv2d(torch.cat([h, motion], dim=1), self.zr, padding=self.padding) + context_term[:, : 2 * c]
-        z, r = torch.sigmoid(gates).chunk(2, dim=1)
-        q = F.conv2d(torch.cat([r * h, motion], dim=1), self.q, padding=self.padding) + context_term[:, 2 * c :]
-        return (1 - z) * h + z * torch.tanh(q)
-
-
-@dataclass(frozen=True)
-class OnDevice:
-    """What the device holds of a clip's frames, by their numbers: the upscaled `pixels`, uint8 (H, W, 3), and the
-    outputs of the two encoders."""
-
-    pixels: dict[int, torch.Tensor] = field(default_factory=dict)
-    features: dict[int, torch.Tensor] = field(default_factory=dict)
-    contexts: dict[int, torch.Tensor] = field(default_factory=dict)
-
-    def drop(self, number: int) -> None:
-        for tensors in self.pixels, self.features, self.contexts:
-            tensors.pop(number, None)
-
-
 class Raft(Network):
     """The estimator behind the metrics `optical_flow` and `dynamic_degree`."""
 
@@ -304,6 +165,145 @@ class Raft(Network):
                 hidden = gru.step(hidden, motion, context_term)
             x = x + net.update_block.flow_head(hidden)
         return upsample_flow(flow=x - grid, up_mask=net.mask_predictor(hidden))
+
+
+@dataclass(frozen=True)
+class OnDevice:
+    """What the device holds of a clip's frames, by their numbers: the upscaled `pixels`, uint8 (H, W, 3), and the
+    outputs of the two encoders."""
+
+    pixels: dict[int, torch.Tensor] = field(default_factory=dict)
+    features: dict[int, torch.Tensor] = field(default_factory=dict)
+    contexts: dict[int, torch.Tensor] = field(default_factory=dict)
+
+    def drop(self, number: int) -> None:
+        for tensors in self.pixels, self.features, self.contexts:
+            tensors.pop(number, None)
+
+
+@dataclass(frozen=True)
+class Gru:
+    """The weights of torchvision's ConvGRU, split so that the context's part can be computed once for all iterations.
+
+    A ConvGRU has three gates z, r and q. Each is a convolution over the channels [hidden state, context, motion]. A
+    convolution is a sum over its input channels, so the context's channels can be convolved apart and added later.
+
+    context, bias  the weights for the context's channels, and the bias, of all three gates
+    zr             the weights of the gates z and r for the other channels: the hidden state and the motion features
+    q              the weights of the gate q for those other channels
+    """
+
+    context: torch.Tensor
+    bias: torch.Tensor
+    zr: torch.Tensor
+    q: torch.Tensor
+    padding: tuple[int, int]
+
+    @staticmethod
+    def of(gru: ConvGRU) -> Gru:
+        """Split the weights of one of torchvision's recurrent units."""
+        convs = gru.convz, gru.convr, gru.convq
+        weight = torch.cat([conv.weight for conv in convs])
+        bias = torch.cat([conv.bias for conv in convs])
+        c = len(convs[0].weight)  # channels of the hidden state; the input is [hidden state, context, motion]
+        without_context = torch.cat([weight[:, :c], weight[:, c + CONTEXT :]], dim=1)
+        return Gru(
+            context=weight[:, c : c + CONTEXT].contiguous(),
+            bias=bias,
+            zr=without_context[: 2 * c],
+            q=without_context[2 * c :],
+            padding=convs[0].padding,
+        )
+
+    def step(self, h: torch.Tensor, motion: torch.Tensor, context_term: torch.Tensor) -> torch.Tensor:
+        """Return the next hidden state. This is ConvGRU.forward(h, [context, motion]), summed in another order.
+
+        `h` is the hidden state, with c channels. `context_term` has 3 c channels, and is what the context adds to the
+        three gates in every iteration.
+        """
+        c = h.shape[1]
+        gates = F.conv2d(torch.cat([h, motion], dim=1), self.zr, padding=self.padding) + context_term[:, : 2 * c]
+        z, r = torch.sigmoid(gates).chunk(2, dim=1)
+        q = F.conv2d(torch.cat([r * h, motion], dim=1), self.q, padding=self.padding) + context_term[:, 2 * c :]
+        return (1 - z) * h + z * torch.tanh(q)
+
+
+def _residual_layer_name(match: re.Match[str]) -> str:
+    """Return torchvision's name for a convolution or a norm of a residual block. It keeps both in one Sequential."""
+    block, kind, number = match.groups()
+    position = 0 if kind == "conv" else 1
+    return f"{block}.convnormrelu{number}.{position}."
+
+
+#: RAFT's own module names -> torchvision's, applied in this order.
+_RENAMES = (
+    (r"^module\.", ""),
+    (r"^fnet\.", "feature_encoder."),
+    (r"^cnet\.", "context_encoder."),
+    (r"(encoder\.layer\d\.\d)\.(conv|norm)([12])\.", _residual_layer_name),
+    (r"encoder\.conv1\.", "encoder.convnormrelu.0."),
+    (r"encoder\.norm1\.", "encoder.convnormrelu.1."),
+    (r"encoder\.conv2\.", "encoder.conv."),
+    (r"^update_block\.encoder\.conv\.", "update_block.motion_encoder.conv.0."),
+    (r"^update_block\.encoder\.convc(\d)\.", r"update_block.motion_encoder.convcorr\1.0."),
+    (r"^update_block\.encoder\.convf(\d)\.", r"update_block.motion_encoder.convflow\1.0."),
+    (r"^update_block\.gru\.conv([zrq])([12])\.", r"update_block.recurrent_block.convgru\2.conv\1."),
+    (r"^update_block\.mask\.0\.", "mask_predictor.convrelu.0."),
+    (r"^update_block\.mask\.2\.", "mask_predictor.conv."),
+)
+
+
+def from_raft_names(state: Mapping[str, torch.Tensor]) -> dict[str, torch.Tensor]:
+    """Rename a state dict from princeton-vl/RAFT's names to torchvision's.
+
+    RAFT stores the norm of a residual shortcut twice (norm3 and downsample.1); only the second is used.
+    """
+    renamed = {}
+    for name, tensor in state.items():
+        if ".norm3." in name:
+            continue
+        for pattern, replacement in _RENAMES:
+            name = re.sub(pattern, replacement, name)
+        renamed[name] = tensor
+    return renamed
+
+
+def load_weights(path: Path) -> tuple[WeightsFile, str]:
+    """Return the weights under torchvision's names, and the name of their training: "C_T_V1" or "unrecognised".
+
+    torchvision publishes RAFT-large from several trainings, on different data, and the file's checksum tells which one
+    it is. A file with an unknown checksum is accepted as "unrecognised".
+    Raises UserError if the file is not RAFT-large, is damaged, or is known to be from another training.
+    """
+    weights = read(path, "raft")
+    training = _training_of(weights.sha256)
+    if training not in ("C_T_V1", "unrecognised"):
+        advice = f"use {SOURCES['raft'].accepted}"
+        raise UserError(f"RAFT-large weights: {weights.path} is from another training ({training}); {advice}")
+
+    tensors = weights.tensors
+    has_raft_names = any(name.removeprefix("module.").startswith("fnet.") for name in tensors)
+    if has_raft_names:
+        tensors = from_raft_names(tensors)
+    with torch.device("meta"):
+        expected = raft_large(weights=None).state_dict()
+    counters = {name: torch.zeros((), dtype=torch.int64) for name in expected if name.endswith("num_batches_tracked")}
+    tensors = counters | tensors  # old files lack the batch counters
+    with weights_errors("raft", weights.path):
+        check(tensors, expected)
+    converted = {name: tensor.to(expected[name].dtype) for name, tensor in tensors.items()}
+    return replace(weights, tensors=converted), training
+
+
+def _training_of(sha256: str) -> str:
+    """Return torchvision's name for the training of the weights with this checksum, or "unrecognised"."""
+    if sha256 == RAFT_THINGS_SHA256:
+        return "C_T_V1"
+    trainings = {}
+    for published in Raft_Large_Weights:  # the name of each file ends in the start of its sha256
+        hash_start = re.sub(r".*-([0-9a-f]{8})\.pth$", r"\1", published.url)
+        trainings[hash_start] = published.name
+    return trainings.get(sha256[:8], "unrecognised")
 
 
 def _pairs_ending_at(number: int, interval: int) -> list[tuple[int, int]]:

@@ -37,12 +37,6 @@ from .raft import from_raft_names, load_weights
 INSTALL = "pip install --no-deps vbench==0.1.5 decord==0.6.0 easydict==1.14"
 
 
-def _torchvision_name(raft_name: str) -> str:
-    """Return torchvision's name for one of RAFT's tensors. RAFT's `norm3` is the same layer as its `downsample.1`."""
-    (name,) = from_raft_names({raft_name.replace(".norm3.", ".downsample.1."): torch.empty(0)})
-    return name
-
-
 class VBench(Network):
     """Wraps vbench.dynamic_degree.DynamicDegree. The weights may be in RAFT's own format or in torchvision's.
 
@@ -106,3 +100,9 @@ class VBench(Network):
         return Dynamic(
             dynamic, tuple(scores), threshold=limits["thres"], kept_frames=len(scores) + 1, needed=limits["count_num"]
         )
+
+
+def _torchvision_name(raft_name: str) -> str:
+    """Return torchvision's name for one of RAFT's tensors. RAFT's `norm3` is the same layer as its `downsample.1`."""
+    (name,) = from_raft_names({raft_name.replace(".norm3.", ".downsample.1."): torch.empty(0)})
+    return name

@@ -1,11 +1,13 @@
-"""Finds and downloads the weights of the benchmark's networks. weights_file.py reads them.
+"""Finds and downloads the weights of the networks that metrics need, such as RAFT for optical flow. Start at `find`.
 
 The user's own file or folder comes first (`--weights NAME=PATH`), and then the cache of torch hub or of the Hugging
 Face hub. Nothing is downloaded unless the user adds `--fetch`. Without its weights, a metric is missing from the
 result, which then names the command that gets them.
 
-In all functions, `name` is a key of SOURCES, and `paths` holds the user's `--weights` options by that name. "The hub"
-alone means Hugging Face's.
+SOURCES is the table that says where each network's weights are published. In all functions, `name` is one of its keys,
+such as "raft", and `paths` holds the user's `--weights` options by that name. A failed download ends the run if the
+network is "required", and otherwise costs only that network's metrics. A network may have an "alternative", a second
+variant that is used only on request. "The hub" alone means Hugging Face's.
 """
 
 from __future__ import annotations
@@ -14,6 +16,7 @@ import os
 import re
 import sys
 from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import dataclass
 from importlib.util import find_spec
 from pathlib import Path
 
@@ -46,55 +49,29 @@ class FetchError(UserError):
         self.tried = tried
 
 
-def check_paths(paths: Mapping[str, Path]) -> None:
-    """Raise UserError if `paths` names a network that the benchmark does not have, or a file that does not exist."""
-    for name, path in paths.items():
-        if name not in SOURCES:
-            raise UserError(f"--weights {name}=: unknown network {name!r}; {suggest(name, SOURCES)}")
-        if _names_alternative(name, paths):
-            continue
-        if not SOURCES[name].whole:
-            file_of(path, name)  # raises if there is no file of weights
-        elif not (path / CONFIG).is_file():
-            raise UserError(f"{SOURCES[name].what} weights: there is no {path / CONFIG}; use {SOURCES[name].accepted}")
+@dataclass(frozen=True)
+class WeightsChoice:
+    """Which weights the user's options choose for one network."""
 
+    #: The network's default weights, or its alternative if `--weights` names that repository.
+    source: WeightsSource
+    #: The user's own file or folder. None means that the weights come from a cache or a download.
+    users_path: Path | None
 
-def _names_alternative(name: str, paths: Mapping[str, Path]) -> bool:
-    """Return whether the user's PATH for this network is the repository of its alternative, such as VGG_REPOSITORY.
+    def local_path(self) -> Path | None:
+        """Return the user's own weights, or else the cached ones. None means that this machine has neither."""
+        return self.users_path or _cached(self.source)
 
-    If a local file or folder happens to have that name, the PATH means that file or folder, and the answer is False.
-    """
-    alternative, path = SOURCES[name].alternative, paths.get(name)
-    if alternative is None or path is None:
-        return False
-    return path.as_posix() in alternative.repositories and not path.exists()
-
-
-def source_of(name: str, paths: Mapping[str, Path]) -> WeightsSource:
-    """Return a network's default source, or its alternative if `paths` names that repository."""
-    alternative = SOURCES[name].alternative
-    return alternative if alternative and _names_alternative(name, paths) else SOURCES[name]
-
-
-def local_weights(name: str, paths: Mapping[str, Path]) -> Path | None:
-    """Return the user's own file or folder, or else the cached weights. None means that they need a download."""
-    if name in paths and not _names_alternative(name, paths):
-        return paths[name]
-    return _cached(source_of(name, paths))
-
-
-def _needs_download(name: str, paths: Mapping[str, Path]) -> bool:
-    """Return whether a network's weights are missing, or the cache has something else in their place."""
-    if name in paths and not _names_alternative(name, paths):
-        return False
-    path = _cached(source_of(name, paths))
-    return path is None or bool(damage_in(path))
+    def needs_download(self) -> bool:
+        """Return whether the weights are missing, or the cache has something else in their place."""
+        if self.users_path:
+            return False
+        cached = _cached(self.source)
+        return cached is None or bool(damage_in(cached))
 
 
 def find(name: str, paths: Mapping[str, Path], fetch: bool = False) -> Path | None:
     """Return the path of a network's weights, or None if the run has to do without that network.
-
-    The user's own weights in `paths` come first, then the cache, and with `fetch` a download.
 
     If the user has not asked for the network by `paths` or `fetch`, it is only used if it is ready. The result is None
     if the cache lacks its weights. It is also None, after a warning, if a library that it needs is missing or too old.
@@ -105,20 +82,54 @@ def find(name: str, paths: Mapping[str, Path], fetch: bool = False) -> Path | No
     user_asked_for_it = name in paths or fetch
     if user_asked_for_it:
         require(name)  # raises if a library is missing or too old
-    source = source_of(name, paths)
-    path = local_weights(name, paths)
-    if path is not None and not (fetch and _needs_download(name, paths)):
-        if library_problem := problem_of(name):
-            warn_once(f"continuing without {metrics_of(name)}, since {source.what} {library_problem}")
-            return None
-        return path
-    if fetch:
+    choice = choose(name, paths)
+    source = choice.source
+    if fetch and choice.needs_download():
         _announce(name, source)
         return download(name, source)
-    if name in paths:  # it names the alternative's repository, since any other path has been returned above
-        problem = f"{paths[name]} is neither a folder here nor in the cache"
-        raise UserError(f"{source.name} weights: {problem}; add --fetch to download it ({source.size})")
-    return None
+    path = choice.local_path()
+    if path is None:
+        if name in paths:  # it names the alternative's repository
+            problem = f"{paths[name]} is neither a folder here nor in the cache"
+            raise UserError(f"{source.name} weights: {problem}; add --fetch to download it ({source.size})")
+        return None
+    if library_problem := problem_of(name):
+        warn_once(f"continuing without {metrics_of(name)}, since {source.what} {library_problem}")
+        return None
+    return path
+
+
+def choose(name: str, paths: Mapping[str, Path]) -> WeightsChoice:
+    """Decide what `--weights NAME=PATH` means for a network.
+
+    Usually PATH is the user's own file or folder. But `--weights lpips_trunk=timm/vgg16.tv_in1k` names the repository
+    of the network's alternative, unless a local file or folder happens to have that name.
+    """
+    path, alternative = paths.get(name), SOURCES[name].alternative
+    if path and alternative and path.as_posix() in alternative.repositories and not path.exists():
+        return WeightsChoice(alternative, users_path=None)
+    return WeightsChoice(SOURCES[name], users_path=path)
+
+
+def source_of(name: str, paths: Mapping[str, Path]) -> WeightsSource:
+    return choose(name, paths).source
+
+
+def local_weights(name: str, paths: Mapping[str, Path]) -> Path | None:
+    return choose(name, paths).local_path()
+
+
+def check_paths(paths: Mapping[str, Path]) -> None:
+    """Raise UserError if `paths` names a network that the benchmark does not have, or a file that does not exist."""
+    for name, path in paths.items():
+        if name not in SOURCES:
+            raise UserError(f"--weights {name}=: unknown network {name!r}; {suggest(name, SOURCES)}")
+        if choose(name, paths).users_path is None:  # it names a repository
+            continue
+        if not SOURCES[name].whole:  # the network needs one file, and no whole model folder
+            file_of(path, name)  # raises if there is no file of weights
+        elif not (path / CONFIG).is_file():
+            raise UserError(f"{SOURCES[name].what} weights: there is no {path / CONFIG}; use {SOURCES[name].accepted}")
 
 
 def find_each(names: Iterable[str], paths: Mapping[str, Path], fetch: bool) -> Iterator[tuple[str, Path | None]]:
@@ -148,7 +159,7 @@ def fetch_missing(names: Collection[str], paths: Mapping[str, Path]) -> dict[str
     others are still downloaded before FetchError is raised.
     """
     fetched: dict[str, Path | UserError] = {**_library_errors(names)}
-    missing = [name for name in names if name not in fetched and _needs_download(name, paths)]
+    missing = [name for name in names if name not in fetched and choose(name, paths).needs_download()]
     missing.sort(key=lambda name: not SOURCES[name].required)  # the paper's networks come before optional gigabytes
     for name in missing:
         _announce(name, source_of(name, paths))

@@ -1,4 +1,10 @@
-"""The class `Domain`, which says what a model's prompts are about, and the interfaces that a test world implements."""
+"""The class `Domain`, which says what a model's prompts are about, and the interfaces that a test world implements.
+
+A real model, such as Wan, belongs to the open domain: any text is a prompt, and no program can tell exactly what a
+sample shows. A "test world" is a toy data set whose scenes consist of a few "factors". For example, the prompt "a red
+circle" of the world `sprites` states a colour and a shape. A world's `Reader` reads the factors back from the pixels,
+so prompt accuracy can be measured exactly, and its `Renderer` draws true samples.
+"""
 
 from __future__ import annotations
 
@@ -10,6 +16,50 @@ import numpy as np
 from pdmd.domains import captions
 from pdmd.errors import UserError
 from pdmd.flow_model import FlowModel
+
+
+class Domain:
+    """What a model's prompts are about. This base class is the open domain, and each test world is a subclass.
+
+    reader                  reads the factors of samples; None outside a test world
+    renderer                renders true samples; None if the domain cannot render any
+    encoder                 the name of the benchmark's network that embeds this world's frames, if there is one
+    flow                    the version of DIS, OpenCV's estimator of optical flow, that suits the domain's clips
+    validation_seeds        how many seeds validation uses during training; None means the usual four
+    inapplicable_artefacts  artefacts that the benchmark does not count, because correct samples have them by design
+    """
+
+    name = "open"
+    reader: Reader | None = None
+    renderer: Renderer | None = None
+    encoder: str | None = None
+    flow = "dis-2"
+    validation_seeds: int | None = None
+    inapplicable_artefacts: tuple[str, ...] = ()
+
+    @property
+    def is_world(self) -> bool:
+        return self.reader is not None
+
+    def module(self) -> FlowModel | None:
+        """Return the world's teacher if it is a torch module, and None if it is a diffusers pipeline."""
+        return None
+
+    def check_prompts(self, texts: Sequence[str], where: str) -> None:
+        """Check that a model of this domain can understand all the texts. The open domain accepts any text.
+
+        A test world raises UserError, with a message that starts with `where`.
+        """
+
+    def training_prompts(
+        self, n: int, seed: int, image: bool, clips: bool, fits: captions.Fits | None = None
+    ) -> list[str]:
+        """Return up to n prompts for training. The same seed gives the same prompts.
+
+        `clips` says whether the model makes clips, and `image` whether these prompts are for its training steps on
+        single frames. `fits` is a function that says whether the model's text encoder reads all of a prompt.
+        """
+        return captions.compose(n, seed, clips, fits)
 
 
 class WorldReading(Protocol):
@@ -66,50 +116,6 @@ class Renderer(Protocol):
 
         With `image`, the prompts are for single frames.
         """
-
-
-class Domain:
-    """What a model's prompts are about. This base class is the open domain, and each test world is a subclass.
-
-    reader                  reads the factors of samples; None outside a test world
-    renderer                renders true samples; None if the domain cannot render any
-    encoder                 the name of the benchmark's network that embeds this world's frames, if there is one
-    flow                    the version of DIS, OpenCV's estimator of optical flow, that suits the domain's clips
-    validation_seeds        how many seeds validation uses during training; None means the usual four
-    inapplicable_artefacts  artefacts that the benchmark does not count, because correct samples have them by design
-    """
-
-    name = "open"
-    reader: Reader | None = None
-    renderer: Renderer | None = None
-    encoder: str | None = None
-    flow = "dis-2"
-    validation_seeds: int | None = None
-    inapplicable_artefacts: tuple[str, ...] = ()
-
-    @property
-    def is_world(self) -> bool:
-        return self.reader is not None
-
-    def module(self) -> FlowModel | None:
-        """Return the world's teacher if it is a torch module, and None if it is a diffusers pipeline."""
-        return None
-
-    def check_prompts(self, texts: Sequence[str], where: str) -> None:
-        """Check that a model of this domain can understand all the texts. The open domain accepts any text.
-
-        A test world raises UserError, with a message that starts with `where`.
-        """
-
-    def training_prompts(
-        self, n: int, seed: int, image: bool, clips: bool, fits: captions.Fits | None = None
-    ) -> list[str]:
-        """Return up to n prompts for training. The same seed gives the same prompts.
-
-        `clips` says whether the model makes clips, and `image` whether these prompts are for its training steps on
-        single frames. `fits` is a function that says whether the model's text encoder reads all of a prompt.
-        """
-        return captions.compose(n, seed, clips, fits)
 
 
 def check_words(

@@ -67,71 +67,36 @@ ROW_START = '{"what": '  # how a row begins in a part's output
 BAD_INPUT = 2  # the exit code of a part that raised UserError
 
 
-def rows_of(part: str, device: str, tiny: bool, seconds: float) -> Iterator[dict[str, Any]]:
-    """Return the rows of a part, which has `seconds` to run. Its module is imported here, in the part's own process."""
-    _, _, function_path = PARTS[part]
-    module, function = function_path.split(".")
-    rows_of_part = getattr(import_module(f"{MODULE}.{module}"), function)
-    return rows_of_part(part=part, device=device, tiny=tiny, seconds=seconds)
-
-
-def run_part(command: Sequence[str], seconds: float) -> dict[str, Any]:
-    """Run a part's command, which prints its rows as JSON, one per line. Return the part's entry in the report:
-
-    seconds  how long the command ran
-    rows     the rows that it printed, even if it then crashed or ran out of time
-    code     its exit code, or minus the signal that ended it
-    error    why it did not finish; empty if it finished
-    log      the end of its other output; empty if it finished and all its checks passed
-    """
-    start = time.monotonic()
-    lines, code, error = _run_with_time_limit(command, seconds)
-    rows = [json.loads(line) for line in lines if line.startswith(ROW_START) and line.endswith("}")]
-    log = [line for line in lines if not line.startswith(ROW_START)]
-    if code and not error:
-        error = f"ended by signal {-code}" if code < 0 else f"exit code {code}"
-        if log:
-            error += f": {log[-1]}"
-    part_report = {"seconds": time.monotonic() - start, "rows": rows, "code": code, "error": error}
-    return part_report | {"log": "" if passed(part_report) else "\n".join(log)[-LOG_CHARACTERS:]}
-
-
-def _run_with_time_limit(command: Sequence[str], seconds: float) -> tuple[list[str], int, str]:
-    """Run a command, and kill it with its children after `seconds`.
-
-    Returns its lines of output, its exit code, and a message that is empty unless the time ran out.
-    """
-    timeout_message = ""
-    with tempfile.TemporaryFile("w+", encoding="utf-8", errors="replace") as output:
-        process = subprocess.Popen(
-            command, stdin=subprocess.DEVNULL, stdout=output, stderr=subprocess.STDOUT,
-            env=os.environ | {"HF_HUB_OFFLINE": "1"}, process_group=0,
-        )  # fmt: skip
-        try:
-            code = process.wait(seconds)
-        except subprocess.TimeoutExpired:
-            code = -signal.SIGKILL
-            timeout_message = f"stopped after {seconds:.0f} s"
-        finally:  # also after a normal end, so that none of the command's children is left running
-            with suppress(ProcessLookupError):
-                os.killpg(process.pid, signal.SIGKILL)
-            process.wait()
-        output.seek(0)
-        return output.read().splitlines(), code, timeout_message
-
-
-def passed(part_report: Mapping[str, Any]) -> bool:
-    """Return whether a part ran to its end and all its checks passed."""
-    return not part_report["error"] and all(row.get("passed", True) for row in part_report["rows"])
-
-
-def gpus() -> list[str]:
-    """Return each GPU's name, memory, driver and power limit as a line, or [] if nvidia-smi does not answer."""
-    try:
-        answer = subprocess.run(NVIDIA_SMI, capture_output=True, text=True, timeout=20, check=True)
-    except (OSError, subprocess.SubprocessError):
-        return []
-    return answer.stdout.strip().splitlines()
+def main() -> None:
+    parser = argparse.ArgumentParser(
+        f"python -m {MODULE}", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    parser.add_argument(
+        "--out",
+        type=Path,
+        default=Path("reports/gpu"),
+        metavar="DIR",
+        help="the folder for the report (default: %(default)s)",
+    )
+    parser.add_argument(
+        "--part",
+        action="append",
+        metavar="NAME",
+        help=f"run only this part of the test; repeatable. The parts are {', '.join(PARTS)}",
+    )
+    parser.add_argument("--device", default="cuda", help="the device to test, such as cuda:1 (default: %(default)s)")
+    parser.add_argument("--tiny", action="store_true", help="use tiny models, whose times say nothing about real speed")
+    parser.add_argument("--rows-of", help=argparse.SUPPRESS)  # the process of a part
+    parser.add_argument("--seconds", type=float, default=0.0, help=argparse.SUPPRESS)
+    args = parser.parse_args()
+    if args.rows_of:
+        for row in rows_of(args.rows_of, args.device, args.tiny, args.seconds):
+            sys.stdout.write(json.dumps(row) + "\n")  # one write, because a child process may be printing too
+        return
+    for name in args.part or []:
+        check_known(f"--part {name}", name, PARTS)
+    if not run_parts(args.part or list(PARTS), args.device, args.tiny, args.out):
+        sys.exit(1)
 
 
 def run_parts(names: Sequence[str], device: str, tiny: bool, out: Path) -> bool:
@@ -184,6 +149,73 @@ def _part_command(name: str, device: str, tiny: bool, seconds: float) -> list[st
     return command
 
 
+def run_part(command: Sequence[str], seconds: float) -> dict[str, Any]:
+    """Run a part's command, which prints its rows as JSON, one per line. Return the part's entry in the report:
+
+    seconds  how long the command ran
+    rows     the rows that it printed, even if it then crashed or ran out of time
+    code     its exit code, or minus the signal that ended it
+    error    why it did not finish; empty if it finished
+    log      the end of its other output; empty if it finished and all its checks passed
+    """
+    start = time.monotonic()
+    lines, code, error = _run_with_time_limit(command, seconds)
+    rows = [json.loads(line) for line in lines if line.startswith(ROW_START) and line.endswith("}")]
+    log = [line for line in lines if not line.startswith(ROW_START)]
+    if code and not error:
+        error = f"ended by signal {-code}" if code < 0 else f"exit code {code}"
+        if log:
+            error += f": {log[-1]}"
+    part_report = {"seconds": time.monotonic() - start, "rows": rows, "code": code, "error": error}
+    return part_report | {"log": "" if passed(part_report) else "\n".join(log)[-LOG_CHARACTERS:]}
+
+
+def _run_with_time_limit(command: Sequence[str], seconds: float) -> tuple[list[str], int, str]:
+    """Run a command, and kill it with its children after `seconds`.
+
+    Returns its lines of output, its exit code, and a message that is empty unless the time ran out.
+    """
+    timeout_message = ""
+    with tempfile.TemporaryFile("w+", encoding="utf-8", errors="replace") as output:
+        process = subprocess.Popen(
+            command, stdin=subprocess.DEVNULL, stdout=output, stderr=subprocess.STDOUT,
+            env=os.environ | {"HF_HUB_OFFLINE": "1"}, process_group=0,
+        )  # fmt: skip
+        try:
+            code = process.wait(seconds)
+        except subprocess.TimeoutExpired:
+            code = -signal.SIGKILL
+            timeout_message = f"stopped after {seconds:.0f} s"
+        finally:  # also after a normal end, so that none of the command's children is left running
+            with suppress(ProcessLookupError):
+                os.killpg(process.pid, signal.SIGKILL)
+            process.wait()
+        output.seek(0)
+        return output.read().splitlines(), code, timeout_message
+
+
+def rows_of(part: str, device: str, tiny: bool, seconds: float) -> Iterator[dict[str, Any]]:
+    """Return the rows of a part, which has `seconds` to run. Its module is imported here, in the part's own process."""
+    _, _, function_path = PARTS[part]
+    module, function = function_path.split(".")
+    rows_of_part = getattr(import_module(f"{MODULE}.{module}"), function)
+    return rows_of_part(part=part, device=device, tiny=tiny, seconds=seconds)
+
+
+def passed(part_report: Mapping[str, Any]) -> bool:
+    """Return whether a part ran to its end and all its checks passed."""
+    return not part_report["error"] and all(row.get("passed", True) for row in part_report["rows"])
+
+
+def gpus() -> list[str]:
+    """Return each GPU's name, memory, driver and power limit as a line, or [] if nvidia-smi does not answer."""
+    try:
+        answer = subprocess.run(NVIDIA_SMI, capture_output=True, text=True, timeout=20, check=True)
+    except (OSError, subprocess.SubprocessError):
+        return []
+    return answer.stdout.strip().splitlines()
+
+
 def page(report: Mapping[str, Any]) -> str:
     """Return the whole report as Markdown, given the content of its JSON file."""
     parts = report["parts"]
@@ -234,38 +266,6 @@ def cell(value: object) -> str:
     if isinstance(value, float):
         return f"{value:.3g}" if abs(value) < 1000 else f"{value:.0f}"
     return " ".join(str(value).replace("|", "\\|").split())
-
-
-def main() -> None:
-    parser = argparse.ArgumentParser(
-        f"python -m {MODULE}", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
-    )
-    parser.add_argument(
-        "--out",
-        type=Path,
-        default=Path("reports/gpu"),
-        metavar="DIR",
-        help="the folder for the report (default: %(default)s)",
-    )
-    parser.add_argument(
-        "--part",
-        action="append",
-        metavar="NAME",
-        help=f"run only this part of the test; repeatable. The parts are {', '.join(PARTS)}",
-    )
-    parser.add_argument("--device", default="cuda", help="the device to test, such as cuda:1 (default: %(default)s)")
-    parser.add_argument("--tiny", action="store_true", help="use tiny models, whose times say nothing about real speed")
-    parser.add_argument("--rows-of", help=argparse.SUPPRESS)  # the process of a part
-    parser.add_argument("--seconds", type=float, default=0.0, help=argparse.SUPPRESS)
-    args = parser.parse_args()
-    if args.rows_of:
-        for row in rows_of(args.rows_of, args.device, args.tiny, args.seconds):
-            sys.stdout.write(json.dumps(row) + "\n")  # one write, because a child process may be printing too
-        return
-    for name in args.part or []:
-        check_known(f"--part {name}", name, PARTS)
-    if not run_parts(args.part or list(PARTS), args.device, args.tiny, args.out):
-        sys.exit(1)
 
 
 if __name__ == "__main__":

@@ -25,6 +25,32 @@ from pdmd.teachers.sources.published import Blueprint, build_part
 TOKENS = 128
 
 
+def blank_teacher(spec: str, blueprint: Blueprint, compute: Compute) -> PipelineTeacher:
+    """Return a teacher with random weights and the blueprint's architecture, ready to run as `compute` says.
+
+    `spec` is the model's name or folder, as given to `--teacher`. It supplies the teacher's settings.
+    """
+    family = FAMILIES[blueprint.pipeline]  # the class that adapts this kind of pipeline
+    dtype = getattr(torch, compute.dtype)
+    experts = [in_dtype(build_part(blueprint.transformer), dtype) for _ in range(blueprint.experts)]
+    second_expert = {"transformer_2": experts[1]} if len(experts) > 1 else {}
+    pipeline = family.pipeline_class(
+        vae=build_part(blueprint.vae),
+        scheduler=build_part(blueprint.scheduler),
+        tokenizer=_Tokenizer(),
+        text_encoder=None,
+        transformer=experts[0],
+        **second_expert,
+        **blueprint.options,
+    )
+    settings = family.settings_for(pipeline, find_planned(spec).pipeline.settings)
+    teacher = family(pipeline, spec, Path(spec), settings)
+    text_width = pipeline.transformer.config[family.text_width]
+    teacher.embeddings = _Embeddings({"embeds": torch.zeros(TOKENS, text_width)})
+    teacher.run_as(compute)
+    return teacher
+
+
 class _Tokenizer:
     """A stand-in for a tokenizer, which makes a token of each word."""
 
@@ -57,29 +83,3 @@ class _Embeddings(Embeddings):
         """Return each prompt's embedding. `Rows` is the named tensors of one prompt."""
         self.add([prompt for prompt in prompts if prompt not in self.cache], embed)
         return [self.fixed or self.cache[prompt] for prompt in prompts]
-
-
-def blank_teacher(spec: str, blueprint: Blueprint, compute: Compute) -> PipelineTeacher:
-    """Return a teacher with random weights and the blueprint's architecture, ready to run as `compute` says.
-
-    `spec` is the model's name or folder, as given to `--teacher`. It supplies the teacher's settings.
-    """
-    family = FAMILIES[blueprint.pipeline]  # the class that adapts this kind of pipeline
-    dtype = getattr(torch, compute.dtype)
-    experts = [in_dtype(build_part(blueprint.transformer), dtype) for _ in range(blueprint.experts)]
-    second_expert = {"transformer_2": experts[1]} if len(experts) > 1 else {}
-    pipeline = family.pipeline_class(
-        vae=build_part(blueprint.vae),
-        scheduler=build_part(blueprint.scheduler),
-        tokenizer=_Tokenizer(),
-        text_encoder=None,
-        transformer=experts[0],
-        **second_expert,
-        **blueprint.options,
-    )
-    settings = family.settings_for(pipeline, find_planned(spec).pipeline.settings)
-    teacher = family(pipeline, spec, Path(spec), settings)
-    text_width = pipeline.transformer.config[family.text_width]
-    teacher.embeddings = _Embeddings({"embeds": torch.zeros(TOKENS, text_width)})
-    teacher.run_as(compute)
-    return teacher

@@ -68,63 +68,12 @@ class Ownership:
         return self.kind in (COMPARISON, REPORT, NUMBERS) and not self.is_edited
 
 
-def marked_text(text: str, kind: str) -> str:
-    """Return Markdown, HTML or XML with the marker as its last line."""
-    return _with_marker(text.removesuffix("\n") + "\n", kind)
-
-
-def marked_latex(text: str) -> str:
-    """Return a report in LaTeX with the marker in a comment, as its last line."""
-    return _with_marker(text.removesuffix("\n") + "\n% ", REPORT)
-
-
-def marked_csv(rows: Sequence[Sequence[object]]) -> str:
-    """Return a report's header and rows as CSV for spreadsheets, with the marker in a further column."""
-    header, *body = rows
-
-    def text_with(marker: str) -> str:
-        marked_rows = [[*row, marker] for row in body]
-        return spreadsheet_text([[*header, CSV_MARKER_COLUMN], *marked_rows])
-
-    checksum = zlib.crc32(text_with("").encode())
-    return text_with(f"crc32:{checksum:08x}")
-
-
-def _with_marker(text: str, kind: str) -> str:
-    return f"{text}<!-- pdmd-output: {kind} {len(text.encode())} {zlib.crc32(text.encode()):08x} -->\n"
-
-
-def add_marker(file: Path, kind: str) -> None:
-    """Add the marker to a PNG, an MP4 or a numpy file, where their readers skip it."""
-    content = file.read_bytes()
-    marker = f"Comment\0pdmd-output: {kind}".encode()
-    if content.startswith(PNG):  # as a text chunk before the last chunk
-        chunk = len(marker).to_bytes(4) + b"tEXt" + marker + zlib.crc32(b"tEXt" + marker).to_bytes(4)
-        write_bytes(file, content[:-PNG_END] + chunk + content[-PNG_END:])
-    else:  # as a box of free space in MP4
-        write_bytes(file, content + (8 + len(marker)).to_bytes(4) + b"free" + marker)
-
-
 def ownership_of(path: Path) -> Ownership:
     """Return whose the file at a path is. A file that is missing or cannot be read counts as the user's."""
     try:
         return _read_ownership(path) if is_file(path) else Ownership()
     except OSError:
         return Ownership()
-
-
-def ends_with_marker(path: Path) -> bool:
-    """Return whether the last line of a text or CSV file has pdmd's marker, so that nobody has appended to the file."""
-    try:
-        last_line = path.read_bytes().rstrip().rpartition(b"\n")[2]
-    except OSError:
-        return False
-    return bool(TEXT_MARKER.search(last_line) or CSV_MARKER.search(last_line))
-
-
-def is_file(path: Path) -> bool:
-    """Return whether a path names an ordinary file. /dev/stdout does not, even if it is redirected into a file."""
-    return os.path.isfile(path) and not is_device(path)
 
 
 def _read_ownership(path: Path) -> Ownership:
@@ -205,3 +154,54 @@ def _kind_of_json(path: Path) -> str:
 
 def _has_keys(content: object, keys: set[str]) -> bool:
     return isinstance(content, dict) and keys <= content.keys()
+
+
+def marked_text(text: str, kind: str) -> str:
+    """Return Markdown, HTML or XML with the marker as its last line."""
+    return _with_marker(text.removesuffix("\n") + "\n", kind)
+
+
+def marked_latex(text: str) -> str:
+    """Return a report in LaTeX with the marker in a comment, as its last line."""
+    return _with_marker(text.removesuffix("\n") + "\n% ", REPORT)
+
+
+def marked_csv(rows: Sequence[Sequence[object]]) -> str:
+    """Return a report's header and rows as CSV for spreadsheets, with the marker in a further column."""
+    header, *body = rows
+
+    def text_with(marker: str) -> str:
+        marked_rows = [[*row, marker] for row in body]
+        return spreadsheet_text([[*header, CSV_MARKER_COLUMN], *marked_rows])
+
+    checksum = zlib.crc32(text_with("").encode())
+    return text_with(f"crc32:{checksum:08x}")
+
+
+def _with_marker(text: str, kind: str) -> str:
+    return f"{text}<!-- pdmd-output: {kind} {len(text.encode())} {zlib.crc32(text.encode()):08x} -->\n"
+
+
+def add_marker(file: Path, kind: str) -> None:
+    """Add the marker to a PNG, an MP4 or a numpy file, where their readers skip it."""
+    content = file.read_bytes()
+    marker = f"Comment\0pdmd-output: {kind}".encode()
+    if content.startswith(PNG):  # as a text chunk before the last chunk
+        chunk = len(marker).to_bytes(4) + b"tEXt" + marker + zlib.crc32(b"tEXt" + marker).to_bytes(4)
+        write_bytes(file, content[:-PNG_END] + chunk + content[-PNG_END:])
+    else:  # as a box of free space in MP4
+        write_bytes(file, content + (8 + len(marker)).to_bytes(4) + b"free" + marker)
+
+
+def ends_with_marker(path: Path) -> bool:
+    """Return whether the last line of a text or CSV file has pdmd's marker, so that nobody has appended to the file."""
+    try:
+        last_line = path.read_bytes().rstrip().rpartition(b"\n")[2]
+    except OSError:
+        return False
+    return bool(TEXT_MARKER.search(last_line) or CSV_MARKER.search(last_line))
+
+
+def is_file(path: Path) -> bool:
+    """Return whether a path names an ordinary file. /dev/stdout does not, even if it is redirected into a file."""
+    return os.path.isfile(path) and not is_device(path)

@@ -31,6 +31,19 @@ EARLIER_FILE = re.compile(rf".+\.{EARLIER}(-\d+)?", re.DOTALL)
 MAX_NAME_BYTES = 255
 
 
+def write_output(path: Path, text: str, kind: str = REPORT) -> None:
+    """Write Markdown, HTML or XML with the marker of its `kind`. With kind="", the text is written without a marker.
+    Raises UserError if it cannot be written."""
+    with keeping_earlier(path) as file:
+        write_text(file, marked_text(text, kind) if kind else text)
+
+
+def write_plot(path: Path, figure: Figure) -> None:
+    """Write a PNG with a marker. Raises UserError if it cannot be written."""
+    with keeping_earlier(path, REPORT) as file:
+        write_atomically(file, figure.savefig)
+
+
 def check_output(option: str, path: Path) -> None:
     """Check the output file that an option names. Raises UserError if the file cannot be written, or if it is a
     benchmark's result, which would then be gone."""
@@ -153,19 +166,6 @@ def _have_same_bytes(first: Path, second: Path) -> bool:
         return filecmp.cmp(first, second, shallow=False)
     except OSError:
         return False
-
-
-def write_output(path: Path, text: str, kind: str = REPORT) -> None:
-    """Write Markdown, HTML or XML with the marker of its `kind`. With kind="", the text is written without a marker.
-    Raises UserError if it cannot be written."""
-    with keeping_earlier(path) as file:
-        write_text(file, marked_text(text, kind) if kind else text)
-
-
-def write_plot(path: Path, figure: Figure) -> None:
-    """Write a PNG with a marker. Raises UserError if it cannot be written."""
-    with keeping_earlier(path, REPORT) as file:
-        write_atomically(file, figure.savefig)
 
 
 @contextlib.contextmanager

@@ -1,4 +1,9 @@
-"""Tells what a path holds, and whether it may be opened."""
+"""Tells what a path holds, and whether it may be opened.
+
+pdmd asks this of the files in a user's folder of samples, before it decodes them. `kind_of` goes by a file's ending if
+it can, and otherwise by its content. A folder of numbered images counts as one video (`frame_files`). `check_file` and
+`path_inside` refuse what is unsafe to open, such as a pipe, or a name that leads out of its folder.
+"""
 
 from __future__ import annotations
 

@@ -133,6 +133,12 @@ class Clip:
         return frames
 
 
+def read_video(path: Path, size: Size | None = None) -> Video:
+    """Decode a whole clip, or an image as one frame. Raises UserError if the file cannot be read, is cut short, exceeds
+    the limits or takes too much memory."""
+    return read_through(path, lambda clip: Video(clip.whole(), clip.fps, clip.still), size=size)
+
+
 def read_through(path: Path, measure: Callable[[Clip], T], moving: bool = False, size: Size | None = None) -> T:
     """Call `measure` with the file as a lazily decoded clip, and return its result. Memory does not grow with the clip.
 
@@ -181,12 +187,6 @@ def _resampled_clip(path: Path, times: Times, size: Size | None) -> Clip:
         raise UserError(f"{path} is refused: its timestamps hold one frame thousands of times too long; make it again")
     still = times.count == 1 and len(shown) > 1
     return Clip(path, times, shown, fps, still, size)
-
-
-def read_video(path: Path, size: Size | None = None) -> Video:
-    """Decode a whole clip, or an image as one frame. Raises UserError if the file cannot be read, is cut short, exceeds
-    the limits or takes too much memory."""
-    return read_through(path, lambda clip: Video(clip.whole(), clip.fps, clip.still), size=size)
 
 
 def read_frames(folder: Path, stored_indices: Collection[int]) -> Iterator[np.ndarray]:

@@ -1,4 +1,12 @@
-"""Advises the user before a run starts: whether it fits this machine, how long it takes, and what would fit."""
+"""Advises the user before a training run starts: whether it fits this machine, how long it takes, and what would fit.
+
+The functions take the teacher's `Size`, which has its counts of parameters, activations and FLOPs, and the run's
+`Config`. They compare the run's estimated needs with the "room", the bytes of memory or disk that it can use.
+
+An estimate may be wrong. So the `check` functions return a warning if the run probably does not fit, and refuse it only
+if even a lower bound does not fit. Two further functions, `fits_all_experts` and `should_keep_attention`, say whether
+spare memory can buy speed. An "expert" is one of a teacher's networks, if it has several for different noise levels.
+"""
 
 from __future__ import annotations
 
@@ -62,6 +70,39 @@ def check(size: Size, config: Config, resumed: bool = False) -> str | None:
                 raise UserError(message)
             return message
     return None
+
+
+def what_would_fit(size: Size, config: Config, processes: int, local_processes: int, resumed: bool = False) -> str:
+    """Return a clause that says how to make a run fit this machine. It tries settings first, then more processes.
+
+    `local_processes` is the number of the run's `processes` that are on this machine.
+    """
+    on_gpu = config.device.startswith("cuda")
+
+    def room_here(device: str, count: int) -> float:
+        """Return the bytes that each process would have here, if the run had `count` processes."""
+        if count == processes:  # the run as it was started
+            return room(device, local_processes)
+        most_on_this_machine = max(1, torch.cuda.device_count()) if on_gpu else count
+        # The processes on one machine share its host memory. Any processes beyond its GPUs would run elsewhere.
+        return room(device, min(count, most_on_this_machine))
+
+    changes = settings_that_save(size, config, processes, room_here, resumed)
+    config = replace(config, **changes)
+    count = processes_that_fit(size, config, processes, room_here)
+    if count is None:
+        return "no settings and no number of processes would make it fit"
+    options = as_options(changes)
+    if count == processes:
+        needed = estimate.needs(size, config, processes)[config.device]
+        return f"it would fit, at {needed / GB:.3g} GB, with {options}"
+
+    where = f"on {count} GPUs" if on_gpu else f"over {count} processes"
+    if "TORCHELASTIC_RUN_ID" in os.environ:  # under torchrun, --processes has no effect
+        return f"it would fit {where}, with {options or 'these settings'}: let torchrun start {count}"
+    if options:
+        return f"it would fit {where}, with {options} --processes {count}"
+    return f"it would fit {where}, with --processes {count}"
 
 
 def check_disk(size: Size, config: Config, folder: Path) -> str | None:
@@ -233,36 +274,3 @@ def _describe_prompts(size: Size, config: Config) -> str:
 
 def _shortened(prompt: str) -> str:
     return prompt if len(prompt) <= SHOWN_CHARACTERS else f"{prompt[:SHOWN_CHARACTERS]}..."
-
-
-def what_would_fit(size: Size, config: Config, processes: int, local_processes: int, resumed: bool = False) -> str:
-    """Return a clause that says how to make a run fit this machine. It tries settings first, then more processes.
-
-    `local_processes` is the number of the run's `processes` that are on this machine.
-    """
-    on_gpu = config.device.startswith("cuda")
-
-    def room_here(device: str, count: int) -> float:
-        """Return the bytes that each process would have here, if the run had `count` processes."""
-        if count == processes:  # the run as it was started
-            return room(device, local_processes)
-        most_on_this_machine = max(1, torch.cuda.device_count()) if on_gpu else count
-        # The processes on one machine share its host memory. Any processes beyond its GPUs would run elsewhere.
-        return room(device, min(count, most_on_this_machine))
-
-    changes = settings_that_save(size, config, processes, room_here, resumed)
-    config = replace(config, **changes)
-    count = processes_that_fit(size, config, processes, room_here)
-    if count is None:
-        return "no settings and no number of processes would make it fit"
-    options = as_options(changes)
-    if count == processes:
-        needed = estimate.needs(size, config, processes)[config.device]
-        return f"it would fit, at {needed / GB:.3g} GB, with {options}"
-
-    where = f"on {count} GPUs" if on_gpu else f"over {count} processes"
-    if "TORCHELASTIC_RUN_ID" in os.environ:  # under torchrun, --processes has no effect
-        return f"it would fit {where}, with {options or 'these settings'}: let torchrun start {count}"
-    if options:
-        return f"it would fit {where}, with {options} --processes {count}"
-    return f"it would fit {where}, with --processes {count}"

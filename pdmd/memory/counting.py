@@ -3,6 +3,10 @@
 The teacher's networks are on torch's meta device, where a tensor has a shape but no values, so even a huge model runs
 in little memory. `Weightless` intercepts every operation of torch, and adds up its FLOPs and the bytes of the tensors
 that it creates.
+
+Start at `count`. It runs the three parts of a sample: encoding the prompt, one pass of the denoiser, and decoding. A
+"stock" teacher does these through diffusers' own pipeline. Any other teacher has a "family", a class of pdmd's with a
+method for each part. The classes below `count` are the machinery that intercepts torch.
 """
 
 from __future__ import annotations
@@ -73,6 +77,88 @@ class Counts:
     encoding: float
     decoding: float
     prompt: int
+
+
+def count(teacher: PipelineTeacher) -> Counts:
+    """Count the FLOPs and memory of one sample.
+
+    The teacher must come from `empty_teacher`. Counting modifies it, so it is of no other use afterwards. Raises
+    UserError if the teacher cannot run without weights.
+    """
+    for part in teacher.encoders:  # add the encoders that the pipeline lacks, also without weights
+        if getattr(teacher.pipeline, part) is None:
+            setattr(teacher.pipeline, part, empty_encoder(teacher.pipeline_files, part))
+    with (
+        explained(f"the pipeline of {teacher.name} does not run without weights"),
+        weightless() as counter,
+        autocast_without_weights(),
+        torch.no_grad(),
+    ):
+        _skip_repeated_work(teacher.pipeline.vae, counter)
+        return _count_stock(teacher, counter) if isinstance(teacher, StockTeacher) else _count_family(teacher, counter)
+
+
+def _count_stock(teacher: StockTeacher, counter: Weightless) -> Counts:
+    """Count a stock teacher, by running its pipeline's own loop without guidance."""
+    net: Any = teacher.experts[0]
+    surveyed = survey(teacher.loop(), teacher.settings, net)
+    loop, example = surveyed.unguided, surveyed.example
+    latent = torch.zeros(1, *loop.latent_shape)
+    encoding = counter.peak_of(lambda: loop.record(example.prompt, example.image))  # `record` runs the encoders
+    decoding = counter.peak_of(lambda: loop.decode(latent, example))
+    if decoding > MOST_UNTILED_BYTES and enable_tiles(teacher.pipeline.vae):
+        decoding = counter.peak_of(lambda: loop.decode(latent, example))
+    pass_counts = _count_forward(counter, net, lambda: loop.model_output(net, latent, torch.tensor([0.5]), example))
+    prompt_elements = _elements(example.recordings[loop.name])
+    is_guided = surveyed.guided.passes > 1
+    latent_elements = math.prod(surveyed.guided.latent_shape)
+    return Counts(surveyed.settings, latent_elements, is_guided, *pass_counts, encoding, decoding, prompt_elements)
+
+
+def _count_family(teacher: PipelineTeacher, counter: Weightless) -> Counts:
+    """Count a teacher by running its family's methods, with the longest prompt that its text encoder reads."""
+    teacher.device = torch.device("meta")
+    net, latent = teacher.experts[0], torch.zeros(1, *teacher.shape(teacher.frames))
+    images = [np.zeros((*teacher.size, 3), np.uint8)] if teacher.first_frames else None
+    conds = []  # receives the encoded prompt, since `peak_of` returns only the bytes
+    with without_logged_warnings():  # pipelines warn that they cut the prompt
+        encoding = counter.peak_of(lambda: conds.append(teacher.encode(["a " * teacher.length], images)))
+    (cond,) = conds
+    decoding = counter.peak_of(lambda: teacher.run_decoder(latent))
+    pass_counts = _count_forward(counter, net, lambda: teacher.velocity(net, latent, torch.tensor([0.5]), cond))
+    prompt_elements = _elements([cond, getattr(cond, "__dict__", None)])  # `cond` is a tensor, or holds tensors
+    is_guided = teacher.calls_at(1.0) > 1  # the passes of a step at noise level 1; guidance takes two
+    return Counts(teacher.settings, latent.numel(), is_guided, *pass_counts, encoding, decoding, prompt_elements)
+
+
+def _elements(tree: Any) -> int:
+    return sum(x.numel() for x in tree_leaves(tree) if isinstance(x, Tensor))
+
+
+def _count_forward(counter: Weightless, net: Any, forward: Callable[[], Tensor]) -> tuple[int, int, int, int, int]:
+    """Count a forward pass of the denoiser with gradient.
+
+    Return these fields of `Counts`: linear_flops, attention_flops, saved, block_saved and between_blocks. A block is a
+    part of the network that gradient checkpointing would recompute.
+    """
+    saved_by_block: list[int] = []
+    output_elements: list[int] = []
+
+    def run_block(block: nn.Module, *args: Any, **kwargs: Any) -> Any:
+        before = counter.live
+        output = block(*args, **kwargs)
+        saved_by_block.append(counter.live - before)
+        output_elements.extend(x.numel() for x in tree_leaves(output) if isinstance(x, Tensor))
+        return output
+
+    # Nothing is checkpointed here. This only makes diffusers call `run_block` for each block.
+    if net._supports_gradient_checkpointing:
+        net.enable_gradient_checkpointing(run_block)
+    net.requires_grad_(True)
+    counter.flops = counter.attention_flops = 0
+    with torch.enable_grad():
+        saved = counter.peak_of(forward)
+    return counter.flops, counter.attention_flops, saved, max(saved_by_block, default=saved), sum(output_elements)
 
 
 class Weightless(TorchDispatchMode):
@@ -282,85 +368,3 @@ def _skip_repeated_work(vae: nn.Module, counter: Weightless) -> None:
             vars(net)["forward"] = _CountedOnce(net, counter)
     for name in "blend_h", "blend_v", "blend_t":
         vars(vae)[name] = lambda neighbour, tile, extent: tile
-
-
-def count(teacher: PipelineTeacher) -> Counts:
-    """Count the FLOPs and memory of one sample.
-
-    The teacher must come from `empty_teacher`. Counting modifies it, so it is of no other use afterwards. Raises
-    UserError if the teacher cannot run without weights.
-    """
-    for part in teacher.encoders:  # add the encoders that the pipeline lacks, also without weights
-        if getattr(teacher.pipeline, part) is None:
-            setattr(teacher.pipeline, part, empty_encoder(teacher.pipeline_files, part))
-    with (
-        explained(f"the pipeline of {teacher.name} does not run without weights"),
-        weightless() as counter,
-        autocast_without_weights(),
-        torch.no_grad(),
-    ):
-        _skip_repeated_work(teacher.pipeline.vae, counter)
-        return _count_stock(teacher, counter) if isinstance(teacher, StockTeacher) else _count_family(teacher, counter)
-
-
-def _count_stock(teacher: StockTeacher, counter: Weightless) -> Counts:
-    """Count a stock teacher, by running its pipeline's own loop without guidance."""
-    net: Any = teacher.experts[0]
-    surveyed = survey(teacher.loop(), teacher.settings, net)
-    loop, example = surveyed.unguided, surveyed.example
-    latent = torch.zeros(1, *loop.latent_shape)
-    encoding = counter.peak_of(lambda: loop.record(example.prompt, example.image))  # `record` runs the encoders
-    decoding = counter.peak_of(lambda: loop.decode(latent, example))
-    if decoding > MOST_UNTILED_BYTES and enable_tiles(teacher.pipeline.vae):
-        decoding = counter.peak_of(lambda: loop.decode(latent, example))
-    pass_counts = _count_forward(counter, net, lambda: loop.model_output(net, latent, torch.tensor([0.5]), example))
-    prompt_elements = _elements(example.recordings[loop.name])
-    is_guided = surveyed.guided.passes > 1
-    latent_elements = math.prod(surveyed.guided.latent_shape)
-    return Counts(surveyed.settings, latent_elements, is_guided, *pass_counts, encoding, decoding, prompt_elements)
-
-
-def _count_family(teacher: PipelineTeacher, counter: Weightless) -> Counts:
-    """Count a teacher by running its family's methods, with the longest prompt that its text encoder reads."""
-    teacher.device = torch.device("meta")
-    net, latent = teacher.experts[0], torch.zeros(1, *teacher.shape(teacher.frames))
-    images = [np.zeros((*teacher.size, 3), np.uint8)] if teacher.first_frames else None
-    conds = []  # receives the encoded prompt, since `peak_of` returns only the bytes
-    with without_logged_warnings():  # pipelines warn that they cut the prompt
-        encoding = counter.peak_of(lambda: conds.append(teacher.encode(["a " * teacher.length], images)))
-    (cond,) = conds
-    decoding = counter.peak_of(lambda: teacher.run_decoder(latent))
-    pass_counts = _count_forward(counter, net, lambda: teacher.velocity(net, latent, torch.tensor([0.5]), cond))
-    prompt_elements = _elements([cond, getattr(cond, "__dict__", None)])  # `cond` is a tensor, or holds tensors
-    is_guided = teacher.calls_at(1.0) > 1  # the passes of a step at noise level 1; guidance takes two
-    return Counts(teacher.settings, latent.numel(), is_guided, *pass_counts, encoding, decoding, prompt_elements)
-
-
-def _elements(tree: Any) -> int:
-    return sum(x.numel() for x in tree_leaves(tree) if isinstance(x, Tensor))
-
-
-def _count_forward(counter: Weightless, net: Any, forward: Callable[[], Tensor]) -> tuple[int, int, int, int, int]:
-    """Count a forward pass of the denoiser with gradient.
-
-    Return these fields of `Counts`: linear_flops, attention_flops, saved, block_saved and between_blocks. A block is a
-    part of the network that gradient checkpointing would recompute.
-    """
-    saved_by_block: list[int] = []
-    output_elements: list[int] = []
-
-    def run_block(block: nn.Module, *args: Any, **kwargs: Any) -> Any:
-        before = counter.live
-        output = block(*args, **kwargs)
-        saved_by_block.append(counter.live - before)
-        output_elements.extend(x.numel() for x in tree_leaves(output) if isinstance(x, Tensor))
-        return output
-
-    # Nothing is checkpointed here. This only makes diffusers call `run_block` for each block.
-    if net._supports_gradient_checkpointing:
-        net.enable_gradient_checkpointing(run_block)
-    net.requires_grad_(True)
-    counter.flops = counter.attention_flops = 0
-    with torch.enable_grad():
-        saved = counter.peak_of(forward)
-    return counter.flops, counter.attention_flops, saved, max(saved_by_block, default=saved), sum(output_elements)

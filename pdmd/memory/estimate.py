@@ -1,6 +1,13 @@
 """Estimates the memory, disk space and FLOPs of a training run, before anything is loaded. See docs/teachers.md.
 
-Start with `step_memory`; `needs` puts all memory together. A bare factor of 4 is usually the bytes of a float32.
+The functions take the teacher's `Size`, which has its counts of parameters, activations and FLOPs, and the run's
+`Config`. `needs` returns the peak memory by device. That peak is usually a training step, which `step_memory` adds up
+from the frozen teacher, the student, the critic (the fake score network, "fake" in settings) and the activations.
+`on_disk` and `step_flops` give the other two estimates.
+
+An "expert" is one of several networks that divide the noise levels among them, as in Wan2.2. A run trains in "stages",
+each of which updates some of the student's experts. The "pool" caches the outputs of experts that are finished, from
+which later stages start. A bare factor of 4 is usually the bytes of a float32.
 """
 
 from __future__ import annotations
@@ -42,6 +49,76 @@ FIRST_FRAMES = "encoding first frames"
 #: Patterns for the names of tensors in an adapter file. The first finds the factor A of a LoRA. The second finds the
 #: tensors of DoRA, LoHa and LoKr, whose changes pdmd saves as dense matrices.
 FACTOR_A, DENSE_CHANGE = re.compile(r"lora[._](A|down)\."), re.compile(r"dora_scale|lora_magnitude|\.hada_|\.lokr_")
+
+
+def needs(size: Size, config: Config, processes: int = 1) -> dict[str, float]:
+    """Return the peak bytes of each process by device, such as {"cuda": ..., "cpu": ...}.
+
+    In a run on a GPU, "cpu" is the host memory. Its peak may come before training, because the whole teacher is loaded
+    into host memory first, with its text encoder in bfloat16.
+    """
+    on_device = peak(size, config, processes)
+    on_host = sum(host_memory(size, config, processes).values())
+    teacher = teacher_bytes(size, config)
+    if config.device.startswith("cuda"):
+        return {config.device: on_device, "cpu": max(on_host, teacher + 2 * size.encoder)}
+    return {config.device: max(on_device + on_host, teacher)}
+
+
+def peak(size: Size, config: Config, processes: int = 1) -> float:
+    """Return the bytes on each device at the peak of the whole run."""
+    return max(memory_by_activity(size, config, processes).values())
+
+
+def memory_by_activity(size: Size, config: Config, processes: int = 1) -> dict[str, float]:
+    """Return the bytes on each device during each activity of a run, such as a training step or saving.
+
+    While prompts are encoded and samples decoded, the transformers are offloaded to the CPU.
+    """
+    step = step_memory(size, config, processes)
+    weights = sum(step.values()) - step[ACTIVATIONS]
+    autoencoder = 4.0 * size.autoencoder
+    text_encoder = size.encoder * (4.0 if config.device == "cpu" else 2.0)
+    samples = config.rows_at_once(processes) / config.context
+    forward = samples * (2 * size.activations[config.dtype].block_forward + size.level_bytes)  # 2: with guidance
+    memory = {
+        STEP: sum(step.values()),
+        SAMPLING: weights + forward + autoencoder,
+        SAVING: weights - step[GATHERED],
+        ENCODING: text_encoder + autoencoder,
+    }
+    if config.probe_every:
+        memory[DECODING] = size.decoding + autoencoder + step[STUDENT] + step[EMA] + step[CRITIC] + step[POOL]
+    if size.first_frame:
+        memory[FIRST_FRAMES] = size.first_frame + autoencoder
+    return memory
+
+
+def total(size: Size, config: Config, processes: int = 1) -> float:
+    """Return the bytes on each device at the peak of a training step. `peak` covers the run's other activities too."""
+    return sum(step_memory(size, config, processes).values())
+
+
+def step_memory(size: Size, config: Config, processes: int = 1) -> dict[str, float]:
+    """Return the bytes on each device at the peak of a training step, by what they hold.
+
+    Several processes shard the weights, gradients and optimiser states evenly among them.
+    """
+    parameters = trained_parameters(size, config)
+    trained_experts, frozen_experts = student_expert_counts(config)
+    student = TRAINED_BYTES * trained_experts * parameters["student"]
+    if processes != 1:  # the student's frozen experts stay on the devices too; only a single process offloads them
+        student += 4 * frozen_experts * parameters["student"]
+    return {
+        FROZEN: _teacher_experts_per_device(size, config, processes) * expert_bytes(size, config),
+        STUDENT: student / processes,
+        EMA: 4 * trained_experts * parameters["student"] / processes if config.plan().ema else 0,
+        CRITIC: TRAINED_BYTES * critic_count(size, config) * parameters["fake"] / processes,
+        GATHERED: _gathered_bytes(size, config, processes),
+        POOL: pool_bytes(size, config),
+        # This entry also includes the autoencoder's weights.
+        ACTIVATIONS: 4 * size.autoencoder + _temporary_bytes(size, config, processes),
+    }
 
 
 def experts_on_device(size: Size, config: Config) -> int:
@@ -92,28 +169,6 @@ def critic_count(size: Size, config: Config) -> int:
     plan = config.plan()
     bounds = size.bounds if config.fake_experts else ()
     return max(len(plan.fake_levels(stage, bounds)) for stage in range(len(plan.stages)))
-
-
-def step_memory(size: Size, config: Config, processes: int = 1) -> dict[str, float]:
-    """Return the bytes on each device at the peak of a training step, by what they hold.
-
-    Several processes shard the weights, gradients and optimiser states evenly among them.
-    """
-    parameters = trained_parameters(size, config)
-    trained_experts, frozen_experts = student_expert_counts(config)
-    student = TRAINED_BYTES * trained_experts * parameters["student"]
-    if processes != 1:  # the student's frozen experts stay on the devices too; only a single process offloads them
-        student += 4 * frozen_experts * parameters["student"]
-    return {
-        FROZEN: _teacher_experts_per_device(size, config, processes) * expert_bytes(size, config),
-        STUDENT: student / processes,
-        EMA: 4 * trained_experts * parameters["student"] / processes if config.plan().ema else 0,
-        CRITIC: TRAINED_BYTES * critic_count(size, config) * parameters["fake"] / processes,
-        GATHERED: _gathered_bytes(size, config, processes),
-        POOL: pool_bytes(size, config),
-        # This entry also includes the autoencoder's weights.
-        ACTIVATIONS: 4 * size.autoencoder + _temporary_bytes(size, config, processes),
-    }
 
 
 def _teacher_experts_per_device(size: Size, config: Config, processes: int) -> float:
@@ -206,40 +261,6 @@ def keeps_attention(config: Config) -> bool:
     return config.checkpointing and config.keep_attention and config.attention != "flash3"
 
 
-def total(size: Size, config: Config, processes: int = 1) -> float:
-    """Return the bytes on each device at the peak of a training step. `peak` covers the run's other activities too."""
-    return sum(step_memory(size, config, processes).values())
-
-
-def memory_by_activity(size: Size, config: Config, processes: int = 1) -> dict[str, float]:
-    """Return the bytes on each device during each activity of a run, such as a training step or saving.
-
-    While prompts are encoded and samples decoded, the transformers are offloaded to the CPU.
-    """
-    step = step_memory(size, config, processes)
-    weights = sum(step.values()) - step[ACTIVATIONS]
-    autoencoder = 4.0 * size.autoencoder
-    text_encoder = size.encoder * (4.0 if config.device == "cpu" else 2.0)
-    samples = config.rows_at_once(processes) / config.context
-    forward = samples * (2 * size.activations[config.dtype].block_forward + size.level_bytes)  # 2: with guidance
-    memory = {
-        STEP: sum(step.values()),
-        SAMPLING: weights + forward + autoencoder,
-        SAVING: weights - step[GATHERED],
-        ENCODING: text_encoder + autoencoder,
-    }
-    if config.probe_every:
-        memory[DECODING] = size.decoding + autoencoder + step[STUDENT] + step[EMA] + step[CRITIC] + step[POOL]
-    if size.first_frame:
-        memory[FIRST_FRAMES] = size.first_frame + autoencoder
-    return memory
-
-
-def peak(size: Size, config: Config, processes: int = 1) -> float:
-    """Return the bytes on each device at the peak of the whole run."""
-    return max(memory_by_activity(size, config, processes).values())
-
-
 def host_memory(size: Size, config: Config, processes: int = 1) -> dict[str, float]:
     """Return the bytes of host memory that each process takes, by what they hold."""
     offloaded_networks = swapped_experts = 0
@@ -297,20 +318,6 @@ def count_prompts(config: Config) -> int:
 def read_prompts(file: str) -> tuple[str, ...]:
     """Return the prompts of a file. Raises UserError if they cannot be read."""
     return tuple(row["text"] for _, row in read_rows(Path(file)))
-
-
-def needs(size: Size, config: Config, processes: int = 1) -> dict[str, float]:
-    """Return the peak bytes of each process by device, such as {"cuda": ..., "cpu": ...}.
-
-    In a run on a GPU, "cpu" is the host memory. Its peak may come before training, because the whole teacher is loaded
-    into host memory first, with its text encoder in bfloat16.
-    """
-    on_device = peak(size, config, processes)
-    on_host = sum(host_memory(size, config, processes).values())
-    teacher = teacher_bytes(size, config)
-    if config.device.startswith("cuda"):
-        return {config.device: on_device, "cpu": max(on_host, teacher + 2 * size.encoder)}
-    return {config.device: max(on_device + on_host, teacher)}
 
 
 def teacher_bytes(size: Size, config: Config) -> float:

@@ -1,4 +1,9 @@
-"""Searches for the settings, the micro-batch and the number of processes with which a run fits a given memory."""
+"""Searches for the settings, the micro-batch and the number of processes with which a run fits a given memory.
+
+pdmd uses it to advise a user whose run is too large, as in "it would fit with --set dtype=bfloat16". The search only
+calls the estimates, and loads nothing. `size` has the teacher's counts of parameters and activations. In the settings,
+`fake` is the critic, and `context` is the number of processes that split one sample's tokens among them.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,9 @@
 """The dry run of `pdmd train` for a pipeline: its memory, time and cost on each kind of GPU in gpus.toml.
 
 A small model, such as `sprites`, gets a few lines instead, because no such estimate would hold for it.
+
+`dry_run` returns the text, and `requirements` the same figures as JSON. Both are computed from the teacher's `Size`,
+its counts of parameters, activations and FLOPs, so no GPU and no weights are needed.
 """
 
 from __future__ import annotations
@@ -47,6 +50,31 @@ DISK_LABELS = {
 }
 
 
+def dry_run(size: Size, config: Config, processes: int, resumed: bool = False) -> str:
+    """Return the text of `pdmd train --dry-run`: memory, time and cost on each kind of GPU, and what to change.
+
+    A `resumed` run is offered only settings that it may change.
+    """
+    if size.is_small:
+        return _small_dry_run(size, config, processes)
+    config = replace(config, device="cuda")
+    gpus, utilisation = read_gpus()
+    required = requirements(size, config, processes)
+    lines = [
+        *_memory_and_disk_table(size, config, processes, required),
+        "",
+        *_describe_step(config, required["step_flops"]),
+        "",
+        *_gpu_table(config, gpus, utilisation, required),
+        *_suggestions(size, config, processes, typical_gpu(gpus), required, resumed),
+    ]
+    if processes > 1:
+        lines += ["", processes_advice(processes)]
+    if config.teacher in HUB_IDS:
+        lines += ["", "To train, leave out --dry-run and set --device cuda"]
+    return "\n".join(lines)
+
+
 def requirements(size: Size, config: Config, processes: int) -> dict[str, Any]:
     """Return what a run needs on `processes` GPUs, as the JSON of a dry run.
 
@@ -85,31 +113,6 @@ def requirements(size: Size, config: Config, processes: int) -> dict[str, Any]:
         "step_flops": flops,
         "on": by_gpu,
     }
-
-
-def dry_run(size: Size, config: Config, processes: int, resumed: bool = False) -> str:
-    """Return the text of `pdmd train --dry-run`: memory, time and cost on each kind of GPU, and what to change.
-
-    A `resumed` run is offered only settings that it may change.
-    """
-    if size.is_small:
-        return _small_dry_run(size, config, processes)
-    config = replace(config, device="cuda")
-    gpus, utilisation = read_gpus()
-    required = requirements(size, config, processes)
-    lines = [
-        *_memory_and_disk_table(size, config, processes, required),
-        "",
-        *_describe_step(config, required["step_flops"]),
-        "",
-        *_gpu_table(config, gpus, utilisation, required),
-        *_suggestions(size, config, processes, typical_gpu(gpus), required, resumed),
-    ]
-    if processes > 1:
-        lines += ["", processes_advice(processes)]
-    if config.teacher in HUB_IDS:
-        lines += ["", "To train, leave out --dry-run and set --device cuda"]
-    return "\n".join(lines)
 
 
 def _small_dry_run(size: Size, config: Config, processes: int) -> str:

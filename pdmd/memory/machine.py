@@ -1,4 +1,8 @@
-"""Finds out which resources a run has: this machine's free memory, disk space and speed."""
+"""Finds out which resources a run has: this machine's free memory, disk space and speed.
+
+A run is checked against these figures before it starts. "Room" is the memory or disk space that the run can use, in
+bytes. To plan for other machines, the file also reads gpus.toml, a table of common GPUs.
+"""
 
 from __future__ import annotations
 

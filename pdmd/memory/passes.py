@@ -1,4 +1,10 @@
-"""Counts the forward and backward passes of a run. They are a method's cost, whatever the model and the machine."""
+"""Counts the forward and backward passes of a run. They are a method's cost, whatever the model and the machine.
+
+A training step updates the critic (the fake score network) `fits` times, and then the student once. Each update needs a
+"rollout", in which the student samples from noise. A `Plan` divides the student's steps into "phases", and groups the
+phases into "stages", which are trained one after another. A later phase may start its rollouts from the "pool", a cache
+of the earlier phases' outputs. A "warm start" first trains the student by regression on the teacher, without a critic.
+"""
 
 from __future__ import annotations
 

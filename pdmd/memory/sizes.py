@@ -1,6 +1,14 @@
 """Finds a teacher's `Size`: its parameter counts, activations and FLOPs. Only its configuration files are read.
 
-Some families have tested formulas. Any other teacher is run without weights, and its operations are counted.
+pdmd estimates a run's memory and time from this record, before any weights are downloaded. `size_of` finds it in one of
+two ways:
+
+- `size_by_formulas` serves the pipelines for which pdmd has tested formulas, such as Wan. It reads a `Blueprint`, which
+  holds the configurations of the pipeline's networks.
+- Any other teacher is run without weights, and `counted_size` converts the operations and bytes that were counted.
+
+A "family" is the class that adapts one kind of pipeline to pdmd. A "stock" teacher has no such class, and runs through
+diffusers' own pipeline. An "expert" is one of a teacher's denoisers, if it has several for different noise levels.
 """
 
 from __future__ import annotations
@@ -109,6 +117,90 @@ class Size:
     def is_small(self) -> bool:
         """Whether the model is too small to keep a GPU busy, so that its time does not follow from its FLOPs."""
         return self.forward_flops() < SMALL_FORWARD_FLOPS
+
+
+def size_of(source: ModelSource, overrides: Mapping[str, Any] | None = None) -> Size:
+    """Return the sizes of a pipeline, without reading its weights. A LoRA student has the sizes of its base model.
+
+    `overrides` change the pipeline's settings, such as height and frames, with the keys of a pdmd.json. Raises
+    UserError if the pipeline's files do not give the sizes.
+    """
+    if not source.takes_prompts:
+        raise UserError(f"{source.name} takes no prompts and is small; pdmd train --dry-run says what it needs")
+    from pdmd.teachers.load_pipeline import FAMILIES, WITH_FORMULAS, family_of
+
+    model = source.pipeline.unpacked()
+    overrides = overrides or {}
+    family = family_of(model, overrides)
+    with explained(f"cannot read the size of {source.name}"):
+        has_tested_formulas = family in FAMILIES.values() and model.files.class_name in WITH_FORMULAS
+        if has_tested_formulas:
+            size = size_by_formulas(model.blueprint, {**model.settings, **overrides})
+        else:
+            size = _counted_or_guessed(model, family, overrides)
+    size = replace(size, needs_download=model.needs_download)
+    # A student may divide the noise levels among its experts differently than its base does.
+    return replace(size, bounds=tuple(model.student.bounds)) if model.student else size
+
+
+def _counted_or_guessed(model: ModelSource, family: type[PipelineTeacher], overrides: Mapping[str, Any]) -> Size:
+    """Return the sizes of a teacher without tested formulas, counted by running it without weights.
+
+    A family that a user has added may need real values to run. If so, warn, and fall back to the formulas of the
+    built-in families.
+    """
+    from pdmd.memory.counting import count
+    from pdmd.teachers.load_pipeline import FAMILIES, empty_teacher
+
+    try:
+        teacher = empty_teacher(model, family, overrides)
+        return counted_size(teacher, count(teacher))
+    except UserError as error:
+        is_stock = family not in FAMILIES.values()
+        if is_stock:
+            raise
+        warn_once(f"{error}; so its estimate assumes 2 x 2 patches, and can be many times too low")
+    return size_by_formulas(model.blueprint, {**model.settings, **overrides})
+
+
+def size_of_run(source: ModelSource, config: Config) -> Size:
+    """Return the teacher's sizes at the resolutions and the length that a run sets with `sizes` and `frames`.
+
+    With several resolutions, the largest decides the memory, and the FLOPs are the mean over the run's steps.
+    """
+    sizes = [size_of(source, settings) for settings in size_settings(config, source)]
+    weighted = list(zip(size_shares(config), sizes, strict=True))
+    *smaller, largest = sorted(sizes, key=lambda size: size.latent)
+    return replace(
+        largest,
+        linear_flops=sum(share * size.linear_flops for share, size in weighted),
+        attention_flops=sum(share * size.attention_flops for share, size in weighted),
+        lower_resolutions=tuple(smaller),
+    )
+
+
+def read_size(
+    source: ModelSource, warn: Callable[[str], object], overrides: Mapping[str, Any] | None = None
+) -> Size | None:
+    """Return a pipeline's sizes for the checks of memory, disk space and time before long work.
+
+    A model that takes no prompts is small, and gets None. If the sizes cannot be found, this only calls `warn` and
+    returns None, because the model may still work. Only a HubError is raised.
+    """
+    if not source.takes_prompts:
+        return None
+    try:
+        return size_of(source, overrides)
+    except HubError:
+        raise
+    except UserError as error:
+        warn(f"memory, disk space and time were not checked: {error}")
+        return None
+
+
+def find_size(spec: str) -> Size:
+    """Return the sizes of a model by its name: a published model, a built-in teacher, a folder or a hub id."""
+    return size_of(find_planned(spec))
 
 
 def block_activations(dtype: str, hidden: float, feed_forward: float, blocks: float) -> Activations:
@@ -232,71 +324,6 @@ def decoder_bytes_per_pixel(vae: Mapping[str, Any]) -> float:
     return float(DECODER_BYTES.get(vae["_class_name"], DECODER_BYTES_DEFAULT) * channels)
 
 
-def find_size(spec: str) -> Size:
-    """Return the sizes of a model by its name: a published model, a built-in teacher, a folder or a hub id."""
-    return size_of(find_planned(spec))
-
-
-def size_of(source: ModelSource, overrides: Mapping[str, Any] | None = None) -> Size:
-    """Return the sizes of a pipeline, without reading its weights. A LoRA student has the sizes of its base model.
-
-    `overrides` change the pipeline's settings, such as height and frames, with the keys of a pdmd.json. Raises
-    UserError if the pipeline's files do not give the sizes.
-    """
-    if not source.takes_prompts:
-        raise UserError(f"{source.name} takes no prompts and is small; pdmd train --dry-run says what it needs")
-    from pdmd.teachers.load_pipeline import FAMILIES, WITH_FORMULAS, family_of
-
-    model = source.pipeline.unpacked()
-    overrides = overrides or {}
-    family = family_of(model, overrides)
-    with explained(f"cannot read the size of {source.name}"):
-        has_tested_formulas = family in FAMILIES.values() and model.files.class_name in WITH_FORMULAS
-        if has_tested_formulas:
-            size = size_by_formulas(model.blueprint, {**model.settings, **overrides})
-        else:
-            size = _counted_or_guessed(model, family, overrides)
-    size = replace(size, needs_download=model.needs_download)
-    # A student may divide the noise levels among its experts differently than its base does.
-    return replace(size, bounds=tuple(model.student.bounds)) if model.student else size
-
-
-def _counted_or_guessed(model: ModelSource, family: type[PipelineTeacher], overrides: Mapping[str, Any]) -> Size:
-    """Return the sizes of a teacher without tested formulas, counted by running it without weights.
-
-    A family that a user has added may need real values to run. If so, warn, and fall back to the formulas of the
-    built-in families.
-    """
-    from pdmd.memory.counting import count
-    from pdmd.teachers.load_pipeline import FAMILIES, empty_teacher
-
-    try:
-        teacher = empty_teacher(model, family, overrides)
-        return counted_size(teacher, count(teacher))
-    except UserError as error:
-        is_stock = family not in FAMILIES.values()
-        if is_stock:
-            raise
-        warn_once(f"{error}; so its estimate assumes 2 x 2 patches, and can be many times too low")
-    return size_by_formulas(model.blueprint, {**model.settings, **overrides})
-
-
-def size_of_run(source: ModelSource, config: Config) -> Size:
-    """Return the teacher's sizes at the resolutions and the length that a run sets with `sizes` and `frames`.
-
-    With several resolutions, the largest decides the memory, and the FLOPs are the mean over the run's steps.
-    """
-    sizes = [size_of(source, settings) for settings in size_settings(config, source)]
-    weighted = list(zip(size_shares(config), sizes, strict=True))
-    *smaller, largest = sorted(sizes, key=lambda size: size.latent)
-    return replace(
-        largest,
-        linear_flops=sum(share * size.linear_flops for share, size in weighted),
-        attention_flops=sum(share * size.attention_flops for share, size in weighted),
-        lower_resolutions=tuple(smaller),
-    )
-
-
 def counted_size(teacher: PipelineTeacher, counts: Counts) -> Size:
     """Return a teacher's sizes from the `counts` of running it without weights.
 
@@ -342,22 +369,3 @@ def counted_size(teacher: PipelineTeacher, counts: Counts) -> Size:
         gains_from_batches=is_stock and latent <= LARGEST_JOINED_LATENT,
         token_limits=teacher.token_limits(),
     )
-
-
-def read_size(
-    source: ModelSource, warn: Callable[[str], object], overrides: Mapping[str, Any] | None = None
-) -> Size | None:
-    """Return a pipeline's sizes for the checks of memory, disk space and time before long work.
-
-    A model that takes no prompts is small, and gets None. If the sizes cannot be found, this only calls `warn` and
-    returns None, because the model may still work. Only a HubError is raised.
-    """
-    if not source.takes_prompts:
-        return None
-    try:
-        return size_of(source, overrides)
-    except HubError:
-        raise
-    except UserError as error:
-        warn(f"memory, disk space and time were not checked: {error}")
-        return None

@@ -33,15 +33,6 @@ class Reading:
     speed: float | None
 
 
-@cache
-def _row_colours() -> np.ndarray:
-    """Return the mean colour of each row of pixels in each scene, (scenes, 3, SIZE).
-
-    These colours identify a scene, because they stay the same when the camera turns or a frame is blurred.
-    """
-    return panoramas().mean(-1)
-
-
 def read(frames: np.ndarray) -> Reading:
     """Return what the frames, uint8 (F, SIZE, SIZE, 3), show. Raises ValueError for frames of another size."""
     if frames.shape[1:3] != (SIZE, SIZE):
@@ -60,6 +51,15 @@ def read(frames: np.ndarray) -> Reading:
     steps = (np.diff(positions) + SIZE / 2) % SIZE - SIZE / 2  # the short way round the panorama
     velocity = float(steps.mean())
     return Reading({**factors, **_motion_factors(velocity)}, abs(velocity))
+
+
+@cache
+def _row_colours() -> np.ndarray:
+    """Return the mean colour of each row of pixels in each scene, (scenes, 3, SIZE).
+
+    These colours identify a scene, because they stay the same when the camera turns or a frame is blurred.
+    """
+    return panoramas().mean(-1)
 
 
 def _nearest_scene(clip: np.ndarray) -> int | None:

@@ -43,40 +43,9 @@ RIDGES = (33, 43, 54)
 
 
 @cache
-def _low_pass(rows: float, columns: float) -> np.ndarray:
-    """Return the gains (SIZE, SIZE) of a Gaussian filter that passes about this many cycles down and across."""
-    cycles = np.fft.fftfreq(SIZE, 1 / SIZE)
-    return np.exp(-((cycles[:, None] / rows) ** 2) - (cycles / columns) ** 2)
-
-
-def _noise(rng: np.random.Generator, rows: float, columns: float) -> np.ndarray:
-    """Return periodic noise (SIZE, SIZE) of variance 1, with up to about `rows` cycles down and `columns` across."""
-    noise = np.fft.ifft2(np.fft.fft2(rng.standard_normal((SIZE, SIZE))) * _low_pass(rows, columns)).real
-    return (noise - noise.mean()) / noise.std()
-
-
-def _outline(land: str, peaks: int, rng: np.random.Generator) -> np.ndarray:
-    """Return the height of a random ridge in each column, (SIZE,) from 0 to 1."""
-    # The integer part of a column's position is the number of its peak, and the fraction is its place in that peak.
-    position = (np.arange(SIZE) / SIZE + rng.random()) % 1 * peaks
-    heights = rng.uniform(0.3, 1, peaks)[position.astype(int)]
-    within_peak = position % 1
-    if land == "rooftops":  # flat
-        return heights
-    if land in ("hills", "dunes"):  # round, and dunes lean to one side
-        skew = 1 if land == "hills" else 1.8
-        return heights * np.sin(np.pi * within_peak**skew) ** 2
-    return heights * (1 - np.abs(2 * within_peak - 1))  # pointed
-
-
-def _colour(rgb: ArrayLike) -> np.ndarray:
-    """Return a colour as an array (3, 1, 1), which broadcasts over a picture."""
-    return np.reshape(rgb, (3, 1, 1))
-
-
-def _paint(picture: np.ndarray, colour: np.ndarray, opacity: np.ndarray) -> np.ndarray:
-    """Return the picture with a colour blended over it. The opacity is clipped to the range from 0 to 1."""
-    return picture + opacity.clip(0, 1) * (colour - picture)
+def panoramas() -> np.ndarray:
+    """Return the panoramas of all scenes, float32 (len(SCENES), 3, SIZE, SIZE)."""
+    return np.stack([panorama(number) for number in range(len(SCENES))]).astype(np.float32)
 
 
 def panorama(number: int) -> np.ndarray:
@@ -132,6 +101,37 @@ def _with_ridges(picture: np.ndarray, scene: Mapping[str, str], rng: np.random.G
 
 
 @cache
-def panoramas() -> np.ndarray:
-    """Return the panoramas of all scenes, float32 (len(SCENES), 3, SIZE, SIZE)."""
-    return np.stack([panorama(number) for number in range(len(SCENES))]).astype(np.float32)
+def _low_pass(rows: float, columns: float) -> np.ndarray:
+    """Return the gains (SIZE, SIZE) of a Gaussian filter that passes about this many cycles down and across."""
+    cycles = np.fft.fftfreq(SIZE, 1 / SIZE)
+    return np.exp(-((cycles[:, None] / rows) ** 2) - (cycles / columns) ** 2)
+
+
+def _noise(rng: np.random.Generator, rows: float, columns: float) -> np.ndarray:
+    """Return periodic noise (SIZE, SIZE) of variance 1, with up to about `rows` cycles down and `columns` across."""
+    noise = np.fft.ifft2(np.fft.fft2(rng.standard_normal((SIZE, SIZE))) * _low_pass(rows, columns)).real
+    return (noise - noise.mean()) / noise.std()
+
+
+def _outline(land: str, peaks: int, rng: np.random.Generator) -> np.ndarray:
+    """Return the height of a random ridge in each column, (SIZE,) from 0 to 1."""
+    # The integer part of a column's position is the number of its peak, and the fraction is its place in that peak.
+    position = (np.arange(SIZE) / SIZE + rng.random()) % 1 * peaks
+    heights = rng.uniform(0.3, 1, peaks)[position.astype(int)]
+    within_peak = position % 1
+    if land == "rooftops":  # flat
+        return heights
+    if land in ("hills", "dunes"):  # round, and dunes lean to one side
+        skew = 1 if land == "hills" else 1.8
+        return heights * np.sin(np.pi * within_peak**skew) ** 2
+    return heights * (1 - np.abs(2 * within_peak - 1))  # pointed
+
+
+def _colour(rgb: ArrayLike) -> np.ndarray:
+    """Return a colour as an array (3, 1, 1), which broadcasts over a picture."""
+    return np.reshape(rgb, (3, 1, 1))
+
+
+def _paint(picture: np.ndarray, colour: np.ndarray, opacity: np.ndarray) -> np.ndarray:
+    """Return the picture with a colour blended over it. The opacity is clipped to the range from 0 to 1."""
+    return picture + opacity.clip(0, 1) * (colour - picture)

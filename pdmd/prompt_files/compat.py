@@ -2,6 +2,11 @@
 
 Over time pdmd has learnt to leave out more of what is not a prompt, so the same file can give other prompts today. A
 resumed run must continue with the prompts that it began with.
+
+So the run tries each function in READINGS, until one gives the prompts that it has recorded. Each function returns a
+`Row` for each prompt, such as ("prompts.txt, line 3", {"text": "a cat"}). It is built from the steps of today's reader:
+`raw_rows` parses the file, with a filter for the lines of plain text, and `clean_prompts` removes other programs'
+options, such as `--ar 16:9`.
 """
 
 from __future__ import annotations

@@ -6,6 +6,8 @@ SOURCES, such as `edit_image`, names an image that is to be edited.
 
 Data sets for editing have both kinds, and their `image` is the result of the edit. A student learns from its teacher
 and not from that result, so it needs only the source.
+
+A `Row` is a prompt's place in its file and its cells, such as ("a.csv, line 2", {"text": "a cat", "image": "1.png"}).
 """
 
 from __future__ import annotations

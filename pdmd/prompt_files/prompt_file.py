@@ -2,6 +2,12 @@
 
 Reading has two steps. `raw_rows` recognises the format and parses it. `clean_prompts` then removes what other programs
 write around a prompt, such as `--ar 16:9`.
+
+`read_rows` does both. It returns a `Row` for each prompt: the place for error messages, and the values by column.
+
+    ("prompts.txt, line 3", {"text": "a cat", "file_name": "cat.mp4"})
+
+Some small steps are public because a resumed run combines them as earlier versions of pdmd did.
 """
 
 from __future__ import annotations
@@ -95,6 +101,74 @@ def parse_rows(content: bytes, name: str, log: Log | None = None, options: Seque
     return prompts
 
 
+def raw_rows(
+    content: bytes, name: str, filter_lines: LineFilter, log: Log | None = None, titles: bool = True
+) -> list[Row]:
+    """Recognise a file's format and return its prompts, still with other programs' options and tags.
+
+    `filter_lines` is used only for plain text, and turns its lines into prompts. With `titles`, a table may have lines
+    above its header.
+    """
+    if content.startswith(PARQUET):
+        return parquet_rows(content, name)
+    text = _decode_text(content, name)
+    text, ending = _text_and_format(text, name, titles, log)
+    if ending in TABLES:
+        rows = table_rows(text, name, TABLES[ending])
+    elif _is_json(text, ending, name, log):
+        values = _json_values(text, name, may_be_one_object=ending == ".json")
+        rows = [(where, _with_prompt_as_text(value, where)) for where, value in values]
+    else:
+        lines = [(where, {"text": line.strip()}) for where, line in _lines(text, name)]
+        rows = filter_lines(lines, name, log)
+    if not rows:
+        raise UserError(f"{name} is empty; write one prompt per line")
+    return rows
+
+
+def _text_and_format(text: str, name: str, titles: bool, log: Log | None) -> tuple[str, str]:
+    """Return the text without a table's title, and the file's ending, which is "" if the file is misnamed prose."""
+    ending = Path(name).suffix.lower()
+    lines_above_header = title_lines(text, TABLES[ending]) if titles and ending in TABLES else 0
+    if lines_above_header:
+        if log:
+            log(f"{name}: {count(lines_above_header, 'line')} above the table's header left out")
+        table = text.split("\n", lines_above_header)[-1]
+        text = "\n" * lines_above_header + table  # messages keep their line numbers
+    elif ending in (*TABLES, ".json") and _is_prose(text, ending):
+        if log:
+            log(f"{name}: it holds no {'JSON' if ending == '.json' else 'table'}, so each line is a prompt")
+        ending = ""  # read it as plain text
+    return text, ending
+
+
+def _decode_text(content: bytes, name: str) -> str:
+    """Return a file's text. Raises UserError if it is not plain text, with advice for the common binary formats."""
+    if content.startswith(RICH_TEXT):
+        raise UserError(f"cannot read prompts {name}: it is rich text (RTF); save it as plain text")
+    try:
+        return decode(content)
+    except ValueError as error:
+        for magic_bytes, advice in BINARY.items():
+            if content.startswith(magic_bytes):
+                raise UserError(f"cannot read prompts {name}: {advice}") from error
+        raise UserError(f"cannot read prompts {name}: {error}") from error
+
+
+def _is_json(text: str, ending: str, name: str, log: Log | None) -> bool:
+    """Return whether a file that is not a table should be parsed as JSON or JSON Lines."""
+    if ending in (".json", ".jsonl"):
+        return True
+    begins_with_object = re.match(r'\s*\{\s*"', text)
+    if not begins_with_object:
+        return False
+    if ending == ".txt" and _are_structured_prompts(text):
+        if log:
+            log(f"{name}: its JSON has no key such as 'text' or 'prompt', so each whole line is a prompt")
+        return False
+    return True
+
+
 def _unknown_columns(rows: Sequence[Row], content: bytes) -> list[str]:
     """Return the filled columns that no command reads. Whether a known column of files is used depends on the model."""
     filled: dict[str, None] = {}  # an ordered set
@@ -171,74 +245,6 @@ def without_options(rows: Iterable[Row], name: str, log: Log | None) -> list[Row
 def count(n: int, noun: str) -> str:
     """Return a number with its noun, such as "1 prompt" or "2,048 prompts"."""
     return f"{n:,} {noun}" if n == 1 else f"{n:,} {noun}s"
-
-
-def raw_rows(
-    content: bytes, name: str, filter_lines: LineFilter, log: Log | None = None, titles: bool = True
-) -> list[Row]:
-    """Recognise a file's format and return its prompts, still with other programs' options and tags.
-
-    `filter_lines` is used only for plain text, and turns its lines into prompts. With `titles`, a table may have lines
-    above its header.
-    """
-    if content.startswith(PARQUET):
-        return parquet_rows(content, name)
-    text = _decode_text(content, name)
-    text, ending = _text_and_format(text, name, titles, log)
-    if ending in TABLES:
-        rows = table_rows(text, name, TABLES[ending])
-    elif _is_json(text, ending, name, log):
-        values = _json_values(text, name, may_be_one_object=ending == ".json")
-        rows = [(where, _with_prompt_as_text(value, where)) for where, value in values]
-    else:
-        lines = [(where, {"text": line.strip()}) for where, line in _lines(text, name)]
-        rows = filter_lines(lines, name, log)
-    if not rows:
-        raise UserError(f"{name} is empty; write one prompt per line")
-    return rows
-
-
-def _text_and_format(text: str, name: str, titles: bool, log: Log | None) -> tuple[str, str]:
-    """Return the text without a table's title, and the file's ending, which is "" if the file is misnamed prose."""
-    ending = Path(name).suffix.lower()
-    lines_above_header = title_lines(text, TABLES[ending]) if titles and ending in TABLES else 0
-    if lines_above_header:
-        if log:
-            log(f"{name}: {count(lines_above_header, 'line')} above the table's header left out")
-        table = text.split("\n", lines_above_header)[-1]
-        text = "\n" * lines_above_header + table  # messages keep their line numbers
-    elif ending in (*TABLES, ".json") and _is_prose(text, ending):
-        if log:
-            log(f"{name}: it holds no {'JSON' if ending == '.json' else 'table'}, so each line is a prompt")
-        ending = ""  # read it as plain text
-    return text, ending
-
-
-def _decode_text(content: bytes, name: str) -> str:
-    """Return a file's text. Raises UserError if it is not plain text, with advice for the common binary formats."""
-    if content.startswith(RICH_TEXT):
-        raise UserError(f"cannot read prompts {name}: it is rich text (RTF); save it as plain text")
-    try:
-        return decode(content)
-    except ValueError as error:
-        for magic_bytes, advice in BINARY.items():
-            if content.startswith(magic_bytes):
-                raise UserError(f"cannot read prompts {name}: {advice}") from error
-        raise UserError(f"cannot read prompts {name}: {error}") from error
-
-
-def _is_json(text: str, ending: str, name: str, log: Log | None) -> bool:
-    """Return whether a file that is not a table should be parsed as JSON or JSON Lines."""
-    if ending in (".json", ".jsonl"):
-        return True
-    begins_with_object = re.match(r'\s*\{\s*"', text)
-    if not begins_with_object:
-        return False
-    if ending == ".txt" and _are_structured_prompts(text):
-        if log:
-            log(f"{name}: its JSON has no key such as 'text' or 'prompt', so each whole line is a prompt")
-        return False
-    return True
 
 
 def without_comments(rows: list[Row], name: str, log: Log | None) -> list[Row]:

@@ -29,68 +29,6 @@ MAX_HEADER_WORDS = 3  # in the name of a column
 Row = tuple[str, dict[str, Any]]
 
 
-def parquet_rows(content: bytes, name: str) -> list[Row]:
-    """Return the rows of a Parquet file that have a prompt. Raises UserError if the file cannot be read.
-
-    Only the prompts and the names of images or clips are read, because other columns can be large.
-    """
-    try:
-        from pyarrow.parquet import ParquetFile
-    except ImportError as error:
-        advice = first_line(error) if version_of("pyarrow") else f"run: {install_command({'pyarrow': None})}"
-        raise UserError(f"cannot read prompts {name}: Parquet needs pyarrow; {advice}") from error
-    try:
-        file = ParquetFile(io.BytesIO(content))
-        columns = file.schema_arrow.names
-        header = [column.casefold() for column in columns]
-        prompt_column = columns[header.index(_prompt_column(header, columns, name))]
-        file_columns = [field.name for field in file.schema_arrow if _may_name_files(field)]
-        records = file.read([prompt_column, *file_columns]).to_pylist()
-    except (OSError, ValueError) as error:
-        raise UserError(f"cannot read prompts {name}: {first_line(error)}") from error
-    rows: list[Row] = []
-    for number, record in enumerate(records, start=1):
-        if isinstance(record[prompt_column], str):
-            cells = {column.casefold(): record[column] for column in file_columns if record[column]}
-            rows.append((f"{name}, row {number}", cells | {"text": record[prompt_column]}))
-    return rows
-
-
-def parquet_columns(content: bytes) -> list[str]:
-    """Return the names of all columns in lower case, for a file that `parquet_rows` has read."""
-    from pyarrow.parquet import ParquetFile
-
-    names = ParquetFile(io.BytesIO(content)).schema_arrow.names
-    return [name.casefold() for name in names if not name.startswith("__index_level_")]  # pandas adds its index
-
-
-def _may_name_files(field: Any) -> bool:
-    """Return whether a column of Parquet holds strings or lists of strings, under a name that suggests files."""
-    # The types have names such as "string", "large_string" and "list<item: string>".
-    is_text = re.fullmatch(r"(\w*list<\w+: )?\w*string>?", str(field.type))
-    return bool(is_text and re.search("image|video|file.?name|control.?path", field.name.casefold()))
-
-
-def title_lines(text: str, separators: str) -> int:
-    """Return how many lines of a title stand above a table's header, or 0 if no header is among the first lines.
-
-    The result is also 0 if only blank lines and Excel's hint "sep=;" stand above it, because `table_rows` skips these.
-    """
-    first_lines = text.split("\n", MAX_TITLE_LINES + 1)[: MAX_TITLE_LINES + 1]
-    for index, line in enumerate(first_lines):
-        if _is_header(line, separators):
-            above = "\n".join(first_lines[:index])
-            is_blank_or_hint = re.fullmatch(r"\s*(sep=.\s*)?", above)
-            return 0 if is_blank_or_hint else index
-    return 0
-
-
-def _is_header(line: str, separators: str) -> bool:
-    """Return whether a line has only short cells, of which one is named like a column of prompts."""
-    cells = [cell.strip(' "').casefold() for cell in re.split(f"[{separators}]", line)]
-    return any(cell in TEXT for cell in cells) and all(len(cell.split()) <= MAX_HEADER_WORDS for cell in cells)
-
-
 def table_rows(text: str, name: str, separators: str) -> list[Row]:
     """Return the rows of a CSV or TSV table, read with the first of the `separators` that works.
 
@@ -164,3 +102,65 @@ def _prompt_column(header: list[str], original_names: list[str], name: str) -> s
         problem = "needs a column called text, prompt or caption"
     all_columns = ", ".join(column for column in original_names if column)
     raise UserError(f"{name} {problem}; its columns are: {visible(all_columns)}")
+
+
+def title_lines(text: str, separators: str) -> int:
+    """Return how many lines of a title stand above a table's header, or 0 if no header is among the first lines.
+
+    The result is also 0 if only blank lines and Excel's hint "sep=;" stand above it, because `table_rows` skips these.
+    """
+    first_lines = text.split("\n", MAX_TITLE_LINES + 1)[: MAX_TITLE_LINES + 1]
+    for index, line in enumerate(first_lines):
+        if _is_header(line, separators):
+            above = "\n".join(first_lines[:index])
+            is_blank_or_hint = re.fullmatch(r"\s*(sep=.\s*)?", above)
+            return 0 if is_blank_or_hint else index
+    return 0
+
+
+def _is_header(line: str, separators: str) -> bool:
+    """Return whether a line has only short cells, of which one is named like a column of prompts."""
+    cells = [cell.strip(' "').casefold() for cell in re.split(f"[{separators}]", line)]
+    return any(cell in TEXT for cell in cells) and all(len(cell.split()) <= MAX_HEADER_WORDS for cell in cells)
+
+
+def parquet_rows(content: bytes, name: str) -> list[Row]:
+    """Return the rows of a Parquet file that have a prompt. Raises UserError if the file cannot be read.
+
+    Only the prompts and the names of images or clips are read, because other columns can be large.
+    """
+    try:
+        from pyarrow.parquet import ParquetFile
+    except ImportError as error:
+        advice = first_line(error) if version_of("pyarrow") else f"run: {install_command({'pyarrow': None})}"
+        raise UserError(f"cannot read prompts {name}: Parquet needs pyarrow; {advice}") from error
+    try:
+        file = ParquetFile(io.BytesIO(content))
+        columns = file.schema_arrow.names
+        header = [column.casefold() for column in columns]
+        prompt_column = columns[header.index(_prompt_column(header, columns, name))]
+        file_columns = [field.name for field in file.schema_arrow if _may_name_files(field)]
+        records = file.read([prompt_column, *file_columns]).to_pylist()
+    except (OSError, ValueError) as error:
+        raise UserError(f"cannot read prompts {name}: {first_line(error)}") from error
+    rows: list[Row] = []
+    for number, record in enumerate(records, start=1):
+        if isinstance(record[prompt_column], str):
+            cells = {column.casefold(): record[column] for column in file_columns if record[column]}
+            rows.append((f"{name}, row {number}", cells | {"text": record[prompt_column]}))
+    return rows
+
+
+def parquet_columns(content: bytes) -> list[str]:
+    """Return the names of all columns in lower case, for a file that `parquet_rows` has read."""
+    from pyarrow.parquet import ParquetFile
+
+    names = ParquetFile(io.BytesIO(content)).schema_arrow.names
+    return [name.casefold() for name in names if not name.startswith("__index_level_")]  # pandas adds its index
+
+
+def _may_name_files(field: Any) -> bool:
+    """Return whether a column of Parquet holds strings or lists of strings, under a name that suggests files."""
+    # The types have names such as "string", "large_string" and "list<item: string>".
+    is_text = re.fullmatch(r"(\w*list<\w+: )?\w*string>?", str(field.type))
+    return bool(is_text and re.search("image|video|file.?name|control.?path", field.name.casefold()))

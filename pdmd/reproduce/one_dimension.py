@@ -57,6 +57,37 @@ NETWORKS = {
 ORDERINGS = (("naive", "exact"), ("naive", "full"))
 
 
+def make(options: ReproduceOptions) -> Path:
+    """Train and compare the networks, and write figure2.md and figure2.png. Returns the page's path."""
+    seeds = range(options.seeds or SEEDS)
+    z = torch.randn(TRAJECTORIES, generator=torch.Generator().manual_seed(NOISE_SEED))
+    plotted_z = torch.special.ndtri((torch.arange(PLOTTED) + 0.5) / PLOTTED)  # evenly spaced quantiles of the noise
+
+    # Train the networks, and sample them.
+    exact_end = trajectories(POINTS.exact_velocity, z)[-1]
+    paths = {"flow": trajectories(POINTS.exact_velocity, plotted_z)}
+    ends: dict[str, list[Tensor]] = {name: [] for name in NETWORKS}  # x at t = s, by training seed
+    for seed in seeds:
+        for name in NETWORKS:
+            net = regress(name, seed)
+            ends[name].append(trajectories(net, z)[-1])
+            paths[name] = trajectories(net, plotted_z)  # the plot shows the last seed
+
+    # Measure how far each network ends from the exact flow, and from the network `full` of the same seed.
+    from_flow, from_full = {}, {}
+    for name in NETWORKS:
+        from_flow[name] = [distance(end, exact_end) for end in ends[name]]
+        from_full[name] = [distance(end, full_end) for end, full_end in zip(ends[name], ends["full"], strict=True)]
+
+    judged = judge_seeds(from_flow, ORDERINGS, FROM_FLOW)
+    path = options.out / "figure2.md"
+    plot(paths, from_flow, path.with_suffix(".png"))
+    rows = []
+    for name, (label, _, _) in NETWORKS.items():
+        rows.append((label, _mean_with_range(from_flow[name]), _mean_with_range(from_full[name])))
+    return write_page(path, rows, seeds, judged, origin(options))
+
+
 def batch(name: str, x0: Tensor, rng: torch.Generator) -> tuple[Tensor, Tensor, Tensor, Tensor | float]:
     """Return x_t, t, the target and the weight of the loss, for a training batch of one of NETWORKS.
 
@@ -127,37 +158,6 @@ def plot(paths: Mapping[str, Tensor], from_flow: Mapping[str, Sequence[float]], 
     axes[0].set_xlim(1, S)
     axes[0].set_ylabel(r"$x_t$")
     write_plot(to, figure)
-
-
-def make(options: ReproduceOptions) -> Path:
-    """Train and compare the networks, and write figure2.md and figure2.png. Returns the page's path."""
-    seeds = range(options.seeds or SEEDS)
-    z = torch.randn(TRAJECTORIES, generator=torch.Generator().manual_seed(NOISE_SEED))
-    plotted_z = torch.special.ndtri((torch.arange(PLOTTED) + 0.5) / PLOTTED)  # evenly spaced quantiles of the noise
-
-    # Train the networks, and sample them.
-    exact_end = trajectories(POINTS.exact_velocity, z)[-1]
-    paths = {"flow": trajectories(POINTS.exact_velocity, plotted_z)}
-    ends: dict[str, list[Tensor]] = {name: [] for name in NETWORKS}  # x at t = s, by training seed
-    for seed in seeds:
-        for name in NETWORKS:
-            net = regress(name, seed)
-            ends[name].append(trajectories(net, z)[-1])
-            paths[name] = trajectories(net, plotted_z)  # the plot shows the last seed
-
-    # Measure how far each network ends from the exact flow, and from the network `full` of the same seed.
-    from_flow, from_full = {}, {}
-    for name in NETWORKS:
-        from_flow[name] = [distance(end, exact_end) for end in ends[name]]
-        from_full[name] = [distance(end, full_end) for end, full_end in zip(ends[name], ends["full"], strict=True)]
-
-    judged = judge_seeds(from_flow, ORDERINGS, FROM_FLOW)
-    path = options.out / "figure2.md"
-    plot(paths, from_flow, path.with_suffix(".png"))
-    rows = []
-    for name, (label, _, _) in NETWORKS.items():
-        rows.append((label, _mean_with_range(from_flow[name]), _mean_with_range(from_full[name])))
-    return write_page(path, rows, seeds, judged, origin(options))
 
 
 def _mean_with_range(distances: Sequence[float]) -> str:

@@ -1,4 +1,14 @@
-"""Writes the page of a table of `pdmd reproduce` in Markdown, the CSV file with its tests, and its row in README.md."""
+"""Writes up one experiment of `pdmd reproduce`: its Markdown page, a CSV file of its tests, and its row in README.md.
+
+An experiment compares models, its "rows", and makes claims about them, such as "phased > sgts". An `Ordering` is the
+finished test of one claim on one metric: it has the first model's lead, a p-value and a verdict. This file computes no
+statistics. `publish` gets the page's sections, and shows each section's orderings as a grid:
+
+    |               | lpips               | optical_flow       |
+    | phased > sgts | **+0.02, p 0.012**  | x 1.05, p 0.4      |
+
+LEGEND below explains the marks. A "part" is one comparison of an experiment, such as that of its images.
+"""
 
 from __future__ import annotations
 
@@ -101,6 +111,24 @@ class Section:
         return "\n\n".join(block for block in blocks if block)
 
 
+def publish(path: Path, title: str, note: str, sections: Sequence[Section], made_by: str) -> Path:
+    """Write a table's page and CSV file, and update its row in README.md. Returns the page's path.
+
+    The page opens with the first paragraph of the `note`, which states the question. The verdict and the rest of the
+    note follow. `made_by` names the command and the commit.
+    """
+    csv_path = path.with_suffix(".csv")
+    orderings = [ordering for page_section in sections for ordering in page_section.orderings]
+    links = f"[Legend](README.md#how-to-read-the-pages), [all tests]({csv_path.name})."
+    question, *details = note.split("\n\n")
+    blocks = [f"# {title}", question, verdict_text(orderings), *details]
+    blocks += [page_section.markdown() for page_section in sections if not page_section.csv_only]
+    write_output(path, "\n\n".join([*blocks, f"{made_by} {links}"]) + "\n")
+    write_output(csv_path, tests_csv(sections), kind="")
+    update_readme(path, title, orderings)
+    return path
+
+
 def origin(options: ReproduceOptions) -> str:
     """Return the sentence that names the command and the commit that made a page."""
     return f"`{options.command}`, commit {provenance.commit_text()}."
@@ -152,24 +180,6 @@ def learning_rates_text(results: Sequence[PartResult], options: ReproduceOptions
     rates = {student.variant.method: student.lr for student in students}
     listed = ", ".join(f"{method} {lr:g}" for method, lr in rates.items())
     return f"Learning rates{source}: {listed}."
-
-
-def publish(path: Path, title: str, note: str, sections: Sequence[Section], made_by: str) -> Path:
-    """Write a table's page and CSV file, and update its row in README.md. Returns the page's path.
-
-    The page opens with the first paragraph of the `note`, which states the question. The verdict and the rest of the
-    note follow. `made_by` names the command and the commit.
-    """
-    csv_path = path.with_suffix(".csv")
-    orderings = [ordering for page_section in sections for ordering in page_section.orderings]
-    links = f"[Legend](README.md#how-to-read-the-pages), [all tests]({csv_path.name})."
-    question, *details = note.split("\n\n")
-    blocks = [f"# {title}", question, verdict_text(orderings), *details]
-    blocks += [page_section.markdown() for page_section in sections if not page_section.csv_only]
-    write_output(path, "\n\n".join([*blocks, f"{made_by} {links}"]) + "\n")
-    write_output(csv_path, tests_csv(sections), kind="")
-    update_readme(path, title, orderings)
-    return path
 
 
 def count_verdicts(orderings: Sequence[Ordering]) -> tuple[int, int, int, int]:

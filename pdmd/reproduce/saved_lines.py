@@ -30,18 +30,6 @@ def lines_file(options: ReproduceOptions, file_stem: str) -> Path:
     return options.out / "results" / f"{file_stem}.jsonl"
 
 
-def write_line(options: ReproduceOptions, file_stem: str, model_name: str, content: Mapping[str, Any]) -> None:
-    """Write `content` as the model's line, replacing an earlier line. The file stays sorted by name."""
-    row = {"model": model_name, **content}
-    line = json.dumps(row | {"sha256": json_sha256(row)}) + "\n"
-    options.runs.mkdir(parents=True, exist_ok=True)
-    with (options.runs / "results.lock").open("ab") as lock:
-        wait_for_lock(lock)  # another process may be saving a result
-        file = lines_file(options, file_stem)
-        others = [text for text in _lines(file_to_read(file)) if _model_in(text) != model_name]
-        write_text(file, "".join(sorted([*others, line], key=_model_in)))
-
-
 def read_line(options: ReproduceOptions, file_stem: str, model_name: str) -> dict[str, Any] | None:
     """Return the model's parsed line, or None if there is none. Raises UserError if the line was edited."""
     file = file_to_read(lines_file(options, file_stem))
@@ -57,6 +45,18 @@ def read_line(options: ReproduceOptions, file_stem: str, model_name: str) -> dic
     if not intact:
         raise UserError(f"{file}: the line of {model_name} was changed; restore it, or delete it to measure again")
     return row
+
+
+def write_line(options: ReproduceOptions, file_stem: str, model_name: str, content: Mapping[str, Any]) -> None:
+    """Write `content` as the model's line, replacing an earlier line. The file stays sorted by name."""
+    row = {"model": model_name, **content}
+    line = json.dumps(row | {"sha256": json_sha256(row)}) + "\n"
+    options.runs.mkdir(parents=True, exist_ok=True)
+    with (options.runs / "results.lock").open("ab") as lock:
+        wait_for_lock(lock)  # another process may be saving a result
+        file = lines_file(options, file_stem)
+        others = [text for text in _lines(file_to_read(file)) if _model_in(text) != model_name]
+        write_text(file, "".join(sorted([*others, line], key=_model_in)))
 
 
 def all_lines(options: ReproduceOptions) -> set[str]:

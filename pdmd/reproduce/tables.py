@@ -1,6 +1,13 @@
-"""Defines the tables of `pdmd reproduce` that compare variants of the methods on the teacher `sprites`, as data.
+"""Defines, as data, the experiments of `pdmd reproduce` that compare distillation methods on the toy teacher `sprites`.
 
-`pdmd --help` reads the names of the tables here, so this module has no slow imports.
+TABLES, at the end, has each experiment by its name. A `Table` is one page. It has one or more `Part`s, each of which
+compares some rows on one kind of samples. A row is a `Variant`, a method with settings. For example, this part claims
+that Phased DMD's clips move more than those of SGTS (DMD with stochastic gradient truncation):
+
+    Part("Clips", "motion", {"sgts": SGTS, "phased": PHASED}, MOTION, claims="phased > sgts")
+
+A "recipe" is a file of training settings, and "fidelity" is prompt accuracy. `pdmd --help` reads the names of the
+tables here, so this module has no slow imports.
 """
 
 from __future__ import annotations
@@ -66,6 +73,7 @@ class Part:
     metrics        the metrics on which the claims are tested. A model that ignores its prompts can seem diverse or
                    lively, so a claim only gets a verdict if its two rows have about equal prompt accuracy
     claims         which row should lead which, such as "phased > sgts; base > phased"
+    tests_fidelity whether the claims are tested on prompt accuracy too
     seeds          the number of training seeds for each row
     looks          how often the data were analysed while training seeds were being added. Each analysis is another
                    chance of a false finding, so the p-values are multiplied by this number

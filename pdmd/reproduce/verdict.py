@@ -1,12 +1,16 @@
 """The statistical tests with which `pdmd reproduce` decides whether one model leads another. Pure functions.
 
+An experiment makes claims such as "phased > sgts". An `Ordering` is the test of one claim on one metric. Its data are
+the leads: the first model's value minus the second's, for each training seed and prompt. A "row" is one of the compared
+models, a "part" is a set of rows with their claims, and "fidelity" is prompt accuracy. Start at `judge_part`.
+
 Each ordering is tested twice. The test over prompts averages over training seeds, and asks whether the lead would hold
 for new prompts. The test over training seeds averages over prompts, and asks whether it would hold for new students. An
 ordering needs both tests, so its p-value is the larger of the two. With one training seed there is no second test and
 no verdict.
 
 Samples that miss their prompt can pass for diversity and motion. So diversity and motion are judged only between models
-of about equal fidelity. Their fidelity must also be near the base's.
+of about equal fidelity. Their fidelity must also be near that of the base model, which is their teacher.
 """
 
 from __future__ import annotations
@@ -71,6 +75,24 @@ class Ordering:
     def claim(self) -> str:
         """The ordering as the pages print it, such as "phased > sgts"."""
         return f"{self.first} > {self.second}"
+
+
+def judge_part(part: Part, rows: Mapping[str, RowValues]) -> list[Ordering]:
+    """Return the verdict on every claim of a comparison, for each of its metrics that the rows have.
+
+    Holm's method adjusts the p-values over the claims, separately for each metric.
+    """
+    metrics = [metric for metric in part.metrics if metric in rows[BASE]]
+    if part.tests_fidelity:
+        metrics.insert(0, "fidelity")
+    orderings = []
+    for metric in metrics:
+        family = []
+        for pair in part.pairs:
+            reason = "" if metric == "fidelity" else why_rows_are_unequal(rows, pair)
+            family.append(ordering_of(metric, pair, leads(rows, pair, metric), reason))
+        orderings += with_verdicts(family, part.looks)
+    return orderings
 
 
 def ordering_of(metric: str, pair: tuple[str, str], leads: np.ndarray, reason: str) -> Ordering:
@@ -246,21 +268,3 @@ def why_rows_are_unequal(rows: Mapping[str, RowValues], pair: tuple[str, str]) -
     return why_fidelities_differ(
         mean_fidelity(first), mean_fidelity(second), mean_fidelity(BASE), first_is_base=first == BASE
     )
-
-
-def judge_part(part: Part, rows: Mapping[str, RowValues]) -> list[Ordering]:
-    """Return the verdict on every claim of a comparison, for each of its metrics that the rows have.
-
-    Holm's method adjusts the p-values over the claims, separately for each metric.
-    """
-    metrics = [metric for metric in part.metrics if metric in rows[BASE]]
-    if part.tests_fidelity:
-        metrics.insert(0, "fidelity")
-    orderings = []
-    for metric in metrics:
-        family = []
-        for pair in part.pairs:
-            reason = "" if metric == "fidelity" else why_rows_are_unequal(rows, pair)
-            family.append(ordering_of(metric, pair, leads(rows, pair, metric), reason))
-        orderings += with_verdicts(family, part.looks)
-    return orderings

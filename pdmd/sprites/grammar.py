@@ -26,32 +26,6 @@ MOTIONS = {"still": "standing still", **{d: f"moving {d}" for d in DIRECTIONS}, 
 PLACES = {name: f"at {name}" if name == "night" else f"on {name}" for name in GROUNDS}
 
 
-def plural(shape: str) -> str:
-    return shape + ("es" if shape == "cross" else "s")
-
-
-def _meanings() -> dict[str, tuple[str, str]]:
-    meanings = {}
-    for name in ("size", "colour", "shape", "speed"):  # these values are their own words
-        for value in FACTORS[name]:
-            meanings[value] = (name, value)
-    for shape in FACTORS["shape"]:
-        meanings[plural(shape)] = ("shape", shape)
-    for name, phrases in (("count", COUNTS), ("motion", MOTIONS), ("ground", PLACES)):
-        for value, phrase in phrases.items():
-            meanings[phrase] = (name, value)
-    return meanings
-
-
-#: The factor and the value that each phrase of one or two words states, such as "on sand": ("ground", "sand").
-MEANINGS = _meanings()
-VOCABULARY = tuple(sorted({"any", "shape", "shapes", "moving", *" ".join(MEANINGS).split()}))
-EXAMPLE = "two small red circles moving left quickly on sand"
-
-#: Probability that a training prompt states a factor.
-STATED_PROBABILITY = 0.6
-
-
 def prompt(stated: Mapping[str, str]) -> str:
     """Return the prompt that states these factors, or "" if there are none.
 
@@ -94,6 +68,32 @@ def parse(text: str) -> dict[str, str]:
         if prompt(stated) == text:
             return stated
     raise ValueError(f"not a prompt of the built-in world: {text!r}")
+
+
+def plural(shape: str) -> str:
+    return shape + ("es" if shape == "cross" else "s")
+
+
+def _meanings() -> dict[str, tuple[str, str]]:
+    meanings = {}
+    for name in ("size", "colour", "shape", "speed"):  # these values are their own words
+        for value in FACTORS[name]:
+            meanings[value] = (name, value)
+    for shape in FACTORS["shape"]:
+        meanings[plural(shape)] = ("shape", shape)
+    for name, phrases in (("count", COUNTS), ("motion", MOTIONS), ("ground", PLACES)):
+        for value, phrase in phrases.items():
+            meanings[phrase] = (name, value)
+    return meanings
+
+
+#: The factor and the value that each phrase of one or two words states, such as "on sand": ("ground", "sand").
+MEANINGS = _meanings()
+VOCABULARY = tuple(sorted({"any", "shape", "shapes", "moving", *" ".join(MEANINGS).split()}))
+EXAMPLE = "two small red circles moving left quickly on sand"
+
+#: Probability that a training prompt states a factor.
+STATED_PROBABILITY = 0.6
 
 
 def held_out(text: str) -> bool:

@@ -61,36 +61,6 @@ class _Object:
     overlaps: np.ndarray  # intersection over union with each shape's template
 
 
-def fidelity(stated: Mapping[str, str], reading: Reading) -> float:
-    """Return the share of a prompt's stated factors that the clip shows, in [0, 1], or NaN if none is stated."""
-    if not stated:
-        return float("nan")
-    return float(np.mean([reading.factors.get(name) == value for name, value in stated.items()]))
-
-
-def track_distance(first: np.ndarray, second: np.ndarray) -> float | None:
-    """Return the mean distance in pixels between two tracks, over the frames in which both show objects.
-
-    Returns None if there is no such frame.
-    """
-    distances = np.linalg.norm(first - second, axis=1)
-    return float(np.nanmean(distances)) if np.isfinite(distances).any() else None
-
-
-def mean_flow(reading: Reading) -> float | None:
-    """Return the mean length of the optical flow over all pixels, in pixels per frame.
-
-    This is the objects' speed times the share of the frame that they cover. Returns None if the count or the speed
-    cannot be read.
-    """
-    count = reading.factors["count"]
-    if count is None or not np.isfinite(reading.speed):
-        return None
-    objects = 1 + world.FACTORS["count"].index(count)  # "one" is 1, and "two" is 2
-    covered = objects * np.pi * reading.radius**2
-    return float(reading.speed * covered / world.SIZE**2)
-
-
 def read(video: np.ndarray) -> Reading:
     """Return what a video, uint8 (frames, 64, 64, 3) in RGB, shows. An image is a video of one frame.
 
@@ -131,6 +101,36 @@ def read(video: np.ndarray) -> Reading:
     if motion not in (None, "still"):
         factors["speed"] = "quickly" if speed > SPEED_BORDER else "slowly"
     return Reading(factors, radius, track, speed)
+
+
+def fidelity(stated: Mapping[str, str], reading: Reading) -> float:
+    """Return the share of a prompt's stated factors that the clip shows, in [0, 1], or NaN if none is stated."""
+    if not stated:
+        return float("nan")
+    return float(np.mean([reading.factors.get(name) == value for name, value in stated.items()]))
+
+
+def track_distance(first: np.ndarray, second: np.ndarray) -> float | None:
+    """Return the mean distance in pixels between two tracks, over the frames in which both show objects.
+
+    Returns None if there is no such frame.
+    """
+    distances = np.linalg.norm(first - second, axis=1)
+    return float(np.nanmean(distances)) if np.isfinite(distances).any() else None
+
+
+def mean_flow(reading: Reading) -> float | None:
+    """Return the mean length of the optical flow over all pixels, in pixels per frame.
+
+    This is the objects' speed times the share of the frame that they cover. Returns None if the count or the speed
+    cannot be read.
+    """
+    count = reading.factors["count"]
+    if count is None or not np.isfinite(reading.speed):
+        return None
+    objects = 1 + world.FACTORS["count"].index(count)  # "one" is 1, and "two" is 2
+    covered = objects * np.pi * reading.radius**2
+    return float(reading.speed * covered / world.SIZE**2)
 
 
 def _most_common_count(counts: Sequence[int]) -> tuple[int, str | None]:

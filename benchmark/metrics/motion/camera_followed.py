@@ -30,6 +30,25 @@ TOLERANCE = 1e-7  # of the short side: the smallest deviation, for flow that the
 SLIGHT_MOTION = 0.02  # of the short side, over the whole clip: less motion hardly counts
 
 
+class CameraFollowed:
+    """Measures whether the camera of one clip moves as its prompt says."""
+
+    def __init__(self, clip: ClipView) -> None:
+        self.clip = clip
+        self.path = CameraPath(clip.height, clip.width)
+
+    def add(self, pair: PairFlow) -> None:
+        if pair.stride == 1:  # consecutive frames; pairs that skip frames would count the same motion again
+            self.path.add(pair.flow)
+
+    def value(self) -> float:
+        if self.clip.frames == 1:
+            raise ValueError(ONE_FRAME)
+        right, up, forward = self.path.moved.tolist()
+        self.clip.facts.update(camera_right=right, camera_up=up, camera_in=forward)
+        return self.path.followed(stated_move(self.clip.prompt))
+
+
 def stated_move(prompt: str) -> str:
     """Return the camera's move in a prompt, such as "right" for "The camera pans right".
 
@@ -104,25 +123,6 @@ class CameraPath:
             return SLIGHT_MOTION / motion
         component, sign = MOVES[move]
         return sign * float(self.moved[component]) / motion + 0.0  # 0, not -0
-
-
-class CameraFollowed:
-    """Measures whether the camera of one clip moves as its prompt says."""
-
-    def __init__(self, clip: ClipView) -> None:
-        self.clip = clip
-        self.path = CameraPath(clip.height, clip.width)
-
-    def add(self, pair: PairFlow) -> None:
-        if pair.stride == 1:  # consecutive frames; pairs that skip frames would count the same motion again
-            self.path.add(pair.flow)
-
-    def value(self) -> float:
-        if self.clip.frames == 1:
-            raise ValueError(ONE_FRAME)
-        right, up, forward = self.path.moved.tolist()
-        self.clip.facts.update(camera_right=right, camera_up=up, camera_in=forward)
-        return self.path.followed(stated_move(self.clip.prompt))
 
 
 def details(prompts: ClipsByPrompt) -> dict[str, Any]:

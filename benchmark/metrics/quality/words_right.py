@@ -17,6 +17,22 @@ from ..common.spec import OFF_PROMPT, MetricSpec, share
 QUOTED = re.compile(r'"([^"]*)"|“([^”]*)”')  # straight or curly quotation marks
 
 
+def of_sample(sample: SampleView) -> float:
+    """Return the value of an image, or of a clip's first frame. `sample.network` is an OCR model.
+
+    What was read is stored in `sample.facts["read"]`, which becomes a column in the result's table of samples. Raises
+    ValueError if the prompt quotes no word, or if it asks for a letter that the model does not know.
+    """
+    first_frame = next(iter(sample.frames))
+    sample.facts["read"] = ""
+    words = asked_words(sample.prompt)
+    if not words:
+        raise ValueError("its prompt has no words in quotation marks")
+    lines = sample.network.read_for(words, first_frame)
+    sample.facts["read"] = " | ".join(lines)
+    return words_right(words, lines)
+
+
 def asked_words(prompt: str) -> list[str]:
     """Return the words that a prompt has in double quotation marks. Punctuation on its own is no word."""
     quoted = " ".join(a or b for a, b in QUOTED.findall(prompt))
@@ -49,15 +65,6 @@ def word_accuracy(words: Iterable[str], lines: Iterable[str]) -> float:
     """
     read = {word for line in lines for word in line.lower().split()}
     return mean(word.lower() in read for word in words)
-
-
-def of_sample(sample: SampleView) -> float:
-    """Return the value of an image, or of a clip's first frame.
-
-    `sample.network` is the text reader of features/ocr.py. It also stores what it has read in `sample.facts["read"]`.
-    """
-    first_frame = next(iter(sample.frames))
-    return sample.network.words_right(sample.prompt, first_frame, sample.facts)
 
 
 def details(prompts: ClipsByPrompt) -> dict[str, Any]:

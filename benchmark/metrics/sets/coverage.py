@@ -27,6 +27,11 @@ SPEC = MetricSpec(
 )
 
 
+def coverage(reference: np.ndarray, samples: np.ndarray) -> float:
+    """Return the share of the reference's neighbourhoods that hold a sample (Naeem et al., arXiv 2002.09797)."""
+    return float(covered(reference, samples).mean())
+
+
 def neighbourhoods(reference: np.ndarray, neighbours: int) -> np.ndarray:
     """Return the edge of each row's neighbourhood (n,): the row's cosine with its `neighbours`-th nearest other row."""
     rank = -neighbours - 1  # counted from the largest cosine, which is that of the row with itself
@@ -37,11 +42,6 @@ def covered(reference: np.ndarray, samples: np.ndarray, neighbours: int = NEIGHB
     """Return for each row of the reference whether a sample lies in its neighbourhood, bool (n,)."""
     nearest = np.concatenate([block.max(1) for block in cosine_blocks(reference, samples)])
     return nearest >= neighbourhoods(reference, neighbours) - TIE
-
-
-def coverage(reference: np.ndarray, samples: np.ndarray) -> float:
-    """Return the share of the reference's neighbourhoods that hold a sample (Naeem et al., arXiv 2002.09797)."""
-    return float(covered(reference, samples).mean())
 
 
 def expected_coverage(references: int, samples: int, neighbours: int) -> float:

@@ -1,7 +1,11 @@
 """Confidence intervals for the metrics that compare a set of samples with a reference set, such as coverage.
 
-Such a metric is no mean over prompts, so its error is estimated by the jackknife. Groups are left out of both sets, so
-the interval includes the chance in drawing the reference.
+Such a metric is no mean over prompts, so its error is estimated by the jackknife. Both sets of embeddings are split
+into GROUPS groups. A "replicate" is the metric's value with some groups left out, and the spread of the replicates
+gives the error. Groups are left out of both sets, so the interval includes the chance in drawing the reference.
+
+    replicates = SMOOTH.replicates(metric, reference, samples)
+    estimate = SMOOTH.interval(metric(reference, samples), replicates)
 """
 
 from __future__ import annotations

@@ -25,6 +25,15 @@ SPEC = MetricSpec(
 )
 
 
+def kernel_distance(reference: np.ndarray, samples: np.ndarray) -> float:
+    """Return 1000 times the unbiased squared MMD, with KID's kernel (Bińkowski et al., arXiv 1801.01401).
+
+    Its expected value is 0 for two draws of one distribution, whatever their sizes.
+    """
+    across = _kernel_sum(reference, samples) / (len(reference) * len(samples))
+    return 1000 * (_kernel_mean_within(reference) + _kernel_mean_within(samples) - 2 * across)
+
+
 def _kernel_sum(a: np.ndarray, b: np.ndarray) -> float:
     """Return the kernel's sum over all pairs of a row of `a` and a row of `b`."""
     total = 0.0
@@ -38,15 +47,6 @@ def _kernel_mean_within(a: np.ndarray) -> float:
     """Return the kernel's mean over all pairs of different rows of one set."""
     diagonal = ((1 + (a * a).sum(1, dtype=np.float64)) ** 3).sum()
     return float(_kernel_sum(a, a) - diagonal) / (len(a) * (len(a) - 1))
-
-
-def kernel_distance(reference: np.ndarray, samples: np.ndarray) -> float:
-    """Return 1000 times the unbiased squared MMD, with KID's kernel (Bińkowski et al., arXiv 1801.01401).
-
-    Its expected value is 0 for two draws of one distribution, whatever their sizes.
-    """
-    across = _kernel_sum(reference, samples) / (len(reference) * len(samples))
-    return 1000 * (_kernel_mean_within(reference) + _kernel_mean_within(samples) - 2 * across)
 
 
 def paired_kernel_distance(twins: np.ndarray, samples: np.ndarray) -> float:

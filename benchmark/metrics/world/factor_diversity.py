@@ -20,6 +20,38 @@ from ..common.inputs import ClipsByPrompt, SeedsView
 from ..common.spec import ALIKE, MetricSpec, bounded
 
 
+def factor_diversity(samples: SeedsView) -> float:
+    """Return the metric for the samples of one prompt: the mean `entropy` of the factors that it leaves open."""
+    assert samples.reader
+    return mean(open_entropies(samples.reader, samples.prompt, samples.readings).values())
+
+
+def open_entropies(reader: Reader, prompt: str, readings: Sequence[Mapping[str, str | None]]) -> dict[str, float]:
+    """Return the `factor_entropies` of a prompt's samples. The reader knows the factors, and which of them the prompt
+    states."""
+    choices = reader.choices(clips=True)
+    return factor_entropies(readings, reader.stated(prompt), {name: choices[name] for name in readings[0]})
+
+
+def factor_entropies(
+    readings: Sequence[Mapping[str, str | None]], stated: Iterable[str], values: Mapping[str, int]
+) -> dict[str, float]:
+    """Return the `entropy` of each factor that a prompt leaves open, by the factor's name.
+
+    `readings` has the factors that were read in each of the prompt's samples. `stated` names the factors that the
+    prompt states, and `values` has each factor's number of possible values. Raises ValueError if the prompt states
+    every factor.
+    """
+    stated = set(stated)
+    entropies = {}
+    for name, count in values.items():
+        if name not in stated:
+            entropies[name] = entropy([reading[name] for reading in readings], count)
+    if not entropies:
+        raise ValueError("the prompt leaves no factor open")
+    return entropies
+
+
 def entropy(readings: Sequence[str | None], values: int) -> float:
     """Return how evenly n readings of a factor spread over its possible values, of which there are `values`.
 
@@ -47,38 +79,6 @@ def expected_entropy(n: int, values: int) -> float:
     counts = np.arange(1, n + 1)
     per_value = -(binom.pmf(counts, n, 1 / values) * counts / n * np.log(counts / n)).sum()
     return values * float(per_value) / math.log(min(n, values))
-
-
-def factor_entropies(
-    readings: Sequence[Mapping[str, str | None]], stated: Iterable[str], values: Mapping[str, int]
-) -> dict[str, float]:
-    """Return the `entropy` of each factor that a prompt leaves open, by the factor's name.
-
-    `readings` has the factors that were read in each of the prompt's samples. `stated` names the factors that the
-    prompt states, and `values` has each factor's number of possible values. Raises ValueError if the prompt states
-    every factor.
-    """
-    stated = set(stated)
-    entropies = {}
-    for name, count in values.items():
-        if name not in stated:
-            entropies[name] = entropy([reading[name] for reading in readings], count)
-    if not entropies:
-        raise ValueError("the prompt leaves no factor open")
-    return entropies
-
-
-def open_entropies(reader: Reader, prompt: str, readings: Sequence[Mapping[str, str | None]]) -> dict[str, float]:
-    """Return the `factor_entropies` of a prompt's samples. The reader knows the factors, and which of them the prompt
-    states."""
-    choices = reader.choices(clips=True)
-    return factor_entropies(readings, reader.stated(prompt), {name: choices[name] for name in readings[0]})
-
-
-def factor_diversity(samples: SeedsView) -> float:
-    """Return the metric for the samples of one prompt: the mean `entropy` of the factors that it leaves open."""
-    assert samples.reader
-    return mean(open_entropies(samples.reader, samples.prompt, samples.readings).values())
 
 
 def details(prompts: ClipsByPrompt) -> dict[str, Any]:

@@ -23,6 +23,34 @@ GROUPS = 20  # the prompts are split into at most this many groups, of which the
 MIN_PROMPTS = 4
 
 
+@dataclass(frozen=True)
+class Distance:
+    """The Fréchet distance between two models.
+
+    value     the distance without its bias
+    interval  the confidence interval of `value`
+    biased    the plain estimate, which few samples make too large
+    samples   the number of samples of each model
+    """
+
+    value: float
+    interval: stats.Interval
+    biased: float
+    samples: int
+
+
+def frechet_sprites(model: Sequence[BySeed], base: Sequence[BySeed]) -> Distance:
+    """Return the distance between two models. Each argument has every prompt's embeddings by seed, and both must have
+    the same prompts and seeds."""
+    x = np.concatenate([with_deviations(samples) for samples in model])
+    y = np.concatenate([with_deviations(samples) for samples in base])
+    prompt_of_row = np.repeat(np.arange(len(model)), [len(samples) for samples in model])
+    count = min(GROUPS, len(model))
+    groups = [np.flatnonzero(prompt_of_row % count == k) for k in range(count)]
+    value, interval = jackknife(groups, lambda rows: frechet_distance(x[rows], y[rows]))
+    return Distance(value, interval, frechet_distance(x, y), len(x))
+
+
 def with_deviations(samples: BySeed) -> np.ndarray:
     """Return one prompt's embeddings (n, d), each followed by its deviation from their mean: (n, 2 d).
 
@@ -50,34 +78,6 @@ def jackknife(groups: Sequence[np.ndarray], statistic: Callable[[np.ndarray], fl
     )
     method = f"jackknife over {g} groups of prompts"
     return float(value), stats.Interval(float(value - half), float(value + half), stats.LEVEL, method)
-
-
-@dataclass(frozen=True)
-class Distance:
-    """The Fréchet distance between two models.
-
-    value     the distance without its bias
-    interval  the confidence interval of `value`
-    biased    the plain estimate, which few samples make too large
-    samples   the number of samples of each model
-    """
-
-    value: float
-    interval: stats.Interval
-    biased: float
-    samples: int
-
-
-def frechet_sprites(model: Sequence[BySeed], base: Sequence[BySeed]) -> Distance:
-    """Return the distance between two models. Each argument has every prompt's embeddings by seed, and both must have
-    the same prompts and seeds."""
-    x = np.concatenate([with_deviations(samples) for samples in model])
-    y = np.concatenate([with_deviations(samples) for samples in base])
-    prompt_of_row = np.repeat(np.arange(len(model)), [len(samples) for samples in model])
-    count = min(GROUPS, len(model))
-    groups = [np.flatnonzero(prompt_of_row % count == k) for k in range(count)]
-    value, interval = jackknife(groups, lambda rows: frechet_distance(x[rows], y[rows]))
-    return Distance(value, interval, frechet_distance(x, y), len(x))
 
 
 SPEC = MetricSpec(

@@ -31,6 +31,25 @@ MIN_INTERVAL, MAX_INTERVAL = 10.0, 600.0
 Update = Callable[[float, int], None]
 
 
+def progress_bars(quiet: bool = False) -> Progress:
+    """Return an empty set of bars that suits standard error: for a terminal or for a log. `quiet` bars show nothing."""
+    no_wrap = Column(no_wrap=True)
+    columns = (Description(), BarColumn(24), MofNCompleteColumn(table_column=no_wrap), TimeLeft(table_column=no_wrap))
+    if not (quiet or sys.stderr.isatty()):
+        # force_terminal=False overrides the variable FORCE_COLOR, since a log has no use for control characters.
+        return LogBars(*columns, console=Console(stderr=True, force_terminal=False))
+    # Warnings pass through this console while the bars are shown. soft_wrap keeps it from breaking their commands.
+    return TerminalBars(*columns, console=Console(stderr=True, quiet=quiet, soft_wrap=True), disable=quiet)
+
+
+def add_bar(bars: Progress, text: str) -> Update:
+    """Add a bar, and return the function that moves it: `update(done, total)`.
+
+    The first call starts the bar's clock, so work that was done before the run does not shorten the time left.
+    """
+    return _BarPart(bars, bars.add_task(visible(text), total=None))
+
+
 def announce(text: str) -> None:
     """Say that some slow work begins, such as loading a model, but only on a terminal."""
     if sys.stderr.isatty():
@@ -151,25 +170,6 @@ class LogBars(Progress):
 def log_line(bars: Progress, text: str) -> None:
     """Write a line above the bars. In a log file it is not wrapped."""
     print_line(text, bars.console)
-
-
-def progress_bars(quiet: bool = False) -> Progress:
-    """Return an empty set of bars that suits standard error: for a terminal or for a log. `quiet` bars show nothing."""
-    no_wrap = Column(no_wrap=True)
-    columns = (Description(), BarColumn(24), MofNCompleteColumn(table_column=no_wrap), TimeLeft(table_column=no_wrap))
-    if not (quiet or sys.stderr.isatty()):
-        # force_terminal=False overrides the variable FORCE_COLOR, since a log has no use for control characters.
-        return LogBars(*columns, console=Console(stderr=True, force_terminal=False))
-    # Warnings pass through this console while the bars are shown. soft_wrap keeps it from breaking their commands.
-    return TerminalBars(*columns, console=Console(stderr=True, quiet=quiet, soft_wrap=True), disable=quiet)
-
-
-def add_bar(bars: Progress, text: str) -> Update:
-    """Add a bar, and return the function that moves it: `update(done, total)`.
-
-    The first call starts the bar's clock, so work that was done before the run does not shorten the time left.
-    """
-    return _BarPart(bars, bars.add_task(visible(text), total=None))
 
 
 def add_joint_bar(bars: Progress, text: str, sizes: Sequence[int]) -> list[Update]:

@@ -95,6 +95,21 @@ FEATURES = {
 }
 
 
+def require(name: str, user: str | None = None) -> None:
+    """Check that the feature `name` can run, and raise LibraryError otherwise.
+
+    `user` is the model or file that needs the feature. The message names it in place of the feature's title.
+    """
+    if problem := problem_of(name):
+        raise LibraryError(f"{user or FEATURES[name].title} {problem}")
+
+
+def problem_of(name: str) -> str:
+    """Return a message that says what a feature lacks and what to do, or an empty string if the feature can run."""
+    lacking = unmet(name)
+    return advice_on(lacking) if lacking else ""
+
+
 def unmet(name: str) -> dict[str, str]:
     """Return the packages that are missing or too old for a feature, each with the first version that would work."""
     feature = FEATURES[name]
@@ -107,12 +122,6 @@ def unmet(name: str) -> dict[str, str]:
         if is_before(package, first_good) and not is_before(package, first_bad):
             lacking[package] = first_good
     return lacking
-
-
-def problem_of(name: str) -> str:
-    """Return a message that says what a feature lacks and what to do, or an empty string if the feature can run."""
-    lacking = unmet(name)
-    return advice_on(lacking) if lacking else ""
 
 
 def advice_on(lacking: Mapping[str, str]) -> str:
@@ -133,15 +142,6 @@ def advice_on(lacking: Mapping[str, str]) -> str:
         if package not in missing:
             needs.append(f"{package} {floor} or newer, but this is {version_of(package)}")
     return f"needs {', and '.join(needs)}; run: {install_command(lacking)}"
-
-
-def require(name: str, user: str | None = None) -> None:
-    """Check that the feature `name` can run, and raise LibraryError otherwise.
-
-    `user` is the model or file that needs the feature. The message names it in place of the feature's title.
-    """
-    if problem := problem_of(name):
-        raise LibraryError(f"{user or FEATURES[name].title} {problem}")
 
 
 def missing_module(module: str) -> str:

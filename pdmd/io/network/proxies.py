@@ -2,6 +2,10 @@
 
 It knows the errors of three HTTP clients: urllib, and the hub's, which is httpx or requests. They wrap errors in their
 own classes, so some causes are recognised by their text. No message shows a proxy's user or password.
+
+A download that has failed asks two questions, and each answer is a line for the user or "". `setup_fault` asks whether
+a certificate is not trusted, or a variable such as HTTPS_PROXY has an unusable address. `proxy_fault` asks whether the
+proxy itself has refused the request, or could not be reached.
 """
 
 from __future__ import annotations

@@ -29,6 +29,54 @@ BROKEN_CONNECTIONS = ConnectionResetError, ConnectionAbortedError, BrokenPipeErr
 EARLY_ENDS = "IncompleteRead", "SSLEOFError", "RemoteProtocolError"
 
 
+def is_transient(error: BaseException) -> bool:
+    """Return whether the same request may succeed in a few seconds.
+
+    That holds for a timeout, a broken connection, a rate limit and an error of the server. It does not hold for a
+    refusal such as 403 or 404. An unknown host or a refused connection is not transient either, so that an offline
+    machine gets its error at once.
+    """
+    status = status_of(error)
+    if status is not None:
+        return _is_transient_status(status)
+    for cause in causes(error):
+        if isinstance(cause, BROKEN_CONNECTIONS) or type(cause).__name__ in EARLY_ENDS:
+            return True
+    return is_timeout(error)
+
+
+def with_retries(request: Callable[[], Answer], should_retry: Callable[[Exception], bool] = is_transient) -> Answer:
+    """Return the result of `request`, which is repeated as long as it fails transiently.
+
+    It is repeated after each of the PAUSES, or after the time that the server asks for. Each wait is announced by a
+    warning. Raises the error of the last attempt.
+    """
+    waits: list[int] = []
+    while True:
+        try:
+            return request()
+        except Exception as error:  # each HTTP client has its own classes
+            asked = asked_wait(error)
+            most_retries = len(PAUSES) if asked is None else ASKED_RETRIES
+            pause = PAUSES[min(len(waits), len(PAUSES) - 1)]
+            waits.append(max(pause, asked or 0))
+            if not should_retry(error) or len(waits) > most_retries or sum(waits) > LONGEST_WAIT:
+                raise
+            reason = f", as the server asks (pdmd waits up to {LONGEST_WAIT} s)" if waits[-1] == asked else ""
+            warn(f"{first_line(error)}; retrying in {waits[-1]} s{reason}")
+        time.sleep(waits[-1])
+
+
+def when_to_retry(error: BaseException) -> str:
+    """Return the advice for a transient error after the last attempt."""
+    asked = asked_wait(error)
+    if not asked:
+        return "try again later"
+    minutes = f" ({math.ceil(asked / 60)} minutes)" if asked > LONGEST_WAIT else ""
+    limit = f", since pdmd itself waits at most {LONGEST_WAIT} s" if asked > LONGEST_WAIT else ""
+    return f"the server asks to wait {asked} s{minutes}, so try again then{limit}"
+
+
 def _answer_behind(error: BaseException) -> tuple[int | None, Any]:
     """Return the HTTP status and the headers behind an error, or (None, {}) if the server did not answer."""
     from urllib.error import HTTPError  # slow to import
@@ -90,51 +138,3 @@ def _is_transient_status(status: int) -> bool:
 def is_timeout(error: BaseException) -> bool:
     """Return whether a request failed because the server stayed silent."""
     return any(isinstance(cause, TimeoutError) for cause in causes(error))
-
-
-def is_transient(error: BaseException) -> bool:
-    """Return whether the same request may succeed in a few seconds.
-
-    That holds for a timeout, a broken connection, a rate limit and an error of the server. It does not hold for a
-    refusal such as 403 or 404. An unknown host or a refused connection is not transient either, so that an offline
-    machine gets its error at once.
-    """
-    status = status_of(error)
-    if status is not None:
-        return _is_transient_status(status)
-    for cause in causes(error):
-        if isinstance(cause, BROKEN_CONNECTIONS) or type(cause).__name__ in EARLY_ENDS:
-            return True
-    return is_timeout(error)
-
-
-def with_retries(request: Callable[[], Answer], should_retry: Callable[[Exception], bool] = is_transient) -> Answer:
-    """Return the result of `request`, which is repeated as long as it fails transiently.
-
-    It is repeated after each of the PAUSES, or after the time that the server asks for. Each wait is announced by a
-    warning. Raises the error of the last attempt.
-    """
-    waits: list[int] = []
-    while True:
-        try:
-            return request()
-        except Exception as error:  # each HTTP client has its own classes
-            asked = asked_wait(error)
-            most_retries = len(PAUSES) if asked is None else ASKED_RETRIES
-            pause = PAUSES[min(len(waits), len(PAUSES) - 1)]
-            waits.append(max(pause, asked or 0))
-            if not should_retry(error) or len(waits) > most_retries or sum(waits) > LONGEST_WAIT:
-                raise
-            reason = f", as the server asks (pdmd waits up to {LONGEST_WAIT} s)" if waits[-1] == asked else ""
-            warn(f"{first_line(error)}; retrying in {waits[-1]} s{reason}")
-        time.sleep(waits[-1])
-
-
-def when_to_retry(error: BaseException) -> str:
-    """Return the advice for a transient error after the last attempt."""
-    asked = asked_wait(error)
-    if not asked:
-        return "try again later"
-    minutes = f" ({math.ceil(asked / 60)} minutes)" if asked > LONGEST_WAIT else ""
-    limit = f", since pdmd itself waits at most {LONGEST_WAIT} s" if asked > LONGEST_WAIT else ""
-    return f"the server asks to wait {asked} s{minutes}, so try again then{limit}"

@@ -1,6 +1,11 @@
 """Finds the modules that a user's Python file imports, by reading its syntax tree. Nothing here runs the user's code.
 
-A "user's module" is one that is not installed, so it belongs neither to the standard library nor to site-packages.
+A user can define a model, a trainer or a metric in a file. pdmd identifies that code by a checksum, so that a cached
+result is not reused after an edit. If model.py has `import net`, an edit of net.py must change the checksum too.
+`sha256_with_imports` gives that checksum, and `users_imports` finds the files. A "user's module" is one that is not
+installed, so it belongs neither to the standard library nor to site-packages.
+
+The functions from `syntax_tree` on work within one file, and find the statements that a given function needs.
 """
 
 from __future__ import annotations
@@ -129,80 +134,6 @@ def _is_users_module(module: Path, folder: Path | None) -> bool:
     return not is_installed(module.relative_to(folder))
 
 
-def syntax_tree(file: Path) -> ast.Module:
-    """Return a file's syntax tree. The tree is empty if the file has a syntax error, and so cannot be imported."""
-    try:
-        with warnings.catch_warnings(action="ignore"):  # Python warns of its syntax when it is imported
-            return ast.parse(file.read_bytes())
-    except (SyntaxError, ValueError):
-        return ast.Module([], [])
-
-
-def source_of(node: ast.AST) -> str:
-    """Return a syntax tree as text, in which its names and strings can be searched.
-
-    This is normally `ast.unparse`, and must stay so: the text decides checksums that users have stored in their
-    results. But Python 3.11 cannot unparse an f-string whose braces hold an unprintable character, such as a no-break
-    space. Only in such a tree are the f-strings written as tuples of their parts.
-    """
-    try:
-        return ast.unparse(node)
-    except ValueError:
-        return ast.unparse(_FStringsAsTuples().visit(deepcopy(node)))
-
-
-class _FStringsAsTuples(ast.NodeTransformer):
-    """Replaces each f-string in a syntax tree by a tuple of its parts."""
-
-    def visit_JoinedStr(self, node: ast.JoinedStr) -> ast.Tuple:
-        return ast.Tuple([self.visit(part) for part in node.values])
-
-    def visit_FormattedValue(self, node: ast.FormattedValue) -> ast.Tuple:
-        return ast.Tuple([self.visit(part) for part in (node.value, node.format_spec) if part])
-
-
-def without_main_block(tree: ast.Module) -> list[ast.stmt]:
-    """Return a module's statements without those under `if __name__ == "__main__"`, which an import does not run."""
-    statements = []
-    for node in tree.body:
-        if isinstance(node, ast.If) and source_of(node.test) == "__name__ == '__main__'":
-            statements += node.orelse
-        else:
-            statements.append(node)
-    return statements
-
-
-def without_unused(
-    defined: Mapping[ast.stmt, set[str]], wanted: Iterable[str], names_in: Callable[[list[ast.stmt]], set[str]]
-) -> list[ast.stmt]:
-    """Return the statements that the `wanted` names need, directly or through other statements, in their order.
-
-    For example, if `score` is wanted and calls `load`, both functions are returned. A function `plot` that neither of
-    them names is left out.
-
-    `defined` maps each statement to the names that it defines. A statement that defines nothing, such as a bare call,
-    is always needed. `names_in` returns the names that a list of statements uses.
-    """
-    used_names = {*wanted, "*"}  # keeps `from module import *`, which may define any name
-    unused = set(defined)  # all at first; the loop below takes out the needed ones until it finds no more
-
-    def is_needed(statement: ast.stmt) -> bool:
-        names = defined[statement]
-        if not names or "globals" in used_names:  # code that calls globals() may use any name
-            return True
-        return not names.isdisjoint(used_names)
-
-    while needed := [statement for statement in unused if is_needed(statement)]:
-        unused.difference_update(needed)
-        used_names |= names_in(needed)
-    return [statement for statement in defined if statement not in unused]
-
-
-def words_in(statements: list[ast.stmt]) -> set[str]:
-    """Return every word in the statements' source, including the words in strings, which may name something too."""
-    return set(re.findall(r"\w+", source_of(ast.Module(statements, []))))
-
-
 def imports_of(file: Path) -> list[Import]:
     """Return everything that a file imports, also inside its functions. The result is cached until the file changes."""
     return _imports_of(file, file_state(file))
@@ -278,3 +209,77 @@ def folders_among(folders: Sequence[Path], name: str) -> list[Path]:
 
 def _files_of(stem: str) -> list[Path]:
     return [Path(file) for file in (f"{stem}.py", os.path.join(stem, "__init__.py")) if os.path.isfile(file)]
+
+
+def syntax_tree(file: Path) -> ast.Module:
+    """Return a file's syntax tree. The tree is empty if the file has a syntax error, and so cannot be imported."""
+    try:
+        with warnings.catch_warnings(action="ignore"):  # Python warns of its syntax when it is imported
+            return ast.parse(file.read_bytes())
+    except (SyntaxError, ValueError):
+        return ast.Module([], [])
+
+
+def source_of(node: ast.AST) -> str:
+    """Return a syntax tree as text, in which its names and strings can be searched.
+
+    This is normally `ast.unparse`, and must stay so: the text decides checksums that users have stored in their
+    results. But Python 3.11 cannot unparse an f-string whose braces hold an unprintable character, such as a no-break
+    space. Only in such a tree are the f-strings written as tuples of their parts.
+    """
+    try:
+        return ast.unparse(node)
+    except ValueError:
+        return ast.unparse(_FStringsAsTuples().visit(deepcopy(node)))
+
+
+class _FStringsAsTuples(ast.NodeTransformer):
+    """Replaces each f-string in a syntax tree by a tuple of its parts."""
+
+    def visit_JoinedStr(self, node: ast.JoinedStr) -> ast.Tuple:
+        return ast.Tuple([self.visit(part) for part in node.values])
+
+    def visit_FormattedValue(self, node: ast.FormattedValue) -> ast.Tuple:
+        return ast.Tuple([self.visit(part) for part in (node.value, node.format_spec) if part])
+
+
+def without_main_block(tree: ast.Module) -> list[ast.stmt]:
+    """Return a module's statements without those under `if __name__ == "__main__"`, which an import does not run."""
+    statements = []
+    for node in tree.body:
+        if isinstance(node, ast.If) and source_of(node.test) == "__name__ == '__main__'":
+            statements += node.orelse
+        else:
+            statements.append(node)
+    return statements
+
+
+def without_unused(
+    defined: Mapping[ast.stmt, set[str]], wanted: Iterable[str], names_in: Callable[[list[ast.stmt]], set[str]]
+) -> list[ast.stmt]:
+    """Return the statements that the `wanted` names need, directly or through other statements, in their order.
+
+    For example, if `score` is wanted and calls `load`, both functions are returned. A function `plot` that neither of
+    them names is left out.
+
+    `defined` maps each statement to the names that it defines. A statement that defines nothing, such as a bare call,
+    is always needed. `names_in` returns the names that a list of statements uses.
+    """
+    used_names = {*wanted, "*"}  # keeps `from module import *`, which may define any name
+    unused = set(defined)  # all at first; the loop below takes out the needed ones until it finds no more
+
+    def is_needed(statement: ast.stmt) -> bool:
+        names = defined[statement]
+        if not names or "globals" in used_names:  # code that calls globals() may use any name
+            return True
+        return not names.isdisjoint(used_names)
+
+    while needed := [statement for statement in unused if is_needed(statement)]:
+        unused.difference_update(needed)
+        used_names |= names_in(needed)
+    return [statement for statement in defined if statement not in unused]
+
+
+def words_in(statements: list[ast.stmt]) -> set[str]:
+    """Return every word in the statements' source, including the words in strings, which may name something too."""
+    return set(re.findall(r"\w+", source_of(ast.Module(statements, []))))

@@ -1,7 +1,18 @@
 """Writes the page of `pdmd reproduce fast-motion`: how much motion does each distillation method keep?
 
-Motion is a model's mean speed in percent of its teacher's. Blur matters too, because a student that has learnt little
-keeps all motion. The table of methods in the project's README comes from this page.
+The teacher is the toy `pans`, whose camera pans over a landscape. A clip's true speed and blur can be read from its
+latents. Motion is a model's mean speed in percent of its teacher's. Blur matters too, because a student that has learnt
+little keeps all motion. The table of methods in the project's README comes from this page.
+
+`make` has the page's text, and each function below it fills in one table. They use these terms:
+
+    row             a method with its settings, such as PHASED or SGTS
+    trial           one student of a row, with a learning rate and a training seed
+    challenger      a further row that might beat Phased DMD
+    world           the teacher `pans`, or a variant of it with another top speed, network or kind of prompts
+    JudgedStudents  lists each row's trials at the learning rate that was chosen for it
+
+`measured_values` and `motion_and_blur` read saved measurements, and first train and measure a model that has none.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 The protocols in reports/paper fixed the experiment in advance, and this module says the same in code. Each row is first
 tried at three learning rates. The page then reports students with the chosen rates and fresh training seeds.
+
+A "row" is a distillation method with its settings, and a `Trial` is one student of a row. The teacher is the toy
+`pans`, whose camera pans over a landscape, and a `World` is that teacher or a variant of it.
 """
 
 from __future__ import annotations

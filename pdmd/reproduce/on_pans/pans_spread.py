@@ -2,6 +2,9 @@
 
 reports/paper/protocol-diversity.md defines the measures. The latents give the camera's true path, so the true diversity
 is known. The paper's measures, LPIPS and DINOv2's similarity, look at the middle frames of the decoded clips instead.
+
+In `pans`, a camera turns in a circular panorama. A latent has a row for each frame, which is a ring of CELLS cells with
+a bright spot where the camera points. A "path" is that spot's position in each frame. A last row selects the scene.
 """
 
 from __future__ import annotations
@@ -36,6 +39,44 @@ NOISES = 100_000
 MIDDLE = FRAMES // 2
 #: To count modes, velocities are rounded to multiples of this, in cells a frame.
 VELOCITY_STEP = 0.5
+
+
+def spread_and_lpips(latents: dict[str, Tensor], decoded: int, lpips: Any) -> Values:
+    """Return the measures of a model's latents, which are given by prompt. Each measure is a mean over the prompts.
+
+    LPIPS and fidelity (prompt accuracy) use the pixels of each prompt's first `decoded` clips. The other measures use
+    the true paths and the blur of all clips. `lpips` is the benchmark's LPIPS network.
+    """
+    reader = PansReader()
+    by_prompt = []
+    for prompt, x in latents.items():
+        path, blur = path_and_blur(x)
+        clips, perfect_clips = as_clips(x[:decoded]), as_clips(without_blur(x[:decoded]))
+        values = {
+            "lpips": pair_mean(lpips.distances(clips[:, MIDDLE])),
+            "lpips_without_blur": pair_mean(lpips.distances(perfect_clips[:, MIDDLE])),
+            "fidelity": float(np.mean([fidelity(reader, prompt, reader.read(clip)) for clip in clips])),
+            "modes": effective_modes(path),
+            "first_spread": spread(path[:, 0]),
+            "middle_spread": spread(path[:, MIDDLE]),
+            "velocity_spread": spread(velocity_of(path)),
+            "speed": float(velocity_of(path).abs().mean()),
+            "blur": float(blur.mean()),
+        }
+        by_prompt.append(values)
+    means = {}
+    for measure in by_prompt[0]:
+        means[measure] = float(np.mean([values[measure] for values in by_prompt]))
+    return means
+
+
+def similarity(latents: dict[str, Tensor], dinov2: Any) -> Values:
+    """Return the mean cosine of DINOv2's embeddings between the middle frames of each prompt's clips."""
+    by_prompt = []
+    for x in latents.values():
+        embeddings = dinov2.embed(as_clips(x)[:, MIDDLE])
+        by_prompt.append(dict(enumerate(embeddings)))  # `seeds_alike` takes a prompt's embeddings by seed
+    return {"dinov2_similarity": float(seeds_alike(by_prompt).mean())}
 
 
 def prompts_of(world: World, limit: int | None) -> list[str]:
@@ -91,41 +132,3 @@ def effective_modes(path: Tensor) -> float:
 def spread(values: Tensor) -> float:
     """Return the mean distance between two of the values (n,), taken the short way round the ring."""
     return pair_mean(wrapped(values[:, None] - values).abs().numpy())
-
-
-def spread_and_lpips(latents: dict[str, Tensor], decoded: int, lpips: Any) -> Values:
-    """Return the measures of a model's latents, which are given by prompt. Each measure is a mean over the prompts.
-
-    LPIPS and fidelity (prompt accuracy) use the pixels of each prompt's first `decoded` clips. The other measures use
-    the true paths and the blur of all clips. `lpips` is the benchmark's LPIPS network.
-    """
-    reader = PansReader()
-    by_prompt = []
-    for prompt, x in latents.items():
-        path, blur = path_and_blur(x)
-        clips, perfect_clips = as_clips(x[:decoded]), as_clips(without_blur(x[:decoded]))
-        values = {
-            "lpips": pair_mean(lpips.distances(clips[:, MIDDLE])),
-            "lpips_without_blur": pair_mean(lpips.distances(perfect_clips[:, MIDDLE])),
-            "fidelity": float(np.mean([fidelity(reader, prompt, reader.read(clip)) for clip in clips])),
-            "modes": effective_modes(path),
-            "first_spread": spread(path[:, 0]),
-            "middle_spread": spread(path[:, MIDDLE]),
-            "velocity_spread": spread(velocity_of(path)),
-            "speed": float(velocity_of(path).abs().mean()),
-            "blur": float(blur.mean()),
-        }
-        by_prompt.append(values)
-    means = {}
-    for measure in by_prompt[0]:
-        means[measure] = float(np.mean([values[measure] for values in by_prompt]))
-    return means
-
-
-def similarity(latents: dict[str, Tensor], dinov2: Any) -> Values:
-    """Return the mean cosine of DINOv2's embeddings between the middle frames of each prompt's clips."""
-    by_prompt = []
-    for x in latents.values():
-        embeddings = dinov2.embed(as_clips(x)[:, MIDDLE])
-        by_prompt.append(dict(enumerate(embeddings)))  # `seeds_alike` takes a prompt's embeddings by seed
-    return {"dinov2_similarity": float(seeds_alike(by_prompt).mean())}

@@ -1,4 +1,12 @@
-"""Trains and measures the models of the pages `fast-motion` and `diversity`, as their protocols in reports/paper say.
+"""Trains and measures the models of the experiments on `pans`, a toy teacher whose camera pans over a landscape.
+
+A model is a `Teacher`, or a `Trial`, which is one student. Its `World` says whether its teacher is `pans` itself or a
+variant, such as a faster one. The entry point is `measured_values`:
+
+    measured_values(options, [Teacher(), Trial(row, lr=2e-4, seed=0)])  # [{"speed": ..., "blur": ...}, {...}]
+
+By default it measures the true speed and blur, which the latents of this toy give exactly. Other measurements use
+optical flow, or the diversity of the clips. The protocols in reports/paper define them all.
 
 Each measurement is saved as a line in OUT/results/PAGE.jsonl, so a later run continues with the missing measurements,
 and several processes can share the work. A line is only reused while its teacher and its settings stay the same.
@@ -151,27 +159,26 @@ class Trial:
 PansModel = Teacher | Trial
 
 
-@cache
-def _config(method: str, overrides: tuple[str, ...]) -> Config:
-    return make_config(method, PANS.name, None, overrides)
+def measured_values(options: ReproduceOptions, models: Sequence[PansModel], measurement: str = LATENTS) -> list[Values]:
+    """Return the values of each model. Models that have no saved values are trained and measured first.
 
-
-def _teacher_argument(world: World, options: ReproduceOptions) -> FlowModel | str:
-    """Return a world's teacher as `distill` and `load_model` take it.
-
-    `pans` itself goes by its name, as it does in a user's commands.
+    A first pass skips the models that another process is working on, and a second pass waits for them.
     """
-    return PANS.name if world == PANS else teacher_of(world, options.runs)
+    for wait in False, True:
+        for model in models:
+            if not saved_line(options, model, measurement):
+                _measure_and_save(options, model, measurement, wait)
+    lines = [saved_line(options, model, measurement) for model in models]
+    return [line["values"] for line in lines if line]
 
 
-@cache
-def _sha256(file: Path) -> str:
-    return sha256(file)
-
-
-@cache
-def _network(name: str, weights: Path) -> Any:
-    return features.load(name, {name: weights})
+def saved_line(options: ReproduceOptions, model: PansModel, measurement: str) -> dict[str, Any] | None:
+    """Return the saved line of a measurement, or None if there is no line with this teacher and these settings."""
+    line = read_line(options, _results_file(measurement), f"{model.name} {measurement}")
+    identity = _identity(options, model, measurement)
+    if line and identity.items() <= line.items():  # the line has every key and value of the identity
+        return line
+    return None
 
 
 def _identity(options: ReproduceOptions, model: PansModel, measurement: str) -> dict[str, Any]:
@@ -189,28 +196,6 @@ def _identity(options: ReproduceOptions, model: PansModel, measurement: str) -> 
 
 def _results_file(measurement: str) -> str:
     return PANS_DIVERSITY if measurement in (LPIPS, DINOV2) else FAST_MOTION
-
-
-def saved_line(options: ReproduceOptions, model: PansModel, measurement: str) -> dict[str, Any] | None:
-    """Return the saved line of a measurement, or None if there is no line with this teacher and these settings."""
-    line = read_line(options, _results_file(measurement), f"{model.name} {measurement}")
-    identity = _identity(options, model, measurement)
-    if line and identity.items() <= line.items():  # the line has every key and value of the identity
-        return line
-    return None
-
-
-def measured_values(options: ReproduceOptions, models: Sequence[PansModel], measurement: str = LATENTS) -> list[Values]:
-    """Return the values of each model. Models that have no saved values are trained and measured first.
-
-    A first pass skips the models that another process is working on, and a second pass waits for them.
-    """
-    for wait in False, True:
-        for model in models:
-            if not saved_line(options, model, measurement):
-                _measure_and_save(options, model, measurement, wait)
-    lines = [saved_line(options, model, measurement) for model in models]
-    return [line["values"] for line in lines if line]
 
 
 def _measure_and_save(options: ReproduceOptions, model: PansModel, measurement: str, wait: bool) -> None:
@@ -234,6 +219,29 @@ def _measure_and_save(options: ReproduceOptions, model: PansModel, measurement: 
             values = _measure_diversity(options, model, measurement)
         content = _identity(options, model, measurement) | {"values": values, "commit": provenance.commit_text()}
         write_line(options, _results_file(measurement), f"{model.name} {measurement}", content)
+
+
+@cache
+def _config(method: str, overrides: tuple[str, ...]) -> Config:
+    return make_config(method, PANS.name, None, overrides)
+
+
+def _teacher_argument(world: World, options: ReproduceOptions) -> FlowModel | str:
+    """Return a world's teacher as `distill` and `load_model` take it.
+
+    `pans` itself goes by its name, as it does in a user's commands.
+    """
+    return PANS.name if world == PANS else teacher_of(world, options.runs)
+
+
+@cache
+def _sha256(file: Path) -> str:
+    return sha256(file)
+
+
+@cache
+def _network(name: str, weights: Path) -> Any:
+    return features.load(name, {name: weights})
 
 
 def true_motion(model: Sampler, prompts: Sequence[str]) -> Values:

@@ -1,6 +1,8 @@
-"""The teachers of `pdmd reproduce fast-motion`: the built-in teacher `pans`, and variants of it.
+"""The teachers of `pdmd reproduce fast-motion`: the built-in toy teacher `pans`, and variants of it.
 
-The variants show when a method loses motion.
+`pans` is a small MLP whose clips show a camera that pans over a landscape. A `World` describes a variant with another
+network, top speed, CFG scale or kind of prompts, and `teacher_of` returns its teacher. The variants show under which
+conditions a distillation method loses motion.
 """
 
 from __future__ import annotations

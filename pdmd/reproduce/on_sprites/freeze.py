@@ -6,6 +6,9 @@ Their clips from the same prompt and noise are compared.
 
 Composition is measured by the share of equal factors, and by the distance between the objects. Detail is measured by a
 clip's distance from a clean render of what was read in it.
+
+The clips are of the toy world `sprites`, and show moving shapes. A program has read from each clip its "factors", such
+as the shapes' colour and count, and the shapes' positions. This file only compares those saved readings.
 """
 
 from __future__ import annotations
@@ -29,13 +32,6 @@ from .readings import ClipReading, Clips
 SHORT, LONG = "1 x", "4 x"
 #: The names of the three measures on the page.
 SAME, APART, RENDER_ERROR = "factors the same, share", "apart, pixels", "from a clean render, levels"
-
-
-def same_factors(a: ClipReading, b: ClipReading) -> float:
-    """Return the share of factors that are legible and equal in both clips."""
-    names = SpritesReader().choices(clips=True)
-    same = [name for name in names if a.factors[name] is not None and a.factors[name] == b.factors[name]]
-    return len(same) / len(names)
 
 
 def section(results: Sequence[PartResult], options: ReproduceOptions) -> list[Section]:
@@ -81,6 +77,13 @@ def section(results: Sequence[PartResult], options: ReproduceOptions) -> list[Se
 
 {detail_table}"""
     return [Section("Composition and detail", text, judged)]
+
+
+def same_factors(a: ClipReading, b: ClipReading) -> float:
+    """Return the share of factors that are legible and equal in both clips."""
+    names = SpritesReader().choices(clips=True)
+    same = [name for name in names if a.factors[name] is not None and a.factors[name] == b.factors[name]]
+    return len(same) / len(names)
 
 
 def _load_readings(

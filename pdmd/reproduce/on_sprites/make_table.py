@@ -1,4 +1,12 @@
-"""Makes the tables of `pdmd reproduce` that tables.py defines as data."""
+"""Runs an experiment of `pdmd reproduce` on the toy teacher `sprites`, from the training of students to its page.
+
+An experiment, or "table", is data. It consists of parts. Each part names the methods that it compares (its rows), the
+kind of samples that they generate, and its claims, such as "phased > sgts". The command takes two steps:
+
+1. `prepare` chooses each method's learning rate by a sweep, and trains and measures the students that have no saved
+   result. A row has one student for each training seed.
+2. `make` reads the saved results, tests the claims, and writes the page with a picture of some samples.
+"""
 
 from __future__ import annotations
 
@@ -31,6 +39,74 @@ SWEEP_SEED = 0  # so that the student with the chosen learning rate can be reuse
 SWEEP_METRICS = ("fidelity", FRECHET, "factor_diversity", "sprites_distance")
 PICTURE_PROMPTS = 2  # how many prompts a part's picture shows
 PICTURE_FRAMES = 5  # how many frames of a clip it shows
+
+
+def prepare(parts: Sequence[Part], options: ReproduceOptions) -> dict[str, float]:
+    """Train and measure every student that these parts lack. Returns each method's learning rate.
+
+    Each student is measured right after its training, so a crash costs one student at most.
+    """
+    for part in parts:
+        base_model(
+            teacher_of(options, part.sample_kind)
+        )  # raises UserError for a wrong teacher before anything is trained
+    methods_without_lr = []
+    for part in parts:
+        for variant in part.rows.values():
+            if variant.lr is None and variant.method not in methods_without_lr:
+                methods_without_lr.append(variant.method)
+    rates = learning_rates(options, methods_without_lr)
+
+    unmeasured: dict[StudentRun, list[Part]] = {}  # for each student, the parts that still lack its result
+    for part in parts:
+        for student in chain.from_iterable(students_of(part, options, rates).values()):
+            if not find_result(options, part.sample_kind, student, part.with_readings):
+                unmeasured.setdefault(student, []).append(part)
+
+    def benchmark_student(student: StudentRun) -> None:
+        for part in unmeasured[student]:
+            results_of(options, part.sample_kind, [student], part.with_readings)
+
+    # Train seed by seed, so that after an interruption the first seeds are complete in all rows.
+    train_all(options, sorted(unmeasured, key=lambda student: student.seed), benchmark_student)
+    return rates
+
+
+def make(name: str, options: ReproduceOptions, rates: Mapping[str, float]) -> Path:
+    """Write one of TABLES, whose students are already measured. Returns the path of its page."""
+    table = TABLES[name]
+    results = [part_result(part, options, rates) for part in table.parts]
+    sections = [section(result, plot(name, result, options)) for result in results]
+    if name in SECTIONS:
+        sections += SECTIONS[name](results, options)
+    note = f"{table.note}\n\n{learning_rates_text(results, options)}"
+    return publish(options.out / f"{name}.md", table.title, note, sections, origin(options))
+
+
+def part_result(part: Part, options: ReproduceOptions, rates: Mapping[str, float]) -> PartResult:
+    """Read the results of a part's students, and test the part's claims."""
+    students = students_of(part, options, rates)
+    by_name = results_of(options, part.sample_kind, list(chain.from_iterable(students.values())), part.with_readings)
+    results = {BASE: [by_name[BASE]]}
+    for label, row_students in students.items():
+        results[label] = [by_name[student.name] for student in row_students]
+    metrics = ["fidelity"]  # prompt accuracy; always needed, since models that differ in it may get no verdict
+    for name in part.metrics:
+        all_have_column = all(name in saved.rows(name)[0] for saved in by_name.values())
+        if all_have_column:
+            metrics.append(name)
+    rows = {label: read_values(by_seed, metrics) for label, by_seed in results.items()}
+    return PartResult(part, students, results, metrics, rows, judge_part(part, rows))
+
+
+def students_of(part: Part, options: ReproduceOptions, rates: Mapping[str, float]) -> dict[str, list[StudentRun]]:
+    """Return the students of each row, one per training seed. `rates` has each method's learning rate."""
+    teacher = teacher_of(options, part.sample_kind)
+    seeds = range(options.seeds or part.seeds)
+    students = {}
+    for label, variant in part.rows.items():
+        students[label] = [StudentRun(variant, teacher, variant.lr or rates[variant.method], seed) for seed in seeds]
+    return students
 
 
 def learning_rates(options: ReproduceOptions, methods: Collection[str]) -> dict[str, float]:
@@ -119,74 +195,6 @@ are not the benchmark's; the folder `results` has them.
 {origin(options)}
 """
     write_output(options.out / f"{SWEEP}.md", text)
-
-
-def students_of(part: Part, options: ReproduceOptions, rates: Mapping[str, float]) -> dict[str, list[StudentRun]]:
-    """Return the students of each row, one per training seed. `rates` has each method's learning rate."""
-    teacher = teacher_of(options, part.sample_kind)
-    seeds = range(options.seeds or part.seeds)
-    students = {}
-    for label, variant in part.rows.items():
-        students[label] = [StudentRun(variant, teacher, variant.lr or rates[variant.method], seed) for seed in seeds]
-    return students
-
-
-def prepare(parts: Sequence[Part], options: ReproduceOptions) -> dict[str, float]:
-    """Train and measure every student that these parts lack. Returns each method's learning rate.
-
-    Each student is measured right after its training, so a crash costs one student at most.
-    """
-    for part in parts:
-        base_model(
-            teacher_of(options, part.sample_kind)
-        )  # raises UserError for a wrong teacher before anything is trained
-    methods_without_lr = []
-    for part in parts:
-        for variant in part.rows.values():
-            if variant.lr is None and variant.method not in methods_without_lr:
-                methods_without_lr.append(variant.method)
-    rates = learning_rates(options, methods_without_lr)
-
-    unmeasured: dict[StudentRun, list[Part]] = {}  # for each student, the parts that still lack its result
-    for part in parts:
-        for student in chain.from_iterable(students_of(part, options, rates).values()):
-            if not find_result(options, part.sample_kind, student, part.with_readings):
-                unmeasured.setdefault(student, []).append(part)
-
-    def benchmark_student(student: StudentRun) -> None:
-        for part in unmeasured[student]:
-            results_of(options, part.sample_kind, [student], part.with_readings)
-
-    # Train seed by seed, so that after an interruption the first seeds are complete in all rows.
-    train_all(options, sorted(unmeasured, key=lambda student: student.seed), benchmark_student)
-    return rates
-
-
-def make(name: str, options: ReproduceOptions, rates: Mapping[str, float]) -> Path:
-    """Write one of TABLES, whose students are already measured. Returns the path of its page."""
-    table = TABLES[name]
-    results = [part_result(part, options, rates) for part in table.parts]
-    sections = [section(result, plot(name, result, options)) for result in results]
-    if name in SECTIONS:
-        sections += SECTIONS[name](results, options)
-    note = f"{table.note}\n\n{learning_rates_text(results, options)}"
-    return publish(options.out / f"{name}.md", table.title, note, sections, origin(options))
-
-
-def part_result(part: Part, options: ReproduceOptions, rates: Mapping[str, float]) -> PartResult:
-    """Read the results of a part's students, and test the part's claims."""
-    students = students_of(part, options, rates)
-    by_name = results_of(options, part.sample_kind, list(chain.from_iterable(students.values())), part.with_readings)
-    results = {BASE: [by_name[BASE]]}
-    for label, row_students in students.items():
-        results[label] = [by_name[student.name] for student in row_students]
-    metrics = ["fidelity"]  # prompt accuracy; always needed, since models that differ in it may get no verdict
-    for name in part.metrics:
-        all_have_column = all(name in saved.rows(name)[0] for saved in by_name.values())
-        if all_have_column:
-            metrics.append(name)
-    rows = {label: read_values(by_seed, metrics) for label, by_seed in results.items()}
-    return PartResult(part, students, results, metrics, rows, judge_part(part, rows))
 
 
 def plot(table: str, result: PartResult, options: ReproduceOptions) -> Path:

@@ -1,4 +1,15 @@
-"""Measures the models of `pdmd reproduce` with the benchmark's suites, unless their results are saved."""
+"""Measures the models of `pdmd reproduce` with pdmd's benchmark, unless their results are saved. Start at `results_of`.
+
+A model is a student, or its teacher, which is called the base model. A `sample_kind`, such as "images" or "motion",
+says which of the benchmark's suites generates and measures its samples. A result is kept in two places:
+
+- The full result, with the samples, is a folder under `options.runs`. It stays on the machine that measured it.
+- A "line" is the same result without samples, as one line of JSON in OUT/results/KIND.jsonl. Lines are committed, so
+  a clone can redraw the tables. A line counts only while the model's teacher, settings and prompts are unchanged.
+
+One experiment, `freeze`, compares single clips. Its lines also hold "readings": the shapes, colours and positions that
+were recognised in each clip.
+"""
 
 from __future__ import annotations
 
@@ -50,16 +61,6 @@ WITH_READINGS = "freeze"
 PROMPTS_BY_KIND = {"sweep": Path(str(files("pdmd.prompts").joinpath("sprites", "sweep.jsonl")))}
 
 
-def teacher_of(options: ReproduceOptions, sample_kind: str) -> str:
-    """Return the teacher of the models that generate this kind of samples."""
-    return options.i2v_teacher if SUITES_BY_KIND[sample_kind].first_frames else options.teacher
-
-
-def suite_prompts(options: ReproduceOptions, sample_kind: str) -> PromptSet:
-    """Return the prompts from which every model generates this kind of samples."""
-    return load_prompts(SUITES_BY_KIND[sample_kind], "sprites", PROMPTS_BY_KIND.get(sample_kind), options.limit)
-
-
 def results_of(
     options: ReproduceOptions, sample_kind: str, models: Sequence[Model], with_readings: bool = False
 ) -> dict[str, SavedResult]:
@@ -88,6 +89,16 @@ def results_of(
     for result in results.values():
         check_comparable(results[BASE], result)
     return results
+
+
+def teacher_of(options: ReproduceOptions, sample_kind: str) -> str:
+    """Return the teacher of the models that generate this kind of samples."""
+    return options.i2v_teacher if SUITES_BY_KIND[sample_kind].first_frames else options.teacher
+
+
+def suite_prompts(options: ReproduceOptions, sample_kind: str) -> PromptSet:
+    """Return the prompts from which every model generates this kind of samples."""
+    return load_prompts(SUITES_BY_KIND[sample_kind], "sprites", PROMPTS_BY_KIND.get(sample_kind), options.limit)
 
 
 def base_at_guidance(options: ReproduceOptions, sample_kind: str, scales: Sequence[float]) -> list[SavedResult]:

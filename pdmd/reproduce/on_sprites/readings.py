@@ -1,4 +1,8 @@
-"""Turns a model's clips into readings that can be saved as JSON, for the table `freeze` of `pdmd reproduce`.
+"""Reads what a model's clips show, and turns that into JSON and back, for the experiment `pdmd reproduce freeze`.
+
+The clips are of the toy world `sprites`, and show moving shapes. Its reader, a program without a network, finds a
+clip's "factors", such as the shapes' colour and count, and where the shapes are in each frame. The experiment compares
+these readings between two students that share their first expert, the network for the high noise levels.
 
 The readings are saved with each model's result, so the table can be redrawn without the clips and without the students.
 """
@@ -50,31 +54,6 @@ class Readings:
     first_expert: str | None
 
 
-def clean_distance(frames: np.ndarray, reading: reader.Reading) -> float | None:
-    """Return the RMS difference, in levels of 255, between a clip and a clean render of what was read in it.
-
-    The clip is uint8 (F, H, W, 3). Returns None unless every frame shows one legible object.
-    """
-    legible = all(reading.factors[name] for name in ("colour", "shape", "ground"))
-    if not legible or reading.factors["count"] != "one" or not np.isfinite(reading.track).all():
-        return None
-    clean = world.render(world.Scene(reading.factors, reading.radius, reading.track[:, None]), len(frames))
-    return float(np.sqrt(np.mean((frames.astype(np.float64) - clean) ** 2)))
-
-
-def read_clip(frames: np.ndarray) -> dict[str, Any]:
-    """Read a clip, uint8 (F, H, W, 3), and return the fields of a ClipReading as JSON. The track has None for NaN."""
-    reading = reader.read(frames)
-    detail = clean_distance(frames, reading)
-    track = reading.track.astype(np.float64).round(DECIMALS).astype(object)
-    track[~np.isfinite(reading.track)] = None
-    return {
-        "factors": dict(reading.factors),
-        "track": track.tolist(),
-        "detail": None if detail is None else round(detail, DECIMALS),
-    }
-
-
 def to_json(saved: SavedResult, student: Path | None) -> dict[str, Any]:
     """Read the clips of a benchmark result, and return the fields of Readings as JSON.
 
@@ -93,6 +72,31 @@ def from_json(line: Mapping[str, Any]) -> Readings:
     for key, row in line["clips"].items():
         clips[key] = ClipReading(row["factors"], np.array(row["track"], dtype=float), row["detail"])
     return Readings(clips, line["first_expert"])
+
+
+def read_clip(frames: np.ndarray) -> dict[str, Any]:
+    """Read a clip, uint8 (F, H, W, 3), and return the fields of a ClipReading as JSON. The track has None for NaN."""
+    reading = reader.read(frames)
+    detail = clean_distance(frames, reading)
+    track = reading.track.astype(np.float64).round(DECIMALS).astype(object)
+    track[~np.isfinite(reading.track)] = None
+    return {
+        "factors": dict(reading.factors),
+        "track": track.tolist(),
+        "detail": None if detail is None else round(detail, DECIMALS),
+    }
+
+
+def clean_distance(frames: np.ndarray, reading: reader.Reading) -> float | None:
+    """Return the RMS difference, in levels of 255, between a clip and a clean render of what was read in it.
+
+    The clip is uint8 (F, H, W, 3). Returns None unless every frame shows one legible object.
+    """
+    legible = all(reading.factors[name] for name in ("colour", "shape", "ground"))
+    if not legible or reading.factors["count"] != "one" or not np.isfinite(reading.track).all():
+        return None
+    clean = world.render(world.Scene(reading.factors, reading.radius, reading.track[:, None]), len(frames))
+    return float(np.sqrt(np.mean((frames.astype(np.float64) - clean) ** 2)))
 
 
 def first_expert_sha256(folder: Path) -> str:

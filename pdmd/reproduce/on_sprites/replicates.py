@@ -1,7 +1,11 @@
 """Trains and measures the models of `pdmd reproduce three-methods` and `pdmd reproduce paper-baselines`.
 
-The models have equal training compute, as the protocols in reports/paper say. Each row of each replicate is saved as a
-line in OUT/results/three-methods.jsonl, so a later run continues with the missing rows, on any machine.
+Both experiments compare distillation methods on the toy teacher `sprites`, at equal training compute. A "row" is one of
+the compared models: a method's student, the teacher, or the teacher sampled in as few steps as a student. A "replicate"
+repeats all rows with its own training seed and sampling noise. Start at `measured_replicates`.
+
+Each row of each replicate is saved as a line in OUT/results/three-methods.jsonl, so a later run continues with the
+missing rows, on any machine. The protocols in reports/paper fixed the numbers below in advance.
 """
 
 from __future__ import annotations
@@ -117,33 +121,6 @@ class Replicate:
         return [row for row in rows if row not in saved]
 
 
-@cache
-def _unguided_teacher(name: str) -> Teacher:
-    return load_teacher(name, guidance=1.0)
-
-
-def training_compute(config: Config) -> float:
-    """Return a student's training compute as the protocols count it, in forward passes of one sample.
-
-    The compute is that of all updates, plus the passes that first fill the pool (`first_pools`). The pool is a cache of
-    the outputs of the student's earlier phases. A backward pass counts as BACKWARD forward passes.
-
-    If `image_every` is 4, a quarter of the updates train on single images instead of clips. These updates have their
-    own pool, and their own number of critic updates (`fits`). So the two kinds are counted separately, and added.
-    """
-
-    def compute(share_of_updates: float, fits: int | None) -> float:
-        counts = passes(replace(config, fits=fits))
-        per_sample = counts.forward + BACKWARD * (counts.student_backward + counts.critic_backward)
-        return share_of_updates * config.generator_steps * config.batch * per_sample + first_pools(config)
-
-    if not config.image_every:
-        return compute(1, config.fits)
-    image_share = 1 / config.image_every
-    image_fits = config.fits if config.image_fits is None else config.image_fits
-    return compute(1 - image_share, config.fits) + compute(image_share, image_fits)
-
-
 def measured_replicates(options: ReproduceOptions, rows: Sequence[str]) -> list[dict[str, dict[str, Any]]]:
     """Return, for each replicate, its saved lines by row. The `rows` that are missing are trained and measured first.
 
@@ -170,6 +147,33 @@ def finish(replicate: Replicate, rows: Sequence[str], weights: Mapping[str, Path
     with lock_folder(replicate.folder, print):  # another process may be measuring it
         if missing := replicate.missing(rows):
             measure_and_save(replicate, missing, weights)
+
+
+@cache
+def _unguided_teacher(name: str) -> Teacher:
+    return load_teacher(name, guidance=1.0)
+
+
+def training_compute(config: Config) -> float:
+    """Return a student's training compute as the protocols count it, in forward passes of one sample.
+
+    The compute is that of all updates, plus the passes that first fill the pool (`first_pools`). The pool is a cache of
+    the outputs of the student's earlier phases. A backward pass counts as BACKWARD forward passes.
+
+    If `image_every` is 4, a quarter of the updates train on single images instead of clips. These updates have their
+    own pool, and their own number of critic updates (`fits`). So the two kinds are counted separately, and added.
+    """
+
+    def compute(share_of_updates: float, fits: int | None) -> float:
+        counts = passes(replace(config, fits=fits))
+        per_sample = counts.forward + BACKWARD * (counts.student_backward + counts.critic_backward)
+        return share_of_updates * config.generator_steps * config.batch * per_sample + first_pools(config)
+
+    if not config.image_every:
+        return compute(1, config.fits)
+    image_share = 1 / config.image_every
+    image_fits = config.fits if config.image_fits is None else config.image_fits
+    return compute(1 - image_share, config.fits) + compute(image_share, image_fits)
 
 
 def find_weights(options: ReproduceOptions) -> dict[str, Path]:

@@ -1,4 +1,13 @@
-"""The additional sections that some tables of `pdmd reproduce` have, below their usual comparisons."""
+"""The further analyses that five experiments of `pdmd reproduce` add to their pages. SECTIONS, at the end, lists them.
+
+Each analysis gets the experiment's finished comparisons, one `PartResult` for each, and returns sections of Markdown.
+In a result, `rows[label][metric]` is a DataFrame (training seeds, prompts) of one compared model, such as "phased",
+"sgts" or the teacher, BASE. A claim such as "phased > sgts" says which model should lead, and an `Ordering` is its test
+on one metric.
+
+All models are of the toy world `sprites`, whose clips show moving shapes. "Fidelity" is prompt accuracy, and FLOW_READ
+is the true optical flow of the shapes. That flow is missing if a clip is not "legible", so that no shape is found.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,10 @@
 
 Both pages compare DMD, SGTS and Phased DMD at equal training compute on `sprites`. A protocol in reports/paper fixed
 each page's tests in advance.
+
+`sprites` is pdmd's toy teacher, and SGTS is DMD with stochastic gradient truncation. A "row" is one of the compared
+models. A "replicate" repeats all rows with its own training seed and sampling noise, and the tests are over replicates.
+"Fidelity" is prompt accuracy. Start at `make`.
 """
 
 from __future__ import annotations
