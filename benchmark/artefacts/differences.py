@@ -7,6 +7,10 @@ Frames are compared by their "cells" (cells.py): a grid of about 30 along the sh
 is its mean Y, Cr and Cb, and two amounts of detail. Those are logarithmic, so their changes are in "doublings". The
 slower measures look only at the "key frames": the first, the middle and the last.
 
+Two kinds of measure matter most. Those of the whole frame compare histograms, so they see that a picture is darker or
+blurred, but not that things have moved. Those of regions look for one spot that differs far more than the rest, such as
+a black tile. MEASURES lists both kinds.
+
 A stored result keeps a "signature" of each sample: the cells of its key frames, and a few numbers for every frame. If
 the files are gone, `differences_of_signatures` measures what it can in those.
 """
@@ -111,8 +115,8 @@ def differences_of(reference: Frames, new: Frames) -> Differences:
     length = min(len(reference), len(new))
     reference_previews, new_previews = _Previews(), _Previews()
     measures = np.empty((length, len(MEASURES)), np.float32)
-    key_cells = []
-    noisy = []
+    key_cells = []  # for each key frame, the reference's cells and the new sample's
+    noisy = []  # the indices of the key frames that have become noise
     for index, (before, after) in enumerate(zip_longest(reference, new)):
         if before is not None:
             reference_previews.add(before)
@@ -220,7 +224,7 @@ def _whole_frame_measures(reference: np.ndarray, new: np.ndarray) -> list[float]
     cell_count = rises.shape[1]
     mean_rise = rises.sum(axis=1) / cell_count
     mean_change = abs(rises).sum(axis=1) / cell_count
-    doublings = np.copysign(mean_change, mean_rise) / DOUBLING
+    doublings = np.copysign(mean_change, mean_rise) / DOUBLING  # a cell's detail rises by DOUBLING when it doubles
     contrast = cv2.meanStdDev(after[LUMA])[1].item() - cv2.meanStdDev(before[LUMA])[1].item()
     luma, chroma = mean_change[LUMA], mean_change[CHROMA].sum()
     return [luma, chroma, mean_rise[LUMA], contrast, doublings[DETAIL], doublings[FINE_DETAIL]]

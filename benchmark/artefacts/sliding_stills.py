@@ -7,8 +7,11 @@ remains gives two statistics, which are stored when a clip is scored. Both are l
 untracked_pixels  about how far things move in the busiest regions. The camera's speed does not affect it
 untracked_share   the share of the whole change that remains, which is about 1 if the camera stands still
 
-A comparison later reads them for each clip and for its "partner", the other model's clip for the same prompt. Results
-before 0.15.0 have only `own_change`, which is the same share from a direct search. That is the "earlier rule".
+`camera_statistics` measures both. A comparison later calls `only_camera_moves` with the statistics of each clip and of
+its "partner", the other model's clip for the same prompt.
+
+Results before 0.15.0 have only `own_change`. That is the same share, but from a direct search, so it misses a sliding
+still with a fast camera. The last section keeps this "earlier rule", so that such results can still be compared.
 """
 
 from __future__ import annotations
@@ -57,12 +60,13 @@ def only_camera_moves(column: Column, partner_column: Column) -> np.ndarray:
     """
     is_tracked = np.isfinite(column("untracked_pixels"))
     partner_is_tracked = np.isfinite(partner_column("untracked_pixels"))
-    # A clip is not blamed if its partner may be a sliding still too, which `own_change` has missed.
+    # The earlier rule. It may have missed that a fast partner is a sliding still too, so such a pair does not count.
     partner_is_in_doubt = is_tracked & _partner_is_too_fast(column, partner_column)
     by_own_change = (column("own_change") < MAX_SHARE) & ~partner_is_in_doubt
 
-    # `own_change` also decides for a pair without any optical flow. Either it is so slow that both rules agree, or the
-    # flow's estimator has missed a pan. The flow then cannot expose a slower student, whereas `own_change` does.
+    # The earlier rule also decides for a pair without any optical flow. If both clips are really that slow, the two
+    # rules agree anyway. Otherwise the flow's estimator has missed a pan, and only `own_change` can still show that the
+    # student is slower.
     has_no_flow = (column(FLOW) < NO_FLOW) & (partner_column(FLOW) < NO_FLOW)
     return np.where(is_tracked & partner_is_tracked & ~has_no_flow, _by_tracking(column), by_own_change)
 
@@ -88,6 +92,7 @@ def span_indices(start: int, span: int) -> list[int]:
 def _changes(pictures: Sequence[np.ndarray]) -> tuple[float, float, float]:
     """Return by how many grey levels a span changes, how many of them remain once the camera's move is undone, and by
     about how many pixels things have then moved in its busiest regions."""
+    # Track the camera, refine its move by OpenCV's ECC, and undo that move in the last picture.
     last, move = _follow_camera(pictures)
     start, end = (cv2.GaussianBlur(pictures[index].astype(np.float32), (0, 0), 1) for index in (0, last))
     unaligned = abs(end - start)
@@ -99,7 +104,8 @@ def _changes(pictures: Sequence[np.ndarray]) -> tuple[float, float, float]:
         residual = unaligned
     inside = np.isfinite(residual)
 
-    # A thing that moves by one pixel changes each pixel by about the picture's slope there.
+    # Turn the remaining grey levels into a distance. A move by one pixel changes a pixel by about the picture's slope
+    # there, so each region's residual is divided by its slope.
     side = max(3, round(REGION_SHARE * min(start.shape)))
     slope = np.hypot(*(cv2.Sobel(start, cv2.CV_32F, dx, 1 - dx, ksize=1, scale=0.5) for dx in (0, 1)))
     pixels = cv2.blur(np.nan_to_num(residual), (side, side)) / (cv2.blur(slope, (side, side)) + TEXTURE_FLOOR)

@@ -5,7 +5,10 @@ refused, because scripts may pass it. It gets a warning, with the reason and per
 
 A `Case` is a kind of input, with that reason and that advice. The table IGNORED lists, for each option, the cases that
 ignore it. Each kind of comparison calls one of the `warn_` functions with its `settings`, which are the options by
-their names in Python.
+their names in Python. So {"device": "cuda"} in the case NOTHING_MEASURED warns that stored results need no measuring.
+
+The two "sides" are a base model and its student. Each is a folder of samples, or the stored result of a benchmark.
+A "suite" is a set of prompts with its metrics, and "gates" are the limits on the student's loss in each metric.
 """
 
 from __future__ import annotations
@@ -154,10 +157,10 @@ def warn_for_results(paths: Sequence[Path], settings: Mapping[str, Any]) -> None
         return
     results = [read_saved(path) for path in paths]
     settings = without_satisfied(settings, results)
-    of_measuring = ignored_in(IGNORED, _given(settings), RESULTS)
-    if of_measuring:
-        advice = _how_to_measure_again(results, {name: settings[name] for name in of_measuring})
-        warn_of_ignored(IGNORED, of_measuring, [RESULTS], advice)
+    measuring_options = ignored_in(IGNORED, _given(settings), RESULTS)  # such as --fetch
+    if measuring_options:
+        advice = _how_to_measure_again(results, {name: settings[name] for name in measuring_options})
+        warn_of_ignored(IGNORED, measuring_options, [RESULTS], advice)
     warn_of_settings(settings, NOTHING_MEASURED, NO_NEW_RESULT, NO_CLIPS)
 
 
@@ -174,7 +177,8 @@ def _warn_of_missing_networks(saved: SavedResult, settings: Mapping[str, Any]) -
     """
     for metric in causes_of(saved.result).no_weights:
         network = spec(metric).network or ""
-        if spec(metric).of_flow or network not in SOURCES or not SOURCES[network].required:
+        needs_required_network = network in SOURCES and SOURCES[network].required
+        if spec(metric).of_flow or not needs_required_network:
             continue
         if settings.get("fetch") or network in settings["weights"]:
             options = {name: settings[name] for name in ("weights", "fetch") if settings.get(name)}

@@ -264,7 +264,10 @@ def folders_with_samples(out: Path) -> list[Path]:
 
 
 def earlier_batch_sizes(out: Path, record: Mapping[str, Any]) -> list[int]:
-    """Return the batch sizes of existing samples that differ from `record` in nothing else, with most samples first."""
+    """Return the batch sizes with which a run of `record` could reuse existing samples, the most samples first.
+
+    The batch size is part of a series, so samples made in batches of 4 are of no use to a run with batches of 8.
+    """
     counts: Counter[int] = Counter()
     for folder in folders_with_samples(out):
         previous = record_in(folder)

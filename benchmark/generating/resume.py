@@ -258,7 +258,7 @@ def _follow_edited_list(generation: Generation, out: Path, wanted: Mapping[str, 
             example = f"{listed[renamed[0]].file} is now {moves[renamed[0]].file}"
             log(f"{out}: keeping {count(len(renamed), 'sample')} of unchanged prompts under new names: {example}")
 
-    # If each prompt has seeds of its own, they follow from its line, so a prompt that has moved needs new samples.
+    # Some suites derive a prompt's seeds from its line number. A prompt that has moved then needs new samples.
     with_other_seed -= {sample.id for sample in moves.values()}
     seeds_followed_position = previous.suite.own_noise and not generation.suite.shares_seeds
     if with_other_seed and seeds_followed_position and previous.suite.seeds == list(generation.suite.seeds):
@@ -275,8 +275,9 @@ def _model_before_edit(
 ) -> Mapping[str, Any]:
     """Return the identity that today's model had before the file of prompts was edited.
 
-    A function is partly known by its first sample, which changes with the first prompt. If its samples are reused, they
-    are checked by making some of them again.
+    That is usually today's identity. But a user's Python function has no weights to hash, so its identity includes the
+    checksum of its first sample. If the first prompt was edited, that checksum is taken from the `recorded` identity.
+    This is safe, because a function's reused samples are checked by making some of them again.
     """
     identity = generation.model.identity
     prompt, seed = generation.samples()[0]

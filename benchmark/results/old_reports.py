@@ -52,7 +52,7 @@ def remove_joint_report(file: Path) -> None:
     """Delete the reports and tables of several models, if pdmd wrote them and they link to the result in `file`."""
     report, page = file.parents[1] / "report.md", file.parents[1] / "report.html"
     link = f"]({quote(os.fsencode(file.parent.name))}/report.md)"
-    written_by_pdmd = ownership_of(page).kind and ownership_of(report).kind
+    written_by_pdmd = ownership_of(page).kind and ownership_of(report).kind  # only pdmd's own files have a `kind`
     if written_by_pdmd and link in report.read_text("utf-8", "replace"):
         delete_reports(report.parent)
         warn(f"deleted the earlier {page} and report.md; their results are kept, and pdmd report shows them again")
@@ -129,10 +129,14 @@ def _is_users(path: Path) -> bool:
 def _is_edited_csv(text: str, out: Path) -> bool:
     """Return whether a text is pdmd's table with other columns or in another layout, and without appended rows."""
     lines = [line for line in text.splitlines() if line.strip() and not line.startswith("#")]
-    if not lines or (CHECKSUM in text and CHECKSUM not in lines[-1]):
+    if not lines:
         return False
+    has_rows_after_marker = CHECKSUM in text and CHECKSUM not in lines[-1]
+    if has_rows_after_marker:
+        return False
+    delimiter = max(",;\t", key=lines[0].count)  # whichever the first line has most often
     try:
-        rows = list(csv.reader(lines, delimiter=max(",;\t", key=lines[0].count)))
+        rows = list(csv.reader(lines, delimiter=delimiter))
     except csv.Error:
         return False
     if any(len(row) != len(rows[0]) for row in rows):
@@ -148,17 +152,22 @@ def _has_pdmds_layout(rows: list[list[str]], out: Path) -> bool:
     """
     header = [_folded(cell) for cell in rows[0]]
     metric_titles = {_folded(title(name)) for name in METRICS}
-    metrics = [cell for cell in header if cell.rpartition(" (")[0] in metric_titles]
-    telling = [cell for cell in header if cell in TELLING_TITLES or cell in metrics]
-    has_only_pdmds_titles = all(cell in telling or cell in COMMON_TITLES for cell in header)
+    metric_columns = [cell for cell in header if cell.rpartition(" (")[0] in metric_titles]  # "optical flow (dis)"
+    telling_columns = [cell for cell in header if cell in TELLING_TITLES or cell in metric_columns]
+    has_only_pdmds_titles = all(cell in telling_columns or cell in COMMON_TITLES for cell in header)
+
     if "model" in header:
         models = [row[header.index("model")] for row in rows[1:]]
-        if len(set(models)) < len(models):
+        repeats_a_model = len(set(models)) < len(models)
+        if repeats_a_model:
             return False
-        measured = {file.parent.name for file in out.glob("*/result.json")}
-        if not (metrics and has_only_pdmds_titles) and measured.isdisjoint(models):
+        models_with_results = {file.parent.name for file in out.glob("*/result.json")}
+        titles_are_enough = bool(metric_columns) and has_only_pdmds_titles
+        if not titles_are_enough and models_with_results.isdisjoint(models):
             return False
-    return len(telling) >= (1 if has_only_pdmds_titles else 2)
+
+    # Among titles of the user's own, a single title like pdmd's may be a coincidence.
+    return len(telling_columns) >= (1 if has_only_pdmds_titles else 2)
 
 
 def _folded(cell: str) -> str:

@@ -231,8 +231,11 @@ def lacked_prompts(sides: Sequence[SavedResult], metric: str) -> bool:
 
 
 def _lacks_distinct_prompts(saved: SavedResult, metric: str, column: str) -> bool:
-    """Return whether the files' names all gave the same text, as "Wan output_1" and "Wan output_2" do, or the result
-    was measured without prompts, as release 0.11.0 did."""
+    """Return whether a metric got one and the same text for samples that belong to different prompts.
+
+    That happens if the texts come from file names such as "Wan output_1" and "Wan output_2". It also happens in results
+    of release 0.11.0, which passed no prompt at all. `column` is the metric's column with the suffix LACKED_PROMPT.
+    """
     without_stated_prompt = [row for row in saved.items if not row.get("prompt") or row.get(column) not in (None, "")]
     prompt_ids = {row["id"] for row in without_stated_prompt}
     if not saved.result.metric(metric) or len(prompt_ids) < 2:

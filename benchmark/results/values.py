@@ -76,6 +76,7 @@ def values(saved: SavedResult, metric: str) -> Values:
     elif not (problems or missing):
         _check_mean(saved, metric, {key: value for key, value in samples.items() if key not in outside_mean})
 
+    # Narrow down in three steps: drop the prompts with problems, those that miss a sample, and those of an odd format.
     samples = {(prompt, seed): value for (prompt, seed), value in samples.items() if prompt not in problems}
     incomplete = {prompt for prompt, _ in missing}
     means = {prompt: value for prompt, value in prompt_means(samples).items() if prompt not in incomplete}
@@ -103,7 +104,10 @@ def _read_column(
         elif not text:
             reason = saved.result.problems.get(name, {}).get(metric)
             names_its_file = bool(reason and row.get("file")) and row["file"] in str(reason)
-            missing[key] = str(reason) if names_its_file else f"{name} is missing" + (f" ({reason})" if reason else "")
+            if names_its_file:
+                missing[key] = str(reason)
+            else:
+                missing[key] = f"{name} is missing" + (f" ({reason})" if reason else "")
         elif not math.isfinite(value):
             problems[prompt] = f"{name} is {text!r}, not a number"
         else:

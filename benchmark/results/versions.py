@@ -1,9 +1,13 @@
 """What a comparison has to know when its two results come from different releases of pdmd.
 
-Users keep a baseline for months, so the base is often older than the student. Whatever can be converted in one result
-alone is converted when it is loaded (compat.py). This file has the rest, so that the code that judges need not know any
-release: `on_equal_terms` evens out what only shows beside the other result, and an `Addition` says why an old result
-lacks a statistic.
+A comparison judges a student's benchmark result against that of its base model. Users keep the base's result for
+months, so it often comes from an older release. Most old forms are converted when a result is loaded (compat.py). This
+file has the rest, so that the code that judges need not know any release:
+
+- `on_equal_terms` removes two differences that only show when both results are at hand. Old releases recorded wrong
+  checksums for some networks, and they measured the diversity of pdmd's synthetic "test worlds" by fewer factors.
+- The functions after it tell what an old result could do, such as `knew_metric`.
+- An `Addition` says why an old result lacks a statistic.
 """
 
 from __future__ import annotations

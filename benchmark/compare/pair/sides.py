@@ -11,6 +11,8 @@ Each side is one of three things:
 
 A suite is a set of prompts with its metrics, such as "motion". A gate is a limit on the student's loss in one metric.
 The gates matter here because their metrics must be among those that are measured.
+
+A saved result has two places: `path` is its result.json, and `home` is the folder of its samples.
 """
 
 from __future__ import annotations
@@ -236,8 +238,11 @@ def check_not_above_results(folder: Path) -> None:
 def _outdated_results(
     paths: Sequence[Path], saved: Mapping[Path, SavedResult], gates: Gates | None, flow: str | None
 ) -> list[Path]:
-    """Return the paths of the results that have to be measured again: those with another estimator of optical flow
-    than `flow`, or else the student's, if its networks differ from the base's or its folder was read differently."""
+    """Return the paths of the results that have to be measured again.
+
+    A result is outdated if its estimator of optical flow is not `flow`. If both results pass that test, the student's
+    may still be outdated: its networks differ from the base's, or its folder was read in another way.
+    """
     base, student = saved.get(paths[0]), saved.get(paths[-1])
     if base and student and base.result.suite != student.result.suite:  # they cannot be compared anyway
         return []
@@ -259,23 +264,33 @@ def _has_other_weights(base: SavedResult, student: SavedResult, gates: Gates | N
 
 
 def _was_read_differently(base: SavedResult, student: SavedResult) -> bool:
-    """Return whether a student's folder, which was measured without the base at hand, would be read differently beside
-    it, and cannot be compared as it was read (samples/folder.py)."""
+    """Return whether the student's folder has to be read again, because its samples do not fit the base's.
+
+    Another tool's folder can often be read in several ways, and a comparison chooses the way that fits the base
+    (samples/folder.py). A student that was measured alone may have been read in another way.
+    """
+    # There is only one way if pdmd generated the samples, or if the folder has a manifest, which lists them.
     if not base.items or student.home == student.path.parent or (student.home / MANIFEST_FILE).is_file():
         return False
-    base_samples, samples = base.samples, student.samples
-    files = {sample.file for sample in samples}
-    # The folder has the base's kind of samples too, such as images beside the clips that were measured.
-    if files.isdisjoint(sample.file for sample in base_samples):
+    base_samples, student_samples = base.samples, student.samples
+    student_files = {sample.file for sample in student_samples}
+
+    # Were the wrong files measured? For example, its clips were, but the folder also has images like the base's.
+    if student_files.isdisjoint(sample.file for sample in base_samples):
         return (student.home / base_samples[0].file).exists() and base.home != student.home
-    # The student's prompts are from the manifest above its folder media/.
-    if any(sample.why != MANIFEST for sample in samples):
+
+    # Were the wrong prompts used? That only happens if they came from a manifest above the student's folder media/.
+    if any(sample.why != MANIFEST for sample in student_samples):
         return False
-    if not knows_only_by_name(base_samples, files):
-        return only_add_words(samples, {sample.id: sample.prompt for sample in base_samples})
+    base_has_prompts = not knows_only_by_name(base_samples, student_files)
+    if base_has_prompts:  # the manifest may have longer versions of the same prompts
+        return only_add_words(student_samples, {sample.id: sample.prompt for sample in base_samples})
+
+    # The base knows its files by name alone. The student's prompts do harm if they belong to one of pdmd's toy data
+    # sets (`is_world`), which have their own metrics, or if they leave some of its samples without a partner.
     domain, base_domain = (GenerationRecord.read(side.result.generation).model.domain for side in (student, base))
     has_other_metrics = domain != base_domain and domain_of(domain).is_world
-    return has_other_metrics or bool(joint_table(base_samples, samples).alone[1])
+    return has_other_metrics or bool(joint_table(base_samples, student_samples).alone[1])
 
 
 def _has_samples(saved: SavedResult) -> bool:

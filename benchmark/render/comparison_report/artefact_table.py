@@ -95,11 +95,11 @@ def _labels_of(prompt_ids: Sequence[str], comparison: Comparison) -> list[str]:
 
 
 def _merged(paired: ModelCount, unpaired: ModelCount | None) -> ModelCount:
-    """Return the entry to show for one artefact, which is usually the `paired` count.
+    """Return the entry to show for one artefact, which is usually the `paired` count. There are two exceptions:
 
-    If both counts found the same samples, the entry takes the file names of the `unpaired` count. A comparison may
-    leave out samples that are BLANK, or STATIC (pure noise). They should still be shown, so for these two artefacts the
-    larger count is used.
+    - A comparison may leave out samples that are BLANK, or STATIC (pure noise). The table should still show them, so
+      for these two artefacts the `unpaired` count is used if it is larger.
+    - If both counts have found the same samples, the entry takes the file names from the `unpaired` count.
     """
     if unpaired is None:
         return paired

@@ -7,7 +7,10 @@
 - the gallery: the prompts with artefacts and those that changed most, with base and student side by side.
 
 A `Change` is one metric's change, and lists its `prompts` from the greatest loss to the greatest gain. An
-`ArtefactCount` says how many samples of each side have an artefact, and in which `prompts`.
+`ArtefactCount` says how many samples of each side have an artefact, and in which `prompts`. A `Check` is a rule that
+has passed, has failed or is undecided. It either judges such a count, or is a "gate" that limits a metric's loss.
+
+The last section renders the much shorter view for a notebook.
 """
 
 from __future__ import annotations
@@ -60,7 +63,7 @@ def exhibits(comparison: Comparison) -> dict[str, Any]:
             means[student][change.metric] = {prompt.id: prompt.student for prompt in change.prompts}
     results = {base: comparison.results.base, student: comparison.results.student}
     artefacts = artefact_table(results, {student: comparison})
-    ordinary = ordinary_prompts(results, means, artefacts)
+    ordinary = ordinary_prompts(results, means, artefacts)  # the opening falls back on these
     opening = choose_opening(results, ordinary, artefacts, opening_evidence(comparison), student)
     return {
         "word": word,
@@ -207,8 +210,8 @@ def forest(row: tables.TableRow | tables.CheckRow) -> dict[str, float] | None:
     # which are those with the sign of `allowed`. So with -0.2 allowed and an interval from -0.3 to +5, it holds -0.3,
     # and +5 is cut off. Without a gate, it holds both ends.
     bad_ends = [end for end in (row.interval.low, row.interval.high) if end * allowed >= 0]
-    least_reach = allowed or _large_change(row)
-    reach = 1.1 * max(abs(value) for value in (*bad_ends, least_reach, row.change)) or 1.0
+    must_show = *bad_ends, allowed or _large_change(row), row.change
+    reach = 1.1 * max(abs(value) for value in must_show) or 1.0
 
     def position(change: float) -> float:
         return round(min(100.0, max(0.0, 50 + 50 * change / reach)), 2)

@@ -78,10 +78,12 @@ class ComparisonReporter(Reporter[Comparison]):
         """
         comparison = self.comparison
         in_terminal = medium == Medium.TERMINAL
-        is_brief = in_terminal or (medium == Medium.PIPE and self.has_page)
+        is_brief = in_terminal or (medium == Medium.PIPE and self.has_page)  # the details are elsewhere
         headline = headline_of(comparison)
         answers = _answers_beside_the_table(comparison, headline, medium, is_brief or medium == Medium.PAGE)
-        if self.may_fail_job and medium != Medium.PAGE and not self.undecided_fails and hides_probable_loss(comparison):
+        # An undecided verdict exits with 0, so warn if a CI job stays green although the student is probably worse.
+        undecided_passes_job = self.may_fail_job and not self.undecided_fails
+        if undecided_passes_job and medium != Medium.PAGE and hides_probable_loss(comparison):
             answers = {STAYS_GREEN: False} | answers
         rows = [row for row in tables.main_rows(comparison) if row.is_key or not in_terminal]
         notes = table_notes.notes(comparison)
@@ -151,13 +153,17 @@ def _answers_beside_the_table(
 ) -> dict[str, bool]:
     """Return the lines between the headline and the table, each mapped to whether it reports a failure.
 
-    Facts that the headline or the table already shows get no line. Neither does an answer that `is_repeat`: another
-    answer reports the same fault under a better name. Under a failure, a terminal also omits the undecided answers.
+    The lines are the headline's remarks, then the answers about the base, and last the losses since the first baseline.
+    An answer is one sentence about a metric or an artefact, such as "36 % less motion (34 to 38)".
+
+    Most answers get no line, because the headline or the table already shows the same fact. An answer that `is_repeat`
+    is skipped too, since another answer has a better name for that fault. After a failure, a terminal also omits the
+    undecided answers.
     """
     remarks = [remark.text for remark in headline.remarks if not remark.is_shown_below]
     is_screen = medium in (Medium.TERMINAL, Medium.PIPE)
-    repeated = words.repeated_caveats(comparison) if is_screen else []
-    lines = {remark: False for remark in remarks if remark not in repeated}
+    said_by_a_count = words.repeated_caveats(comparison) if is_screen else []
+    lines = {remark: False for remark in remarks if remark not in said_by_a_count}
     in_table = {change.metric for change in comparison.changes if tables.has_row(change)}
     answers = [answer for answer in words.current_answers(comparison) if not answer.is_repeat]
     if medium == Medium.TERMINAL and comparison.verdict == FAILED:

@@ -9,9 +9,12 @@ in topics such as motion. `overview_with_sentences` adds the text around the tab
     student  4    1.01          48 % (39 to 62)   FAILED
     What to do: the student moves too little: ...                   <- details, notes and advice
 
-An undistilled teacher is the teacher run with fewer steps, to show what training has gained. Its headline only goes
-into the details of its row. A model has an empty status if it could not be judged. All mappings are by label, the name
-under which the report shows a model.
+A `Verdict` holds one model's `comparison` with the base, and its `status`: passed, failed or undecided. The status is
+empty if the model could not be judged. A "share" is what a model keeps of the base's value, such as the 48 % above. A
+"gate" limits the loss in one metric. All mappings are by label, the name under which the report shows a model.
+
+An undistilled teacher is the teacher run with fewer steps, to show what training has gained. It gets no headline above
+the table. Its headline goes into the details of its row instead.
 """
 
 from __future__ import annotations
@@ -198,11 +201,16 @@ def differences(comparison: Comparison) -> list[str]:
 def _remarks_on_frozen_clips(comparison: Comparison) -> list[str]:
     """Return the remarks such as "3 of 20 prompts have lost all motion" that a terminal may leave out, because another
     line of the overview names at least as many frozen or blank clips."""
-    named: set[str] = set()
-    for count in comparison.faults:
-        if count.name in TOTAL_FAILURES and count.stands_out:
-            named.update(count.prompts)
-    return [words.stopped_words(change) for change in comparison.changes if 0 < change.judged.stopped <= len(named)]
+    named_prompts: set[str] = set()
+    for count in comparison.faults:  # the counts of artefacts
+        if count.name in TOTAL_FAILURES and count.stands_out:  # clips that are frozen, blank or pure noise
+            named_prompts.update(count.prompts)
+    remarks = []
+    for change in comparison.changes:
+        frozen_count = change.judged.stopped
+        if 0 < frozen_count <= len(named_prompts):
+            remarks.append(words.stopped_words(change))
+    return remarks
 
 
 # The lines above the table, and those for scripts.
@@ -259,7 +267,7 @@ def advice_for(comparisons: Mapping[str, Comparison], command: str) -> list[str]
     labels_by_advice: dict[str, list[str]] = {}
     neediest = _neediest_of_benchmark(comparisons, command)
     for label in comparisons:
-        comparison = comparisons[neediest.get(label, label)]
+        comparison = comparisons[neediest.get(label, label)]  # models that need more seeds share one advice
         if advice := next_step(comparison, command, max_remedies=1):
             labels_by_advice.setdefault(advice, []).append(label)
     if len(comparisons) == 1:

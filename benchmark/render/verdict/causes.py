@@ -34,7 +34,11 @@ SINCE_FIRST = " since the first baseline"
 
 
 def ranked_failures(comparison: Comparison) -> list[Check]:
-    """Return the failed checks, with the most important first. Within a rank, more frequent artefacts come first."""
+    """Return the failed checks, with the most important first.
+
+    Failures against the base precede those against the oldest baseline. Each group is ordered by `_Rank`, and within a
+    rank the more frequent artefact comes first. So "8 of 10 clips stand still" precedes a loss of sharpness.
+    """
 
     def order(check: Check) -> tuple[bool, _Rank, int]:
         affected_samples = check.evidence.student if isinstance(check.evidence, ArtefactCount) and check.fault else 0
@@ -141,7 +145,8 @@ def doubtful_prompts(comparison: Comparison) -> tuple[list[str], str]:
         return [], ""
     estimate = estimates[0]
     losses = _losses_by_prompt(estimate.change, comparison)
-    # A metric's greatest loss may be chance, such as another scene, so a sample with an artefact is the better witness.
+    # The greatest loss may be chance, as when the student has drawn another scene. So prefer a sample with an artefact,
+    # provided that the artefact is common, or that this sample has lost in the metric too.
     if artefact := _most_gained_artefact(comparison):
         worst = max(artefact.prompts, key=lambda prompt: losses.get(prompt, -math.inf))
         is_common = artefact.student >= HEADLINE_RISE * artefact.of  # `of` is the number of samples

@@ -2,9 +2,13 @@
 
     sample more seeds (about 4 min): pdmd bench --model base --model student --seeds 4
 
+The comparison judges a student against its base model, by "gates" that limit the loss in each metric. More samples
+narrow the intervals, and more seeds for the same prompts are the easiest way to get them.
+
 `next_seeds` gives the number, `time_for` the time, and `command_for_both` the command. `how_to_add_seeds` joins them.
-The number follows from `comparison.prompts_needed`, the estimate of how many prompts would decide the verdict. The time
-and the command come from the files that the benchmark has left.
+The number follows from `comparison.prompts_needed`, the estimate of how many prompts would decide the verdict. If 10
+prompts with 1 seed were compared and 40 are needed, the advice is 4 seeds. The time and the command come from the files
+that the benchmark has left.
 """
 
 from __future__ import annotations
@@ -148,6 +152,7 @@ def _pace(results: Mapping[Path, Result]) -> float:
     an equal share of the time that sampling does not explain. Returns 0 if the benchmark made no new sample, or if its
     files have lost their dates.
     """
+    # For each model: the seconds per sample, the number of new samples, and when its work began and ended.
     sampling_seconds, new_samples, starts, ends = [], [], [], []
     for folder, result in results.items():
         assert result.speed
@@ -159,7 +164,8 @@ def _pace(results: Mapping[Path, Result]) -> float:
         sampling_seconds.append(result.speed.seconds)
         new_samples.append(len(written))
         if written:
-            starts.append(min(written) - result.speed.seconds * min(result.speed.batch_size, len(written)))
+            first_batch_seconds = result.speed.seconds * min(result.speed.batch_size, len(written))
+            starts.append(min(written) - first_batch_seconds)
     if not starts or min(starts) >= max(ends):  # copies of the files are newer than the results
         return 0.0
     elapsed = max(ends) - min(starts)

@@ -1,9 +1,11 @@
 """Expresses a student's metrics as shares of its base model's, such as "93 % of the motion (88 to 98)".
 
-A report gives one share for each topic, such as motion or diversity. Several metrics can measure a topic, and the first
-that both models have is used. Its `Change` has a row for each way of measuring it, and `change.judged` is the row to
-quote. Most metrics have one row, but motion is also measured in the "typical prompt", and sharpness "at equal
-contrast".
+A comparison's report gives one share for each topic, such as motion or diversity. `by_noun` chooses the metric that
+stands for a topic, `share_kept` computes its share, and `share_words` puts the share into words.
+
+A `Change` says how one metric differs between the two models. It has a "row" for each way of measuring that difference,
+and `change.judged` is the row to quote. Most metrics have one row. Motion has a second for the "typical prompt", which
+weights all moving prompts equally, and sharpness has a second "at equal contrast".
 """
 
 from __future__ import annotations
@@ -46,7 +48,9 @@ def share_kept(change: Change) -> ShareOfBase | None:
     if change.kept is None or row.interval is None or change.has_still_base:
         return None
     spec = gate_spec(change.metric)
-    if exceeds_sound_rises(spec, 1 + row.change) or exceeds_sound_rises(spec, 1 + change.of_means.judged.change):
+    factors = 1 + row.change, 1 + change.of_means.judged.change  # in the quoted row, and between the plain means
+    is_implausible_rise = any(exceeds_sound_rises(spec, factor) for factor in factors)
+    if is_implausible_rise:
         return None
     is_ratio = change.scale == Ratio.name
     divisor = 1.0 if is_ratio else change.base  # a ratio is already relative to the base

@@ -102,6 +102,7 @@ def suite_answer(comparison: Comparison, check_name: str = "") -> SuiteAnswer:
     The answer is empty if that check already gives it, if it was not measured, if both models have the same files, and
     in suites that ask another question.
     """
+    # Choose the metric that answers the question: the first with a gate, or else the first that was measured.
     topics = ASKED_TOPICS.get(comparison.suite, ())
     changes = list(by_noun(comparison, {topic: TABLE_NOUNS[topic] for topic in topics}).values())
     if not changes or comparison.same_files or check_name in [change.metric for change in changes]:
@@ -116,6 +117,7 @@ def suite_answer(comparison: Comparison, check_name: str = "") -> SuiteAnswer:
     if change.has_still_base:
         return SuiteAnswer(words.STILL_BASE, has_figure=False)
 
+    # Put its change into words. Reword them if the rest of the headline would seem to contradict them.
     suite_noun = TABLE_NOUNS[topics[0]]
     answer = _loss(change, comparison) or _no_loss(change, comparison, suite_noun)
     if check_name.removesuffix(DIS) == SUBJECT_MOTION and answer.has_figure and not answer.is_bad:
@@ -174,11 +176,18 @@ def gained_and_kept(comparison: Comparison) -> str:
 
 
 def _beside_subjects(answer: SuiteAnswer, comparison: Comparison) -> SuiteAnswer:
-    """Return the answer for a headline about the subjects, which explains why the whole flow shows no such loss."""
-    base, student = (sum(means.values()) for means in statistic_by_prompt(comparison.results, CAMERA))
-    whole_flow = sum(statistic_by_prompt(comparison.results, FLOW)[0].values())
-    if base > CAMERA_SHARE * whole_flow and student * GAIN > base:
-        return SuiteAnswer(f"the camera moves {'more' if student > GAIN * base else 'as much'}", has_passed=True)
+    """Return the answer for a headline which says that the subjects, such as people, have lost motion.
+
+    The flow of the whole frame shows no such loss, so "it keeps 98 % of the motion" would read as a contradiction. The
+    answer names the camera if its motion explains the difference, and otherwise begins with "over the whole frame".
+    """
+    base_camera, student_camera = (sum(means.values()) for means in statistic_by_prompt(comparison.results, CAMERA))
+    base_flow_by_prompt, _ = statistic_by_prompt(comparison.results, FLOW)
+    camera_matters = base_camera > CAMERA_SHARE * sum(base_flow_by_prompt.values())
+    keeps_camera_motion = student_camera * GAIN > base_camera
+    if camera_matters and keeps_camera_motion:
+        how_much = "more" if student_camera > GAIN * base_camera else "as much"
+        return SuiteAnswer(f"the camera moves {how_much}", has_passed=True)
     return replace(answer, words=f"over the whole frame {answer.words}")
 
 
@@ -253,11 +262,13 @@ def _gains_in_any_row(change: Change) -> bool:
 
 
 def _has_risen(change: Change, share: float | None) -> bool:
+    """Return whether the share is above GAIN. Without a share, the whole confidence interval must be a gain."""
     _, most_loss = change.losses
     return most_loss < 0 if share is None else share > GAIN
 
 
 def _is_implausible_gain(change: Change, share: float) -> bool:
+    """Return whether the metric has risen more than it does in any good student."""
     share_of_means = 1 + change.of_means.judged.change
     return exceeds_sound_rises(gate_spec(change.metric), max(share, share_of_means))
 
