@@ -20,7 +20,7 @@ USE_THE_CARD = "sample it with the program in the model card, README.md"
 
 
 def announce_lora(teacher: PipelineTeacher, student: StudentFile) -> None:
-    """Print the caveats of an export as LoRA files. `teacher` is the base, as `read_changes` leaves it."""
+    """Print the caveats of an export as LoRA files. `teacher` is the base, and knows what the files change in it."""
     assert student.lora
     if obstacle := obstacle_in_diffusers(teacher, student, student.lora.on):
         way = "--format diffusers merges them into the model" if holds_all_experts(teacher, student) else USE_THE_CARD
@@ -33,7 +33,7 @@ def announce_lora(teacher: PipelineTeacher, student: StudentFile) -> None:
 
 
 def announce_pipeline(teacher: PipelineTeacher, student: StudentFile, dtype: str) -> None:
-    """Print the caveats of an export as a pipeline in `dtype`. `teacher` is as `read_changes` leaves it."""
+    """Print the caveats of an export as a pipeline in `dtype`. `teacher` is the model that the experts go into."""
     if not holds_all_experts(teacher, student):
         works_as_lora = student.lora and not obstacle_in_diffusers(teacher, student, student.lora.on)
         way = "export it with --format lora" if works_as_lora else USE_THE_CARD

@@ -1,8 +1,9 @@
 """Reads a stored student for an export without loading its weights, so that the export needs little memory.
 
-To write a student's files, pdmd needs the teacher object of its architecture, but only for the names and shapes of the
-weights and for the settings. `without_weights` builds that object on torch's meta device. For a LoRA student, `base_of`
-builds it from the "base", the model that the adapters apply to.
+To write a student's files, pdmd needs a `PipelineTeacher`, its wrapper of a diffusers pipeline, but only for the
+settings and for the names and shapes of the weights. `without_weights` builds that object on torch's meta device. For a
+LoRA student, `base_of` builds it from the "base", the model that the adapters apply to. A student's "experts" are its
+networks, which each take some of its steps.
 
 The LoRA files themselves are small. `read_change` reads one as a `FineTune`: low-rank factors and dense differences.
 """
@@ -38,7 +39,7 @@ def without_weights(
     model's settings, with the keys of a pdmd.json. Raises UserError if the files cannot be read.
     """
     overrides = {**source.teacher_settings, **(overrides or {})}
-    source = source.without_alias.unpacked()
+    source = source.without_alias.unpacked()  # the model's own folder, even if the user has named a settings file
     student = source.student
     if student and student.lora:
         teacher = base_of(source, download_weights).as_student(source, overrides)
@@ -75,8 +76,8 @@ def base_of(source: ModelSource, download_weights: bool = True) -> PipelineTeach
 def read_changes(source: ModelSource, base: PipelineTeacher) -> list[FineTune]:
     """Return what each file of a LoRA student changes in its `base`.
 
-    The dense differences and the changes to text encoders are also put into `base.merged`, as in training. They decide
-    whether other programs can load the files.
+    A file may hold more than low-rank factors: dense differences, and changes to text encoders. These decide whether
+    other programs can load the file, so they are also noted in `base.merged`, as in training.
     """
     assert source.student
     lora = source.student.lora

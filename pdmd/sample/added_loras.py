@@ -7,8 +7,13 @@ come in pairs:
     --lora style.safetensors                             every expert gets the file
     --lora high.safetensors --lora low.safetensors       each expert gets the file for the transformer it descends from
 
-The student's teacher gets the files by the same rules, so that the two can be compared. For such a teacher,
-`source.teacher_of` is set, and the messages that its student has printed are not repeated.
+`added_loras` makes that decision before any weights are loaded. Its `source` describes the model's files:
+
+source.without_alias  the model itself, if the user has named a settings file (pdmd.json) that only points to it
+source.student        what the training has recorded about a student; None for a model that pdmd has not trained
+source.base           the model underneath a student that is itself a LoRA
+source.teacher_of     set if the model is loaded as a student's teacher, to compare the two. It gets the files by the
+                      same rules, but the messages that its student has printed are not repeated
 """
 
 from __future__ import annotations
@@ -32,13 +37,16 @@ from pdmd.train.students.origin import origin_of
 
 
 def added_loras(source: ModelSource, loras: Loras) -> Loras:
-    """Return how to add these LoRAs to a model. Raises UserError if they must be pairs, and are not."""
+    """Return the LoRAs to add to a model. For pairs, the result also says which transformer each network is from.
+
+    Raises UserError if the files must be pairs, and are not.
+    """
     model, files = source.without_alias, loras.files
     _warn_if_included(model, files)
     if len(files) == 1:
         _warn_if_half_of_pair(model, files[0])
     transformer_of_expert = _transformers_of(model) if len(files) > 1 else ()
-    if not transformer_of_expert:
+    if not transformer_of_expert:  # the usual case: every expert gets every file
         if len(files) > 1 and not source.teacher_of:
             log_once_per_command(f"every expert of {source.name} gets {_names(files)}")
         return loras
@@ -52,24 +60,32 @@ def added_loras(source: ModelSource, loras: Loras) -> Loras:
         warn_once_per_command(f"{source.name} has no expert from the transformer for low noise, so {unused} is unused")
     elif not source.teacher_of:  # a teacher gets the files as its student does
         _report_pairs(source, loras)
+    # A LoRA student's experts are adapters on its base's networks, so the files are merged into those networks.
     has_adapters = source.is_sampled_as_student and model.student and model.student.lora
     return Loras(files, loras.strength, _transformers_of(model.base) if has_adapters else transformer_of_expert)
 
 
 def _transformers_of(source: ModelSource) -> list[int]:
-    """Return for each expert the index of the transformer that it descends from; empty if the base has only one."""
+    """Return the transformer that each expert descends from: 0 for high noise, and 1 for low noise.
+
+    For example, [0, 0, 1] says that the first two of three experts come from the transformer for high noise. The list
+    is empty if the original model has only one transformer.
+    """
     model = source.without_alias
     student = model.student
     if not student:
         return [0, 1] if TRANSFORMERS[1] in model.files.parts else []
     if student.lora:
         of_base = _transformers_of(model.base)
-        return [of_base[index] for index in student.lora.on] if of_base else []
+        base_expert_of_expert = student.lora.on
+        return [of_base[index] for index in base_expert_of_expert] if of_base else []
+
+    # A fully fine-tuned expert descends from the transformer that handles its noise levels.
     bounds = _bounds_of_base(model)
     if not bounds:
         return []
-    # As in `Plan.level`, the first expert counts as pure noise, and any other as the middle of its noise levels.
-    edges = [*student.bounds, student.grid[-1]]
+    # As in training, the first expert counts as pure noise, and any other as the middle of its range of noise levels.
+    edges = [*student.bounds, student.grid[-1]]  # the levels between the experts, and the level where sampling ends
     levels = [1.0, *((edges[k] + edges[k + 1]) / 2 for k in range(len(student.bounds)))]
     return [expert_at(level, bounds) for level in levels]
 
@@ -83,7 +99,7 @@ def _bounds_of_base(source: ModelSource) -> Sequence[float]:
         return [boundary] if boundary and TRANSFORMERS[1] in model.files.parts else []
     if student.lora:
         return _bounds_of_base(model.base)
-    if TEACHER_BOUNDS in student.teacher:
+    if TEACHER_BOUNDS in student.teacher:  # the training has recorded the level
         return list(student.teacher[TEACHER_BOUNDS])
     if "boundary_ratio" not in model.files.index:  # its class of pipeline has no second transformer
         return []
@@ -91,6 +107,7 @@ def _bounds_of_base(source: ModelSource) -> Sequence[float]:
     try:
         return _bounds_of_base(origin_of(model))
     except UserError as error:
+        # The teacher cannot be found. A list of guidance scales shows that it had two transformers.
         has_two_scales = isinstance(student.teacher.get("guidance"), list)
         if not has_two_scales:
             warn_once_per_command(f"every expert gets all LoRA files, even if they are pairs for Wan2.2: {error}")
@@ -101,7 +118,10 @@ def _bounds_of_base(source: ModelSource) -> Sequence[float]:
 
 
 def _report_pairs(source: ModelSource, loras: Loras) -> None:
-    """Say which files go to which expert. This is a warning if two files are paired that may be unrelated."""
+    """Say which files go to which expert.
+
+    If the two files of a pair may be unrelated, this is a warning, which suggests giving each of them twice.
+    """
     if all(map(_is_file_of_expert, loras.files)):  # their headers choose the transformers
         loras = Loras(*by_transformer(source, loras.files, loras.strength))
     files = loras.files
@@ -147,7 +167,7 @@ def _names(files: Sequence[str]) -> str:
 
 
 def report_turns(source: ModelSource, files: Sequence[str], expert_count: int) -> None:
-    """Say which of the files in a pdmd.json go to which expert of its base, a student. They take the files in turn."""
+    """Say which expert gets which file, if a pdmd.json adds LoRAs to a student. The experts take the files in turn."""
     shares = [f"expert {k + 1} gets {_names(files[k::expert_count])}" for k in range(expert_count)]
     log_once_per_command(f"the experts of {source.name} take its LoRAs in turn: {', and '.join(shares)}")
 
@@ -163,6 +183,7 @@ def warn_of_second_distillation(source: ModelSource) -> None:
     base = "" if model.student else Path(model.name).name
     few_step = [name for name in source.loras if is_named_as_few_step_lora(name, base) or _is_file_of_expert(name)]
     if not source.is_distilled:
+        # Such a model may well get a few-step LoRA. Warn only if it has its own, and the options add another.
         in_options = [layer.values.get("lora", ()) for layer in source.option_layers if layer.origin == Origin.OPTIONS]
         added = [name for name in few_step if any(name in loras for loras in in_options)]
         has_own_few_step_lora = len(added) < len(few_step)

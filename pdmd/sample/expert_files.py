@@ -27,7 +27,7 @@ class ExpertFiles:
     """How LoRA files are sampled.
 
     options          the user's options, completed by the settings of the student's training
-    layers           what the headers have contributed
+    layers           the settings that the headers have contributed; a `Layer` is a dict of settings with its origin
     boundaries       the noise levels between the experts; empty unless the experts take turns
     copies_denoiser  whether the experts share one denoiser, so that each needs a copy of it
     further_loras    with such copies, the files that are no experts, and go on top of each
@@ -48,7 +48,7 @@ def expert_files(source: ModelSource, headers: Sequence[Header]) -> ExpertFiles:
     """
     trained = as_trained(headers[0].grid, "the LoRA's header")
     options = _trained_options(source, trained)
-    values = source.teacher_settings | options
+    values = source.teacher_settings | options  # all that is stated, in a settings file or as an option
     steps = trained.values["steps"]
     takes_euler_steps = values["scheduler"] == EULER
     keeps_grid = takes_euler_steps and not values.get("shift")

@@ -4,6 +4,9 @@ For example, a model's own pdmd.json states 50 steps and a guidance of 5, and th
 for 4 steps without guidance. The LoRA's settings then win. With --steps 2 as well, the model takes 2 steps because of
 the options, and no guidance because of the LoRA.
 
+`resolve` makes that decision before any weights are loaded. A "public" student or LoRA is a few-step model by others
+that pdmd recognises, such as SDXL-Turbo. Its "official" settings are those that its authors recommend.
+
 pdmd.json is a file of settings. A model's folder may have one, and the user may write one that names another model as
 its `base`. Its key `call` holds further arguments for the diffusers pipeline. What one origin states is a `Layer`. If
 several origins state a setting, the first in this list wins:
@@ -66,7 +69,10 @@ OPTIONS_OF_STUDENT = (*SIZE_KEYS, "lora", "lora_strength")
 def resolve(source: ModelSource, downloads: bool = True) -> RequestedSettings:
     """Return what is requested for a model. Raises UserError if the settings do not fit the model or each other.
 
-    No weights are loaded, but LoRA files are downloaded to read their headers, unless `downloads` is False.
+    `source` describes the model's files and carries the user's options. `source.without_alias` is the model behind a
+    user's pdmd.json, and `source.teacher_of` is set if the model is loaded as a student's teacher (--with-teacher).
+
+    LoRA files are downloaded to read their headers, unless `downloads` is False.
     """
     if source.kind == FUNCTION:
         refuse_options(source.name, source.options)
@@ -210,12 +216,14 @@ def _with_official_defaults(source: ModelSource, options: Values, official: Valu
 def _split_loras(source: ModelSource, values: Values, experts: ExpertFiles | None) -> tuple[Loras, Loras]:
     """Return a pipeline's own LoRAs, and those that go on top of all its experts. Usually all are its own."""
     loras = _loras_in(values)
-    if source.teacher_of:
+    if source.teacher_of:  # a teacher's own LoRAs are those that it had in the student's training
         later_layers = [layer for layer in source.option_layers if layer.origin != Origin.TRAINING]
         return _loras_in(_options_from(source, Origin.TRAINING)), _loras_in(merge_layers(later_layers))
-    if experts and experts.further_loras:
+    if experts and experts.further_loras:  # the files of a student's experts, and other files to go on top of them
         return loras.only(set(loras.files) - set(experts.further_loras)), loras.only(experts.further_loras)
-    student = source.without_alias.student  # the base of a pdmd.json, whose experts take several files in turn
+    # A pdmd.json may add LoRAs to a student with several experts. A single file goes on top of all the experts, and
+    # several files are dealt out to the experts in turn.
+    student = source.without_alias.student
     if student and student.expert_count > 1 and len(loras.files) == 1:
         return Loras(), loras
     if student and student.expert_count > 1 and loras.files and len(loras.files) % student.expert_count == 0:

@@ -1,7 +1,7 @@
 """Keeps the earlier names of a teacher's methods and attributes working.
 
 Users add model families by subclassing a teacher, and their classes may define or call members that pdmd has since
-renamed.
+renamed. The two functions `alias_...` run when such a subclass is defined, and get that class as `family`.
 """
 
 from __future__ import annotations
@@ -47,9 +47,11 @@ def attribute_alias(name: str) -> Any:
 
 
 class GuidanceWeights:
-    """`Runner.weights`, the name of `guidance_by_expert` up to version 0.14.0.
+    """A descriptor that makes `teacher.weights` stand for `teacher.guidance_by_expert`, each denoiser's CFG scale.
 
-    The name was free in 0.15.0, so a family may use it for something else, such as a path. Only numbers are guidance.
+    `weights` was that attribute's name up to version 0.14.0. The name was free in 0.15.0, so a user's subclass may use
+    it for something else, such as a path. A list of numbers therefore sets the guidance, and any other value is stored
+    as an ordinary attribute.
     """
 
     def __get__(self, teacher: Any, family: type | None = None) -> Any:
@@ -67,7 +69,10 @@ class GuidanceWeights:
 
 
 def alias_guidance_weights(family: type) -> None:
-    """If a subclass has a class attribute or a writable property `weights`, keep the guidance there."""
+    """Make `guidance_by_expert` stand for `weights`, if a subclass defines `weights` and so hides the descriptor.
+
+    That applies if the subclass's `weights` could hold guidance: it is None, a list of numbers, or a writable property.
+    """
     members = vars(_nearest_class_with(family, {"weights", "guidance_by_expert"}))
     if "weights" not in members or "guidance_by_expert" in members:
         return

@@ -1,10 +1,14 @@
 """Makes two decisions on how to sample a diffusers pipeline.
 
-They have their own module because they need diffusers, which is slow to import.
+1. `sampler_of` decides whose loop samples the pipeline. Usually that is the pipeline's own loop. A few models take
+   pdmd's Euler steps (EULER) instead, as in training.
+2. `unpack_settings` decides what the arguments in `call` mean. A model's settings file, pdmd.json, may have the key
+   `call` with further arguments for the pipeline. Some of these stand for one of pdmd's settings:
+   `num_inference_steps` is `steps`, for example.
 
-1. Whose loop samples the pipeline: pdmd's Euler steps (EULER), as in training, or the pipeline's own.
-2. What the arguments in `call` mean. A model's settings file, pdmd.json, may have the key `call` with further arguments
-   for the pipeline. Some of these stand for one of pdmd's settings: `num_inference_steps` is `steps`, for example.
+resolve.py calls both while it collects a model's settings. A `Layer` is a dict of settings together with their origin,
+such as "default". A `PublicStudent` is a few-step model by others that pdmd recognises, such as FastWan. "Levels" are
+timesteps or sigmas that the settings list one by one.
 """
 
 from __future__ import annotations
@@ -27,14 +31,6 @@ from pdmd.teachers.sources.sampling import EULER, LEVELS, Layer, Origin, split_k
 #: The pipelines for which pdmd's Euler steps give the same samples, and can make them in batches. Wan's pipeline is not
 #: among them, because it spaces its steps differently.
 SAME_AS_EULER = ("QwenImagePipeline", "ZImagePipeline")
-
-
-def class_of(source: ModelSource, public: PublicStudent | None) -> Any:
-    """Return the class of a model's pipeline, or None if diffusers has no such class."""
-    files = source.pipeline.files
-    if files.is_modular:
-        return type(modular.empty_pipeline(files))
-    return FastWanPipeline if public is FASTWAN else pipeline_class(files.class_name)
 
 
 def sampler_of(source: ModelSource, values: Mapping[str, Any], public: PublicStudent | None) -> Layer:
@@ -85,12 +81,20 @@ def _defaults_to_euler(source: ModelSource, values: Mapping[str, Any]) -> bool:
     return is_test_world or gives_same_samples
 
 
+def class_of(source: ModelSource, public: PublicStudent | None) -> Any:
+    """Return the class of a model's pipeline, or None if diffusers has no such class."""
+    files = source.pipeline.files
+    if files.is_modular:
+        return type(modular.empty_pipeline(files))
+    return FastWanPipeline if public is FASTWAN else pipeline_class(files.class_name)
+
+
 def unpack_settings(
     pipeline_type: Any, settings: dict[str, Any], options: dict[str, Any], predicts_noise: bool
 ) -> dict[str, Any]:
     """Return the `settings` with the `options` on top, after moving arguments out of `call` to their own keys.
 
-    Both are keys of a pdmd.json. Training follows the `settings` too, whereas the `options` are only for sampling.
+    Both have the keys of a pdmd.json. Training follows the `settings` too, but the `options` are only for sampling.
 
     For example, {"call": {"num_inference_steps": 4}} becomes {"steps": 4, "call": {}}. Timesteps and sigmas are moved
     too, and give the number of steps unless that is stated. `predicts_noise` is True for a model that is not a flow,

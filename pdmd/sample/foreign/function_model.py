@@ -1,6 +1,8 @@
 """Wraps the user's own function `make(prompt, seed)` as a model that pdmd can sample and benchmark.
 
 This serves whatever pdmd cannot load itself, such as caching, quantisation, and engines other than diffusers.
+`load_function` takes the function from a file, as in `--model mine.py:make`, and `of_function` takes it as an object.
+Both return a `FunctionModel`, whose `generate` returns pixels as any other model's does.
 """
 
 from __future__ import annotations

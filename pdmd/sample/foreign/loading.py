@@ -1,4 +1,14 @@
-"""Reads a diffusers pipeline with all of its parts, and puts it on a device, so that it can be called unchanged."""
+"""Reads a diffusers pipeline with all of its parts, and puts it on a device, so that it can be called unchanged.
+
+A "part" is one of the pipeline's components, such as its transformer or its VAE. pipeline_loader.py loads a model for
+sampling in three steps from this file:
+
+1. `whole_pipeline` reads the parts. For one of diffusers' modular pipelines, `fill_modular_pipeline` does.
+2. `convert_for_autoencoder` lets a 16-bit pipeline use its float32 VAE.
+3. `move_to` puts the pipeline on its device.
+
+If the GPU later runs out of memory during sampling, `save_memory` makes room for another try.
+"""
 
 from __future__ import annotations
 

@@ -8,9 +8,8 @@ AS_PIPELINE  as the pipeline does by itself, so nothing is changed
 AS_TOKENS    token by token, in the shape of the packed latents
 AS_PIXELS    pixel by pixel, before the latents are packed
 
-A pipeline keeps its own noise if it is for image-to-video or img2img, or if it has the setting "noise": "pipeline". The
-benchmark adds that setting to compare the pipeline with a user's Python function, unless it also has a student of pdmd.
-Such a function probably calls a diffusers pipeline itself, and so starts from that pipeline's noise.
+`noise_order` chooses the order when a pipeline is loaded, and `starting_from` applies it to each sample. A pipeline
+keeps its own noise if it is for image-to-video or img2img, or if it has the setting "noise": "pipeline".
 """
 
 from __future__ import annotations
@@ -41,7 +40,7 @@ def noise_order(source: ModelSource, requested: RequestedSettings, takes_image: 
     mixes_image = takes_image and (length_argument(pipeline_type) or "strength" in call_parameters(pipeline_type))
     if requested.get("noise") or mixes_image or not hasattr(pipeline_type, "prepare_latents"):
         return AS_PIPELINE
-    family = own_family(source.pipeline, requested.teacher_settings)
+    family = own_family(source.pipeline, requested.teacher_settings)  # pdmd's class for this architecture, if any
     return family.noise_order if family else noise_order_of(pipeline_type)
 
 

@@ -95,6 +95,7 @@ def load_pipeline_model(source: ModelSource, requested: RequestedSettings, compu
 
 
 def _complete_settings(source: ModelSource, pipeline: Any, requested: RequestedSettings) -> SamplingSettings:
+    """Return the requested settings, with the pipeline's defaults for whatever nobody has stated."""
     values = with_overrides(arguments.default_settings(pipeline), requested.pick(*KEYS_WITH_DEFAULTS)).stated
     if requested.get("sampler") == FastWanScheduler.__name__:
         values["shift"] = 0.0  # this scheduler has its own time shift
@@ -161,8 +162,9 @@ def _set_scheduler(pipeline: Any, name: str, settings: SamplingSettings) -> tupl
             check_steps(pipeline, settings.steps, levels)
     except UserError as error:
         raise type(error)(f"{name}: {error}") from error
-    is_unshifted = levels and moves_levels(chosen, pipeline.scheduler, levels)
-    return replace(settings, sampler=type(pipeline.scheduler).__name__), UNSHIFTED if is_unshifted else {}
+    would_have_shifted = levels and moves_levels(chosen, pipeline.scheduler, levels)
+    scheduler_identity = UNSHIFTED if would_have_shifted else {}
+    return replace(settings, sampler=type(pipeline.scheduler).__name__), scheduler_identity
 
 
 def _with_final_zero(settings: SamplingSettings, scheduler: Any, name: str) -> SamplingSettings:

@@ -58,9 +58,7 @@ UNSUPPORTED = {
 }  # fmt: skip
 PEFT_CONFIG = "adapter_config.json"  # next to a file that PEFT wrote
 DIFFUSERS_CONFIG = "lora_adapter_metadata"  # in the header of a file that diffusers wrote
-FINETRAINERS_CONFIG = (
-    "lora_config"  # in the header of a file that finetrainers wrote: the arguments of PEFT's LoraConfig
-)
+FINETRAINERS_CONFIG = "lora_config"  # in the header of a file that finetrainers wrote
 #: The keys of a header that state one alpha for all layers. The last is that of kohya's scripts and musubi-tuner.
 HEADER_ALPHAS = ("lora_alpha", "network_alpha", "alpha", "ss_network_alpha")
 #: The roles of the factors whose first dimension is the layer's rank. The first that a layer has counts.
@@ -80,9 +78,10 @@ LayerKeys = dict[str, str]
 
 @dataclass(frozen=True)
 class Reading:
-    """What is ignored when a file is read.
+    """What is ignored when a file is read. Usually nothing is.
 
-    only_alpha_tensors  ignore the scale in its header and the adapter_config.json beside it, as an earlier training did
+    only_alpha_tensors  ignore a scale in the file's header or in its adapter_config.json. Older versions of pdmd did
+                        so, and a run that they began must get the same teacher again
     skipped_layers      the layers to leave out, with underscores for dots
     """
 
@@ -267,11 +266,11 @@ def _pop_factor_product(by_role: dict[str, Tensor], scale: float) -> ParameterCh
 class ScaleOrigin(Enum):
     """Where a file's scale comes from. If a file states it in several ways, the first of these counts."""
 
-    ALPHA_TENSORS = auto()
-    EARLIER_TRAINING = auto()  # the scale is 1, since that training did not read what the file states
-    DIFFUSERS_HEADER = auto()
-    PEFT_FILE = auto()
-    HEADER_ALPHA = auto()
+    ALPHA_TENSORS = auto()  # a tensor "alpha" for each layer
+    EARLIER_TRAINING = auto()  # the scale is 1, as in the run of an older pdmd that did not read the stated scale
+    DIFFUSERS_HEADER = auto()  # PEFT's configuration, in the file's header
+    PEFT_FILE = auto()  # PEFT's configuration, in an adapter_config.json beside the file
+    HEADER_ALPHA = auto()  # one alpha for all layers, under one of the keys HEADER_ALPHAS
     FOLDED = auto()  # the factors include the scale already
     FINETRAINERS_HEADER = auto()
     UNSTATED = auto()  # the scale is 1
@@ -362,6 +361,7 @@ def scale_of(file: Path, reading: Reading = WHOLE_FILE) -> Scale:
     beside = file.with_name(PEFT_CONFIG)
     peft_config = beside if is_of_peft and not has_diffusers_config and beside.is_file() else None
 
+    # Collect the alphas that the header states.
     stated = {key: metadata[key] for key in HEADER_ALPHAS if metadata.get(key, "None") not in ("None", "")}
     # kohya's trainers call the factors lora_down and lora_up. musubi-tuner's convert_lora.py renames them to lora_A and
     # lora_B, multiplies them by the scale and drops the alpha tensors, but keeps the trainer's header.
@@ -373,7 +373,7 @@ def scale_of(file: Path, reading: Reading = WHOLE_FILE) -> Scale:
     finetrainers_config = _finetrainers_config(metadata)
     if FINETRAINERS_CONFIG in metadata and not is_folded:
         stated[f"{FINETRAINERS_CONFIG}.lora_alpha"] = str(finetrainers_config.get("lora_alpha", "unreadable"))
-    if has_alpha_tensors or has_diffusers_config or peft_config:
+    if has_alpha_tensors or has_diffusers_config or peft_config:  # these take precedence over the header's alphas
         stated = {}
 
     applies = {

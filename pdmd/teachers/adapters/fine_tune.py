@@ -7,7 +7,8 @@ for high and for low noise, so it takes its files in pairs.
 `merge` returns a `FineTune` for each denoiser: the low-rank factors and dense differences that it has added. A student
 that is itself a LoRA needs them, because its files must work on the original, unmerged model.
 
-Two functions call `merge` for a teacher, and record the files' checksums in its identity:
+Two functions call `merge` for a teacher, and record the files' checksums in its "identity", the dict by which runs and
+benchmark results recognise a model:
 
 merge_into_teacher  for files that make the teacher what it is, as with the setting `teacher_lora`
 add_loras           for files that go on top of a finished student when it is sampled, or on top of its teacher
@@ -135,6 +136,7 @@ def add_loras(teacher: PipelineTeacher, loras: Loras) -> None:
     files, strength = [str(lora_file(name)) for name in loras.files], loras.strength
     if loras.transformer_of_network:
         files, strength = by_transformer(teacher.source, files, strength)
+    # Group the networks by the transformer that they descend from. Unless the files are pairs, there is one group.
     transformer_of_network = loras.transformer_of_network or [0] * len(teacher.experts)
     transformer_count = 2 if loras.transformer_of_network else 1
     nets_by_transformer = []
@@ -143,7 +145,7 @@ def add_loras(teacher: PipelineTeacher, loras: Loras) -> None:
         nets_by_transformer.append([net for net, ancestor in pairs if ancestor == transformer])
     changes = merge(teacher.pipeline, nets_by_transformer, files, strength, teacher.name, teacher.settings, teacher)
     teacher.added_lora = added_identity(loras)
-    if teacher.compute.dtype == "float32":
+    if teacher.compute.dtype == "float32":  # note if a caller's autocast would round the merged changes away
         for nets, change in zip(nets_by_transformer, changes, strict=True):
             teacher.warns_of_autocast |= bool(nets) and is_merge_rounded_away(nets[0], change.factors)
 
