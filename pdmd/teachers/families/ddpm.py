@@ -3,6 +3,9 @@
 pdmd distils flows, x_t = (1 - t) x0 + t eps, so `Ddpm` presents the U-Net as one. DDPM's sample is that x_t divided by
 radius(t) = sqrt((1 - t)^2 + t^2). A `Schedule` maps each noise level t to a DDPM timestep, and the U-Net's prediction
 to a velocity. There are no prompts and no autoencoder, and a student is a full copy of the U-Net.
+
+`load`, in the second half of the file, reads the teacher from its folder. A teacher's "identity" is a dict of hashes,
+which runs and results record to recognise the model later. A "grid" is the list of a sampler's noise levels.
 """
 
 from __future__ import annotations

@@ -1,5 +1,9 @@
 """The model family of FLUX.2-klein-base, a text-to-image model with 4B or 9B parameters.
 
+A "family" tells pdmd's training and sampling how to use one architecture: `embed` runs its text encoder, `velocity`
+calls its transformer, and `denormalised` prepares latents for its autoencoder. The base class does the rest. The
+"stock" pipeline is diffusers' own, which pdmd must match, and with which users sample the finished student.
+
 Unlike in the other families, the time shift depends on the number of steps as well as on the size of the image.
 """
 
@@ -28,19 +32,20 @@ class Flux2Klein(ImageTeacher):
 
     family = "flux2-klein"
     pipeline_class = pipeline_or_placeholder("Flux2KleinPipeline")
-    matches_pipeline = True
-    text_width = "joint_attention_dim"
-    adapted_layers = (
+    matches_pipeline = True  # its samples have been compared with the stock pipeline's
+    text_width = "joint_attention_dim"  # the key in the transformer's config for the width of the embeddings
+    adapted_layers = (  # the layers that get LoRA adapters
         r"transformer_blocks\.\d+\.(attn\.(to_(q|k|v|out\.0)|add_(q|k|v)_proj|to_add_out)|ff(_context)?\.linear_(in|out))"
         r"|single_transformer_blocks\.\d+\.attn\.(to_qkv_mlp_proj|to_out)"
     )
-    comfyui_prefix = "transformer."
-    template_tokens = 12
-    embeddings_tag = "flux2-klein "  # Z-Image has the same text encoder, and reads another layer
+    comfyui_prefix = "transformer."  # what ComfyUI expects before the layer names in a LoRA file
+    template_tokens = 12  # the tokens that the prompt template uses up
+    # Keeps its cached embeddings apart from those of Z-Image, which reads another layer of the same text encoder.
+    embeddings_tag = "flux2-klein "
     # pdmd fills the latent with a seed's noise before packing it into tokens. The pipeline fills it in another order.
     noise_order = AS_PIXELS
-    # The stock pipeline, which is diffusers' own, does not convert latents for its autoencoder. So in the model card's
-    # code, the autoencoder must have the same dtype as the transformer.
+    # The stock pipeline does not convert latents for its autoencoder. So in the example code of a student's model card,
+    # the autoencoder must have the same dtype as the transformer.
     stock_dtype = "torch.bfloat16"
 
     @property
@@ -54,7 +59,7 @@ class Flux2Klein(ImageTeacher):
 
     @property
     def comfyui(self) -> ComfyUI:
-        """The 9B model has a larger text encoder."""
+        """The files and nodes for a student's ComfyUI workflow. The 9B model has a larger text encoder."""
         text = "qwen_3_8b_fp8mixed.safetensors" if self.is_9b else "qwen_3_4b.safetensors"
         return ComfyUI(text, "flux2", "flux2-vae.safetensors", "EmptyFlux2LatentImage")
 
@@ -78,7 +83,7 @@ class Flux2Klein(ImageTeacher):
             return super().shift
         from diffusers.pipelines.flux2.pipeline_flux2_klein import compute_empirical_mu  # not in every diffusers
 
-        tokens = math.prod(side // self.multiple for side in self.size)
+        tokens = math.prod(side // self.multiple for side in self.size)  # `multiple` is a token's side in pixels
         return math.exp(compute_empirical_mu(tokens, steps))
 
     def grid(self, steps: int) -> tuple[float, ...]:

@@ -7,6 +7,9 @@ prompts into conditions (`condition`) and samples into images (`to_pixels`). For
 
 pdmd does not know the user's code, so `ModuleTeacher` tries it out at once, and explains what is wrong with it. It also
 takes a "fingerprint" of what the module computes for fixed inputs, which shows later whether that code has changed.
+
+A `Caller` calls the network, and converts its output to a velocity. It has a `schedule` only if the network was trained
+on DDPM's timesteps. `experts[0]` is the teacher's frozen copy of the network, and `network` makes the trainable copies.
 """
 
 from __future__ import annotations

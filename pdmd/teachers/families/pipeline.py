@@ -9,7 +9,9 @@ how its transformer is called and its prompts are embedded. The methods stand in
 4. Identity: the checksums and settings by which runs and results recognise this model later.
 5. Students: what a student's folder needs so that the "stock" pipeline, diffusers' unmodified class, can sample it.
 
-"Experts" are networks for different ranges of noise levels, such as the two transformers of Wan2.2.
+"Experts" are networks for different ranges of noise levels, such as the two transformers of Wan2.2. A "grid"
+is the list of a student's noise levels. `Rows` is one prompt's embedding, as a dict of tensors, and a `Cond` is a batch
+of embeddings. pdmd.json is the file of a model's settings.
 """
 
 from __future__ import annotations

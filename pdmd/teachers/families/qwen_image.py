@@ -1,6 +1,10 @@
 """Lets pdmd use Qwen-Image, a text-to-image model, as a teacher: how to embed prompts and call its transformer.
 
-Its guidance differs from the usual formula: the guided velocity is rescaled to the norm of the conditional prediction.
+The base class `ImageTeacher` does the rest. Its method `run` calls a network, and `unprompted` returns the condition of
+the negative prompt. `stock_arguments` are those with which diffusers' own pipeline samples a finished student.
+
+Qwen-Image's guidance differs from the usual formula: the guided velocity is rescaled to the norm of the conditional
+prediction.
 """
 
 from __future__ import annotations
@@ -26,20 +30,20 @@ class QwenImage(ImageTeacher):
 
     family = "qwen-image"
     pipeline_class = QwenImagePipeline
-    matches_pipeline = True
+    matches_pipeline = True  # its samples have been compared with the pipeline's
     licence = "apache-2.0"
     template_tokens = 5  # the tokens that the prompt template adds after the prompt
-    unstated_prompt = " "
-    prompts_at_once = 64
-    text_width = "joint_attention_dim"
-    comfyui = ComfyUI(
+    unstated_prompt = " "  # the default negative prompt, which runs and results need not record
+    prompts_at_once = 64  # the text encoder's batch size
+    text_width = "joint_attention_dim"  # the key in the transformer's config for the width of the embeddings
+    comfyui = ComfyUI(  # the files and nodes for a student's ComfyUI workflow
         "qwen_2.5_vl_7b_fp8_scaled.safetensors",
         "qwen_image",
         "qwen_image_vae.safetensors",
         "EmptySD3LatentImage",
         base_names={},
     )
-    adapted_layers = (
+    adapted_layers = (  # the layers that get LoRA adapters
         r"transformer_blocks\.\d+\."
         r"(attn\.(to_(q|k|v|out\.0)|add_(q|k|v)_proj|to_add_out)|(img|txt)_mlp\.net\.(0\.proj|2))"
     )

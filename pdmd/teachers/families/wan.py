@@ -1,5 +1,10 @@
 """The model family of Wan's text-to-video pipelines: Wan2.1, Wan2.2-A14B and Wan2.2-TI2V-5B.
 
+A "family" tells pdmd's training and sampling how to use one architecture: `embed` runs its text encoder, `velocity`
+calls its transformer, and `guided_by` adds CFG. The base class `PipelineTeacher` does the rest. The family also says
+how a student is saved, so that ComfyUI and diffusers' own ("stock") pipeline can sample it. A student's "grid" is the
+list of its noise levels.
+
 The built-in teacher `sprites` is a tiny Wan pipeline, and runs through this code too.
 """
 
@@ -41,9 +46,10 @@ class Wan(PipelineTeacher):
 
     family = "wan"
     pipeline_class = WanPipeline
-    matches_pipeline = True
+    matches_pipeline = True  # its samples have been compared with the stock pipeline's
     licence = "apache-2.0"
-    text_width = "text_dim"
+    text_width = "text_dim"  # the key in the transformer's config for the width of the prompt embeddings
+    # The layers that get LoRA adapters
     adapted_layers = r"blocks\.\d+\.(attn[12]\.to_(q|k|v|out\.0)|ffn\.net\.(0\.proj|2))"
     # The replacements that turn diffusers' names of weights into ComfyUI's
     comfyui_names: ClassVar = {
@@ -67,6 +73,7 @@ class Wan(PipelineTeacher):
         bounds = [boundary] if has_boundary else []
         super().__init__(pipeline, name, folder, settings, experts, bounds)
         _check_experts(pipeline, experts, self.conditioning_channels, folder)
+        # The side of a token in pixels. The height and width must be multiples of it.
         self.multiple = pipeline.vae.config.scale_factor_spatial * pipeline.transformer.config.patch_size[1]
         check_size(self)
 
@@ -92,11 +99,13 @@ class Wan(PipelineTeacher):
 
     @property
     def comfyui(self) -> ComfyUI:
+        """The files and nodes for a student's ComfyUI workflow."""
         vae, latent = "wan_2.1_vae.safetensors", "EmptyHunyuanLatentVideo"
         if self.is_5b:
             vae, latent = "wan2.2_vae.safetensors", "Wan22ImageToVideoLatent"
-        elif self.first_frames:
+        elif self.first_frames:  # the subclass for image-to-video
             latent = "WanImageToVideo"
+        # These names are for a whole transformer. The entries with ".diff" apply only to LoRA files.
         names = {old: new for old, new in self.comfyui_names.items() if not old.endswith(".diff")}
         names |= {".scale_shift_table": ".modulation", "scale_shift_table": "head.modulation"}
         return ComfyUI("umt5_xxl_fp8_e4m3fn_scaled.safetensors", "wan", vae, latent, "ModelSamplingSD3", names)
@@ -181,7 +190,7 @@ def settings_of(pipeline: Any, names: Sequence[str]) -> Settings:
     it (`_structure`), or else of the first in `names`. It keeps its scheduler's shift, and gets no negative prompt.
     """
     heads = {"num_attention_heads": pipeline.transformer.config.num_attention_heads}
-    # Only the entries that the signature is read from are filled in.
+    # A `Blueprint` holds the configurations of a model's parts. Only those that give the signature are filled in.
     signature = Blueprint("", dict(pipeline.config), heads, {}, {}, {}).signature
     by_signature = {PUBLISHED[name].blueprint.signature: PUBLISHED[name].settings for name in names}
     if signature in by_signature:

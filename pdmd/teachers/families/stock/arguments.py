@@ -8,6 +8,9 @@ in the signature of the "stock call", which is the unmodified pipeline's `__call
     default_settings    the settings that the pipeline has if nobody changes them
 
 Pipelines differ most in how they take guidance. `GuidanceConvention` decides that for all callers.
+
+A "family" is pdmd's hand-written class for one architecture, such as `Wan`. The "generic teacher" trains on any other
+pipeline, by running the pipeline's own code. pdmd.json is the file of a model's settings.
 """
 
 from __future__ import annotations
@@ -58,7 +61,7 @@ def stock_arguments(pipeline_class: Any, settings: Settings) -> Arguments:
     if arguments.get("true_cfg_scale", 1) > 1:  # without a negative prompt, such a pipeline would not guide
         arguments.setdefault("negative_prompt", " ")
 
-    # Some pipelines fill a KV cache in their first step, and reuse it later. The generic teacher skips the network in
+    # Some pipelines fill a KV cache in their first step, and reuse it later. In training, pdmd skips the network in
     # that step (loop.py), so the cache would stay unfilled, and has to be off.
     if "use_kv_cache" in parameters:
         arguments["use_kv_cache"] = False

@@ -1,8 +1,8 @@
 """Sends the samples of a batch through the denoiser together, although the pipeline handles one sample at a time.
 
-The generic teacher gets each velocity from a `Loop`, which runs one step of an unmodified diffusers pipeline with any
-function as its network. `one_by_one` runs that loop for each sample, which is slow for small samples. `together` gives
-the same result in three stages:
+To distil a diffusers pipeline that it has no special code for, pdmd gets each velocity from a `Loop`. A loop runs one
+step of the unmodified pipeline, with any function as its network. `one_by_one` runs that loop for each sample, which is
+slow for small samples. `together` gives the same result in three stages:
 
 1. The loop runs for each sample without a network, only to collect the denoiser's arguments.
 2. These arguments are joined into a batch, and the denoiser runs on it. A step may have several calls, as with CFG, and

@@ -49,7 +49,7 @@ class Loop:
     denoiser: str
     levels: NoiseLevels
     device: torch.device
-    #: By the part's name. They replace the pipeline's encoders while a recording is replayed.
+    #: Encoders without weights, by the part's name. They replace the pipeline's own while a recording is replayed.
     empty_encoders: Mapping[str, Any]
     #: "guided" or "unguided": the key of this loop's recording in a Condition.
     name: str = ""
@@ -59,7 +59,7 @@ class Loop:
     replaced_parts: Mapping[str, Any] = field(default_factory=dict)
     #: What the denoiser returns for each call in one step, on the meta device.
     output_templates: tuple[Any, ...] = ()
-    #: Of the latent that the scheduler gets, without the batch.
+    #: The shape of the latent that the scheduler gets, without the batch.
     latent_shape: tuple[int, ...] = ()
     #: The precision of the pipeline. A teacher's is float32, because bfloat16 rounds the timestep 999 to 1000.
     dtype: torch.dtype = torch.float32
@@ -76,6 +76,7 @@ class Loop:
 
     @property
     def passes(self) -> int:
+        """The number of latents that go through the denoiser in one step: usually two with CFG, and one without."""
         return sum(self.batch_sizes)
 
     def model_output(self, network: Network, sample: Tensor, t: Tensor, condition: Condition) -> Tensor:

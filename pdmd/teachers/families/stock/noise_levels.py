@@ -1,5 +1,9 @@
 """Translates between the scheduler of a diffusers pipeline and pdmd's flow (flow.py).
 
+pdmd trains in the units of a rectified flow, x_t = (1 - t) x0 + t eps. To distil any pipeline, it needs to know which
+timestep belongs to a noise level t, and how the network's output gives a velocity. `noise_levels` returns an object
+that knows both. A "grid" is the list of a sampler's noise levels, down to 0.
+
 pdmd takes Euler steps. So it replaces the pipeline's scheduler by the first-order scheduler for the same kind of
 network: FlowMatchEulerDiscreteScheduler for a flow model, and DDIMScheduler for a variance-preserving model.
 """

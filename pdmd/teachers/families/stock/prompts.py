@@ -1,10 +1,13 @@
 """Encodes the prompts of the generic teacher and their images, through the disk cache if there is one.
 
-That teacher runs an unmodified diffusers pipeline, so it cannot call the text encoders itself. To encode a prompt, it
-runs the pipeline up to the denoiser, and records what the encoders return. It does so twice, with and without guidance.
+The generic teacher serves diffusers pipelines that pdmd has no special code for, so it does not know how to call their
+text encoders. To encode a prompt, it runs the pipeline up to the denoiser, and records what the encoders return. It
+does so twice, with and without guidance.
+
 `pack` flattens these "recordings" into named tensors for the cache, and `unpack` restores them for a `Condition`.
 
 The teacher's `Survey` holds the two ways to call the pipeline, and the recordings of an example prompt.
+`teacher.embeddings` is the disk cache, or None. `teacher.first_frames` says that each prompt comes with an image.
 """
 
 from __future__ import annotations
@@ -63,7 +66,10 @@ class PromptEncoder:
         else:
             encoded_ahead = teacher.encoded.get(tuple(prompts))
             embedded = encoded_ahead or teacher.retry_offloaded(lambda: list(embed(keys)))
-        return Conditions([self.condition(prompts[i], self._image(images, i), rows) for i, rows in enumerate(embedded)])
+        conditions = []
+        for i, packed in enumerate(embedded):
+            conditions.append(self.condition(prompts[i], self._image(images, i), packed))
+        return Conditions(conditions)
 
     def store(self, prompts: Sequence[str], images: Images, progress: Update | None) -> None:
         """Add the missing prompts to the disk cache."""

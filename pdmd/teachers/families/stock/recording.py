@@ -1,9 +1,9 @@
 """Records what a pipeline's encoders return for a prompt, and replays it, so that the encoders can leave the memory.
 
-The generic teacher calls an unmodified diffusers pipeline for every velocity, and cannot afford to encode the prompt
-each time. It does not know which of the pipeline's methods use the encoders. So `record` watches all of them, and keeps
-the result of each call in which a network ran. Usually that is `encode_prompt`, and also `prepare_latents` if it
-encodes an image. `replay` later answers the same calls from the recording.
+To distil a diffusers pipeline that it has no special code for, pdmd calls that pipeline for every velocity. It cannot
+afford to encode the prompt each time, but does not know which of the pipeline's methods use the encoders. So `record`
+watches all methods, and keeps the result of each call in which a network ran. Usually that is `encode_prompt`, and also
+`prepare_latents` if it encodes an image. `replay` later answers the same calls from the recording.
 
 Both functions replace the methods of the pipeline that they get, so that pipeline must be a copy.
 """

@@ -10,6 +10,9 @@ Survey       both loops, and what trial runs have shown about the pipeline, such
 NoiseLevels  converts between the pipeline's scheduler and pdmd's flow, so that Stable Diffusion can be a teacher too
 
 `check_parity` makes the survey, and checks that the loops reproduce the pipeline's steps. It must run first.
+
+The base class manages memory: `hold` keeps a network on the device for a block, and `experts[0]` is the teacher's own
+denoiser. `first_frames` says that each prompt comes with an image. A "grid" is the list of a sampler's noise levels.
 """
 
 from __future__ import annotations
@@ -68,7 +71,7 @@ class StockTeacher(PipelineTeacher):
     """A teacher whose pipeline computes its velocities. It can run only after `check_parity`."""
 
     family = "stock"
-    tunable = False  # one block does not show what works for an unknown network
+    tunable = False  # for an unknown network, timing one block does not show which attention backend is best
     has_fixed_size = True
     stock_dtype = "torch.bfloat16"
     #: `check_parity` sets these two: the survey for clips of the teacher's own length, and the encoder of prompts.
@@ -320,10 +323,8 @@ class StockTeacher(PipelineTeacher):
         """Turn classifier-free guidance off. The survey has found the scale that does so in this pipeline."""
         uses_guidance = self.survey.guided.passes > 1  # more than one pass through the network in each step
         if uses_guidance:
-            self.guidance, self.guidance_by_expert = (
-                self.guidance_off,
-                [self.guidance_off] * len(self.guidance_by_expert),
-            )
+            self.guidance = self.guidance_off
+            self.guidance_by_expert = [self.guidance_off] * len(self.guidance_by_expert)
             self.check_parity()
 
     def set_negative_prompt(self, prompt: str) -> None:
