@@ -10,6 +10,7 @@ nav:
       - Install: install.md
       - Tutorial: tutorial.md
       - Concepts: concepts.md
+      - Index of the manual: contents.md
   - Train:
       - A diffusers model: train.md
       - Stable Diffusion and other pipelines: pipelines.md

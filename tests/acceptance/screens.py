@@ -116,7 +116,8 @@ def compare(shown: Shown, folder: Path) -> None:
     else:
         verdict = re.search(r" against .+?: (passed|undecided|FAILED)", shown.prose)
         assert verdict, shown
-        assert shown.code == (1 if verdict[1] == "FAILED" else 0), shown
+        failing = ("FAILED", "undecided") if "--fail-if-undecided" in shown.command else ("FAILED",)
+        assert shown.code == (1 if verdict[1] in failing else 0), shown
     if "--votes" in shown.command:
         assert "vote" in shown.prose, shown
 

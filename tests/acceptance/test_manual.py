@@ -225,15 +225,17 @@ def test_the_jobs_for_github_and_gitlab_tell_a_broken_commit_from_a_sound_one(te
     base, student = action["with"]["base"], action["with"]["student"]
     gitlab_bench, gitlab_compare = yaml.safe_load(documented_code("docs/ci.md", "script:"))["motion"]["script"]
     assert gitlab_bench == bench["run"]
-    assert gitlab_compare.startswith(f"pdmd compare {base} {student} ")
+    gates = action["with"]["options"]
+    assert gitlab_compare.startswith(f"pdmd compare {base} {student} {gates} ")
     measure = f"{shortened(bench['run'])} --limit 8"
     commit = "git -c user.name=Jo -c user.email=jo@example.com commit -m change"
 
     (terminal.folder / "mine.py").write_text("from engine import make\n\nmake.fps = 8\n")
     (terminal.folder / "engine.py").write_text(ENGINE.format(speed="2"))
-    assert terminal.type(measure.replace(f"--base {base} --until-decided ", "")).code == 0
-    assert terminal.type(f"pdmd compare {base} {student} --accept --reason first").code == 0
-    assert terminal.type(f"git init && git add {base} mine.py engine.py && {commit}").code == 0
+    (terminal.folder / "gates.toml").write_text(documented_code("docs/ci.md", "[gate.optical_flow]"))
+    assert terminal.type(measure.replace(f"--base {base} {gates} --until-decided ", "")).code == 0
+    assert terminal.type(f"pdmd compare {base} {student} {gates} --accept --reason first").code == 0
+    assert terminal.type(f"git init && git add {base} gates.toml mine.py engine.py && {commit}").code == 0
 
     def job_after_commit(speed: str) -> Shown:
         (terminal.folder / "engine.py").write_text(ENGINE.format(speed=speed))

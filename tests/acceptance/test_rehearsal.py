@@ -33,7 +33,7 @@ from tests.support.tiny_judge import write_judge
 from tests.support.tiny_pipelines import enlarge_vocabulary
 
 from . import stand_ins
-from .manual import FEW_PROMPTS, ROOT, SHORT_VALIDATION, commands_of, shortened
+from .manual import FEW_PROMPTS, ROOT, SHORT_VALIDATION, commands_of, documented_code, shortened
 from .stand_ins import FLUX1, MODELS, WAN, WAN_A14B, WAN_LIGHTNING
 
 SCALE = 1 / 500
@@ -132,7 +132,7 @@ class Machine:
     def check_gate(self, line: str) -> None:
         """A comparison judges the speed-up. Its other gates may fail, because the weights are random."""
         (self.folder / "gates.toml").write_text(ANY_SPEEDUP)
-        code = self.run(f"{line} --gates gates.toml")
+        code = self.run(line if "--gates" in line else f"{line} --gates gates.toml")
         cases = {case.attrib["name"]: case for case in ET.parse(self.folder / "gates.xml").iter("testcase")}
         failed = [name for name, case in cases.items() if case.find("failure") is not None]
         assert "times as fast" in ET.tostring(cases["speed"], "unicode")
@@ -197,7 +197,8 @@ def test_a_student_of_two_experts_against_its_teacher(machine) -> None:
 def test_the_recipe_for_ci_judges_the_speed(machine) -> None:
     """Two commands time the base and the student, and each model takes another sampler."""
     machine.train_sample_and_export(WAN)
-    headings = "Store a baseline", "Judge each new model", "Watch the metrics over time"
+    (machine.folder / "gates.toml").write_text(documented_code("docs/ci.md", "[gate.optical_flow]"))
+    headings = "Store a baseline", "Judge each pull request", "Watch the metrics over time"
     for line in [command.line for command in commands_of("docs/ci.md") if command.heading in headings]:
         if "--junit" in line:
             machine.check_gate(line)

@@ -137,6 +137,12 @@ def test_the_website_lists_every_page():
     assert navigation == {"index.md", *(path.name for path in ROOT.glob("docs/*.md"))}
 
 
+def test_every_page_is_two_clicks_from_readme():
+    assert "](docs/contents.md)" in (ROOT / "README.md").read_text(encoding="utf-8")
+    indexed = set(re.findall(r"\]\(([\w-]+\.md)\)", (ROOT / "docs/contents.md").read_text(encoding="utf-8")))
+    assert {*indexed, "contents.md"} == {path.name for path in ROOT.glob("docs/*.md")}
+
+
 def test_pictures_in_the_manual_are_markdown():
     """The website moves each page into a folder, and corrects paths only in Markdown's links."""
     assert [path.name for path in ROOT.glob("docs/*.md") if "<img" in path.read_text(encoding="utf-8")] == []
