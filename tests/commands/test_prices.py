@@ -615,10 +615,11 @@ def test_folders_cost_only_rafts_time(dry_run, tmp_path, monkeypatch) -> None:
 
 
 def test_samples_that_exist_cost_nothing(cli, dry_run, tmp_path, monkeypatch) -> None:
-    """The GPU is made so slow that a tiny model's samples take minutes."""
+    """The GPU is made so slow that a tiny model's samples take minutes, and their size is shown in bytes."""
     gpus = tmp_path / "gpus.toml"
     gpus.write_text("utilisation = 0.5\n[slow]\nmemory = 1\nbfloat16 = 1e-7\nfloat32 = 1e-7\nprice = 360")
     monkeypatch.setattr("pdmd.memory.machine.GPUS", gpus)
+    monkeypatch.setattr("pdmd.memory.machine.MB", 1)
     monkeypatch.setattr("pdmd.memory.sizes.SMALL_FORWARD_FLOPS", 0)
     tiny_wan(tmp_path / "wan", steps=3, width=48)
     tiny = Wan("wan", 0, width=24, feed_forward=32, blocks=2, frames=5, pixels=(32, 48))
@@ -630,6 +631,8 @@ def test_samples_that_exist_cost_nothing(cli, dry_run, tmp_path, monkeypatch) ->
     assert all(map(shows, cells_of(screen, "wan"), [6, 8, 2, seconds, seconds / 10]))
     assert all(map(shows, cells_of(screen, "slow"), [seconds, seconds / 10]))
     assert "together, at least" in screen  # the function's cost is not known
+    sample_bytes = (8 - 2) * 3 * tiny.frames * math.prod(tiny.pixels)
+    assert f"before compression: {sample_bytes} MB, plus those of unknown size" in " ".join(screen.split())
 
 
 def test_only_samples_that_the_run_would_reuse_count_as_existing(cli, dry_run, tmp_path) -> None:

@@ -93,12 +93,18 @@ def test_suite(compare) -> None:
     assert read_json("bench/camera/slow/result.json")["suite"] == "camera"
 
 
-def test_as(compare, monkeypatch) -> None:
+@pytest.fixture
+def two_sets(monkeypatch) -> tuple[str, ...]:
+    """The words that compare two folders of images of the same kind as sets."""
     monkeypatch.setattr(dino, "Dinov2", lambda *_: Thumbnails())
     Path("dinov2.safetensors").touch()
     write_images("a", 40)
     write_images("b", 40, first_seed=100)
-    answer = compare("a", "b", "--as=sets", "--weights=dinov2=dinov2.safetensors", "--out=out")
+    return "a", "b", "--as=sets", "--weights=dinov2=dinov2.safetensors"
+
+
+def test_as(two_sets, compare) -> None:
+    answer = compare(*two_sets, "--out=out")
     assert (answer["paired"], answer["reference"]["name"], answer["sets"]["b"]["n"]) == (False, "a", 40)
     assert list(Path("out").glob("*.html"))
 
@@ -259,13 +265,26 @@ def test_gates(compare) -> None:
     assert [(outcome["metric"], outcome["margin"]) for outcome in judged] == [(FLOW, 0.9)]
 
 
-def test_fail_if_undecided(compare, cli) -> None:
-    """A single prompt decides nothing."""
+@pytest.fixture
+def one_pair() -> tuple[str, str]:
+    """Two folders with a single prompt, which decides nothing."""
     for folder, speed in ("a", 4), ("b", 3):
         clips(Path(folder), speed, ["cat"])
-    assert compare("a", "b")["verdict"] == "undecided"
-    assert cli("compare", "a", "b", "--fail-if-undecided", "--junit=answer.xml") == 1
-    assert ElementTree.parse("answer.xml").findall(".//failure")
+    return "a", "b"
+
+
+@pytest.mark.parametrize("sides", ["one_pair", "two_sets"])
+def test_fail_if_undecided(sides: str, cli, request) -> None:
+    """The files for CI agree with the exit code, in each kind of comparison that can be undecided."""
+    words = *request.getfixturevalue(sides), "--json=answer.json", "--junit=answer.xml", "--markdown=answer.md"
+    for options, code in ([], 0), (["--fail-if-undecided"], 1):
+        assert cli("compare", *words, *options) == code
+        assert read_json("answer.json")["verdict"] == "undecided"
+        assert len(ElementTree.parse("answer.xml").findall(".//failure")) == code
+        assert Path("answer.md").read_text(encoding="utf-8").count("--fail-if-undecided") == code
+
+
+def test_fail_if_undecided_lets_a_passed_student_pass(cli) -> None:
     assert cli("compare", "base", "slow", "--gates=loose.toml", "--fail-if-undecided") == 0
 
 

@@ -2,18 +2,23 @@
 
 from __future__ import annotations
 
+import json
 from pathlib import Path
 
 import pytest
 import torch
 from safetensors.torch import load_file
 
+from pdmd.teachers.sources.pipeline_folder import PipelineFolder
 from tests.support.random_students import write_student
 from tests.support.simulation.card import card
 
-from .conftest import CARD_BYTES, metrics_of, with_lora
+from .conftest import CARD_BYTES, metrics_of, read_json, with_lora
 
 pytestmark = pytest.mark.usefixtures("in_models")
+
+#: The results of ten models in one file, as earlier versions wrote them.
+SEVERAL_RESULTS = Path(__file__).parents[2] / "reports/cifar/no-warm-start.json"
 
 
 def weights_of(pipeline: str) -> dict[str, torch.Tensor]:
@@ -57,6 +62,16 @@ def test_result(cli, refused) -> None:
     assert tables.count("| student |") == 2
     assert "| wan |" not in tables
     assert "another model" in refused("export", "student", "other", "--result=bench/diversity/wan/result.json")
+
+
+def test_of_a_result_with_several_models_the_card_gets_only_the_students_row(cli) -> None:
+    results = read_json(SEVERAL_RESULTS)
+    results["models"]["sgts-0"]["sha256"] = PipelineFolder.read(Path("student")).sha256
+    Path("sets.json").write_text(json.dumps(results))
+    assert cli("export", "student", "out", "--result=sets.json") == 0
+    table = Path("out/README.md").read_text(encoding="utf-8").partition("Measured with pdmd bench")[2]
+    assert [name for name in results["models"] if name in table] == ["sgts-0"]
+    assert f"{results['sets']['sgts-0']['kernel_distance']['value']:.4g}" in table
 
 
 def test_device(cli) -> None:
