@@ -100,7 +100,7 @@ def options(
     version: Annotated[
         bool, typer.Option("--version", callback=_version, is_eager=True, help="Print pdmd's version and exit.")
     ] = False,
-    debug: Annotated[  # declared only for --help; io/command.py takes it out of the arguments itself
+    debug: Annotated[  # declared only for --help; io/console/command.py takes it out of the arguments itself
         bool,
         typer.Option(
             "--debug", help="Show the full traceback of an error, with its causes. Setting PDMD_DEBUG=1 does the same."

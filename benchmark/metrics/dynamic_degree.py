@@ -6,6 +6,9 @@ threshold. This follows VBench (vbench/dynamic_degree.py) to the letter.
 
 RAFT, the network that estimates the flow, also reports motion in blank frames, which have nothing to follow. The metric
 counts that motion, as VBench does, but `DynamicDegree` also notes what the verdict would be without it.
+
+`dynamic` is VBench's rule. `DynamicDegree` collects the scores for it while the benchmark estimates a clip's flow. It
+leaves further values in the clip's `facts`, which `details` sums up for the result.
 """
 
 from __future__ import annotations
@@ -53,19 +56,20 @@ class Dynamic:
         return self.kept_frames
 
 
-def frame_interval(fps: float | Fraction) -> int:
-    """Return n such that VBench keeps every n-th frame: max(1, round(fps / 8)).
+def dynamic(scores: Sequence[float], height: int, width: int) -> Dynamic:
+    """Return VBench's verdict, from the scores of a clip's pairs of kept frames.
 
-    Halves are rounded to the even number, so both 12 and 20 frames a second give 2.
+    With n kept frames, at least round(4 n / 16) pairs have to score strictly above 6 min(height, width) / 256. The
+    height and width are the clip's own, without padding or upscaling.
+
+    VBench checks the count after each pair. So a clip with two kept frames, which needs 0 pairs, is always dynamic, and
+    a clip with one kept frame never is. Raises ValueError for a score that is not finite.
     """
-    if fps <= 0:
-        raise ValueError(f"the frame rate must be positive, not {fps}")
-    return max(1, round(float(fps) / KEPT_FPS))
-
-
-def kept_interval(fps: Fraction | None) -> int:
-    """Return the distance between the frames that VBench keeps, or 1 for a clip without a frame rate."""
-    return frame_interval(fps) if fps else 1
+    scores = tuple(finite(float(score), "dynamic degree") for score in scores)
+    kept_frames = len(scores) + 1
+    threshold, needed = still_threshold(height, width), needed_pairs(kept_frames)
+    over = sum(score > threshold for score in scores)
+    return Dynamic(bool(scores) and over >= needed, scores, threshold, kept_frames, needed)
 
 
 def pair_score(padded: np.ndarray) -> float:
@@ -97,20 +101,19 @@ def needed_pairs(kept_frames: int) -> int:
     return round(4 * kept_frames / 16)
 
 
-def dynamic(scores: Sequence[float], height: int, width: int) -> Dynamic:
-    """Return VBench's verdict, from the scores of a clip's pairs of kept frames.
+def frame_interval(fps: float | Fraction) -> int:
+    """Return n such that VBench keeps every n-th frame: max(1, round(fps / 8)).
 
-    With n kept frames, at least round(4 n / 16) pairs have to score strictly above 6 min(height, width) / 256. The
-    height and width are the clip's own, without padding or upscaling.
-
-    VBench checks the count after each pair. So a clip with two kept frames, which needs 0 pairs, is always dynamic, and
-    a clip with one kept frame never is. Raises ValueError for a score that is not finite.
+    Halves are rounded to the even number, so both 12 and 20 frames a second give 2.
     """
-    scores = tuple(finite(float(score), "dynamic degree") for score in scores)
-    kept_frames = len(scores) + 1
-    threshold, needed = still_threshold(height, width), needed_pairs(kept_frames)
-    over = sum(score > threshold for score in scores)
-    return Dynamic(bool(scores) and over >= needed, scores, threshold, kept_frames, needed)
+    if fps <= 0:
+        raise ValueError(f"the frame rate must be positive, not {fps}")
+    return max(1, round(float(fps) / KEPT_FPS))
+
+
+def kept_interval(fps: Fraction | None) -> int:
+    """Return the distance between the frames that VBench keeps, or 1 for a clip without a frame rate."""
+    return frame_interval(fps) if fps else 1
 
 
 def quirk(kept_frames: int) -> str | None:

@@ -2,6 +2,9 @@
 
 Each part imports what it needs when it runs. So the first part answers within seconds, and a missing package stops only
 the parts that need it.
+
+The test is `python -m pdmd.gpu_test`. A part is a function that yields the rows of one table in its report, as dicts.
+The key `what` is a row's label, and a row with the key `passed` is a check. `tiny` asks for sizes that suit a CPU.
 """
 
 from __future__ import annotations

@@ -1,7 +1,12 @@
-"""The parts of the GPU test that train.
+"""The parts of the GPU test (`python -m pdmd.gpu_test`) that train. Each part yields the rows of a table in its report.
 
-The checks train `sprites` for a few steps in two ways, such as on the GPU and on the CPU, and compare what the two runs
-log. The measurements of time and memory use a published model with random weights, or `sprites` with `tiny`.
+Three parts check correctness: `losses`, `compiled` and `two_processes`. They train the toy teacher `sprites` for a few
+steps in two ways, such as on the GPU and on the CPU, and compare what the two runs log. Two parts measure time and
+memory: `first_minute` and `training_step`. They use a published model with random weights, or `sprites` with `tiny`.
+
+A row is a dict, a `Measurement`. `attempt(label, function)` returns the function's row, or a row with its error. In the
+settings, `fake` is the critic, `fits` its updates for each update of the student, and `probe_every` the interval of
+validation.
 """
 
 from __future__ import annotations
@@ -78,48 +83,6 @@ ONE_CLIP = ("dtype=bfloat16", "checkpointing=true", "batch=1", "fits=1", "prompt
 MEMORY_SAVINGS: tuple[tuple[str, ...], ...] = (("fake=full",), ("fake=lora",), ("fake=lora", "offload=true"))
 
 
-def trace(method: str, teacher: str, settings: Sequence[str], device: str) -> np.ndarray:
-    """Train a short run, and return the METRICS of each step, (steps, metrics)."""
-    config = replace(make_config(method, teacher, None, [*SHORT_RUN, *settings]), device=device)
-    task = prepare(config)
-    with tempfile.TemporaryDirectory() as folder:
-        run = Run.create(Path(folder) / "run", config)
-        train(run, task, False, Reporter(warn=print))
-        return logged(run.metrics)
-
-
-def logged(metrics: Path) -> np.ndarray:
-    """Return the METRICS in a run's metrics.jsonl, (steps, metrics). Metrics that the run does not log are left out."""
-    steps = []
-    for line in metrics.read_text().splitlines():
-        row = json.loads(line)
-        steps.append([row[name] for name in METRICS if name in row])
-    return np.array(steps)
-
-
-@cache
-def on_cpu(method: str, settings: tuple[str, ...]) -> np.ndarray:
-    """Return the trace of a reference run on the CPU. Several checks share the same reference."""
-    return trace(method, "sprites", settings, "cpu")
-
-
-def against_cpu(
-    what: str, method: str, device: str, shared: tuple[str, ...] = (), device_only: tuple[str, ...] = ()
-) -> Measurement:
-    """Return a row that checks a run of `sprites` on the device against a float32 run on the CPU.
-
-    Both runs get the `shared` settings. Only the run on the device also gets the settings in `device_only`.
-    """
-
-    def compare_losses() -> Measurement:
-        torch.backends.cudnn.allow_tf32 = False  # a CPU's convolutions do not round their input to 10 bits
-        expected = on_cpu(method, shared)
-        actual = trace(method, "sprites", (*shared, *device_only), device)
-        return within(actual, expected, abs(expected), ALLOWED["bfloat16" if BFLOAT16 in device_only else "float32"])
-
-    return attempt(what, compare_losses)
-
-
 def losses(device: str, tiny: bool, **_: object) -> Iterator[Measurement]:
     """Compare the losses with the CPU's: for Phased DMD in each of RUN_MODES, and then for every other method."""
     run_modes = list(RUN_MODES.items())
@@ -156,6 +119,48 @@ def two_processes(device: str, **_: object) -> Iterator[Measurement]:
         return within(together, alone, abs(alone), ALLOWED["float32"])
 
     yield attempt("phased", compare_ranks)
+
+
+def against_cpu(
+    what: str, method: str, device: str, shared: tuple[str, ...] = (), device_only: tuple[str, ...] = ()
+) -> Measurement:
+    """Return a row that checks a run of `sprites` on the device against a float32 run on the CPU.
+
+    Both runs get the `shared` settings. Only the run on the device also gets the settings in `device_only`.
+    """
+
+    def compare_losses() -> Measurement:
+        torch.backends.cudnn.allow_tf32 = False  # a CPU's convolutions do not round their input to 10 bits
+        expected = on_cpu(method, shared)
+        actual = trace(method, "sprites", (*shared, *device_only), device)
+        return within(actual, expected, abs(expected), ALLOWED["bfloat16" if BFLOAT16 in device_only else "float32"])
+
+    return attempt(what, compare_losses)
+
+
+@cache
+def on_cpu(method: str, settings: tuple[str, ...]) -> np.ndarray:
+    """Return the trace of a reference run on the CPU. Several checks share the same reference."""
+    return trace(method, "sprites", settings, "cpu")
+
+
+def trace(method: str, teacher: str, settings: Sequence[str], device: str) -> np.ndarray:
+    """Train a short run, and return the METRICS of each step, (steps, metrics)."""
+    config = replace(make_config(method, teacher, None, [*SHORT_RUN, *settings]), device=device)
+    task = prepare(config)
+    with tempfile.TemporaryDirectory() as folder:
+        run = Run.create(Path(folder) / "run", config)
+        train(run, task, False, Reporter(warn=print))
+        return logged(run.metrics)
+
+
+def logged(metrics: Path) -> np.ndarray:
+    """Return the METRICS in a run's metrics.jsonl, (steps, metrics). Metrics that the run does not log are left out."""
+    steps = []
+    for line in metrics.read_text().splitlines():
+        row = json.loads(line)
+        steps.append([row[name] for name in METRICS if name in row])
+    return np.array(steps)
 
 
 class RandomEncoder(Embeddings):

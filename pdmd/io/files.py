@@ -2,6 +2,9 @@
 
 Files are written under a temporary name and then renamed, so a file is either complete or absent, even if the process
 is killed.
+
+The functions come in five groups: locks on folders, pdmd's cache and the paths that users type, checks of a run's new
+folder, atomic writes, and reading of text, JSON and TOML.
 """
 
 from __future__ import annotations

@@ -1,6 +1,10 @@
 """Decodes videos with FFmpeg, as a player shows them: upright, with square pixels, in sRGB and over white.
 
 PyAV is slow to import, and images and saved results do not need it. So each function imports it itself.
+
+A video is read in two steps. `packet_times` gets the frames' timestamps quickly, without decoding, so that the caller
+can choose frames. `video_frames` then decodes them. If it meets other timestamps, it raises OtherTimesError, and the
+caller starts again with the slower `decoded_times`.
 """
 
 from __future__ import annotations

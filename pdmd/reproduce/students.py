@@ -1,7 +1,11 @@
-"""Trains the students that the tables of `pdmd reproduce` compare, and defines that command's options.
+"""Trains the students that the experiments of `pdmd reproduce` compare, and defines that command's options.
 
-A student's variant, teacher, learning rate and seed decide its folder, so it is trained once, however many tables it is
-in.
+A `StudentRun` describes one student: a `Variant`, which is a distillation method with its settings, and a teacher, a
+learning rate and a seed. The teacher is a toy: `sprites`, whose clips show moving shapes, or a Gaussian mixture. A
+"recipe" is the file of default training settings that the student's settings override.
+
+`train_all` trains a list of students. A student's description decides its folder, so it is trained once, however many
+experiments it is in. A run locks its folder, so several processes can share the list.
 """
 
 from __future__ import annotations

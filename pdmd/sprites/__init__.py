@@ -7,7 +7,8 @@ world.py          draws random scenes, and renders them
 grammar.py        writes and parses prompts
 reader.py         reads the factors of a scene from pixels
 frame_encoder.py  a small network that embeds frames
-teacher*/         the built-in teachers, as diffusers folders
+teacher/          the built-in teacher for text to video, as a diffusers folder
+teacher_i2v/      the same for image to video
 """
 
 from pathlib import Path

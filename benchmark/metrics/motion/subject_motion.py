@@ -10,6 +10,9 @@ metric is a mean over the frame too, in pixels a frame, but only of what moves a
 
 Parallax counts as a subject's motion, and a subject that fills more than half of the frame is taken for the camera.
 judging/align/subjects.py decides which clips have a subject at all.
+
+`SubjectMotion` gets a clip's flow pair by pair, and reads it only at a `Grid` of points. `step_of` applies rules 1 and
+2 to a pair, which gives a `Step`. `lasting_motion` applies rule 3 to three consecutive steps.
 """
 
 from __future__ import annotations
@@ -35,7 +38,8 @@ COLUMNS = ACROSS, CAMERA_X, CAMERA_Y, CAMERA
 
 GRID_ROWS = 40  # the flow is read at a grid of points, of which at least this many span the short side
 FITTED = np.s_[1::3, 1::3]  # the points of that grid to which the camera's move is fitted
-PARAMETERS, REFITS = 8, 2  # of the camera's move
+PARAMETERS = 8  # of the model of the camera's move
+REFITS = 2  # how often that model is fitted again, without the outliers of the fit before
 INLIER_LIMIT = 2.5  # a refit uses the points whose remainder is within this many times the median
 STANDS_OUT = 2.5  # a remainder counts from this many times the frame's median remainder
 MIN_REMAINDER = 1 / 4000  # and from this share of the short side
@@ -106,6 +110,83 @@ class SubjectMotion:
         return motion
 
 
+def step_of(pair: PairFlow, pictures: Pictures, grid: Grid) -> Step:
+    """Split a pair's flow into the camera's part and the subject's. Raises ValueError if the flow is not finite."""
+    flow = np.ascontiguousarray(pair.flow[grid.index])
+    finite(float(flow.sum()), "the flow")
+    if pair.blank:  # there is nothing to follow, so the flow is a guess
+        flow = np.zeros_like(flow)
+    camera, camera_error = best_camera(flow, pictures, grid)
+    remainder = flow - camera
+
+    lengths = magnitude(remainder)
+    (median,) = percentiles(lengths, 50)
+    counts = lengths > max(STANDS_OUT * median, MIN_REMAINDER * grid.size.min())
+    counts &= grid.stays_inside(flow) & grid.stays_inside(camera)  # the flow of other points is a guess
+    counts &= ERROR_RATIO * pictures.error_of(flow) + ROUNDING < camera_error
+    subject = cv2.copyTo(remainder, counts.view(np.uint8))
+    return Step(flow / grid.spacing, camera, subject, cv2.blur(remainder, (REGION, REGION)))
+
+
+def best_camera(flow: np.ndarray, pictures: Pictures, grid: Grid) -> tuple[np.ndarray, np.ndarray]:
+    """Return the flow (h, w, 2) of the camera's move, and the error (h, w) that it leaves in the pictures.
+
+    The estimator DIS gives a zero where nothing moves, but also where it has failed, as in flicker. So with many zeros,
+    the camera is fitted with and without them, and the fit that explains most of the picture better is taken.
+    """
+    is_nonzero = magnitude(flow[FITTED]) > 0
+    camera = fitted_camera(flow, np.ones_like(is_nonzero), grid)
+    error = pictures.error_of(camera)
+    if 1 - is_nonzero.mean() > MAX_UNKNOWN:
+        other_camera = fitted_camera(flow, is_nonzero, grid)
+        other_error = pictures.error_of(other_camera)
+        if (other_error + ROUNDING < error).sum() > (error + ROUNDING < other_error).sum():
+            return other_camera, other_error
+    return camera, error
+
+
+def fitted_camera(flow: np.ndarray, is_used: np.ndarray, grid: Grid) -> np.ndarray:
+    """Return the flow (h, w, 2) of the camera's move that explains most of the used points among the FITTED ones.
+
+    A shift, a zoom and a rotation are fitted by least median of squares, which ignores up to half of the points. The
+    whole model of `Grid.terms` is then fitted to the points that agree.
+    """
+    points, vectors, terms = grid.points[FITTED][is_used], flow[FITTED][is_used], grid.terms[FITTED][is_used]
+    if len(points) < PARAMETERS:
+        return np.zeros_like(flow)
+    move, _ = cv2.estimateAffinePartial2D(points, points + vectors, method=cv2.LMEDS, confidence=0.9999, refineIters=0)
+    fitted = np.zeros_like(vectors) if move is None else points @ move[:, :2].T + move[:, 2] - points
+    for _ in range(REFITS):
+        errors = magnitude(vectors - fitted)
+        agrees = errors <= INLIER_LIMIT * percentiles(errors, 50)[0]
+        design = terms[agrees].reshape(-1, PARAMETERS)
+        _, solution = cv2.solve(design.T @ design, design.T @ vectors[agrees].reshape(-1, 1), flags=cv2.DECOMP_SVD)
+        parameters = solution.ravel()
+        fitted = (terms.reshape(-1, PARAMETERS) @ parameters).reshape(vectors.shape)
+    return (grid.terms.reshape(-1, PARAMETERS) @ parameters).reshape(flow.shape)
+
+
+def lasting_motion(step: Step, neighbours: Sequence[tuple[Step, int]]) -> list[float]:
+    """Return the subject's motion in one step, followed by the COLUMNS, all as means over the frame.
+
+    A point loses its motion to the extent that it moves the opposite way in the `neighbours`. These come with -1 for
+    the step before, and with 1 for the step after.
+    """
+    around = np.zeros_like(step.subject)  # the sum of each point's motion in the neighbours
+    for neighbour, sign in neighbours:
+        around += _read_at(neighbour.regional, _positions(*around.shape[:2]) + sign * step.moves, cv2.INTER_NEAREST)
+    speed = magnitude(step.subject)
+    counts = speed > 0
+    (x, y), (around_x, around_y) = step.subject[counts].T, around[counts].T
+    (camera_x, camera_y), speed = step.camera[counts].T, speed[counts]
+
+    opposite = -(x * around_x + y * around_y) / speed
+    lasting_share = np.clip(1 - REVERSAL * opposite / speed, 0, 1)
+    across = abs(x * camera_y - y * camera_x) / (np.hypot(camera_x, camera_y) + TINY)
+    means = [float(lasting_share @ length) / counts.size for length in (speed, across, abs(camera_x), abs(camera_y))]
+    return [*means, float(magnitude(step.camera).mean())]
+
+
 class Grid:
     """The points at which a clip's flow is read. `flow` may have more or fewer vectors than the frame has pixels.
 
@@ -160,83 +241,6 @@ class Pictures:
         difference -= cv2.blur(difference, (FLICKER_WINDOW, FLICKER_WINDOW))
         by_point = cv2.resize(difference**2, self.grid_size, interpolation=cv2.INTER_AREA)
         return cv2.blur(by_point, (ERROR_WINDOW, ERROR_WINDOW))
-
-
-def step_of(pair: PairFlow, pictures: Pictures, grid: Grid) -> Step:
-    """Split a pair's flow into the camera's part and the subject's. Raises ValueError if the flow is not finite."""
-    flow = np.ascontiguousarray(pair.flow[grid.index])
-    finite(float(flow.sum()), "the flow")
-    if pair.blank:  # there is nothing to follow, so the flow is a guess
-        flow = np.zeros_like(flow)
-    camera, camera_error = best_camera(flow, pictures, grid)
-    remainder = flow - camera
-
-    lengths = magnitude(remainder)
-    (median,) = percentiles(lengths, 50)
-    counts = lengths > max(STANDS_OUT * median, MIN_REMAINDER * grid.size.min())
-    counts &= grid.stays_inside(flow) & grid.stays_inside(camera)  # the flow of other points is a guess
-    counts &= ERROR_RATIO * pictures.error_of(flow) + ROUNDING < camera_error
-    subject = cv2.copyTo(remainder, counts.view(np.uint8))
-    return Step(flow / grid.spacing, camera, subject, cv2.blur(remainder, (REGION, REGION)))
-
-
-def best_camera(flow: np.ndarray, pictures: Pictures, grid: Grid) -> tuple[np.ndarray, np.ndarray]:
-    """Return the flow (h, w, 2) of the camera's move, and the error (h, w) that it leaves in the pictures.
-
-    DIS gives a zero where nothing moves, but also where it has failed, as in flicker. So with many zeros, the camera is
-    fitted with and without them, and the fit that explains most of the picture better is taken.
-    """
-    is_nonzero = magnitude(flow[FITTED]) > 0
-    camera = fitted_camera(flow, np.ones_like(is_nonzero), grid)
-    error = pictures.error_of(camera)
-    if 1 - is_nonzero.mean() > MAX_UNKNOWN:
-        other_camera = fitted_camera(flow, is_nonzero, grid)
-        other_error = pictures.error_of(other_camera)
-        if (other_error + ROUNDING < error).sum() > (error + ROUNDING < other_error).sum():
-            return other_camera, other_error
-    return camera, error
-
-
-def fitted_camera(flow: np.ndarray, is_used: np.ndarray, grid: Grid) -> np.ndarray:
-    """Return the flow (h, w, 2) of the camera's move that explains most of the used points among the FITTED ones.
-
-    A shift, a zoom and a rotation are fitted by least median of squares, which ignores up to half of the points. The
-    whole model of `Grid.terms` is then fitted to the points that agree.
-    """
-    points, vectors, terms = grid.points[FITTED][is_used], flow[FITTED][is_used], grid.terms[FITTED][is_used]
-    if len(points) < PARAMETERS:
-        return np.zeros_like(flow)
-    move, _ = cv2.estimateAffinePartial2D(points, points + vectors, method=cv2.LMEDS, confidence=0.9999, refineIters=0)
-    fitted = np.zeros_like(vectors) if move is None else points @ move[:, :2].T + move[:, 2] - points
-    for _ in range(REFITS):
-        errors = magnitude(vectors - fitted)
-        agrees = errors <= INLIER_LIMIT * percentiles(errors, 50)[0]
-        design = terms[agrees].reshape(-1, PARAMETERS)
-        _, solution = cv2.solve(design.T @ design, design.T @ vectors[agrees].reshape(-1, 1), flags=cv2.DECOMP_SVD)
-        parameters = solution.ravel()
-        fitted = (terms.reshape(-1, PARAMETERS) @ parameters).reshape(vectors.shape)
-    return (grid.terms.reshape(-1, PARAMETERS) @ parameters).reshape(flow.shape)
-
-
-def lasting_motion(step: Step, neighbours: Sequence[tuple[Step, int]]) -> list[float]:
-    """Return the subject's motion in one step, followed by the COLUMNS, all as means over the frame.
-
-    A point loses its motion to the extent that it moves the opposite way in the `neighbours`. These come with -1 for
-    the step before, and with 1 for the step after.
-    """
-    around = np.zeros_like(step.subject)  # the sum of each point's motion in the neighbours
-    for neighbour, sign in neighbours:
-        around += _read_at(neighbour.regional, _positions(*around.shape[:2]) + sign * step.moves, cv2.INTER_NEAREST)
-    speed = magnitude(step.subject)
-    counts = speed > 0
-    (x, y), (around_x, around_y) = step.subject[counts].T, around[counts].T
-    (camera_x, camera_y), speed = step.camera[counts].T, speed[counts]
-
-    opposite = -(x * around_x + y * around_y) / speed
-    lasting_share = np.clip(1 - REVERSAL * opposite / speed, 0, 1)
-    across = abs(x * camera_y - y * camera_x) / (np.hypot(camera_x, camera_y) + TINY)
-    means = [float(lasting_share @ length) / counts.size for length in (speed, across, abs(camera_x), abs(camera_y))]
-    return [*means, float(magnitude(step.camera).mean())]
 
 
 @lru_cache(8)

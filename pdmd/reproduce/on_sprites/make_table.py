@@ -47,9 +47,8 @@ def prepare(parts: Sequence[Part], options: ReproduceOptions) -> dict[str, float
     Each student is measured right after its training, so a crash costs one student at most.
     """
     for part in parts:
-        base_model(
-            teacher_of(options, part.sample_kind)
-        )  # raises UserError for a wrong teacher before anything is trained
+        teacher = teacher_of(options, part.sample_kind)
+        base_model(teacher)  # raises UserError for a wrong teacher before anything is trained
     methods_without_lr = []
     for part in parts:
         for variant in part.rows.values():
