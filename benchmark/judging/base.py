@@ -99,10 +99,10 @@ def _has_recorded_weights(result: Result, recorded: Mapping[str, Any]) -> bool:
 def is_teacher_of(teacher: Result, student: Result) -> bool:
     """Return whether the two results' records show that `student` is a fast version of `teacher`.
 
-    A student that pdmd has trained records its teacher. The same weights also count as a student if they take fewer
-    network calls, and are undistilled or have another LoRA, such as a published few-step LoRA.
+    Usually pdmd has trained the student, which then records its teacher. Without such a record, a model counts as a
+    student if it has the teacher's weights, and is either undistilled or has another LoRA, such as a few-step LoRA.
 
-    A teacher that was sampled with few steps is a student's rival, and so does not count as its teacher.
+    A teacher that was sampled with as few network calls as the student is its rival, and does not count.
     """
     slow, fast = maker_of(teacher), maker_of(student)
     if slow.get("kind") != "teacher" or slow.get("untrained"):

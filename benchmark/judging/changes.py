@@ -6,6 +6,9 @@ instead, which is always student minus base. `changes_of` makes that conversion,
 
 A "row" is one way of measuring a metric's change. Most metrics have one. Optical flow has two: MEAN compares the means
 over all prompts, and TYPICAL compares the geometric means. `level` is a confidence, such as 0.95.
+
+A `PairedValues` has a metric's value for each prompt, in the base and in the student. Its `losses` has each prompt's
+loss (`drops`) and the overall `loss`. An `Outcome` is what a gate decided, with the rows that it looked at.
 """
 
 from __future__ import annotations
@@ -47,10 +50,10 @@ def change_of(values: PairedValues, level: float, outcome: Outcome | None = None
 
     If the metric has a gate, pass its `outcome`, so that the change shows the very intervals that decided the gate.
 
-    Two rows supply the fields. For a metric with a single row, they are the same:
+    Most metrics have a single row, which supplies all fields. If there are two rows, the fields come from:
 
-    - The main row gives `change` and `interval`. It is the row without a name, or for optical flow TYPICAL.
-    - The judged row gives `verdict` and `judged`. It is the gate's worst row, or without a gate the first row.
+    - The main row, for `change` and `interval`. That is the row without a name, or for optical flow TYPICAL.
+    - The judged row, for `verdict` and `judged`. That is the gate's worst row, or without a gate the first row.
     """
     tails = _equal_tails(level)
     rows = outcome.rows if outcome and outcome.rows else rows_of(values, tails)

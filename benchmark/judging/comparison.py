@@ -4,6 +4,9 @@ A `Comparison` has a verdict, which is the worst status among its `checks`. A ch
 loss in one metric (see `outcomes`), or from a count of faulty samples (see `faults`). The comparison also has a
 `Change` for each metric, with or without a gate, which says how far the student's values are from the base's.
 
+A "loss" is positive if the student is worse, and a gate's "margin" is the loss that it allows. A "change" is always the
+student minus the base. The classes below `Comparison` are its parts.
+
 The properties `old`, `new` and `odd` are earlier names for `base`, `student` and `faults`.
 """
 
@@ -200,70 +203,6 @@ def as_change(loss: float, direction: str) -> float:
 
 
 @dataclass(frozen=True)
-class ShareOfBase:
-    """A model's value as a share of the base's value, where 1 means equal, and the ends of its confidence interval."""
-
-    share: float
-    low: float
-    high: float
-
-    @property
-    def percent(self) -> str:
-        return f"{100 * self.share:.0f} %"
-
-    def interval(self, without_width: str = "all prompts alike") -> str:
-        """Return the interval in per cent, such as "88 to 98". If its ends are equal, return the words `without_width`,
-        or "no loss" if both ends are 1."""
-        if self.low == self.high == 1:
-            return "no loss"
-        if math.isclose(self.low, self.high):
-            return without_width
-        return f"{100 * self.low:.0f} to {100 * self.high:.0f}"
-
-
-@dataclass(frozen=True)
-class PromptChange:
-    """One prompt's values in the base and the student, and its loss on the metric's scale (negative: a gain). The
-    files are those of its first sample, relative to each result's folder."""
-
-    id: str
-    prompt: str
-    base: float
-    student: float
-    loss: float
-    base_file: str
-    student_file: str
-
-    old, new = property(attrgetter("base")), property(attrgetter("student"))
-    old_file, new_file = property(attrgetter("base_file")), property(attrgetter("student_file"))
-
-
-@dataclass(frozen=True)
-class ChangeRow:
-    """One way of measuring a metric's change, which is called a row because the reports' tables give it one.
-
-    Sharpness has a second row, "at equal contrast". Optical flow has the rows "mean" and "typical prompt".
-
-    n              the number of prompts that count
-    change         student minus base; for a metric that is compared by ratio, as a share of the base
-    interval       the confidence interval of the change; None if there are too few prompts
-    stopped        how many more prompts stand still in the student than in the base
-    name           the name of the row, if it has one. In `Comparison.tone`, what was measured, such as "contrast"
-    status         what the gate decided for this row; empty without a gate
-    base, student  the two averages that `change` compares; geometric means for sharpness and for "typical prompt"
-    """
-
-    n: int
-    change: float
-    interval: Interval | None
-    stopped: int
-    name: str = ""
-    status: str = ""
-    base: float = 0.0
-    student: float = 0.0
-
-
-@dataclass(frozen=True)
 class Change:
     """How one metric changed from the base to the student.
 
@@ -336,6 +275,70 @@ class Change:
         if interval is None:
             return 0.0, 0.0
         return (interval.low, interval.high) if self.direction == "lower" else (-interval.high, -interval.low)
+
+
+@dataclass(frozen=True)
+class ChangeRow:
+    """One way of measuring a metric's change, which is called a row because the reports' tables give it one.
+
+    Sharpness has a second row, "at equal contrast". Optical flow has the rows "mean" and "typical prompt".
+
+    n              the number of prompts that count
+    change         student minus base; for a metric that is compared by ratio, as a share of the base
+    interval       the confidence interval of the change; None if there are too few prompts
+    stopped        how many more prompts stand still in the student than in the base
+    name           the name of the row, if it has one. In `Comparison.tone`, what was measured, such as "contrast"
+    status         what the gate decided for this row; empty without a gate
+    base, student  the two averages that `change` compares; geometric means for sharpness and for "typical prompt"
+    """
+
+    n: int
+    change: float
+    interval: Interval | None
+    stopped: int
+    name: str = ""
+    status: str = ""
+    base: float = 0.0
+    student: float = 0.0
+
+
+@dataclass(frozen=True)
+class ShareOfBase:
+    """A model's value as a share of the base's value, where 1 means equal, and the ends of its confidence interval."""
+
+    share: float
+    low: float
+    high: float
+
+    @property
+    def percent(self) -> str:
+        return f"{100 * self.share:.0f} %"
+
+    def interval(self, without_width: str = "all prompts alike") -> str:
+        """Return the interval in per cent, such as "88 to 98". If its ends are equal, return the words `without_width`,
+        or "no loss" if both ends are 1."""
+        if self.low == self.high == 1:
+            return "no loss"
+        if math.isclose(self.low, self.high):
+            return without_width
+        return f"{100 * self.low:.0f} to {100 * self.high:.0f}"
+
+
+@dataclass(frozen=True)
+class PromptChange:
+    """One prompt's values in the base and the student, and its loss on the metric's scale (negative: a gain). The
+    files are those of its first sample, relative to each result's folder."""
+
+    id: str
+    prompt: str
+    base: float
+    student: float
+    loss: float
+    base_file: str
+    student_file: str
+
+    old, new = property(attrgetter("base")), property(attrgetter("student"))
+    old_file, new_file = property(attrgetter("base_file")), property(attrgetter("student_file"))
 
 
 @dataclass(frozen=True)

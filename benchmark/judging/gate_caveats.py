@@ -8,8 +8,10 @@ failures_by_default         the default gates, which the file replaces, would ha
 other_gates_than_benchmark  the student was benchmarked with one file, and is now compared with another
 unapplied_gates             a gate of the file was skipped, or was applied with another margin
 
-`gates.tables` holds what the file says under each [gate.METRIC]. A metric of optical flow has a name for each of the
-two estimators, such as "optical_flow" (RAFT) and "optical_flow_dis" (DIS), so a file can name the one that did not run.
+`gates.tables` holds what the file says under each [gate.METRIC], and `gates.source` is the file's name.
+
+Optical flow is measured by one of two estimators, so each of its metrics has two names, called "twins" here:
+"optical_flow" (RAFT) and "optical_flow_dis" (DIS). A file may well name the twin that was not measured.
 """
 
 from __future__ import annotations
@@ -33,7 +35,7 @@ from .gates import Outcome
 
 
 def turned_off_gates(comparison: Comparison, gates: Gates) -> Iterator[Caveat]:
-    """Yield one caveat for the gates that the file turns off, and one for each such table that names no metric."""
+    """Yield one caveat for the gates that the file turns off, and one for each such name that is no metric."""
     results = comparison.results
     measured = {metric.name for metric in (*results.base.result.metrics, *results.student.result.metrics)}
     known = sorted({*measured, *(metric.removesuffix(DIS) for metric in measured)})
@@ -111,7 +113,11 @@ def _own_margins(gates: Gates, defaults: Mapping[str, Gate]) -> set[str]:
 
 
 def _skipped_gate(gate: Gate, default: Gate | None, comparison: Comparison, gates: Gates) -> Iterator[Caveat]:
-    """Yield a caveat for an optional gate that was skipped, if its author probably relies on it."""
+    """Yield a caveat for an optional gate that was skipped, if its author probably relies on it.
+
+    An optional gate is usually skipped in silence if the results lack its metric. That would mislead if the results
+    have its twin, if the user has tightened its margin, or if the user never wrote that it is optional.
+    """
     if why_skipped(gate, comparison.results):  # caveats.py has said so
         return
     claim = f"the gate on {gate.metric} was not judged"
@@ -125,9 +131,14 @@ def _skipped_gate(gate: Gate, default: Gate | None, comparison: Comparison, gate
 
 
 def _other_margin(gate: Gate, default: Gate | None, applied: Outcome) -> Iterator[Caveat]:
-    """Yield a caveat if the `applied` margin is looser than the gate's, or is stricter and has blocked a pass."""
+    """Yield a caveat if the `applied` margin is looser than the gate's, or is stricter and has blocked a pass.
+
+    Three things can replace the user's margin: the twin's own gate, a `relative_margin`, which caps the margin at a
+    share of the base's value, or a `small_frames_margin`, which applies to tiny pictures.
+    """
     is_looser = applied.margin > gate.margin
-    if not is_looser and (applied.margin == gate.margin or applied.status == PASSED):
+    made_no_difference = applied.margin == gate.margin or applied.status == PASSED
+    if not is_looser and made_no_difference:
         return
     if applied.metric != gate.metric:
         cause = f"[gate.{gate.metric}] is for the other estimator; with {EXTENDS}, it holds for both"

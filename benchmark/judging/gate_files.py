@@ -10,7 +10,11 @@ user's file. The files are TOML, and `read_gates` turns one into a `Gates`. For 
     [gate.sharpness]
     enabled = false       # no gate on this metric
 
-A file may also set limits for each pair of samples under --same-seed, such as `min_psnr`.
+Such a file is applied in two steps. `parse_gates` checks it, and `extended` later merges it into the default gates,
+once the suite is known.
+
+`allow` and `forbid` name "counts", which are rules on the number of faulty samples, such as those that flicker. A file
+may also set limits for each pair of samples under --same-seed, such as `min_psnr`.
 
 Optical flow has two estimators, RAFT and OpenCV's DIS. So each metric of the flow has two names, and two default gates,
 such as "optical_flow" and "optical_flow_dis".
@@ -46,6 +50,7 @@ from ..metrics.table import (
 COMPANION_MARGIN = 0.07
 #: Pixels on the short side. In smaller frames, a viewer sees every pixel.
 SMALL_FRAMES = 128
+#: The two kinds of gate; see `Gate.require`.
 NOT_WORSE: Final = "not-worse"
 NON_INFERIOR: Final = "non-inferior"
 #: Ends the warning about `without_fidelity`, an option and key that version 0.1.0 required.
@@ -179,6 +184,9 @@ def default_gates(suite: str) -> Gates:
     return replace(gates, is_default=True, content={})
 
 
+# A file that extends the default gates
+
+
 def extended(gates: Gates, suite: str, measured: Collection[str]) -> Gates:
     """Return the suite's default gates with the changes of a file that extends them. Other gates stay as they are.
 
@@ -191,12 +199,14 @@ def extended(gates: Gates, suite: str, measured: Collection[str]) -> Gates:
     default = default_gates(suite)
     by_metric = {gate.metric: gate for gate in default.gates}
     for name in gates.tables:
-        names = for_each_estimator(name)
+        names = for_each_estimator(name)  # two names for a metric of the flow, and otherwise just `name`
         for metric in names:
             gate = _changed(by_metric.get(metric), metric, _keys_for(metric, gates), gates.source)
             # Only one estimator of the flow runs, so its two gates cannot both be required. If the base has neither
             # metric, the gate that the file names stays required.
-            if len(names) > 1 and (metric not in gates.tables or any(other in measured for other in names)):
+            is_of_flow = len(names) > 1
+            base_has_either = any(other in measured for other in names)
+            if is_of_flow and (metric not in gates.tables or base_has_either):
                 gate = replace(gate, optional=True)
             by_metric[metric] = gate
     allow = default.allow if gates.allow is None else gates.allow
@@ -208,7 +218,7 @@ def extended(gates: Gates, suite: str, measured: Collection[str]) -> Gates:
 def _keys_for(metric: str, gates: Gates) -> dict[str, Any]:
     """Return the keys that a file sets for a gate. A key holds for both estimators, unless each has its own."""
     keys: dict[str, Any] = {}
-    for name in *for_each_estimator(metric), metric:
+    for name in *for_each_estimator(metric), metric:  # the metric's own table comes last, and so wins
         keys |= gates.tables.get(name, {})
     if "margin" in keys:
         keys["margin"] = float(keys["margin"])  # TOML may have a whole number
@@ -225,6 +235,9 @@ def _changed(default: Gate | None, metric: str, table: Mapping[str, Any], where:
     if gate.small_frames_margin and "small_frames_margin" not in table:  # a tightened margin holds for small frames too
         gate = replace(gate, small_frames_margin=min(gate.small_frames_margin, gate.margin))
     return gate
+
+
+# Parsing and checking a file
 
 
 @dataclass(frozen=True)
@@ -326,7 +339,7 @@ def _enabled_tables(content: Mapping[str, Any]) -> dict[str, dict[str, Any]]:
 
 
 def _gates_in(file: _GatesFile) -> tuple[Gate, ...]:
-    """Return the gates of a file that replaces the default gates."""
+    """Return the gates of a file that replaces the default gates, after those on fidelity to the prompt."""
     gates = []
     for metric in PROMPT_FIDELITY_METRICS:
         if metric not in file.gate:
@@ -370,7 +383,11 @@ def _check_count_names(file: _GatesFile, count_names: Mapping[str, str], where: 
         check_known(f"gates {where}: forbid names no artefact {name!r}", name, can_be_forbidden)
 
 
+# What other steps ask of the gates
+
+
 def for_small_frames(gates: Gates) -> Gates:
+    """Return the gates with each `small_frames_margin` in place of the usual margin."""
     adapted = [replace(gate, margin=gate.small_frames_margin or gate.margin) for gate in gates.gates]
     return replace(gates, gates=tuple(adapted))
 

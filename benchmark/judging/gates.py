@@ -14,14 +14,14 @@ take a margin of 20 % of the optical flow. If the confidence interval of the los
 4. Artefacts can raise sharpness and flow. So if such a metric has clearly risen by more than in any good model, that
    is undecided.
 
-A gate without comparable values fails, unless it is optional (gate_fit.py).
+A gate without comparable values fails, unless it is optional (gate_fit.py). The values come as a `PairedValues`, which
+has the metric's value for each prompt, in the base and in the student.
 
 Error rates
 
-A false alarm is failing a good student, and its rate is 1 - `gates.level`. One row is enough to fail, so all rows split
-that rate for the lower ends of their intervals (Bonferroni). Passing needs every row, so each upper end gets the full
-rate (intersection-union). Neither end falls if a prompt gets worse (stats.subset_interval), so more damage never
-improves a verdict.
+A false alarm is failing a good student, and its rate is 1 - `gates.level`. `decide` divides that rate among the rows.
+Neither end of an interval falls if a prompt gets worse (stats.subset_interval), so more damage never improves a
+verdict.
 
 Early rounds
 
@@ -120,8 +120,8 @@ def decide(gates: Gates, paired: Mapping[str, PairedValues], unjudged: Mapping[s
     `unjudged` gives a reason why it has no comparable values. Any other gate without values is NOT_MEASURED.
 
     A not-worse gate fails if the lower end of any row's interval exceeds the margin. So all these rows split the rate
-    of false alarms: at a level of 0.95, five rows get 1 % each. A pass needs the upper ends of all rows within their
-    margins, so each upper end may use the whole 5 %.
+    of false alarms: at a level of 0.95, five rows get 1 % each (Bonferroni). A pass needs the upper ends of all rows
+    within their margins, so each upper end may use the whole 5 % (intersection-union).
     """
     problems = {metric: values.problem for metric, values in paired.items() if values.problem} | dict(unjudged)
     measured = [gate for gate in gates.gates if gate.metric in paired and gate.metric not in problems]
@@ -208,6 +208,7 @@ def rows_of(paired: PairedValues, tails: tuple[float, float]) -> list[Loss]:
     each interval."""
     rows = []
     for name, losses in losses_of(paired).items():
+        # `losses` measures the drop from `first` to `second`, so the base is `first` only if higher values are better.
         first, second = losses.average(losses.first), losses.average(losses.second)
         base, student = (first, second) if paired.direction == "higher" else (second, first)
         row = Loss(name, losses.n, base, student, losses.loss, None)

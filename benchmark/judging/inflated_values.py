@@ -46,6 +46,8 @@ def mark_inflated(changes: Sequence[Change], results: AlignedResults) -> tuple[t
         marked.append(change)
     if not phrases:
         return tuple(marked), ()
+
+    # The check takes the form of a count of artefacts, which counts the prompts whose values have risen.
     risen = tuple(dict.fromkeys(risen_prompts))
     total = max(change.n for change in changes)
     count = ArtefactCount(

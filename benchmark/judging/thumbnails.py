@@ -34,15 +34,17 @@ MAX_UNLIKE_SHARE = 0.05  # of the pairs, since a good engine draws another scene
 
 
 def needs_network(results: AlignedResults, gates: Gates, outcomes: Sequence[Outcome]) -> bool:
-    """Return whether a comparison gets the check NEEDS_NETWORK.
+    """Return whether a comparison gets the check NEEDS_NETWORK. `outcomes` are what the `gates` have decided.
 
-    Only the default gates demand more than thumbnails. A file has chosen to rely on them if it has a gate on
-    PICTURES_ALIKE, or turns off the better metrics that were measured.
+    It does if only thumbnails have judged the diversity and found no collapse, unless the student repeats the base's
+    samples. A user's gates file can choose to rely on thumbnails in three ways: it replaces the default gates, it sets
+    its own gate on PICTURES_ALIKE, or it turns off the gate of a better metric that was measured.
     """
-    if not gates.is_default or PICTURES_ALIKE in gates.tables or results.same_files:
+    user_relies_on_thumbnails = not gates.is_default or PICTURES_ALIKE in gates.tables
+    if user_relies_on_thumbnails or results.same_files:
         return False
     statuses = {outcome.metric: outcome.status for outcome in outcomes if outcome.status != NOT_MEASURED}
-    if gates.is_off(PICTURES_ALIKE):  # that is no reason to pass without any gate on the diversity
+    if gates.is_off(PICTURES_ALIKE):  # turning off even this gate must not let the student pass
         statuses[PICTURES_ALIKE] = UNDECIDED
     if not only_thumbnails_judged(results, list(statuses)) or statuses[PICTURES_ALIKE] == FAILED:
         return False
@@ -58,6 +60,7 @@ def only_thumbnails_judged(results: AlignedResults, judged: Sequence[str]) -> bo
 
 
 def _is_better_than_thumbnails(metric: str) -> bool:
+    """Return whether a metric measures the diversity between a prompt's seeds by other means than thumbnails."""
     return metric == "seeds_alike" or compares_seeds(metric)
 
 
@@ -89,9 +92,11 @@ def _count_unlike_pairs(in_base: Sequence[Signature | None], in_student: Sequenc
     "Nearly" is measured against the distance between the base's seeds, which may differ in only a small thing.
     """
     colours = [signature.cells[..., TONE].astype(np.float32) for signature in (*in_base, *in_student) if signature]
-    if len(colours) < 2 * len(in_base) or len({cells.shape for cells in colours}) > 1:
+    lacks_a_signature = len(colours) < 2 * len(in_base)
+    grids_differ = len({cells.shape for cells in colours}) > 1
+    if lacks_a_signature or grids_differ:
         return len(in_base)
-    base, student = np.stack(colours).reshape(2, len(in_base), -1)
+    base, student = np.stack(colours).reshape(2, len(in_base), -1)  # each (seeds, all values of a sample)
     count = 0
     for index, difference in enumerate(student - base):
         to_other_seeds = np.linalg.norm(np.delete(base, index, axis=0) - base[index], axis=1)

@@ -1,12 +1,14 @@
 """Two saved results, a base and a student, with their samples paired. Says which samples can be compared.
 
-Every rule of a comparison asks `AlignedResults` for its samples, so all rules leave out the same ones: those that are
-unreadable, that only one side has, or that differ in size.
+The base is the model that the student is judged against, usually its teacher. comparable.py builds an `AlignedResults`
+at the start of a comparison, and every rule then asks it for its `samples`. So all rules leave out the same samples:
+those that are unreadable, that only one side has, or that differ in size. The other properties each answer one question
+about the two results, and can be read alone.
 
 No sample is opened. A result's items.csv has a row for each sample, whose values are all strings: the prompt's `id`,
 the `seed`, the `file`, the number of `frames` ("0" if the file is unreadable), and statistics such as `look`, a tiny
-thumbnail. A sample's `Key` is (prompt id, seed), and its "partner" is the other side's sample with that key. Wherever
-a tuple has both sides, the base comes first.
+thumbnail. A sample's `Key` is (prompt id, seed), and its "partner" is the other side's sample with that key. A
+`Samples` holds one side's `rows`, and in the same order their `partners`. In a tuple of two sides, the base is first.
 """
 
 from __future__ import annotations
@@ -44,28 +46,35 @@ class AlignedResults:
 
     base: SavedResult
     student: SavedResult
-    pairs: JointTable
+    pairs: JointTable  # says which prompts and files of the two sides belong together
 
-    def availability(self, metric: str) -> Availability:
-        """Return which side has a metric, and whether it can be judged. That is worked out once for each metric."""
-        if metric not in self._availability_by_metric:
-            self._availability_by_metric[metric] = availability_of(metric, self.base, self.student)
-        return self._availability_by_metric[metric]
+    # Which samples are compared
 
     @cached_property
-    def _availability_by_metric(self) -> dict[str, Availability]:
-        return {}
+    def samples(self) -> tuple[Samples, Samples]:
+        """The samples of the base and of the student that can be compared, each with its partner. They are readable on
+        both sides, and have the same size and frame rate."""
+        base, student = self.readable
+        ids = [prompt for prompt in base if prompt in student and prompt not in self.other_format]
+        return _with_partners(ids, base, student), _with_partners(ids, student, base)
+
+    @property
+    def base_samples(self) -> Samples:
+        return self.samples[0]
+
+    @property
+    def student_samples(self) -> Samples:
+        return self.samples[1]
 
     @cached_property
-    def other_noise(self) -> frozenset[str]:
-        """The ids of the prompts that the two models sampled with different seeds on purpose.
-
-        All samples of these prompts are compared. Of any other prompt, only the seeds that both results have are.
-        """
-        return frozenset(without_common_seed(self.base.samples, self.student.samples))
+    def readable(self) -> tuple[Mapping[str, list[ItemRow]], Mapping[str, list[ItemRow]]]:
+        """The rows of the base and of the student, by prompt id, for the samples that can be read on both sides."""
+        base, student = self.in_both(_readable(self.rows[0]), _readable(self.rows[1]))
+        return grouped(base.values(), itemgetter("id")), grouped(student.values(), itemgetter("id"))
 
     @cached_property
     def rows(self) -> tuple[dict[Key, ItemRow], dict[Key, ItemRow]]:
+        """All rows of the base and of the student, by key."""
         return _by_sample(self.base), _by_sample(self.student)
 
     def in_both(self, base: Mapping[Key, T], student: Mapping[Key, T]) -> tuple[dict[Key, T], dict[Key, T]]:
@@ -78,6 +87,16 @@ class AlignedResults:
 
         return comparable(base), comparable(student)
 
+    @cached_property
+    def other_noise(self) -> frozenset[str]:
+        """The ids of the prompts that the two models sampled with different seeds on purpose.
+
+        All samples of these prompts are compared. Of any other prompt, only the seeds that both results have are.
+        """
+        return frozenset(without_common_seed(self.base.samples, self.student.samples))
+
+    # Which samples are left out, and why
+
     @property
     def unpaired_seeds(self) -> list[str]:
         """Phrases such as "3 samples of the base", for the samples that are left out because the other result has their
@@ -89,72 +108,6 @@ class AlignedResults:
             if unpaired:
                 phrases.append(f"{len(unpaired)} {'sample' if len(unpaired) == 1 else 'samples'} of the {side}")
         return phrases
-
-    @property
-    def has_other_seed_count(self) -> bool:
-        """Whether pdmd sampled the two models with different --seeds."""
-        base_seeds = self.base.result.made.suite.seeds
-        student_seeds = self.student.result.made.suite.seeds
-        return bool(base_seeds and student_seeds and len(base_seeds) != len(student_seeds))
-
-    @cached_property
-    def readable(self) -> tuple[Mapping[str, list[ItemRow]], Mapping[str, list[ItemRow]]]:
-        """The rows of the base and of the student, by prompt id, for the samples that can be read on both sides."""
-        base, student = self.in_both(_readable(self.rows[0]), _readable(self.rows[1]))
-        return grouped(base.values(), itemgetter("id")), grouped(student.values(), itemgetter("id"))
-
-    @property
-    def has_seeds(self) -> bool:
-        """Whether any prompt has more than one readable sample of the student to compare."""
-        _, student = self.readable
-        return any(len(rows) > 1 for rows in student.values())
-
-    @cached_property
-    def black_pairs(self) -> frozenset[Key]:
-        """The keys of the pairs that are skipped because either image is black. A prompt's pairs are not skipped if
-        fewer than MIN_REMAINING would remain."""
-        black = {key_of(row) for row in (*self.base.black_images, *self.student.black_images)}
-        for side in self.readable:
-            for rows in side.values():
-                keys = set(map(key_of, rows))
-                if len(keys - black) < MIN_REMAINING:
-                    black -= keys
-        return frozenset(black)
-
-    @cached_property
-    def ruined_in_base(self) -> Mapping[Key, str]:
-        """The names of the base's files that are noise or blank while their partners are not, by key.
-
-        Such a file cannot serve as a reference, so the built-in metrics skip its pair. The mapping is empty if most of
-        the base is like that. Black images are not listed here, but in `black_pairs`.
-        """
-        base = self.base_samples
-        if not base.has("look"):
-            return {}
-        partners = Samples(base.partners, base.rows)
-        is_ruined = newly_pure_noise(base) | (blank(base) & ~blank(partners))
-        ruined = {key_of(row): row["file"] for row in compress(base.rows, is_ruined) if not is_black_image(row)}
-        most_are_ruined = 2 * len(ruined) > len(base.rows)
-        return {} if most_are_ruined else ruined
-
-    @cached_property
-    def skipped_pairs(self) -> frozenset[Key]:
-        return self.black_pairs.union(self.ruined_in_base)
-
-    @cached_property
-    def averaged_with_black(self) -> frozenset[str]:
-        """The prompts whose stored metric values are distorted, because they include black images.
-
-        The metrics usually skip black images, but not if a prompt has too few other images. In the base, that distorts
-        the prompt's value. In the student it is a real loss, so such a prompt is not listed.
-        """
-        # The prompts in which the base has black images, less those in which they were skipped.
-        prompts = {row["id"] for row in self.base.items if is_black_image(row)}
-        prompts -= {row["id"] for row in self.base.black_images}
-        for saved in self.base, self.student:
-            if not skips_black_images(saved.result):
-                prompts.update(row["id"] for row in saved.black_images)
-        return frozenset(prompts)
 
     @cached_property
     def other_format(self) -> Mapping[str, str]:
@@ -176,6 +129,89 @@ class AlignedResults:
         return how_to_match(format_pairs(self.pairs, formats), (self.base.home, self.student.home))
 
     @cached_property
+    def skipped_pairs(self) -> frozenset[Key]:
+        """The keys of the readable pairs that the built-in metrics skip."""
+        return self.black_pairs.union(self.ruined_in_base)
+
+    @cached_property
+    def black_pairs(self) -> frozenset[Key]:
+        """The keys of the pairs that are skipped because either image is black, as a safety checker leaves it. A
+        prompt's pairs are not skipped if fewer than MIN_REMAINING would remain."""
+        black = {key_of(row) for row in (*self.base.black_images, *self.student.black_images)}
+        for side in self.readable:
+            for rows in side.values():
+                keys = set(map(key_of, rows))
+                if len(keys - black) < MIN_REMAINING:
+                    black -= keys
+        return frozenset(black)
+
+    @cached_property
+    def ruined_in_base(self) -> Mapping[Key, str]:
+        """The names of the base's files that are noise or blank while their partners are not, by key.
+
+        Such a file cannot serve as a reference, so the built-in metrics skip its pair. The mapping is empty if most of
+        the base is like that. Black images are not listed here, but in `black_pairs`.
+        """
+        base = self.base_samples
+        if not base.has("look"):
+            return {}
+        student = Samples(base.partners, base.rows)  # the same pairs, with the roles swapped
+        only_base_is_noise = newly_pure_noise(base)
+        only_base_is_blank = blank(base) & ~blank(student)
+        is_ruined = only_base_is_noise | only_base_is_blank
+        ruined = {key_of(row): row["file"] for row in compress(base.rows, is_ruined) if not is_black_image(row)}
+        most_are_ruined = 2 * len(ruined) > len(base.rows)
+        return {} if most_are_ruined else ruined
+
+    @cached_property
+    def averaged_with_black(self) -> frozenset[str]:
+        """The prompts whose stored metric values are distorted, because they include black images.
+
+        The metrics usually skip black images, and a result lists the skipped images as `black_images`. They went into a
+        prompt's value in two cases:
+
+        - The prompt has too few other images. This counts only for the base, since in the student it is a real loss.
+        - The result is from an old version of pdmd, which skipped no image.
+        """
+        # The prompts in which the base has black images, less those in which they were skipped.
+        prompts = {row["id"] for row in self.base.items if is_black_image(row)}
+        prompts -= {row["id"] for row in self.base.black_images}
+        for saved in self.base, self.student:
+            if not skips_black_images(saved.result):
+                prompts.update(row["id"] for row in saved.black_images)
+        return frozenset(prompts)
+
+    # What the samples are like
+
+    @cached_property
+    def what(self) -> str:
+        """The word for the samples in messages: "images" or "clips"."""
+        rows = *self.base.items, *self.student.items
+        return "images" if all(row["frames"] in ("0", "1") for row in rows) else "clips"
+
+    @property
+    def has_seeds(self) -> bool:
+        """Whether any prompt has more than one readable sample of the student to compare."""
+        _, student = self.readable
+        return any(len(rows) > 1 for rows in student.values())
+
+    @property
+    def has_other_seed_count(self) -> bool:
+        """Whether pdmd sampled the two models with different --seeds."""
+        base_seeds = self.base.result.made.suite.seeds
+        student_seeds = self.student.result.made.suite.seeds
+        return bool(base_seeds and student_seeds and len(base_seeds) != len(student_seeds))
+
+    @property
+    def has_small_frames(self) -> bool:
+        """Whether all of the base's samples have a short side of fewer than SMALL_FRAMES pixels."""
+        base = self.base_samples
+        if not base.rows:
+            return False
+        short_sides = np.minimum(base.column("height"), base.column("width"))
+        return bool((short_sides < SMALL_FRAMES).all())
+
+    @cached_property
     def other_length(self) -> list[tuple[ItemRow, ItemRow]]:
         """The base's row and the student's row of each pair of clips that differ in length. A difference of one frame
         does not count, because tools that convert clips often lose one."""
@@ -191,31 +227,6 @@ class AlignedResults:
             if not nearly(base_row["frames"], student_row["frames"], apart=1):
                 differing.append((base_row, student_row))
         return differing
-
-    @cached_property
-    def samples(self) -> tuple[Samples, Samples]:
-        """The samples of the base and of the student that can be compared, each with its partner. They are readable on
-        both sides, and have the same size and frame rate."""
-        base, student = self.readable
-        ids = [key for key in base if key in student and key not in self.other_format]
-        return _with_partners(ids, base, student), _with_partners(ids, student, base)
-
-    @property
-    def base_samples(self) -> Samples:
-        return self.samples[0]
-
-    @property
-    def student_samples(self) -> Samples:
-        return self.samples[1]
-
-    @property
-    def pairing_advice(self) -> str:
-        """Advice on which options to type if the files were paired by their names alone and most pairs look unrelated.
-        It is empty otherwise."""
-        if not (all(sample.is_guessed for sample in self.student.samples) and self.show_other_scenes):
-            return ""
-        or_sets = ", or compare the images with --as sets" if self.what == "images" else ""
-        return f"most pairs show different scenes; if they are of different prompts, pair them with --names{or_sets}"
 
     @cached_property
     def nearly_still(self) -> frozenset[str]:
@@ -240,20 +251,16 @@ class AlignedResults:
         correlations = (student.thumbnails * thumbnails_of(student.partners)).sum(axis=1)
         return bool(np.median(correlations) < OTHER_SCENE)
 
-    @cached_property
-    def what(self) -> str:
-        """The word for the samples in messages: "images" or "clips"."""
-        rows = *self.base.items, *self.student.items
-        return "images" if all(row["frames"] in ("0", "1") for row in rows) else "clips"
-
     @property
-    def has_small_frames(self) -> bool:
-        """Whether all of the base's samples have a short side of fewer than SMALL_FRAMES pixels."""
-        base = self.base_samples
-        if not base.rows:
-            return False
-        short_sides = np.minimum(base.column("height"), base.column("width"))
-        return bool((short_sides < SMALL_FRAMES).all())
+    def pairing_advice(self) -> str:
+        """Advice on which options to type if the files were paired by their names alone and most pairs look unrelated.
+        It is empty otherwise."""
+        if not (all(sample.is_guessed for sample in self.student.samples) and self.show_other_scenes):
+            return ""
+        or_sets = ", or compare the images with --as sets" if self.what == "images" else ""
+        return f"most pairs show different scenes; if they are of different prompts, pair them with --names{or_sets}"
+
+    # Whether the student's files are the base's
 
     @property
     def copies(self) -> list[str]:
@@ -289,6 +296,18 @@ class AlignedResults:
         files of another model, such as its teacher.
         """
         return self.same_files and self.base.result.is_baseline and _is_same_model(self.base, self.student)
+
+    # Which metrics can be compared
+
+    def availability(self, metric: str) -> Availability:
+        """Return which side has a metric, and whether it can be judged. That is worked out once for each metric."""
+        if metric not in self._availability_by_metric:
+            self._availability_by_metric[metric] = availability_of(metric, self.base, self.student)
+        return self._availability_by_metric[metric]
+
+    @cached_property
+    def _availability_by_metric(self) -> dict[str, Availability]:
+        return {}
 
 
 def _is_same_model(base: SavedResult, student: SavedResult) -> bool:

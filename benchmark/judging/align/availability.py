@@ -4,9 +4,14 @@ The answer is an `Availability`, which the gates, the caveats and the reports re
 For example, if only the student was measured with LPIPS, `in_base` is False, and `why_one_sided()` says "the base was
 measured without it".
 
-Most metrics are stored in each result. A few are not, because a comparison computes them from the image embeddings of
-both results: those of CONTENT from DINOv2's, and LIKENESS from DINOv3's. A result "has" such a metric if it has the
-file of embeddings. A user's metric is a function that the user gave to `pdmd bench --metric`.
+There are three kinds of metric:
+
+- Most are built in, and each result stores their values.
+- A few are computed during a comparison, from the image embeddings of both results. The metrics in CONTENT use DINOv2's
+  embeddings, and the metric LIKENESS uses DINOv3's. A result "has" such a metric if it has the file of embeddings.
+- A user's metric is a function that the user gave to `pdmd bench --metric`. A result also stores checksums of its code.
+
+A metric's name ends in the suffix DIS if OpenCV's estimator has measured its optical flow, and not RAFT.
 """
 
 from __future__ import annotations
@@ -105,18 +110,21 @@ def availability_of(metric: str, base: SavedResult, student: SavedResult) -> Ava
     # A side lacks the metric. What has it recorded? For a metric of embeddings, the record has the name of the metric
     # whose measurement stores the embeddings: "dinov3_similarity" for "dinov3_likeness", for example.
     name = MISSING_REASON_FROM.get(metric, metric)
+    # `causes_of` sorts a result's missing metrics by cause, and `reasons_of` maps such metrics to their messages.
     base_causes, student_causes = causes_of(base.result), causes_of(student.result)
     errors = reasons_of(base.result, base_causes.failed_network)
     errors |= reasons_of(student.result, [*student_causes.unusable_files, *student_causes.failed_network])
     failed_in_student = [*student_causes.failed_network, *student_causes.without]
     if is_user_metric:
         failed_in_student += student_causes.unusable_files
+
     why_lacking = ""
     if in_base != in_student:
         lacking = student if in_base else base
         why_lacking = reasons_of(lacking.result, [name]).get(name, "")
         if not why_lacking and in_base and metric in user_metrics_of(base.result):
             why_lacking = f"add {option_for(metric)} to its pdmd bench"
+
     lost_file = ""
     for side, saved in ("base", base), ("student", student):
         if file := lost_embeddings(saved, metric):
@@ -142,7 +150,7 @@ def availability_of(metric: str, base: SavedResult, student: SavedResult) -> Ava
 
 def can_compare(saved: SavedResult, metric: str) -> bool:
     """Return whether a result has what a comparison by this metric needs: its values, or the embeddings for it."""
-    if metric in CONTENT:  # pdmd's test worlds have the metric `fidelity`, which replaces these metrics and is better
+    if metric in CONTENT:  # pdmd's built-in toy models have the better metric `fidelity` in place of these
         return has_dinov2(saved) and saved.result.metric("fidelity") is None
     if metric == LIKENESS:
         return saved.result.metric(SIMILARITY) is not None and embeddings_file(saved, metric).is_file()

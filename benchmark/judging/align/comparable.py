@@ -6,7 +6,8 @@ value on each side. The first agreement whose two values differ becomes an error
 
     not comparable: seeds differs, [0, 1] in BASE, [2, 3] in STUDENT; benchmark both models with the same --seeds
 
-A result records how its samples were made in `generation`, and how they were measured in `provenance`.
+`check_comparable` is the entry point, and lists the groups in order. A result records how its samples were made in
+`generation` (`made` is the same, with types), and how they were measured in `provenance` (with types: `measured`).
 """
 
 from __future__ import annotations
@@ -72,9 +73,10 @@ def check_comparable(
     check_has_samples(student)
 
     # Pair the samples.
-    base, student = on_equal_terms(base, student)
+    base, student = on_equal_terms(base, student)  # removes differences that only come from their versions of pdmd
     formats = formats_of(base), formats_of(student)  # the samples' sizes and frame rates
-    results = with_same_ids(_without_clashing_sharpness(base, student), _without_clashing_sharpness(student, base))
+    base, student = _without_clashing_sharpness(base, student), _without_clashing_sharpness(student, base)
+    results = with_same_ids(base, student)
     base, student = results.base, results.student
 
     # Check how the samples were made.
@@ -170,45 +172,7 @@ def _without_clashing_sharpness(saved: SavedResult, other: SavedResult) -> Saved
     return replace(saved, result=replace(saved.result, metrics=metrics))
 
 
-def _error_message(agreement: Agreement, base: SavedResult, student: SavedResult) -> str:
-    def text(value: Any) -> str:
-        return value if isinstance(value, str) else json.dumps(value, default=str)
-
-    what, in_base, in_student, topic = agreement
-    message = f"not comparable: {what} differs, {text(in_base)} in {base.path}, {text(in_student)} in {student.path}"
-    if topic == "format":
-        message += f"; {with_same_ids(base, student).format_advice}"
-    if topic == "seeds":
-        message += "; benchmark both models with the same --seeds"
-    if topic == "metric":
-        message += f"; {advice_to_measure_again(base)}"
-    if topic == "prompts":
-        message += "; use the same --limit for both, or let pdmd bench --until-decided save samples instead"
-    if topic == "judge":
-        message += f"; {IF_CHECKSUM_IS_WRONG}"
-    flow = flow_of(base)  # its estimator of optical flow. If both used RAFT, what differs is RAFT's weights
-    if topic == "weights" or (topic == "flow" and flow == flow_of(student) == RAFT):
-        message += "; benchmark the student again, and name the base's file with --weights"
-    elif topic == "flow" and flow:
-        message += f"; {_advice_to_remeasure_flow(student, base, flow)}"
-    return message
-
-
-def _advice_to_remeasure_flow(student: SavedResult, base: SavedResult, flow: str) -> str:
-    """Return advice with the command that measures the student's clips with `flow`, the base's estimator of optical
-    flow. The command puts the new result next to the old one."""
-    clips = media_folder(student.result, student.path) or student.path.parent
-    base_folder = relative_path(base.path.parent)
-    out = relative_path(student.path.parent / os.pardir / flow)
-    command = ["pdmd", "bench", "--suite", student.result.suite, "--media", relative_path(clips)]
-    if flow == RAFT:
-        command += ["--base", base_folder, "--out", out, "--fetch"]
-    else:
-        command += ["--flow", flow, "--out", out]
-    advice = f"compare the result of: {shlex.join(command)}"
-    if any((clips / row["file"]).exists() for row in student.items):
-        return advice
-    return f"add --base {base_folder} to its pdmd bench, or put its clips back, and {advice}"
+# The groups of properties that must agree
 
 
 def _settings(base: SavedResult, student: SavedResult, same_noise: bool) -> Agreements:
@@ -247,45 +211,6 @@ def _is_same_rate(base_fps: object, student_fps: object) -> bool:
 def _has_only_images(saved: SavedResult) -> bool:
     """Return whether all readable samples have a single frame. An unreadable sample has 0 frames."""
     return {row["frames"] for row in saved.items} - {"0"} == {"1"}
-
-
-def _metrics(base: SavedResult, student: SavedResult) -> Agreements:
-    for metric in base.result.metrics:
-        other = student.result.metric(metric.name)
-        if other is None:
-            continue
-        topic: Literal["metric", ""] = "metric" if metric.name in user_metrics_of(student.result) else ""
-        yield Agreement(f"unit of {metric.name}", metric.unit, other.unit, topic)
-        yield Agreement(f"direction of {metric.name}", metric.direction, other.direction, topic)
-        estimators = _without_versions(metric, base.result), _without_versions(other, student.result)
-        yield Agreement(f"estimator of {metric.name}", *estimators, _topic_of(metric.name))
-
-
-def _topic_of(name: str) -> Literal["", "flow", "judge", "weights"]:
-    """Return the topic of the advice if an estimator differs. `name` is a metric, or an entry of the provenance.
-
-    "flow"     the estimator of optical flow, or the metric of mean flow. Other metrics of the flow get no advice
-    "judge"    the vision-language model that judges `prompt_match`
-    "weights"  a metric whose network has a file of weights that pdmd knows (SOURCES)
-    """
-    if name == "flow" or spec(name).of_flow:
-        return "flow" if name.removesuffix(DIS) in ("flow", FLOW) else ""
-    if name == "prompt_match":
-        return "judge"
-    return "weights" if spec(name).network in SOURCES else ""
-
-
-def _estimators(base: SavedResult, student: SavedResult) -> Agreements:
-    """Yield what the provenance records about each network or algorithm that measured both results, its name first."""
-    for name, in_base in base.result.measured.estimators.items():
-        in_student = student.result.provenance.get(name)
-        if not isinstance(in_student, Mapping):
-            continue
-        keys = (in_base.keys() | in_student.keys()) - {*INCIDENTAL, *VERSION_KEYS}
-        if weights_of(in_base) == weights_of(in_student):  # different files can hold the same weights
-            keys.discard("sha256")
-        for key in sorted(keys, key=lambda key: (key != "name", key)):
-            yield Agreement(f"{key} of the {name} estimator", in_base.get(key), in_student.get(key), _topic_of(name))
 
 
 def _prompt_texts(base: SavedResult, student: SavedResult) -> Agreements:
@@ -329,9 +254,96 @@ def _averaged_formats(saved: SavedResult) -> set[FrameFormat]:
     return {sample_format for sample_format in formats if sample_format}
 
 
+def _metrics(base: SavedResult, student: SavedResult) -> Agreements:
+    """Yield the unit, the direction and the estimator of each metric that both results have."""
+    for metric in base.result.metrics:
+        other = student.result.metric(metric.name)
+        if other is None:
+            continue
+        topic: Literal["metric", ""] = "metric" if metric.name in user_metrics_of(student.result) else ""
+        yield Agreement(f"unit of {metric.name}", metric.unit, other.unit, topic)
+        yield Agreement(f"direction of {metric.name}", metric.direction, other.direction, topic)
+        estimators = _without_versions(metric, base.result), _without_versions(other, student.result)
+        yield Agreement(f"estimator of {metric.name}", *estimators, _topic_of(metric.name))
+
+
 def _without_versions(metric: Metric, result: Result) -> str:
     """Return the name of a metric's estimator, without the versions of libraries that the name may contain."""
     text = metric.estimator
     for version in estimator_versions(result).values():
         text = text.replace(version, "")
     return text
+
+
+def _estimators(base: SavedResult, student: SavedResult) -> Agreements:
+    """Yield what the provenance records about each network or algorithm that measured both results, its name first."""
+    for name, in_base in base.result.measured.estimators.items():
+        in_student = student.result.provenance.get(name)
+        if not isinstance(in_student, Mapping):
+            continue
+        keys = (in_base.keys() | in_student.keys()) - {*INCIDENTAL, *VERSION_KEYS}
+        if weights_of(in_base) == weights_of(in_student):  # different files can hold the same weights
+            keys.discard("sha256")
+        for key in sorted(keys, key=lambda key: (key != "name", key)):
+            yield Agreement(f"{key} of the {name} estimator", in_base.get(key), in_student.get(key), _topic_of(name))
+
+
+# The error, and its advice
+
+
+def _error_message(agreement: Agreement, base: SavedResult, student: SavedResult) -> str:
+    """Return the error for a property that differs, followed by the advice for its topic."""
+
+    def text(value: Any) -> str:
+        return value if isinstance(value, str) else json.dumps(value, default=str)
+
+    what, in_base, in_student, topic = agreement
+    message = f"not comparable: {what} differs, {text(in_base)} in {base.path}, {text(in_student)} in {student.path}"
+    if topic == "format":
+        message += f"; {with_same_ids(base, student).format_advice}"
+    if topic == "seeds":
+        message += "; benchmark both models with the same --seeds"
+    if topic == "metric":
+        message += f"; {advice_to_measure_again(base)}"
+    if topic == "prompts":
+        message += "; use the same --limit for both, or let pdmd bench --until-decided save samples instead"
+    if topic == "judge":
+        message += f"; {IF_CHECKSUM_IS_WRONG}"
+    flow = flow_of(base)  # the base's estimator of optical flow
+    only_raft_weights_differ = topic == "flow" and flow == flow_of(student) == RAFT
+    if topic == "weights" or only_raft_weights_differ:
+        message += "; benchmark the student again, and name the base's file with --weights"
+    elif topic == "flow" and flow:
+        message += f"; {_advice_to_remeasure_flow(student, base, flow)}"
+    return message
+
+
+def _topic_of(name: str) -> Literal["", "flow", "judge", "weights"]:
+    """Return the topic of the advice if an estimator differs. `name` is a metric, or an entry of the provenance.
+
+    "flow"     the estimator of optical flow, or the metric of mean flow. Other metrics of the flow get no advice
+    "judge"    the vision-language model that judges `prompt_match`
+    "weights"  a metric whose network has a file of weights that pdmd knows (SOURCES)
+    """
+    if name == "flow" or spec(name).of_flow:
+        return "flow" if name.removesuffix(DIS) in ("flow", FLOW) else ""
+    if name == "prompt_match":
+        return "judge"
+    return "weights" if spec(name).network in SOURCES else ""
+
+
+def _advice_to_remeasure_flow(student: SavedResult, base: SavedResult, flow: str) -> str:
+    """Return advice with the command that measures the student's clips with `flow`, the base's estimator of optical
+    flow. The command puts the new result next to the old one."""
+    clips = media_folder(student.result, student.path) or student.path.parent
+    base_folder = relative_path(base.path.parent)
+    out = relative_path(student.path.parent / os.pardir / flow)
+    command = ["pdmd", "bench", "--suite", student.result.suite, "--media", relative_path(clips)]
+    if flow == RAFT:
+        command += ["--base", base_folder, "--out", out, "--fetch"]
+    else:
+        command += ["--flow", flow, "--out", out]
+    advice = f"compare the result of: {shlex.join(command)}"
+    if any((clips / row["file"]).exists() for row in student.items):
+        return advice
+    return f"add --base {base_folder} to its pdmd bench, or put its clips back, and {advice}"

@@ -6,6 +6,9 @@ content          whether the student's samples are most like the base's samples 
 prompts_alike    how similar one model's samples of different prompts are
 seeds_alike      how similar one model's samples of the same prompt are
 dinov3_likeness  how similar the student's samples are to the base's, by DINOv3
+
+paired_values.py calls `pair_content` for the first three, and `pair_likeness` for the last. A `PairedValues` has each
+prompt's value in the base and in the student. `Embeddings` are vectors by prompt id, and then by seed.
 """
 
 from __future__ import annotations
@@ -66,8 +69,8 @@ def pair_content(results: AlignedResults) -> list[PairedValues]:
 def content_embeddings(results: AlignedResults) -> tuple[Embeddings, Embeddings]:
     """Return DINOv2's embeddings of the base and of the student, each by prompt and then by seed.
 
-    They cover the samples that both results have, except pairs with a black image or a ruined sample of the base. Both
-    sides have the same prompts, and both are empty if either result has no embeddings.
+    They cover the samples that both results have. A pair is skipped if it has a black image, or if the base's sample is
+    noise or blank. Both sides have the same prompts, and both are empty if either result has no embeddings.
     """
     if not (has_dinov2(results.base) and has_dinov2(results.student)):
         return {}, {}
@@ -99,7 +102,7 @@ def pair_likeness(results: AlignedResults, similarity: PairedValues) -> PairedVa
     """Return the paired values of `dinov3_likeness`.
 
     The student's value is its similarity to the base. The base's value is the similarity among its own seeds, which it
-    has stored as `dinov3_similarity`. `similarity` has the paired values of that stored metric.
+    has stored as `dinov3_similarity`. The argument `similarity` has the paired values of that stored metric.
 
     Raises UserError if a result's embeddings come from another run.
     """

@@ -4,6 +4,9 @@ Otherwise a grainy student would seem to move more than its base. Each clip has 
 the same prompt and seed. If a clip is noisier than its partner, noise is added to the partner, and the partner is
 measured again with OpenCV's estimator, DIS.
 
+For example, a grainy student's clip has a flow of 1.5, and the base's clean clip has 1.0. With the same grain added,
+the base's clip gets 1.4. The comparison then uses 1.5 against 1.4.
+
 `under_equal_noise` corrects the mean optical flow in this way, and `subjects_under_equal_noise` corrects the motion of
 the subject. Both take and return a `PairedValues`, which has each prompt's value in the base and in the student.
 """
@@ -78,6 +81,7 @@ def under_equal_noise(paired: PairedValues, results: AlignedResults) -> tuple[Pa
     motion. The prompt is then usually left out. It is kept as it is if the noisier clip has the lower flow, since noise
     does not explain that difference.
     """
+    # Find the clips that need a correction.
     clips = list(_paired_clips(paired, results))
     pure_noise = [clip for clip in clips if clip.is_pure_noise]
     pure_noise_keys = {(clip.side, key_of(clip.row)) for clip in pure_noise}
@@ -99,6 +103,7 @@ def under_equal_noise(paired: PairedValues, results: AlignedResults) -> tuple[Pa
     for clip in pure_noise:
         change_flow(clip.side, clip.row["id"], -_compared_flow(clip.row, paired.metric))
 
+    # Measure the partners again with added noise, and put their new flow in place of the old.
     left_out: set[str] = set()
     remeasured = in_parallel(noisier, partial(_value_of_partner, results, FLOW))
     for clip, partner_with_noise in zip(noisier, remeasured, strict=True):
@@ -131,7 +136,7 @@ def subjects_under_equal_noise(paired: PairedValues, results: AlignedResults) ->
     if not noisier:
         return paired
     clip_counts = Counter((clip.side, clip.row["id"]) for clip in clips)
-    stated = paired.base, paired.student
+    original = paired.base, paired.student
     motions = paired.base.copy(), paired.student.copy()
     remeasured = in_parallel(noisier, partial(_value_of_partner, results, SUBJECT_MOTION))
     for clip, partner_with_noise in zip(noisier, remeasured, strict=True):
@@ -139,8 +144,8 @@ def subjects_under_equal_noise(paired: PairedValues, results: AlignedResults) ->
             hidden_share = max(0.0, 1 - partner_with_noise / float(clip.partner[metric]))
             side, prompt = clip.partner_side, clip.row["id"]
             index = paired.ids.index(prompt)
-            motions[side][index] -= hidden_share * stated[side][index] / clip_counts[side, prompt]
-    base, student = np.maximum(motions, np.minimum(*stated))
+            motions[side][index] -= hidden_share * original[side][index] / clip_counts[side, prompt]
+    base, student = np.maximum(motions, np.minimum(*original))  # no value falls below the lower of its pair
     return replace(paired, base=base, student=student)
 
 

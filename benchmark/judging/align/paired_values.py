@@ -1,11 +1,15 @@
 """Pairs each metric's values in two results, prompt by prompt, so that a gate can judge them.
 
-For each metric, the outcome is two arrays with one value for each prompt: the base's and the student's. A prompt's
-value is usually the mean of what the result has stored for its samples. A few metrics are computed again, because their
-stored values would mislead if one side had more samples, or a sample of pure noise.
+A gate limits how much the student may lose against its base in one metric. Its input is a `PairedValues`: two arrays
+with one value for each prompt, the base's and the student's. `pair_all` returns them for all metrics. A prompt's value
+is usually the mean of what the result has stored for its samples (`pair_values`). A few metrics are computed again,
+because their stored values would mislead if one side had more samples, or a sample of pure noise.
 
 A stored value has a `Key`, which is (prompt id, seed). A value that describes all seeds of a prompt, such as their
-diversity, has the seed "". A sample is "ruined" if it is pure noise or blank.
+diversity, has the seed "". A `Values` is one result's column for a metric. It has the numbers by key (`samples`), the
+reasons why numbers are `missing`, and any other `problems`, such as a repeated row.
+
+A sample is "ruined" if it is pure noise or blank. A "user's metric" comes from --metric, and is not built in.
 """
 
 from __future__ import annotations
@@ -46,17 +50,20 @@ def pair_all(results: AlignedResults) -> list[PairedValues]:
     """
     base, student = results.base, results.student
     # A metric is `by_prompt` if it is a mean over prompts. A metric of the whole set has no values to pair.
-    shared = [m.name for m in base.result.metrics if student.result.metric(m.name) and spec(m.name).by_prompt]
+    base_names = [metric.name for metric in base.result.metrics]
+    shared = [name for name in base_names if student.result.metric(name) and spec(name).by_prompt]
     shared.sort(key=lambda name: name not in PROMPT_FIDELITY_METRICS)
     paired = []
     for metric in shared:
         is_built_in_sharpness = metric == SHARPNESS and not is_custom(base.result, SHARPNESS)
         if metric == PICTURES_ALIKE or is_built_in_sharpness:
             paired.append(pair_over_shared_samples(results, metric))
-        elif metric == "factor_diversity":
+        elif metric == "factor_diversity":  # the entropy of what a toy model's samples show
             paired.append(pair_entropy(results, metric))
         else:
             paired.append(pair_values(results, metric))
+
+    # These metrics are not stored, but computed from the embeddings of both results.
     if results.availability("content").in_both:
         paired += pair_content(results)
     if results.availability(LIKENESS).in_both:
@@ -75,12 +82,14 @@ def pair_values(results: AlignedResults, metric: str, recomputed: Set[str] = fro
 
     `recomputed` names the prompts whose values the caller will compute again from single samples.
     """
+    # Average each side's stored values by prompt. `without_blank` corrects the optical flow of blank frames.
     base_column, student_column = without_blank(results.base, metric), without_blank(results.student, metric)
     base_values, student_values = results.in_both(base_column.samples, student_column.samples)
     base_means, student_means = prompt_means(base_values), prompt_means(student_values)
     shared = [prompt for prompt in base_means if prompt in student_means]
     ids = tuple(prompt for prompt in shared if prompt not in results.other_format)
 
+    # Decide whether the values are too incomplete to be judged.
     user_spec = user_metrics_of(results.student.result).get(metric)
     gaps, left_out = explain_missing_values(results, metric, base_column, student_column, user_spec)
     availability = results.availability(metric)
@@ -88,14 +97,17 @@ def pair_values(results: AlignedResults, metric: str, recomputed: Set[str] = fro
     if availability.has_other_code:  # values from different code are not paired at all
         ids = ()
 
-    if not is_custom(results.base.result, metric):  # a user's metric is judged on all samples
+    # Leave out black images and the base's ruined samples. A user's metric is judged on all samples instead.
+    is_built_in = not is_custom(results.base.result, metric)
+    if is_built_in:
         ids, notes = _without_black_images(results, ids)
         left_out += notes
         if results.ruined_in_base:  # a ruined sample cannot serve as a reference, so its pair is skipped
             skipped = _keys_with_ruined_base(results, ids, recomputed)
             base_means, student_means = _means_without(skipped, base_values), _means_without(skipped, student_values)
             ids = tuple(prompt for prompt in ids if prompt in base_means and prompt in student_means)
-            if recomputed or not skipped.isdisjoint(base_values):
+            has_skipped_a_value = not skipped.isdisjoint(base_values)
+            if recomputed or has_skipped_a_value:
                 files = listed([*results.ruined_in_base.values()])
                 left_out.append(f"pairs in which the base is noise or blank: {files}")
 
@@ -185,7 +197,7 @@ def explain_missing_values(
 
     for side, saved, values in (("base", results.base, base), ("student", results.student, student)):
         problems += [f"{side}: {text}" for text in values.problems.values()]
-        rows = saved.rows(metric)
+        rows = saved.rows(metric)  # a row for each sample, or for a metric such as diversity, for each prompt
         is_per_sample = rows is saved.items
         if not is_per_sample and len(rows) < len(saved.prompts):  # pairing has regrouped some prompts' files
             notes.append(f"the {side} was stored with other groups of files; measure it again")
@@ -284,7 +296,8 @@ def statistic_by_prompt(results: AlignedResults, column: str) -> tuple[dict[str,
             values = np.where(is_ruined[is_counted], 1.0, nearest(samples.thumbnails[is_counted]))
         keys = [key_of(row) for row in compress(samples.rows, is_counted)]
         by_sample = zip(keys, values.tolist(), strict=True)
-        means.append(prompt_means({key: value for key, value in by_sample if value in ANY}))  # ANY excludes NaN
+        valid_values = {key: value for key, value in by_sample if value in ANY}  # the range ANY excludes NaN
+        means.append(prompt_means(valid_values))
     return means[0], means[1]
 
 

@@ -1,7 +1,14 @@
-"""Decides on which prompts the subject's motion is compared, and prepares their values.
+"""Decides on which prompts the metric `subject_motion` is compared, and corrects its values. values.py calls it.
 
-A prompt counts only if the base's clip has a subject. If nothing but the camera moves, the value is the estimator's
-error, and a student with a smaller error has lost nothing.
+The subject is what moves against the scene, such as a running dog. Its motion is the optical flow that remains once the
+camera's move is taken out. `of_subjects` gets that number for each prompt, in the base and in the student, and takes
+four steps:
+
+1. Keep only the prompts in which the base's clip has a subject. If nothing but the camera moves, the number is only the
+   error of the flow's estimator, and a student with a smaller error has lost nothing.
+2. Correct for a camera that follows its subject (`_across_the_camera`).
+3. Correct for grain in one side's clips, which hides motion (equal_noise.py).
+4. Raise tiny values to a floor, so that their ratios stay meaningful.
 """
 
 from __future__ import annotations
@@ -18,7 +25,7 @@ from .aligned_results import AlignedResults
 from .equal_noise import subjects_under_equal_noise
 from .paired_values import statistic_by_prompt
 
-#: A clip has a subject if its value exceeds both of these shares: of its optical flow, and of its short side. Made
+#: A clip has a subject if its value exceeds both of these shares: of its optical flow, and of its short side. Synthetic
 #: pans, zooms and rotations without a subject mostly stay below them, unless they are heavily compressed.
 FLOW_SHARE, SIDE_SHARE = 0.01, 1e-4
 #: If a smaller share of the prompts seems to have a subject, these may well be the estimator's largest errors.
@@ -34,38 +41,45 @@ MIN_ACROSS = 0.15
 
 def of_subjects(paired: PairedValues, results: AlignedResults) -> PairedValues | None:
     """Return the subject's motion in the prompts that have a subject, or None if too few prompts have one."""
-    if paired.problem:
+    if paired.problem:  # the values cannot be judged anyway
         return paired
-    flow, _ = _by_prompt(paired, results, paired.metric.replace(SUBJECT_MOTION, FLOW))
-    short_side = np.minimum(_by_prompt(paired, results, "height")[0], _by_prompt(paired, results, "width")[0])
-    least_visible = np.fmax(FLOW_SHARE * flow, SIDE_SHARE * short_side)
+    base_flow, _ = _by_prompt(paired, results, paired.metric.replace(SUBJECT_MOTION, FLOW))
+    height, _ = _by_prompt(paired, results, "height")
+    width, _ = _by_prompt(paired, results, "width")
+    least_visible = np.fmax(FLOW_SHARE * base_flow, SIDE_SHARE * np.minimum(height, width))
     has_subject = paired.base > least_visible
     if has_subject.sum() < max(MIN_PROMPTS, MIN_PROMPT_SHARE * len(paired.ids)):
         return None
 
     ids = tuple(compress(paired.ids, has_subject))
     paired = replace(paired, ids=ids, base=paired.base[has_subject], student=paired.student[has_subject])
-    paired = subjects_under_equal_noise(_across_the_camera(paired, results), results)
+    paired = _across_the_camera(paired, results)
+    paired = subjects_under_equal_noise(paired, results)
     # As with optical flow, the ratio to a frozen subject would be huge and arbitrary, so both values get a floor.
     floor = np.maximum(least_visible[has_subject], VISIBLE_SHARE * np.maximum(paired.base, paired.student))
     return replace(paired, base=np.maximum(paired.base, floor), student=np.maximum(paired.student, floor))
 
 
 def _across_the_camera(paired: PairedValues, results: AlignedResults) -> PairedValues:
-    """Return the values, with the student's share taken across the camera's move where both cameras move alike.
+    """Return the values, with the student's corrected in the prompts where both cameras follow the subject.
 
-    A camera that follows its subject hides slow motion a second time: a subject that stays in the frame moves against
-    the scene at the camera's speed, however slow it is otherwise. Parallax has that direction too. Neither affects the
-    motion at right angles to the camera's move. For example, if a runner bobs up and down at 30 % of the base's speed
-    under the same pan, the student's value becomes 30 % of the base's.
+    Suppose that both models pan with a runner, but the student's runner is in slow motion. Both runners stay in the
+    frame, so both move against the scene at the camera's speed, and their values are nearly equal. The slow motion only
+    shows at right angles to the pan, or "across" it, where parallax has no effect either. So the models are compared by
+    that part. If the student's runner bobs up and down at 30 % of the base's speed, the student's value becomes 30 % of
+    the base's.
 
     A subject that moves only along with the camera, or against it, keeps its values.
     """
-    motion = np.stack([paired.base, paired.student])  # (2, n), like the next three
-    across, x, y = (_by_prompt(paired, results, column) for column in (ACROSS, CAMERA_X, CAMERA_Y))
-    camera = np.hypot(x, y)
-    both_cameras_move = (camera > MOVING_CAMERA * motion).all(axis=0)
-    on_same_axis = x.prod(axis=0) + y.prod(axis=0) > SAME_AXIS * camera.prod(axis=0)
+    # Each of these arrays is (2, n): row 0 is the base, and row 1 the student.
+    motion = np.stack([paired.base, paired.student])
+    across = _by_prompt(paired, results, ACROSS)
+    camera_x, camera_y = _by_prompt(paired, results, CAMERA_X), _by_prompt(paired, results, CAMERA_Y)
+    camera_speed = np.hypot(camera_x, camera_y)
+
+    both_cameras_move = (camera_speed > MOVING_CAMERA * motion).all(axis=0)
+    dot_product = camera_x[0] * camera_x[1] + camera_y[0] * camera_y[1]
+    on_same_axis = dot_product > SAME_AXIS * camera_speed.prod(axis=0)
     moves_across = (across > MIN_ACROSS * motion).any(axis=0) & (across[0] > 0)
     uses_across = both_cameras_move & on_same_axis & moves_across
     student = paired.student.copy()

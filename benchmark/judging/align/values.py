@@ -99,8 +99,9 @@ def align_saved(base: SavedResult, student: SavedResult, same_noise: bool, by_pr
             values, noise_notes = under_equal_noise(values, results)
         if not results.availability(values.metric).is_subject_motion:
             all_values.append(values)
-        elif subjects := of_subjects(values, results):
+        elif subjects := of_subjects(values, results):  # keeps only the prompts in which more than the camera moves
             all_values.append(subjects)
+
     notes = [
         *_notes_on_left_out_values(all_values),
         *_notes_on_pairing(results),
@@ -113,6 +114,9 @@ def align_saved(base: SavedResult, student: SavedResult, same_noise: bool, by_pr
     if not _has_unpaired_prompts(results):
         background += _notes_on_prompts(results)
     return Aligned(results, all_values, noise_notes, notes, background)
+
+
+# The notes. Each function yields nothing if there is nothing to say.
 
 
 def _notes_on_blank_frames(results: AlignedResults) -> Iterator[str]:

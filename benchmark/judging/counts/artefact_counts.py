@@ -5,7 +5,9 @@ detector of each artefact on the stored statistics of both sides' samples, and c
 status. `check_missing` counts the samples that the student lacks, which are reported in the same form.
 
 A sample's "partner" is the other model's sample for the same prompt and seed. Some detectors, such as that of blur,
-compare a sample with its partner.
+compare a sample with its partner. A `PairedCounts` has a mask of each side's affected samples. Its `rise` is the
+student's share of such samples minus the base's, and its `p` is the p-value of that rise. The "headline" is the one
+sentence with which a report states the verdict.
 """
 
 from __future__ import annotations
@@ -27,10 +29,10 @@ from ..checks import FAILED, PASSED, Check
 from ..gate_files import Gates
 from .count_rules import ALLOWED_GROWTH, ALLOWED_RISE, PairedCounts, decide_artefacts, decide_with_groups
 
-#: A detector that compares partners also fires by chance. So its count is only listed up to this p-value, which four
-#: worse prompts and no better one give.
+#: A detector that compares partners also fires by chance. So its count is only listed if the p-value is at most this.
+#: For example, 4 prompts that got worse and none that got better give 0.0625.
 MAX_LISTED_P = 0.07
-#: After a rise of at least LARGE_RISE, this higher p-value is enough. Three worse prompts give it.
+#: After a rise of at least LARGE_RISE, a higher p-value is enough, such as the 0.125 of 3 prompts that got worse.
 LARGE_RISE, MAX_LISTED_P_IF_LARGE = 1 / 6, 0.13
 #: If the base does not have an artefact at all, the headline also names a rise that is not significant. That takes this
 #: many worse prompts, and this rise in the share of the samples. See reports/artefacts.
@@ -76,6 +78,7 @@ class ArtefactCount:
 
     @property
     def as_judged(self) -> ArtefactCount:
+        """The count that has decided the status: the joint count if there is one, or else this count."""
         return self.joint or self
 
     @property
@@ -114,6 +117,7 @@ def count_artefacts(
     `decays`, bool (n,), says which of the student's clips get worse as they go on. If it is given, a clip's drift in
     colour only counts if the clip decays, or if its partner drifts too.
     """
+    # Give each count its status. `counted_together` names the artefacts that got theirs from a joint count.
     detected = _detect(results, decays)
     statuses, counted_together = decide_with_groups(gates, detected)
     joint_count = None
@@ -121,6 +125,7 @@ def count_artefacts(
         joint_count = _joint_count(counted_together, detected, statuses[counted_together[0]], results)
     statuses |= _statuses_if_forbidden(gates, detected)
 
+    # Keep the counts that are worth reporting.
     counts = []
     for name, status in statuses.items():
         occurrences, detector = detected[name], detectors()[name]
@@ -208,7 +213,11 @@ def _statuses_if_forbidden(gates: Gates, detected: dict[str, PairedCounts]) -> d
 
 
 def _deserves_headline(occurrences: PairedCounts, detector: Detector) -> bool:
-    """Return whether the verdict's headline names a count although it has passed."""
+    """Return whether the verdict's headline names a count although it has passed.
+
+    It does so in two cases. Either no good sample has the artefact (`unambiguous`), and its count has clearly grown. Or
+    the base does not have the artefact at all, and the student has it in enough prompts.
+    """
     base_share = float(occurrences.base.mean())
     if detector.unambiguous and occurrences.rise > ALLOWED_GROWTH * base_share:
         return True
@@ -222,6 +231,7 @@ def _deserves_headline(occurrences: PairedCounts, detector: Detector) -> bool:
 
 
 def _may_be_chance(occurrences: PairedCounts, detector: Detector) -> bool:
+    """Return whether a count is too weak to be listed, because its detector also fires by chance."""
     max_p = MAX_LISTED_P_IF_LARGE if occurrences.rise > LARGE_RISE - ROUNDING else MAX_LISTED_P
     return detector.compares_partners and occurrences.p > max_p
 

@@ -1,12 +1,14 @@
 """Decides whether a student has too many more faulty samples than its base: passed, undecided or failed.
 
-A "count" is the number of samples with one visible artefact, such as flicker or blur. A `PairedCounts` (at the end of
-this file) says which samples of the base and of the student have the artefact. Its "rise" is the student's share of
-such samples minus the base's share: from 1 to 5 of 20 clips is a rise of 0.2.
+A "count" is the number of samples with one visible artefact, such as flicker or blur. A `PairedCounts` says which
+samples of the base and of the student have the artefact. Its "rise" is the student's share of such samples minus the
+base's share: from 1 to 5 of 20 clips is a rise of 0.2. `gates` are the user's settings: the confidence `level`, and the
+artefacts that are allowed. The entry points are `decide_with_groups` for rule 1, and `decide_majority` for rule 2.
 
-1. A count fails if a statistical test proves that it has risen, and the rise is more than is allowed (ALLOWED_RISE).
-   Otherwise it passes, unless it has risen by more than half of the samples, as from 0 to 3 of 4 clips. Such a rise is
-   undecided without proof. It even fails without proof if no good sample has that artefact, as with blank clips.
+1. Usually a count passes. It fails if it has risen by more than is allowed (ALLOWED_RISE), and a sign test over the
+   prompts proves the rise. For example, flicker in 10 of 20 clips fails if the base has none, and flicker in 2 passes.
+   Very few samples can prove nothing, so a rise by more than half of the samples, as from 0 to 3 of 4 clips, never
+   passes. Without proof it is undecided. If no good sample has the artefact, as with blank clips, it fails even then.
 2. Some damage is measured against a reference, such as a clip's own beginning. It fails if most samples have it, and
    there are at least four samples.
 
@@ -18,7 +20,8 @@ counts", which count the samples that have any artefact of a group.
 
 Early rounds
 
-With --until-decided, a pass or a failure ends the run. So it needs more evidence if more prompts can follow:
+With --until-decided, prompts are added in rounds, and a pass or a failure ends the run. So a verdict needs more
+evidence if more prompts can follow (`gates.is_early`):
 
 3. A count fails only if its rise is proven to exceed the allowed rise. A count that has risen passes only if the rise
    is proven to be less than twice the allowed rise. A count of blank, noisy or frozen samples never passes if it has
@@ -81,6 +84,105 @@ def decide_with_groups(gates: Gates, counts: Mapping[str, PairedCounts]) -> tupl
             blamed = _main_artefacts(group, joint_count, counts)
             statuses |= dict.fromkeys(blamed, group_status)
     return statuses, blamed
+
+
+def decide_majority(is_damaged: np.ndarray, gates: Gates) -> str:
+    """Return the status of damage against a reference (rules 2 and 4). `is_damaged`, bool (n,), says which of the
+    student's samples have the damage."""
+    damaged, sound = int(is_damaged.sum()), int((~is_damaged).sum())
+    if gates.is_early:
+        p_of_majority = sign_test(max(damaged, sound), min(damaged, sound))
+        if p_of_majority > gates.alpha_share * (1 - gates.level):
+            return UNDECIDED
+    if is_damaged.mean() <= 0.5:
+        return PASSED
+    return FAILED if len(is_damaged) >= MIN_SAMPLES else UNDECIDED
+
+
+# The status of one count
+
+
+def _status_of_count(
+    names: Sequence[str], tested: PairedCounts, counts: Mapping[str, PairedCounts], gates: Gates
+) -> str:
+    """Return the status of `tested`, the count of the samples that have any of the artefacts `names` (rules 1 and 3).
+
+    A rise is proven by a sign test over prompts. A rise by nearly all samples is proof too.
+    """
+    detector_of = detectors()
+    alpha = _false_alarm_rate(names, tested, counts, gates)
+    is_obvious = tested.rise > OBVIOUS_RISE
+    is_proven = tested.p <= alpha or of_nearly_all(tested.base, tested.student)
+    never_in_good_samples = all(detector_of[name].unambiguous for name in names)
+    needs_no_proof = is_obvious and never_in_good_samples
+    allowance = max(ALLOWED_RISE, ALLOWED_GROWTH * tested.base.mean())
+    has_risen_too_far = tested.rise > allowance - ROUNDING
+    if has_risen_too_far and (is_proven or needs_no_proof):
+        if gates.is_early and _p_of_allowed_rise(tested) > alpha:
+            return UNDECIDED
+        return FAILED
+    if is_obvious:
+        return UNDECIDED
+    if gates.is_early and _may_rise_too_far(names, tested, allowance, 1 - gates.level):
+        return UNDECIDED
+    return PASSED
+
+
+def _false_alarm_rate(
+    names: Sequence[str], tested: PairedCounts, counts: Mapping[str, PairedCounts], gates: Gates
+) -> float:
+    """Return the p-value at or below which the rise of a count is proven.
+
+    Each artefact that is tested is another chance of a false alarm, so the counts have to share the false-alarm rate:
+
+    - The rate is first split between two kinds (PAIRED_ALPHA_SHARE): the "paired" artefacts, such as blur, which are
+      found by comparing a sample with the other model's, and all other artefacts.
+    - Within its kind, the count shares equally with the artefacts that come and go by chance (Bonferroni). For example,
+      of a rate of 0.05, an unpaired count gets 0.04 if there is no such artefact, and 0.02 if there is one.
+    - Artefacts that only the student has take no share. So more damage never makes another rise harder to prove.
+    - The artefact STILL_START, a clip that begins frozen, takes a share only if the gates let it fail. It was added to
+      pdmd later, and must not change the verdicts of older gates files.
+
+    A rise above OBVIOUS_RISE gets the whole rate.
+    """
+    alpha = gates.alpha_share * (1 - gates.level)  # this comparison's whole rate, usually 0.05
+    if tested.rise > OBVIOUS_RISE:
+        return alpha
+    detector_of = detectors()
+    is_paired = any(detector_of[name].compares_partners for name in names)
+    share_of_kind = PAIRED_ALPHA_SHARE if is_paired else 1 - PAIRED_ALPHA_SHARE
+    same_kind = [other for other in counts if other not in names and detector_of[other].compares_partners == is_paired]
+    by_chance = {other for other in same_kind if counts[other].better_prompt_count >= CHANCE_PROMPTS}
+    if gates.allows(STILL_START):
+        by_chance.discard(STILL_START)
+    return alpha * (share_of_kind / (1 + len(by_chance)))
+
+
+def _p_of_allowed_rise(tested: PairedCounts) -> float:
+    """Return the p-value of "the count has risen by no more than is allowed".
+
+    ALLOWED_RISE and ALLOWED_GROWTH each get a binomial test. Both tests must reject, so the larger p-value counts.
+    """
+    in_base, in_student = int(tested.base.sum()), int(tested.student.sum())
+    n_base, n_student = len(tested.base), len(tested.student)
+    # Does the student have too few clean samples for a rise of only ALLOWED_RISE?
+    p_of_rise = at_most(n_student - in_student, n_student, 1 - tested.base.mean() - ALLOWED_RISE)
+    # Are too few of all affected samples the base's for a growth of only ALLOWED_GROWTH?
+    p_of_growth = at_most(in_base, in_base + in_student, n_base / (n_base + (1 + ALLOWED_GROWTH) * n_student))
+    return max(p_of_rise, p_of_growth)
+
+
+def _may_rise_too_far(names: Sequence[str], tested: PairedCounts, allowance: float, alpha: float) -> bool:
+    """Return whether a count that would pass an early round has a real chance to fail with more prompts (rule 3)."""
+    has_new_total_failure = tested.worse_prompt_count > 0 and set(names) <= set(TOTAL_FAILURES)
+    if has_new_total_failure:
+        return True
+    # A binomial test: if the true share were `too_frequent`, could so few of the student's samples have the artefact?
+    too_frequent = tested.base.mean() + 2 * allowance
+    return tested.rise > 0 and at_most(int(tested.student.sum()), len(tested.student), too_frequent) > alpha
+
+
+# Joint counts: which artefacts are counted together
 
 
 def _discount_hidden_artefacts(
@@ -147,82 +249,6 @@ def _groups_with_total_failures(
     return groups
 
 
-def _status_of_count(
-    names: Sequence[str], tested: PairedCounts, counts: Mapping[str, PairedCounts], gates: Gates
-) -> str:
-    """Return the status of `tested`, the count of the samples that have any of the artefacts `names` (rules 1 and 3).
-
-    A rise is proven by a sign test over prompts. A rise by nearly all samples is proof too.
-    """
-    detector_of = detectors()
-    alpha = _false_alarm_rate(names, tested, counts, gates)
-    is_obvious = tested.rise > OBVIOUS_RISE
-    is_proven = tested.p <= alpha or of_nearly_all(tested.base, tested.student)
-    needs_no_proof = is_obvious and all(detector_of[name].unambiguous for name in names)
-    allowance = max(ALLOWED_RISE, ALLOWED_GROWTH * tested.base.mean())
-    if tested.rise > allowance - ROUNDING and (is_proven or needs_no_proof):
-        if gates.is_early and _p_of_allowed_rise(tested) > alpha:
-            return UNDECIDED
-        return FAILED
-    if is_obvious:
-        return UNDECIDED
-    if gates.is_early and _may_rise_too_far(names, tested, allowance, 1 - gates.level):
-        return UNDECIDED
-    return PASSED
-
-
-def _false_alarm_rate(
-    names: Sequence[str], tested: PairedCounts, counts: Mapping[str, PairedCounts], gates: Gates
-) -> float:
-    """Return the p-value at or below which the rise of a count is proven.
-
-    Each artefact that is tested is another chance of a false alarm, so the counts have to share the false-alarm rate:
-
-    - The rate is first split between the paired artefacts and the others (PAIRED_ALPHA_SHARE).
-    - Within its kind, the count shares equally with the artefacts that come and go by chance (Bonferroni). For example,
-      of a rate of 0.05, an unpaired count gets 0.04 if there is no such artefact, and 0.02 if there is one.
-    - Artefacts that only the student has take no share. So more damage never makes another rise harder to prove.
-    - Late starts take a share only where they can fail, so that gates from before that count keep their verdicts.
-
-    A rise above OBVIOUS_RISE gets the whole rate.
-    """
-    alpha = gates.alpha_share * (1 - gates.level)
-    if tested.rise > OBVIOUS_RISE:
-        return alpha
-    detector_of = detectors()
-    is_paired = any(detector_of[name].compares_partners for name in names)
-    share_of_kind = PAIRED_ALPHA_SHARE if is_paired else 1 - PAIRED_ALPHA_SHARE
-    same_kind = [other for other in counts if other not in names and detector_of[other].compares_partners == is_paired]
-    by_chance = {other for other in same_kind if counts[other].better_prompt_count >= CHANCE_PROMPTS}
-    if gates.allows(STILL_START):
-        by_chance.discard(STILL_START)
-    return alpha * (share_of_kind / (1 + len(by_chance)))
-
-
-def _p_of_allowed_rise(tested: PairedCounts) -> float:
-    """Return the p-value of "the count has risen by no more than is allowed".
-
-    ALLOWED_RISE and ALLOWED_GROWTH each get a binomial test. Both tests must reject, so the larger p-value counts.
-    """
-    in_base, in_student = int(tested.base.sum()), int(tested.student.sum())
-    n_base, n_student = len(tested.base), len(tested.student)
-    # Does the student have too few clean samples for a rise of only ALLOWED_RISE?
-    p_of_rise = at_most(n_student - in_student, n_student, 1 - tested.base.mean() - ALLOWED_RISE)
-    # Are too few of all affected samples the base's for a growth of only ALLOWED_GROWTH?
-    p_of_growth = at_most(in_base, in_base + in_student, n_base / (n_base + (1 + ALLOWED_GROWTH) * n_student))
-    return max(p_of_rise, p_of_growth)
-
-
-def _may_rise_too_far(names: Sequence[str], tested: PairedCounts, allowance: float, alpha: float) -> bool:
-    """Return whether a count that would pass an early round has a real chance to fail with more prompts (rule 3)."""
-    has_new_total_failure = tested.worse_prompt_count > 0 and set(names) <= set(TOTAL_FAILURES)
-    if has_new_total_failure:
-        return True
-    # A binomial test: if the true share were `too_frequent`, could so few of the student's samples have the artefact?
-    too_frequent = tested.base.mean() + 2 * allowance
-    return tested.rise > 0 and at_most(int(tested.student.sum()), len(tested.student), too_frequent) > alpha
-
-
 def _main_artefacts(names: Sequence[str], together: PairedCounts, counts: Mapping[str, PairedCounts]) -> list[str]:
     """Return the artefacts of a group that are worth reporting, the largest rise first.
 
@@ -237,15 +263,7 @@ def _main_artefacts(names: Sequence[str], together: PairedCounts, counts: Mappin
     return main
 
 
-def decide_majority(is_damaged: np.ndarray, gates: Gates) -> str:
-    """Return the status of damage against a reference (rules 2 and 4). `is_damaged`, bool (n,), says which of the
-    student's samples have the damage."""
-    damaged, sound = int(is_damaged.sum()), int((~is_damaged).sum())
-    if gates.is_early and sign_test(max(damaged, sound), min(damaged, sound)) > gates.alpha_share * (1 - gates.level):
-        return UNDECIDED
-    if is_damaged.mean() <= 0.5:
-        return PASSED
-    return FAILED if len(is_damaged) >= MIN_SAMPLES else UNDECIDED
+# The samples behind a count
 
 
 @dataclass(frozen=True)
@@ -259,7 +277,7 @@ class PairedCounts:
 
     base: np.ndarray
     student: np.ndarray
-    base_prompt_indices: np.ndarray  # (n,)
+    base_prompt_indices: np.ndarray  # the index of each sample's prompt (n,)
     student_prompt_indices: np.ndarray
     in_twos: bool = False
 

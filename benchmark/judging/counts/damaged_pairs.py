@@ -9,6 +9,13 @@ There are two checks, each with its own reference:
 No sample is opened. Each result has stored a "signature" of every sample: a coarse grid of cells with the colour and
 the amount of detail in a few key frames, and a "timeline" with an entry for every frame. artefacts/same_sample.py turns
 the differences between two signatures into `Damage`s, each with a cause such as "blur", "colour" or "region".
+
+`judge_pairs` is the entry point. For the first check, `_PartnerComparison` takes these steps:
+
+1. Survey a few pairs, and stop if the two models draw different scenes (`evidence`).
+2. Find each pair's damage. A pair is excused if it only differs in framing, in tone, or in where things are
+   (`_outcome_of`).
+3. Count the damaged pairs. If most are grossly damaged, the student fails (`StoredPairs.count_faulty`).
 """
 
 from __future__ import annotations
@@ -50,8 +57,8 @@ MIN_SIDE = 96
 #: A few pairs are surveyed first. All pairs are only read if this share of the surveyed pairs shows the same scene.
 SURVEYED_PAIRS, MIN_SURVEYED_SHARE = 9, 2 / 9
 CLOSE = 0.75  # the median similarity of caches and quantised models exceeds this, and that of trained students does not
-#: The limits in same_sample.py only allow for another GPU kernel. A good cache changes more: its median pair reaches
-#: 1.2 times these limits, whereas swapped colours or a flash reach 4 times. So larger multiples are used here:
+#: Damage is measured as a multiple of the limits in same_sample.py, which only allow for another GPU kernel. A good
+#: cache changes more: its median pair reaches 1.2, whereas swapped colours or a flash reach 4. So there are two levels:
 #: - Damage above TOLERANCE is "mild". If most pairs have it, the verdict is undecided.
 #: - Damage above GROSS_TOLERANCE is "gross". If most pairs have it, the verdict is failed.
 TOLERANCE, GROSS_TOLERANCE = 1.7, 3.0
@@ -133,6 +140,7 @@ class _PartnerComparison:
                 return self.pairs.caveat_on_missing_signatures(DAMAGED, "the check for damaged samples did not run")
             return PairEvidence()
 
+        # If enough surveyed pairs show the same scene, even in another framing, count the damage in all pairs.
         resemblances = [_resemblance(base, student) for base, student in surveyed]
         is_same_scene_by_pair = []
         for pair, resemblance in zip(surveyed, resemblances, strict=True):
@@ -140,6 +148,8 @@ class _PartnerComparison:
         evidence = PairEvidence()
         if np.mean(is_same_scene_by_pair) >= MIN_SURVEYED_SHARE:
             evidence = self._damaged_pairs()
+
+        # Note for the report how closely the student follows the base.
         most_lengths_differ = np.mean([len(base) != len(student) for base, student in surveyed]) > 1 / 2
         if most_lengths_differ:
             return evidence  # for clips of different lengths, only the beginnings could be compared
@@ -174,11 +184,13 @@ class _PartnerComparison:
         return PairEvidence(checks, _main_cause(same_scene_damages), notes=_notes(outcomes, self.pairs.results.what))
 
     def _outcome_of(self, base_row: ItemRow, student_row: ItemRow) -> _PairOutcome:
+        """Return one pair's damage. A damaged pair that is framed differently is judged again on the shared part."""
         pair = self._signatures(base_row, student_row)
         if not pair:
             return _PairOutcome(student_row, [])
         allowed = [*JUDGED_ELSEWHERE, *self.pairs.gates.allowed_causes]
-        if float(base_row.get("still_lead") or 0) > STOPS_EARLY:
+        base_begins_frozen = float(base_row.get("still_lead") or 0) > STOPS_EARLY
+        if base_begins_frozen:
             allowed.append("jump")  # against a base that starts late, any motion at the start looks like a jump
         damages = self._damage_of_pair(*pair, allowed)
         parts = self._shared_parts(*pair) if damages else None
@@ -209,7 +221,8 @@ class _PartnerComparison:
         things_may_have_moved = "region" in causes and SCENE not in causes
         if things_may_have_moved and base.cells.shape == student.cells.shape:
             grid = base.cells.shape[1:]  # the shared part of a reframed pair has a grid of its own
-            student = with_things_in_place(base, student, self._stuck_cells.get(grid, np.zeros(grid[:2], bool)))
+            is_stuck = self._stuck_cells.get(grid, np.zeros(grid[:2], bool))
+            student = with_things_in_place(base, student, is_stuck)
             remaining = damage_above_tolerance(base, student, allowed)
         if remaining and severity_of(remaining) <= GROSS_TOLERANCE and len(base) == len(student):
             remaining = damage_above_tolerance(base, with_tone_of(base, student), allowed)
@@ -232,10 +245,8 @@ class _PartnerComparison:
 
         Returns None if either is missing, if their grids differ, or if the base's sample is black.
         """
-        base, student = (
-            self.pairs.read_base(base_row.get("sha256", "")),
-            self.pairs.read_student(student_row.get("sha256", "")),
-        )
+        base = self.pairs.read_base(base_row.get("sha256", ""))
+        student = self.pairs.read_student(student_row.get("sha256", ""))
         if not (base and student and have_same_grid(base, student)) or is_black(base_row):
             return None
         return _without_extra_frame(base, student), _without_extra_frame(student, base)
@@ -378,15 +389,17 @@ def judge_starts(pairs: StoredPairs) -> PairEvidence:
 
 
 def _first_frame_damage(reference: Signature | None, clip: Signature | None) -> list[Damage]:
-    """Return an empty list if the two cannot be compared."""
+    """Return the damage of a clip's first frame against the reference's. It is empty if they cannot be compared."""
     if not (reference and clip and have_same_grid(reference, clip)):
         return []
     return damage_above_tolerance(reference.first_frame, clip.first_frame, HARMLESS_AT_THE_START)
 
 
 def _damage_against_base_clip(base_clip: Signature | None, student_clip: Signature | None) -> list[Damage]:
-    """Count a shifted frame only if its colours are wrong, because one pipeline may crop the image that another
-    stretches."""
+    """Return the damage of the student's first frame against the base's first frame.
+
+    One pipeline may crop the image that another stretches. So a shifted frame only counts if its colours are wrong.
+    """
     damages = _first_frame_damage(base_clip, student_clip)
     is_resized = any(damage.fault.name == SHIFTED for damage in damages)
     if is_resized:
@@ -484,5 +497,6 @@ def damage_above_tolerance(reference: Signature, new: Signature, allowed_causes:
 
 def severity_of(damages: Sequence[Damage]) -> float:
     """Return the largest damage as a multiple of the limits in same_sample.py; 0 if there is no damage."""
+    # An `excess` is a multiple of the tolerated difference, which is itself TOLERANCE times those limits.
     times_the_tolerated = max((damage.excess for damage in damages), default=0.0)
     return TOLERANCE * times_the_tolerated

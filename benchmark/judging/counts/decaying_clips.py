@@ -42,8 +42,9 @@ MIN_LEAD = 3
 def check_artefacts(results: AlignedResults, gates: Gates) -> tuple[Check, ...]:
     """Return the checks of all counts of artefacts, including the check of decay.
 
-    Drift is detected in two ways: by the check of decay, and by the count of colour casts among the other artefacts.
-    Both checks are named DRIFTING, so only one of them is returned. That is usually the check of decay.
+    `count_artefacts` counts the other artefacts, such as flicker and blur. One of them is a colour cast that grows
+    during a clip, which is nearly the same fault as decay. Both checks have the name DRIFTING, so only one of them is
+    returned. That is usually the check of decay.
 
     The exception is if the colour casts fail and the decay does not. Decay fails only if most clips have it, whereas a
     cast is so rare in good clips that a minority of the clips is proof enough.
@@ -54,14 +55,18 @@ def check_artefacts(results: AlignedResults, gates: Gates) -> tuple[Check, ...]:
     is_decaying = decay.excess > 0 if decay else np.zeros(1, bool)  # a single False broadcasts to all clips
     counts = count_artefacts(results, gates, is_decaying)
     checks = tuple(count.as_check() for count in counts)
+
+    # Choose between the check of decay and the count of colour casts.
     decay_check = _check_decay(decay, results, gates) if decay else None
     if decay_check is None:
         return checks
     colour_cast_fails = any(check.name == DRIFTING and check.status == FAILED for check in checks)
     if colour_cast_fails and decay_check.status != FAILED:
         return checks
-    # Other artefacts may owe their status to a joint count with the colour casts. If the decay fails, that count would
-    # report the same fault again with another number, so people are only shown the decay.
+
+    # The decay replaces the colour casts. Another artefact may have been counted together with them (`joint`), as in
+    # "9 clips show colour casts or blur". Next to a failed decay, that would report the same fault again with another
+    # number. So it is marked as a repeat, which reports do not show.
     joint = next((count.joint for count in counts if count.name == DRIFTING), None)
     other_checks = []
     for count in counts:

@@ -1,11 +1,12 @@
 """Finds out whether a student frames its base's scene differently, and cuts both samples to the part that they share.
 
-Another framing is a shift and a zoom that is the same in both directions, so it includes any other crop. It is no
-damage, and damaged_pairs.py judges the shared part instead. A stretched or turned picture is not merely reframed, and
-neither is a picture with an empty border.
+For example, the student may draw the base's picture zoomed in by 20 %. Compared place by place, it would look damaged
+everywhere. So damaged_pairs.py calls `shared_parts`, and judges only the part that both samples show. A "framing" is a
+shift and a zoom. A stretched or turned picture is not merely reframed, and neither is a picture with an empty border.
 
 The functions work on a sample's stored `Signature`, and not on pixels. Its `cells` are a coarse grid over a few key
 frames, uint8 (key frames, rows, columns, channels), with each cell's luma, chroma and detail. So lengths are in cells.
+The detail is stored as a logarithm: twice as much detail adds about DOUBLING to the stored value.
 """
 
 from __future__ import annotations
@@ -58,11 +59,12 @@ def shared_parts(base: Signature, student: Signature) -> tuple[Signature, Signat
     if len(base) != len(student):  # only their first frames show the same moment
         base, student = base.first_frame, student.first_frame
     first = _find_framing(base.cells[0], student.cells[0])
-    if first is None or first.shift(base.cells[0].shape) <= MAX_SHIFT:
+    if first is None or first.shift(base.cells[0].shape) <= MAX_SHIFT:  # no such scene, or the same framing
         return None
     if _has_empty_border(base.cells[0], student.cells[0], first):
         return None
 
+    # Cut each key frame to its shared part, and then cut all these parts to one size.
     parts = [_shared_cells(base.cells[0], student.cells[0], first)]
     for base_frame, student_frame in zip(base.cells[1:], student.cells[1:], strict=True):
         framing = _find_framing(base_frame, student_frame) or first  # the two cameras may move differently
@@ -77,24 +79,30 @@ def shared_parts(base: Signature, student: Signature) -> tuple[Signature, Signat
 def _find_framing(base: np.ndarray, student: np.ndarray) -> _Framing | None:
     """Return the framing in which the student's frame shows the base's scene, or None if there is none. Both frames are
     cells, uint8 (rows, columns, CHANNELS)."""
+    # 1. Fit an affine map from the base to the student: a coarse search, which OpenCV's ECC then refines.
     base_structure, student_structure = _structure(base), _structure(student)
     guess = _coarse_map(base_structure, student_structure)
     try:
         _, affine = cv2.findTransformECC(base_structure, student_structure, guess, cv2.MOTION_AFFINE, ECC_CRITERIA)
     except cv2.error:  # the frames have too little in common
         return None
+
+    # 2. The map must be nearly a pure zoom and shift. Reduce it to these, so that the frame's centre lands as before.
     linear = affine[:, :2]
     zoom = float(np.trace(linear)) / 2
     distortion = max(abs(linear[0, 0] - linear[1, 1]), abs(linear[0, 1]), abs(linear[1, 0]))
     if distortion >= MAX_DISTORTION * zoom:
         return None
-    centre = (np.array(base.shape[1::-1]) - 1) / 2
+    height, width = base.shape[:2]
+    centre = (np.array([width, height]) - 1) / 2
     x, y = linear @ centre + affine[:, 2] - zoom * centre
     framing = _Framing(zoom, (float(x), float(y)))
 
+    # 3. The shared part must be large enough in both pictures, and must look alike.
     rows, columns = framing.in_student(base.shape)
     share_of_base = _is_inside(rows).mean() * _is_inside(columns).mean()
-    if share_of_base * min(1, zoom**2) < MIN_SHARED:
+    smaller_share = share_of_base * min(1, zoom**2)  # in the student, the same part has zoom**2 times the area
+    if smaller_share < MIN_SHARED:
         return None
     base_part, student_part = _shared_cells(base, student, framing)
     return framing if similarity(base_part[..., LUMA], student_part[..., LUMA]) > MIN_SIMILARITY else None
@@ -116,10 +124,11 @@ def _coarse_map(base: np.ndarray, student: np.ndarray) -> np.ndarray:
     best_score, best_map = -math.inf, np.eye(2, 3)
     for zoom in ZOOMS:
         unzoomed = cv2.resize(student, None, fx=1 / zoom, fy=1 / zoom)
-        products = cv2.matchTemplate(padded, unzoomed, cv2.TM_CCORR)
+        products = cv2.matchTemplate(padded, unzoomed, cv2.TM_CCORR)  # the dot product at every shift
         _, product, _, (left, top) = cv2.minMaxLoc(products)
         score = product * zoom  # as a correlation, since the norm of `unzoomed` falls with the zoom
         if score > best_score:
+            # Remove the padding from the shift, and zoom it. The halves convert between cells' centres and corners.
             x, y = zoom * (margin_x - left + 0.5) - 0.5, zoom * (margin_y - top + 0.5) - 0.5
             best_score, best_map = score, np.array([[zoom, 0, x], [0, zoom, y]])
     return best_map.astype(np.float32)
@@ -144,7 +153,7 @@ def _shared_cells(base: np.ndarray, student: np.ndarray, framing: _Framing) -> t
 def _has_empty_border(base: np.ndarray, student: np.ndarray, framing: _Framing) -> bool:
     """Return whether the part that only the student shows is padding, such as a black bar."""
     rows, columns = framing.in_student(base.shape)
-    is_new = np.ones(student.shape[:2], bool)
+    is_new = np.ones(student.shape[:2], bool)  # the cells outside the base's picture, with one cell to spare
     top, left = max(0, math.floor(rows[0]) - 1), max(0, math.floor(columns[0]) - 1)
     is_new[top : math.ceil(rows[-1]) + 2, left : math.ceil(columns[-1]) + 2] = False
     if not is_new.any():
@@ -158,7 +167,7 @@ def _with_detail_before_zoom(base: np.ndarray, student: np.ndarray, zoom: float)
     """Return the student's cells without the change of detail that the zoom explains: a closer view of the same things
     has less detail in each cell, and a wider view has more."""
     cells = student.astype(np.float32)
-    explained = -DOUBLING * DETAIL_PER_ZOOM * math.log2(zoom)
+    explained = -DOUBLING * DETAIL_PER_ZOOM * math.log2(zoom)  # the largest change that is undone
     for channel in DETAIL, FINE_DETAIL:
         change = cells[..., channel].mean() - base[..., channel].mean()
         cells[..., channel] -= np.clip(change, min(0, explained), max(0, explained))

@@ -1,7 +1,8 @@
 """Undoes the harmless changes that a good student may make to the base's scene, so that they do not count as damage.
 
 A student may change the tone, which is the brightness, the contrast and the amount of colour (`with_tone_of`). It may
-also put things in other places (`with_things_in_place`).
+also put things in other places (`with_things_in_place`), such as a ball on the left of the same lawn instead of on the
+right. damaged_pairs.py undoes these changes in a sample that looks damaged, and then checks whether damage remains.
 
 The functions work on a sample's stored `Signature`, and not on pixels. Its `cells` are a coarse grid over a few key
 frames, uint8 (key frames, rows, columns, channels). A cell's "look" is its luma, its two chroma values and its detail.
@@ -52,34 +53,14 @@ def _gain(in_base: np.floating, in_student: np.floating) -> float:
     return float(np.clip((in_student + 1) / (in_base + 1), 1 / MAX_GAIN, MAX_GAIN))
 
 
-def changed_cells(base: Signature, student: Signature) -> np.ndarray:
-    """Return which cells look different in two signatures of the same shape, bool (key frames, rows, columns)."""
-    return np.linalg.norm(_looks(student) - _looks(base), axis=-1) > SAME_LOOK
-
-
-def stuck_cells(changed: Sequence[np.ndarray]) -> np.ndarray:
-    """Return the place where most pairs differ in every key frame, bool (rows, columns).
-
-    Such a place is a defect, such as a decoder's broken tile, and not a thing that has moved. `changed` has the
-    `changed_cells` of each pair.
-
-    The place is marked only if nearly all changes lie in it. A good student redraws the middle of most pictures, so
-    most of its pairs differ in the middle too. But they also differ elsewhere, and then no cell is marked.
-    """
-    share_of_pairs = np.mean([cells.all(axis=0) for cells in changed], axis=0)
-    place = cv2.dilate((share_of_pairs > 0.5).astype(np.uint8), np.ones((3, 3), np.uint8)).astype(bool)
-    changes = np.sum([cells.mean(axis=0) for cells in changed], axis=0)
-    if changes[place].sum() >= MIN_IN_ONE_PLACE * changes.sum():
-        return place
-    return np.zeros_like(place)
-
-
 def with_things_in_place(base: Signature, student: Signature, is_stuck: np.ndarray) -> Signature:
     """Return the student's signature with the base's cells put back wherever something has merely moved.
 
-    A changed cell counts as moved if some key frame of the base has its look, and the student's frame has at most
-    MAX_GROWTH times as many cells of that look. `is_stuck`, bool (rows, columns), is the result of `stuck_cells`. The
-    cells that it marks stay as they are.
+    If a ball has moved, every changed cell shows something that the base has too: the ball, or the lawn. So a changed
+    cell counts as moved if some key frame of the base has cells of its look. The student's frame may have at most
+    MAX_GROWTH times as many such cells, because a colour that has flooded the picture is no move.
+
+    `is_stuck`, bool (rows, columns), is the result of `stuck_cells`. The cells that it marks stay as they are.
     """
     base_looks, student_looks = _looks(base), _looks(student)
     changes = changed_cells(base, student)
@@ -106,6 +87,28 @@ def _has_moved_thing(old_looks: np.ndarray, new_looks: np.ndarray) -> bool:
     from a hole in the colour of the background, which removes a look and puts it nowhere else.
     """
     return len(new_looks) > 0 and bool((_count_similar(new_looks, old_looks) > 0).mean() >= MIN_TURNED_UP)
+
+
+def changed_cells(base: Signature, student: Signature) -> np.ndarray:
+    """Return which cells look different in two signatures of the same shape, bool (key frames, rows, columns)."""
+    return np.linalg.norm(_looks(student) - _looks(base), axis=-1) > SAME_LOOK
+
+
+def stuck_cells(changed: Sequence[np.ndarray]) -> np.ndarray:
+    """Return the place where most pairs differ in every key frame, bool (rows, columns).
+
+    Such a place is a defect, such as a decoder's broken tile, and not a thing that has moved. `changed` has the
+    `changed_cells` of each pair.
+
+    The place is marked only if nearly all changes lie in it. A good student redraws the middle of most pictures, so
+    most of its pairs differ in the middle too. But they also differ elsewhere, and then no cell is marked.
+    """
+    share_of_pairs = np.mean([cells.all(axis=0) for cells in changed], axis=0)
+    place = cv2.dilate((share_of_pairs > 0.5).astype(np.uint8), np.ones((3, 3), np.uint8)).astype(bool)
+    changes = np.sum([cells.mean(axis=0) for cells in changed], axis=0)
+    if changes[place].sum() >= MIN_IN_ONE_PLACE * changes.sum():
+        return place
+    return np.zeros_like(place)
 
 
 def _looks(signature: Signature) -> np.ndarray:
