@@ -124,7 +124,7 @@ def _report(golden: Golden, checked: CheckedPair, files: FailureFiles) -> str:
     lines.append(f"causes: {', '.join(damage.cause for damage in checked.damage)}")
     if checked.is_redrawn:  # the scene is the same, but some things in it look different
         lines.append(checked.fault.pair_advice)
-    if golden.files and golden.new is None:
+    if golden.files and golden.new is None:  # the batch has become smaller, so this reference is left over
         lines.append(f"if that is intended, delete {golden.files[0]}")
     elif golden.files:
         lines.append(f"if that is intended, run the test with {UPDATE}=1 to replace {golden.files[0]}")

@@ -12,7 +12,8 @@ The difficulty is that several images may be the frames of one clip, or a batch 
     several clips          "refs.npy"            a batch, with all its references in one file
     4 images               a folder, or an .npy  a clip if neighbouring images resemble each other, or else a batch
 
-The user can settle the question with batch=True or batch=False.
+The user can settle the question with batch=True or batch=False. Otherwise `_is_batch`, in the last section, guesses.
+`goldens_of` is the entry point. It compares no pixels, but returns the pairs that assertion.py then checks.
 """
 
 from __future__ import annotations
@@ -248,11 +249,13 @@ def _reference_files(samples: list[Any], folder: Path) -> list[Path]:
 def _is_batch(new: Any, reference: Any, allows_length: bool) -> bool:
     """Guess whether `new` is a batch of samples, rather than one image or clip."""
     samples = _samples_in(new)
+
+    # A folder can only be a batch if it has numbered images, such as frame_0.png and frame_1.png.
     if isinstance(new, Path) and new.is_dir():
         numbered_images = frame_files(new)
         if not numbered_images:  # other files would have to be paired by name, which is the job of `pdmd.compare`
             return False
-        if not _may_hold_clips(reference):  # a seed42.mp4 beside frame_0.png and frame_1.png is then no sample
+        if not _may_hold_clips(reference):  # then a video beside these images, such as seed42.mp4, is no sample
             samples = numbered_images
 
     # One image is a batch of one if its reference is a folder of separate samples.
@@ -308,7 +311,7 @@ def _is_clip(sample: Any) -> bool:
     shape = getattr(sample, "shape", ())
     if isinstance(sample, list | tuple):
         return len(sample) > 1 or any(map(_is_clip, sample))
-    return any(length > 1 for length in shape[:-3])
+    return any(length > 1 for length in shape[:-3])  # the last three axes are those of one image
 
 
 def _are_unrelated(images: Sequence[Any]) -> bool:

@@ -3,6 +3,9 @@
 A ladder is the teacher sampled with more and more steps of one solver, and each number of steps is a rung. Each rung
 has a kernel distance (as in KID) to the teacher's converged images, which falls as the steps rise. A model's kernel
 distance places it between two rungs.
+
+`pdmd bench` does this for unconditional models (unconditional.py). `rung` makes the teacher's sampler for each rung.
+Once their images are scored, `Ladder.standing` places a model, and `Ladder.in_words` writes the sentence.
 """
 
 from __future__ import annotations

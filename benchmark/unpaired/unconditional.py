@@ -79,13 +79,14 @@ def bench(
     source = teacher_among(sources)
     with working_on(source.name, has_options=steps is not None):
         teacher = load_source(source.with_options(steps=steps), compute)
-    assert isinstance(teacher, Guided)
+    assert isinstance(teacher, Guided)  # a `Guided` is a sampler: the teacher's network with a solver and its steps
     samplers = samplers_of(teacher, converged=steps is None)
     models = _by_name([other for other in sources if other is not source])
     *folders, teacher_folder = result_folders([*models, teacher.name], out, UNCONDITIONAL)
     sets = _sample_sets(models, teacher, samplers, encoder, images, batch_size, quiet)
 
     # Measure the sets, and place each model on the ladders.
+    # The second draw is what the reference's sampler makes of the same seeds as the models.
     second_draw = sets.teacher[samplers.reference].embeddings if samplers.converged else None
     model_scores = [score_set(sets.reference.embeddings, image_set, second_draw) for image_set in sets.models]
     teacher_scores = {}

@@ -63,7 +63,7 @@ def exhibits(comparison: Comparison) -> dict[str, Any]:
             means[student][change.metric] = {prompt.id: prompt.student for prompt in change.prompts}
     results = {base: comparison.results.base, student: comparison.results.student}
     artefacts = artefact_table(results, {student: comparison})
-    ordinary = ordinary_prompts(results, means, artefacts)  # the opening falls back on these
+    ordinary = ordinary_prompts(results, means, artefacts)  # near the median; they fill up the opening
     opening = choose_opening(results, ordinary, artefacts, opening_evidence(comparison), student)
     return {
         "word": word,

@@ -7,8 +7,11 @@ The page has samples in two places, whose prompts the caller has chosen (prompt_
   the best example of every heading.
 
 `PageMedia` keeps count of the room. Clips whose videos do not fit are shown as still frames. Once pictures do not fit
-either, the other prompts are left out. `results` has each model's result by its label, the base first, and a `Shown` is
-one loaded sample.
+either, the other prompts are left out.
+
+`results` has each model's benchmark result by its label, beginning with the base that the others are compared with.
+`means[label][metric][prompt id]` is a metric's value for one prompt. A `Shown` is one loaded sample. For a clip, it has
+the video, a strip of its frames, and a strip with their optical flow as colours.
 """
 
 from __future__ import annotations
@@ -151,6 +154,7 @@ def _block(results: Mapping[str, SavedResult], means: Means, prompt_id: str, med
     all_rows = list(chain.from_iterable(rows.values()))
     has_seeds = any(len(of_model) > 1 for of_model in rows.values())
 
+    # With several seeds there is no room for strips, so the optical flow is not estimated either.
     samples, hidden, numbers = {}, {}, {}
     for label, saved in results.items():
         estimator = None if has_seeds else estimator_for_pictures(saved.result)
@@ -216,7 +220,9 @@ Row = Mapping[str, str]  # a sample's row of items.csv
 def opening_scenes(results: Mapping[str, SavedResult], opening: Opening, media: PageMedia) -> list[Scene]:
     """Return the scenes of the `opening`, and take their room from `media`.
 
-    Frames over time follow the other scenes. They replace scenes of single clips if the decay is the first reason.
+    Usually each prompt of `opening.reasons` gets a scene, until the row is full. If a student's clips decay, which
+    means that they burn or melt as they go on, a scene OVER_TIME follows. If that decay is the main finding, its scene
+    is the only one, except in the diversity suite, whose opening has to show several seeds.
     """
     models = {label: results[label] for label in opening.labels}
     over_time = []

@@ -3,6 +3,8 @@
 `histories` reads the results, and turns each into a `Point`. `write` draws a `Curve` for each metric, with a `Dot` for
 each point, into history.html and history.png. The page also shows one prompt's samples from each result.
 
+A result holds one model's metrics in one "suite", a set of prompts such as "motion". Each suite has its own history.
+
 A baseline is a result that the user has accepted as the one to judge later models against. It also records the metrics
 of the baselines that it replaced, so these appear as points too.
 """
@@ -80,7 +82,7 @@ def write(by_suite: Mapping[str, Sequence[Point]], out: Path, prompt: str | None
     The page shows the samples of the prompt with the id `prompt`, by default of the prompt that changed most. Raises
     UserError if no result has that prompt.
     """
-    share = 1 / max(len(by_suite), 1)
+    share = 1 / max(len(by_suite), 1)  # of the page's room for samples, which the suites divide equally
     sections = [(suite, points, curves(points), samples(points, share, prompt)) for suite, points in by_suite.items()]
     galleries = [suite_gallery for _, _, _, suite_gallery in sections if suite_gallery]
     if prompt and not galleries:
@@ -375,7 +377,7 @@ def _ticks(points: Sequence[Point]) -> dict[float, str]:
     room."""
     ticks: dict[float, str] = {}
     gap = len(points) / (MAX_DATES if points[0].by_date else MAX_NAMES)
-    for place, point in reversed(list(zip(places(points), points, strict=True))):
+    for place, point in reversed(list(zip(places(points), points, strict=True))):  # from right to left
         if not ticks or min(ticks) - place >= gap:
             ticks[place] = point.label
     return ticks

@@ -1,7 +1,8 @@
 """Writes the text of report.md: `markdown` for one benchmark result, and `joint` for several on the same prompts.
 
-One result's report has a summary, a table of its metrics, its artefacts, a picture, and how it was made. The joint
-report begins with the overview, which has each model's verdict against the base, and links to the single reports.
+A result holds one model's metrics in one "suite", a set of prompts such as "motion". Its report has a summary, a table
+of these metrics, its artefacts, a picture, and how it was made. The joint report begins with the "overview", a table
+with each model's verdict against the first model, the base. It ends with links to the single reports.
 """
 
 from __future__ import annotations
@@ -61,10 +62,11 @@ def joint(saved: Mapping[str, SavedResult], folder: Path, overview: Overview | N
     """
     results = [entry.result for entry in saved.values()]
     lines = [f"# {escape(results[0].suite)}", ""]
+    # The table of all metrics, and each model's timing. Below an overview, they are folded away.
     paragraphs = [table(results, list(saved)), *_legend_of_intervals(results)]
     for label, entry in saved.items():
         if speed := entry.result.speed:
-            is_in_overview = overview is not None and not speed.doubt
+            is_in_overview = overview is not None and not speed.doubt  # an overview leaves out unreliable times
             timing = f"timed {speed.breakdown()}" if is_in_overview else speed.in_detail()
             paragraphs.append(escape(f"{label}: {timing}"))
     all_metrics = "\n\n".join(paragraphs)

@@ -96,6 +96,7 @@ class Overview:
 
     @property
     def key_topics(self) -> list[str]:
+        """The topics that decide any model's verdict, or that the benchmark is about, as motion is in its suite."""
         return _each_once(row.key_topics for row in self.rows)
 
     @property
@@ -113,7 +114,8 @@ class Overview:
 
         The columns are, in this order:
 
-        1. The metrics of the Phased DMD paper. If the base lacks one, a similar metric from STAND_INS takes its column.
+        1. The metrics of the Phased DMD paper, such as LPIPS. If the base lacks one, as when its network has not been
+           downloaded, a similar metric from STAND_INS takes its column.
         2. One metric for each of FURTHER_TOPICS, if the base has any.
         3. The user's own metrics.
         4. Any other metric that decides a verdict. Sharpness is the exception, since only its share means something.
@@ -151,10 +153,12 @@ class Overview:
 
     @property
     def distance_head(self) -> list[str]:
+        """The head of the distance between a model's samples and the base's, in DINOv2's embeddings."""
         return [DISTANCE] if any(row.distance for row in self.rows) else []
 
     @property
     def to_base_head(self) -> list[str]:
+        """The heads of PSNR, SSIM and LPIPS against the base's samples, which --same-seed adds."""
         return _each_once(row.to_base for row in self.rows)
 
     @property

@@ -135,11 +135,13 @@ def _main_metrics(result: Result) -> list[str]:
 
     Sharpness is left out, because more of it is not always better. A result without prompts gives all its metrics.
     """
-    choices = [(name, *stand_ins) for name, stand_ins in STAND_INS.items()]
-    choices += TOPICS.values()
+    # Each entry lists metrics that measure the same thing, the preferred one first. STAND_INS has the paper's metrics
+    # with their substitutes, such as DIS for RAFT's optical flow. TOPICS has those of text, the camera and so on.
+    alternatives = [(name, *stand_ins) for name, stand_ins in STAND_INS.items()]
+    alternatives += TOPICS.values()
     names = []
-    for choice in choices:
-        metric = result.first_metric(choice)
+    for same_thing in alternatives:
+        metric = result.first_metric(same_thing)
         if metric and metric.name != SHARPNESS:
             names.append(metric.name)
     names += user_metrics_of(result)
@@ -165,6 +167,7 @@ def _network(metric: Metric, result: Result) -> str:
 
 
 def _role(label: str, judged: Mapping[str, ModelRow]) -> str:
+    """Return BASE, STUDENT, or UNDISTILLED for the teacher run with fewer steps. Return "" if nothing was judged."""
     if not judged:
         return ""
     if label == next(iter(judged)):
@@ -207,6 +210,7 @@ def _latex(results: Mapping[str, SavedResult], judged: Mapping[str, ModelRow], c
     """Return the environment `table`. Its head has two lines: the metrics, and below them the networks."""
     import pandas as pd  # optional, and slow to import
 
+    # `heads` and `cells` get an entry for each column, so the data frame is transposed below.
     heads = [("Method", "")]
     cells = [[escape(label) + (" (base)" if _role(label, judged) == BASE else "") for label in results]]
     counts = [_measured(label, columns) for label in results]

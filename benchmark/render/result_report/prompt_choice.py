@@ -92,8 +92,9 @@ def by_diversity(means: Means, texts: Mapping[str, str], artefacts: Mapping[str,
     scores = mean_over_models(means, sort_metric)
     sign = 1 if spec(sort_metric).direction == "higher" else -1
     ranked = sorted(scores, key=lambda prompt_id: sign * scores[prompt_id])
+    has_several_models = len(means) > 1
     ordinary = []
-    if len(means) > 1 and len(ranked) > ORDINARY_IMAGES + 1:
+    if has_several_models and len(ranked) > ORDINARY_IMAGES + 1:
         ordinary = nearest_to_median(means, sort_metric)[:ORDINARY_IMAGES]
     ranked += [prompt_id for prompt_id in texts if prompt_id not in scores]  # prompts without a value come last
     groups = [PromptGroup(ORDINARY, ordinary)] if ordinary else []
@@ -102,7 +103,7 @@ def by_diversity(means: Means, texts: Mapping[str, str], artefacts: Mapping[str,
     others = evenly([prompt_id for prompt_id in ranked if prompt_id not in shown], MAX_PROMPTS - len(shown))
 
     worst, best = spec(sort_metric).ends
-    mean_of = "the mean over models of " if len(means) > 1 else ""
+    mean_of = "the mean over models of " if has_several_models else ""
     if others:
         groups.append(PromptGroup(f"From {worst} to {best}, by {mean_of}{title(sort_metric)}", others, is_range=True))
     return groups
@@ -227,6 +228,7 @@ def choose_opening(
             break
         reasons.setdefault(prompt_id, ORDINARY if ordinary else "Example")
 
+    # If that model's clips burn or melt as they go on (DRIFTING), the first such clip is also shown over time.
     decaying = {}
     for description, count in artefacts.columns.get(failed, {}).items():
         if count.name == DRIFTING and count.stands_out and count.prompts:

@@ -93,7 +93,7 @@ def show_result(result: Result, path: Path) -> None:
         if note := blank_note(metric):
             table.add_row(Text(f"  {visible(note)}", "yellow"))
     artefacts = unpaired_table({result.model: with_rows(path, result)})
-    lesser = artefacts.without_ruins()  # ruined samples are named instead
+    lesser = artefacts.without_ruins()  # "ruined" samples are blank, pure noise or frozen, and are named instead
     lines = [Text(lesser.in_one_line())] if lesser.artefacts else []
     lines += [Text(visible(line), "yellow") for line in artefacts.ruined_lines()]
     lines += [Text(visible(line)) for line in left_out(result, path)]
@@ -145,7 +145,8 @@ def show_overview(
     - The output for one student is cut to MAX_LINES by dropping notes and remarks, which the report has too.
     """
     console = console or Console()
-    stand_ins = _stand_ins(overview)  # said once below the table, and not for each model
+    # Remarks such as "DIS stands in for RAFT to measure the flow" are made once below the table, not for each model.
+    stand_ins = _stand_ins(overview)
     overview = _without_repeats(overview, stand_ins)
     verdict_remarks = [list(answer.remarks) for answer in overview.answers]
     notes = _notes(overview)
@@ -271,10 +272,10 @@ def fitted_table(overview: Overview, width: int) -> FittedTable:
     """Return as much of the overview's table as fits into `width` characters."""
     minor, means, last = _heads_by_need(overview)
     with_intervals, without_intervals = _columns(overview, " ({})"), _columns(overview, "")
-    columns = _dropping(minor, with_intervals, width)
-    if _width(columns) > width:
+    columns = _dropping(minor, with_intervals, width)  # step 1
+    if _width(columns) > width:  # steps 2 and 3
         columns = _dropping([*minor, *means], without_intervals, width)
-    if _width(columns) > width:
+    if _width(columns) > width:  # steps 4 and 5
         room_for_names = _column_width("model", columns["model"]) - (_width(columns) - width)
         columns["model"] = [shortened(name, max(room_for_names, MIN_NAME_WIDTH)) for name in columns["model"]]
         columns = _dropping(last, columns, width)
@@ -312,6 +313,8 @@ class FittedTable:
 
 def _heads_by_need(overview: Overview) -> tuple[list[str], list[str], list[str]]:
     """Return the heads of the columns that steps 1, 3 and 5 may drop, each list in the order of dropping them."""
+    # A "share" is what a model keeps of the base in a topic, such as 93 % of the motion. A column is "key" if it
+    # decides a verdict or answers the suite's question.
     key_shares, minor_shares = [], []
     for topic, head in zip(overview.topics, overview.shares_head, strict=True):
         if topic in overview.key_topics:

@@ -126,20 +126,22 @@ class ArtefactTable:
     def _base_cell(self, artefact: str) -> ModelCount | None:
         """Return the count that the base's column shows, usually the one that the students were judged against.
 
-        That count can differ between students, because a comparison may have fewer prompts, or detect the artefact
-        relative to a partner. The column then counts all the base's samples, each by itself. It also does so for ruined
-        samples, which the report lists by name.
+        There are two exceptions, in which the column shows the count of all the base's samples, taken alone:
+
+        - The students were judged against different counts. That happens if a comparison has fewer prompts, or if the
+          artefact is detected against the other model's sample for the same prompt, as blur is.
+        - The samples are ruined. The report lists them all by name, and the count has to agree with that list.
         """
         base_column, *student_columns = self.columns.values()
         alone = base_column.get(artefact)
         if alone and self.is_ruin(alone):
             return alone
-        judged = []
+        judged_against = []  # the base's count in each student's comparison
         for column in student_columns:
             count = column.get(artefact)
             if count and count.in_base is not None:
-                judged.append(ModelCount(count.name, count.in_base, count.total))
-        return judged[0] if len(set(judged)) == 1 else alone
+                judged_against.append(ModelCount(count.name, count.in_base, count.total))
+        return judged_against[0] if len(set(judged_against)) == 1 else alone
 
     def _other_count_in_base(self, label: str, artefact: str) -> int | None:
         """Return the base's count that a student was judged against, or None if the base's column shows that count."""
