@@ -1,7 +1,8 @@
 """Caches prompt embeddings on disk, and loads the text encoders that compute them.
 
 A text encoder can be as large as the transformer. With the cache, it is loaded only while there are new prompts to
-encode.
+encode. Training fills the cache beforehand with `Embeddings.add`, and reads each batch with `Embeddings.rows`. A "part"
+is a component of a diffusers pipeline, such as "text_encoder" or "vae".
 """
 
 from __future__ import annotations

@@ -6,6 +6,8 @@ the adapter has no effect.
 
 `FusedLinear` instead passes the adapter's output into the base layer's matrix product, which sums in float32 and rounds
 only once (reports/lora). An output far below the layer's bias is still partly lost, and convolutions are not fused.
+
+An adapter that is merged into the weights can be rounded away too. `is_rounded_away` detects that, for a warning.
 """
 
 from __future__ import annotations
@@ -78,5 +80,6 @@ def is_merge_rounded_away(net: nn.Module, factors: Factors) -> bool:
 
 
 def _loses_much(weight: Tensor, change: Tensor) -> bool:
+    """Return whether rounding weight + change to bfloat16 keeps less than MIN_SURVIVING_SHARE of the change."""
     surviving = (weight + change).bfloat16().float() - weight.bfloat16().float()
     return bool((surviving * change).sum() < MIN_SURVIVING_SHARE * change.square().sum())

@@ -3,6 +3,9 @@
 The teacher, the student and the critic can share one copy of the weights. `adapt` uses PEFT to put an adapter on the
 frozen transformer, which is called the base. An adapter is active only while its `Adapted` runs, so between such calls
 the base computes the teacher. PEFT's way of switching adapters is not used, because it also turns gradients on and off.
+
+The second half of the file merges LoRAs into weights, both a trained adapter and the user's LoRA files. A `FineTune`
+holds what such files change.
 """
 
 from __future__ import annotations
@@ -67,12 +70,11 @@ class Adapted(nn.Module):
         layers = layers_of(base)
         self.paths, self._layers = list(layers), tuple(layers.values())
         # Register the adapter's modules, so that `parameters()` finds them. A ModuleDict's keys must not contain dots.
-        self.adapter = nn.ModuleDict(
-            {
-                path.replace(".", "/"): nn.ModuleDict({"lora_A": layer.lora_A[name], "lora_B": layer.lora_B[name]})
-                for path, layer in layers.items()
-            }
-        )
+        modules_by_layer = {}
+        for path, layer in layers.items():
+            factor_modules = {"lora_A": layer.lora_A[name], "lora_B": layer.lora_B[name]}
+            modules_by_layer[path.replace(".", "/")] = nn.ModuleDict(factor_modules)
+        self.adapter = nn.ModuleDict(modules_by_layer)
 
     @property
     def base(self) -> nn.Module:

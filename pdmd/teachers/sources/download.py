@@ -7,6 +7,9 @@ These files are enough to know what the model is, so pdmd can refuse a model bef
 
 A "snapshot" is one commit of a repository: the names of its files, and its folder in the hub's cache. If the hub fails,
 the cached files are used, with a warning.
+
+A `PipelineFolder` describes the model's folder: `names` are its files, `index` is its model_index.json, and `parts` are
+the components that this index names, such as "vae". A "student" is a few-step model that pdmd has trained.
 """
 
 from __future__ import annotations

@@ -22,6 +22,22 @@ LICENCE_FILES = ("LICENSE", "LICENSE.md", "LICENSE.txt")
 IDENTIFIER = re.compile(r"[\w.+-]+")
 
 
+def licence_in(folder: Path) -> Licence:
+    """Return the licence that a model's folder states. Its identifier is UNKNOWN if the folder states none."""
+    identifier = stated_licence(folder)
+    if identifier != UNKNOWN:
+        return Licence(identifier, stated_licence(folder, LICENCE_NAME), "model card")
+    has_free_text_licence = _stated_value(folder, LICENCE) not in ("", UNKNOWN)
+    if has_free_text_licence:  # the card describes a licence in its own words, or lists several
+        return Licence(OTHER, stated_in="model card")
+    for name in LICENCE_FILES:
+        with suppress(OSError):
+            text = (folder / name).read_text(encoding="utf-8-sig", errors="replace")
+            is_apache = re.match(r"\s*Apache License\s+Version 2\.0", text)
+            return Licence("apache-2.0" if is_apache else OTHER, stated_in=f"file {name}")
+    return Licence(UNKNOWN)
+
+
 @dataclass(frozen=True)
 class Licence:
     """A model's licence.
@@ -41,22 +57,6 @@ class Licence:
         """The lines that state this licence at the top of a model card."""
         name_line = "" if self.name == UNKNOWN else f"{LICENCE_NAME}: {self.name}\n"
         return f"{LICENCE}: {self.identifier}\n{name_line}"
-
-
-def licence_in(folder: Path) -> Licence:
-    """Return the licence that a model's folder states. Its identifier is UNKNOWN if the folder states none."""
-    identifier = stated_licence(folder)
-    if identifier != UNKNOWN:
-        return Licence(identifier, stated_licence(folder, LICENCE_NAME), "model card")
-    has_free_text_licence = _stated_value(folder, LICENCE) not in ("", UNKNOWN)
-    if has_free_text_licence:  # the card describes a licence in its own words, or lists several
-        return Licence(OTHER, stated_in="model card")
-    for name in LICENCE_FILES:
-        with suppress(OSError):
-            text = (folder / name).read_text(encoding="utf-8-sig", errors="replace")
-            is_apache = re.match(r"\s*Apache License\s+Version 2\.0", text)
-            return Licence("apache-2.0" if is_apache else OTHER, stated_in=f"file {name}")
-    return Licence(UNKNOWN)
 
 
 def stated_licence(folder: Path, key: str = LICENCE) -> str:

@@ -136,8 +136,9 @@ def _only_lora(name: str, files: Sequence[str]) -> str:
 class Loras:
     """LoRAs that are merged into a model together.
 
-    `transformer_of_network` is set if the files are pairs that are added on top of a student or its teacher. It says
-    which file of a pair each of the loaded networks gets, such as [0, 0, 1].
+    `transformer_of_network` is usually empty. It is set if the files are pairs for a model that comes from two
+    transformers, such as a student of Wan2.2. It then says which file of a pair each network of that model gets: with
+    [0, 0, 1], the first two networks get the file for high noise, and the third gets the file for low noise.
     """
 
     files: Sequence[str] = ()
@@ -156,13 +157,16 @@ class Loras:
 
     def only(self, files: Collection[str]) -> Loras:
         """Return those of the LoRAs that are among these files, with their strengths."""
-        pairs = [pair for pair in zip(self.files, self.strengths, strict=True) if pair[0] in files]
-        strength = [strength for _, strength in pairs] if isinstance(self.strength, Sequence) else self.strength
-        return Loras([file for file, _ in pairs], strength)
+        kept_files, kept_strengths = [], []
+        for file, strength in zip(self.files, self.strengths, strict=True):
+            if file in files:
+                kept_files.append(file)
+                kept_strengths.append(strength)
+        return Loras(kept_files, kept_strengths if isinstance(self.strength, Sequence) else self.strength)
 
 
 def located_loras(lora: Sequence[str] | str, folder: Path) -> list[str]:
-    """Return the LoRAs that the pdmd.json in `folder` names, in a form that works from the working directory.
+    """Return the LoRAs that a settings file in `folder` names, in a form that works from the working directory.
 
     A path in that file is relative to the folder. A name on the hub is returned unchanged.
     """

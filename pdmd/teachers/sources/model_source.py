@@ -13,7 +13,11 @@ A command resolves each name once, and hands the `ModelSource` to the loaders. A
   changes that model's settings, as in {"base": "owner/name", "steps": 20};
 - the user's Python code, as FILE.py:FUNCTION. Only `find_module` and `find_sampled` accept such a name.
 
-The file has four parts: the record `ModelSource`, the functions that return one, aliases, and the other kinds of names.
+A `ModelSource` also carries settings, as a list of `Layer`s. Each layer is a dict of settings from one origin, such as
+a pdmd.json or the command line. A student that is only a LoRA also needs its "base", the model it was trained on.
+
+The file has four parts: `find_model` and the other functions that resolve a name, the record `ModelSource`, aliases,
+and the other kinds of names.
 """
 
 from __future__ import annotations
@@ -80,353 +84,6 @@ IN_CALL = {"steps": ("num_inference_steps", *LEVELS), "guidance": ("guidance_sca
 SCHEDULER_CONFIG = "scheduler/scheduler_config.json"
 #: The configuration files of a Blueprint, in the order of its fields.
 BLUEPRINT_FILES = ("transformer/config.json", "vae/config.json", SCHEDULER_CONFIG, "text_encoder/config.json")
-
-
-@dataclass(frozen=True)
-class ModelSource:
-    """What a model's name stands for, with the settings that are stated for the model.
-
-    Everything here comes from small files. `downloaded` fetches the weights, and `pdmd.sample.resolve` decides from the
-    settings how the model is sampled.
-
-    name           the name as the user gave it
-    spec           a name that finds the model from any working directory, such as an absolute path
-    kind           MIXTURE (the built-in Gaussian mixture), UNCONDITIONAL (a U-Net without prompts), PIPELINE, MODULE,
-                   or FUNCTION (the user's function that makes samples)
-    files          the model's folder, and the files that are loaded from it
-    snapshot       its commit on the hub; None for a local model
-    settings       those in the pdmd.json of the model's own folder, as far as training follows them
-    layers         all further settings, by their origins: first the pdmd.json files, then the user's options. A later
-                   layer takes precedence
-
-    The remaining fields are set only for some models:
-
-    student        for a student: the content of its student.json
-    moved_teacher  for a student: the teacher that the user has named with --teacher. It replaces the recorded teacher
-                   if it has the recorded checksum
-    checkpoint     for the student in a training checkpoint: that checkpoint. The `files` are then temporary
-    teacher_of     for a student's teacher: that student. The teacher must agree with what the student has recorded
-    recorded_loras for the teacher of a run or a student: how its LoRA files were merged in training
-    needed_by      for a LoRA student's base: the `spec` of each student through which it was reached. This stops an
-                   endless chain of bases, in which a damaged student names itself
-    alias_of       for an alias: the model that its pdmd.json names as `base`. An alias always counts as a teacher
-    planned        for a dry run of a published model, which has no files: the model's architecture
-    module         for the kind MODULE: the FlowModel. A student has its teacher's FlowModel here
-    """
-
-    name: str
-    spec: str
-    kind: str
-    files: PipelineFolder
-    student: StudentFile | None = None
-    settings: Mapping[str, Any] = field(default_factory=dict)
-    snapshot: hub.Snapshot | None = None
-    alias_of: ModelSource | None = None
-    planned: Blueprint | None = None
-    needed_by: tuple[str, ...] = ()
-    layers: tuple[Layer, ...] = ()
-    teacher_of: ModelSource | None = None
-    checkpoint: Path | None = None
-    module: FlowModel | None = None
-    moved_teacher: MovedTeacher | None = None
-    recorded_loras: RecordedLoras | None = None
-
-    @property
-    def short_name(self) -> str:
-        """The model's name in tables and for folders of results. A checkpoint is called RUN-step-N."""
-        if self.checkpoint:
-            return f"{run_of_checkpoint(self.checkpoint).resolve().name}-{self.checkpoint.stem}"
-        return Path(self.name).name
-
-    @property
-    def folder(self) -> Path:
-        return self.files.path
-
-    @property
-    def pin(self) -> str:
-        """For a model on the hub, owner/name@commit; otherwise empty."""
-        return self.snapshot.pin if self.snapshot else ""
-
-    @property
-    def takes_prompts(self) -> bool:
-        return self.kind in (PIPELINE, FUNCTION)
-
-    @property
-    def without_alias(self) -> ModelSource:
-        """The model that has the files: the base of an alias, or else this model itself."""
-        return self.alias_of or self
-
-    @property
-    def is_sampled_as_student(self) -> bool:
-        """Whether it is a student with fixed steps. A student that serves as the teacher of another student is not."""
-        return bool(self.student and not self.teacher_of)
-
-    @cached_property
-    def base(self) -> ModelSource:
-        """The model that a LoRA student was trained on, at the same commit. Raises UserError if it is gone."""
-        assert self.student
-        assert self.student.lora
-        if self.spec in self.needed_by:
-            raise UserError(f"{self.folder / STUDENT_FILE} is damaged: the student is its own base")
-        name = self._place_of_base(relocated(self.student.lora.base, self.folder))
-        base = find_teacher(name, self.student.teacher, self.name, self.moved_teacher)
-        return replace(base, needed_by=(*self.needed_by, self.spec))
-
-    def _place_of_base(self, recorded: str) -> str:
-        """Return the name of a LoRA student's base, which is usually the name `recorded` in its student.json.
-
-        A student.json can be out of date. Say that the base has moved from /old to /new, and the user has resumed the
-        run with `--teacher /new`. The run, which is the folder above the student, then records /new, while the student
-        may still record /old. So both places are tried, the student's first, and the one with the right weights wins.
-        """
-        assert self.student
-        places_in_run = teacher_places_in_run(self.folder.parent)
-        if all(recorded in (hub.split(place)[0], os.path.realpath(place)) for place in places_in_run):  # id or path
-            return recorded
-        for name in recorded, *places_in_run:
-            if model := _local_model_with_weights(self.student.teacher, name):
-                return model.name
-        return recorded
-
-    def may_have_weights(self, sha256: object) -> bool:
-        """Return whether a pipeline's weights have this checksum.
-
-        Returns True for weights that are not downloaded yet. They are checked later, if they are ever loaded.
-        """
-        model = self.without_alias
-        return model.needs_download or model.downloaded().files.has_sha256(sha256)
-
-    @cached_property
-    def pipeline(self) -> ModelSource:
-        """The model whose folder holds the networks, with all settings that apply merged into its `settings`.
-
-        That is usually this model itself. For an alias or a LoRA student, it is the base.
-        """
-        if self.alias_of:
-            model, overrides = self.alias_of.pipeline, self.teacher_settings
-        elif self.student and self.student.lora:
-            model, overrides = self.base.pipeline, recorded_overrides(self.student)
-        elif self.teacher_settings:
-            model, overrides = self, self.teacher_settings
-        else:
-            return self
-        return replace(model, settings={**model.settings, **overrides})
-
-    @property
-    def makes_only_images(self) -> bool:
-        """Whether its pipeline makes images from prompts, and cannot make clips."""
-        name = self.files.class_name
-        for model in PUBLISHED.values():
-            if model.blueprint.pipeline == name:
-                return model.settings.frames == 1
-        if not name or not self.takes_prompts:
-            return False
-        diffusers_class = pipeline_class(name)
-        return diffusers_class is not None and length_argument(diffusers_class) is None
-
-    @property
-    def predicts_noise(self) -> bool:
-        """Whether its pipeline is a variance-preserving model, such as Stable Diffusion, and not a flow."""
-        if self.folder.is_file():  # a checkpoint in a single file is always Stable Diffusion
-            return True
-        _, scheduler = self.files.parts.get("scheduler", ("", ""))
-        return is_variance_preserving(scheduler, self.files.config(SCHEDULER_CONFIG))
-
-    @property
-    def is_distilled(self) -> bool:
-        """Whether it needs few steps already: it is a student of pdmd, or its name or model_index.json says so."""
-        model = self.without_alias
-        return bool(model.student or self.files.index.get("is_distilled")) or needs_few_steps(model.name)
-
-    @cached_property
-    def blueprint(self) -> Blueprint:
-        """The architecture of a pipeline with one transformer and one text encoder. Raises UserError for any other."""
-        if self.planned:
-            return self.planned
-        files = self.files
-        if "text_encoder" not in files.parts:
-            raise UserError(f"{self.name} has no text_encoder in its {INDEX}")
-        transformer, vae, scheduler, encoder = (read_table(files.path / name) for name in BLUEPRINT_FILES)
-        encoder["_class_name"] = files.parts["text_encoder"][1]
-        return Blueprint(files.class_name, files.options, transformer, vae, scheduler, encoder)
-
-    @property
-    def published(self) -> str | None:
-        """The key in PUBLISHED of the model with the same architecture; None if there is no such model.
-
-        That entry has the makers' default settings. A fine-tune or a copy of a published model gets the same key.
-        """
-        for name, model in PUBLISHED.items():
-            if model.blueprint.pipeline == self.files.class_name and self.blueprint.same_model(model.blueprint):
-                return name
-        return None
-
-    @property
-    def outline(self) -> Outline | None:
-        """What the model generates; None if that is known only once the model is loaded."""
-        name = self.short_name
-        if self.kind == MODULE:
-            return None
-        if not self.takes_prompts:
-            return Outline(name, domain=self.kind, frames=1, first_frames=False)
-        settings = self.pipeline.settings
-        if "domain" not in settings or "frames" not in settings:
-            return None
-        takes_image = settings.get("image")
-        if takes_image is None:
-            takes_image = bool(TAKES_IMAGE.search(self.pipeline.files.class_name))
-        return Outline(name, settings["domain"], settings["frames"], takes_image)
-
-    def with_options(self, origin: str = Origin.OPTIONS, **options: Any) -> ModelSource:
-        """Return the model with further sampling options, which take precedence over the earlier ones.
-
-        `origin` tells the user where the options come from. Options that are None are ignored. Raises UserError if a
-        LoRA file is missing.
-        """
-        for name in options.get("lora") or ():
-            check_lora(name)
-        stated = {key: value for key, value in options.items() if value is not None}
-        return replace(self, layers=(*self.layers, Layer(origin, stated))) if stated else self
-
-    def with_teacher_settings(self, origin: str, settings: Mapping[str, Any]) -> ModelSource:
-        """Return the model with further keys of a pdmd.json, which replace its settings for training and sampling."""
-        return replace(self, layers=(*self.layers, Layer(origin, settings, for_training=True)))
-
-    def without_options(self) -> ModelSource:
-        """Return the model without the settings that only sampling follows."""
-        return replace(self, layers=tuple(layer for layer in self.layers if layer.for_training))
-
-    @property
-    def option_layers(self) -> list[Layer]:
-        """The layers that only sampling follows."""
-        return [layer for layer in self.layers if not layer.for_training]
-
-    @property
-    def options(self) -> dict[str, Any]:
-        """The settings that only sampling follows, such as --steps and a scheduler."""
-        return merge_layers(self.option_layers)
-
-    @property
-    def teacher_settings(self) -> dict[str, Any]:
-        """The settings that replace the model's own, in training as well as in sampling."""
-        return merge_layers([layer for layer in self.layers if layer.for_training])
-
-    @property
-    def loras(self) -> list[str]:
-        return self.options.get("lora", [])
-
-    def from_image(self) -> ModelSource:
-        """Return Wan2.2 TI2V-5B as a model that starts from an image. Any other model stays the same."""
-        return replace(self, files=ti2v.from_image(self.files), alias_of=self.alias_of and self.alias_of.from_image())
-
-    def as_recorded(self, recorded: Mapping[str, Any]) -> ModelSource:
-        """Return a teacher with the pipeline that a run or a student has `recorded` for it."""
-        return self.from_image() if ti2v.took_image(recorded) else self
-
-    @property
-    def user_settings(self) -> dict[str, Any]:
-        """The keys of the pdmd.json files that count as the user's choice.
-
-        With LoRAs, these are only the keys of the user's file. The settings in a base's own folder are meant for that
-        base, and not for a LoRA on it.
-        """
-        return self.teacher_settings if self.loras else dict(self.pipeline.settings)
-
-    def user_states(self, key: str) -> bool:
-        """Return whether the `user_settings` have a key.
-
-        An argument in `call` counts too, and timesteps count as stating the steps.
-        """
-        settings = self.user_settings
-        in_call = any(name in (settings.get("call") or {}) for name in IN_CALL.get(key, ()))
-        return key in settings or in_call or (key == "steps" and bool(self.options.get("timesteps")))
-
-    def unpacked(self) -> ModelSource:
-        """Return the model as a folder. A single-file checkpoint is converted to diffusers' layout once, and cached."""
-        if not self.folder.is_file():
-            return self
-        return replace(self, files=PipelineFolder.read(single_file.converted(self.folder)))
-
-    @property
-    def large_files(self) -> list[str]:
-        """The files that `downloaded` fetches, which are usually the weights.
-
-        A student on the hub needs all of its files, because its checksums cover them all.
-        """
-        if self.snapshot and self.student:
-            return list(self.snapshot.files)
-        return self.files.unet_weights if self.kind == UNCONDITIONAL else self.files.weights
-
-    @property
-    def needs_download(self) -> bool:
-        """Whether some of the model's large files are still to be fetched from the hub."""
-        if self.planned:  # it has no files, so look for the published model in the hub's cache
-            cached = hub.in_cache(ti2v.HUB_ID if self.spec == ti2v.FROM_IMAGE else HUB_IDS.get(self.spec, self.spec))
-            if cached is None:
-                return True
-            files = PipelineFolder.read(cached.folder, cached.files)
-            return not files.index or bool(files.lacking(weights=True))
-        return bool(self.snapshot) and not all((self.folder / file).is_file() for file in self.large_files)
-
-    def downloaded(self) -> ModelSource:
-        """Return the model with its weights on the disk. The work is done only once.
-
-        Raises UserError if the weights cannot be downloaded, or if a student's files differ from their checksums.
-        """
-        return self._downloaded
-
-    @cached_property
-    def _downloaded(self) -> ModelSource:
-        if self.snapshot and self.snapshot.failure:  # the hub cannot be used, so the cache must have everything
-            missing = self._missing_files()
-            if missing:
-                raise hub.HubError(f"the cache lacks {missing[0]} of {self.name}, and pdmd {self.snapshot.failure}")
-        self.files.check_classes(self.name)  # before the download, which is wasted if a network cannot be loaded
-        if self.snapshot:
-            self.snapshot.download(self.large_files)
-            self.snapshot.keep_for_offline_use()
-        refuse_pointers(self.folder / file for file in self.large_files)  # a clone without Git LFS has only pointers
-        if self.student:
-            check_student(self.folder)
-        return self.unpacked()
-
-    def _missing_files(self) -> list[str]:
-        """Return what the model needs and its folder lacks, as file names or as words such as "the weights"."""
-        if self.student and SUMS in self.files.names:
-            return [file for file in listed_in(self.folder / SUMS) if not (self.folder / file).is_file()]
-        if self.student and self.student.lora:
-            return [file for file in self.student.lora.files if file not in self.files.names]
-        if self.kind == UNCONDITIONAL:
-            return [] if self.files.has_all(self.files.unet_weights) else ["the weights"]
-        return [] if self.files.is_modular else self.files.lacking(weights=True)
-
-
-@dataclass(frozen=True)
-class Outline:
-    """What a model generates, as far as that is known without loading it.
-
-    name          the model's short name
-    domain        the kind of prompts that it understands, such as "open" or "sprites"
-    frames        the number of frames in a sample, which is 1 for images
-    first_frames  whether each prompt needs an image: the first frame of a clip, or the image to edit
-    """
-
-    name: str
-    domain: str
-    frames: int
-    first_frames: bool
-
-
-@dataclass(frozen=True)
-class MovedTeacher:
-    """A student's teacher in the new place that the user has named with --teacher.
-
-    `has_weights` takes the checksum that a student or a run has recorded of its teacher, and returns whether the model
-    in `source` has that checksum.
-    """
-
-    source: ModelSource
-    has_weights: Callable[[object], bool]
 
 
 # From a name to a ModelSource
@@ -572,6 +229,358 @@ def _local_model_with_weights(recorded: Mapping[str, Any], name: str) -> ModelSo
     return None
 
 
+# What a name is resolved to
+
+
+@dataclass(frozen=True)
+class ModelSource:
+    """What a model's name stands for, with the settings that are stated for the model.
+
+    Everything here comes from small files. `downloaded` fetches the weights, and `pdmd.sample.resolve` decides from the
+    settings how the model is sampled.
+
+    name           the name as the user gave it
+    spec           a name that finds the model from any working directory, such as an absolute path
+    kind           MIXTURE (the built-in Gaussian mixture), UNCONDITIONAL (a U-Net without prompts), PIPELINE, MODULE,
+                   or FUNCTION (the user's function that makes samples)
+    files          the model's folder, and the files that are loaded from it
+    snapshot       its commit on the hub; None for a local model
+    settings       those in the pdmd.json of the model's own folder, as far as training follows them
+    layers         all further settings, by their origins: first the pdmd.json files, then the user's options. A later
+                   layer takes precedence
+
+    The remaining fields are set only for some models:
+
+    student        for a student: the content of its student.json
+    moved_teacher  for a student: the teacher that the user has named with --teacher. It replaces the recorded teacher
+                   if it has the recorded checksum
+    checkpoint     for the student in a training checkpoint: that checkpoint. The `files` are then temporary
+    teacher_of     for a student's teacher: that student. The teacher must agree with what the student has recorded
+    recorded_loras for the teacher of a run or a student: how its LoRA files were merged in training
+    needed_by      for a LoRA student's base: the `spec` of each student through which it was reached. This stops an
+                   endless chain of bases, in which a damaged student names itself
+    alias_of       for an alias: the model that its pdmd.json names as `base`. An alias always counts as a teacher
+    planned        for a dry run of a published model, which has no files: the model's architecture
+    module         for the kind MODULE: the FlowModel. A student has its teacher's FlowModel here
+    """
+
+    name: str
+    spec: str
+    kind: str
+    files: PipelineFolder
+    student: StudentFile | None = None
+    settings: Mapping[str, Any] = field(default_factory=dict)
+    snapshot: hub.Snapshot | None = None
+    alias_of: ModelSource | None = None
+    planned: Blueprint | None = None
+    needed_by: tuple[str, ...] = ()
+    layers: tuple[Layer, ...] = ()
+    teacher_of: ModelSource | None = None
+    checkpoint: Path | None = None
+    module: FlowModel | None = None
+    moved_teacher: MovedTeacher | None = None
+    recorded_loras: RecordedLoras | None = None
+
+    @property
+    def short_name(self) -> str:
+        """The model's name in tables and for folders of results. A checkpoint is called RUN-step-N."""
+        if self.checkpoint:
+            return f"{run_of_checkpoint(self.checkpoint).resolve().name}-{self.checkpoint.stem}"
+        return Path(self.name).name
+
+    @property
+    def folder(self) -> Path:
+        return self.files.path
+
+    @property
+    def pin(self) -> str:
+        """For a model on the hub, owner/name@commit; otherwise empty."""
+        return self.snapshot.pin if self.snapshot else ""
+
+    @property
+    def takes_prompts(self) -> bool:
+        return self.kind in (PIPELINE, FUNCTION)
+
+    @property
+    def without_alias(self) -> ModelSource:
+        """The model that has the files: the base of an alias, or else this model itself."""
+        return self.alias_of or self
+
+    @property
+    def is_sampled_as_student(self) -> bool:
+        """Whether it is a student with fixed steps. A student that serves as the teacher of another student is not."""
+        return bool(self.student and not self.teacher_of)
+
+    @cached_property
+    def base(self) -> ModelSource:
+        """The model that a LoRA student was trained on, at the same commit. Raises UserError if it is gone."""
+        assert self.student
+        assert self.student.lora
+        if self.spec in self.needed_by:
+            raise UserError(f"{self.folder / STUDENT_FILE} is damaged: the student is its own base")
+        name = self._place_of_base(relocated(self.student.lora.base, self.folder))
+        base = find_teacher(name, self.student.teacher, self.name, self.moved_teacher)
+        return replace(base, needed_by=(*self.needed_by, self.spec))
+
+    def _place_of_base(self, recorded: str) -> str:
+        """Return the name of a LoRA student's base, which is usually the name `recorded` in its student.json.
+
+        A student.json can be out of date. Say that the base has moved from /old to /new, and the user has resumed the
+        run with `--teacher /new`. The run, which is the folder above the student, then records /new, while the student
+        may still record /old. So both places are tried, the student's first, and the one with the right weights wins.
+        """
+        assert self.student
+        places_in_run = teacher_places_in_run(self.folder.parent)
+        # A place is a hub id or a path.
+        run_agrees = all(recorded in (hub.split(place)[0], os.path.realpath(place)) for place in places_in_run)
+        if run_agrees:
+            return recorded
+        for name in recorded, *places_in_run:
+            if model := _local_model_with_weights(self.student.teacher, name):
+                return model.name
+        return recorded
+
+    def may_have_weights(self, sha256: object) -> bool:
+        """Return whether a pipeline's weights have this checksum.
+
+        Returns True for weights that are not downloaded yet. They are checked later, if they are ever loaded.
+        """
+        model = self.without_alias
+        return model.needs_download or model.downloaded().files.has_sha256(sha256)
+
+    @cached_property
+    def pipeline(self) -> ModelSource:
+        """The model whose folder holds the networks, with all settings that apply merged into its `settings`.
+
+        That is usually this model itself. For an alias or a LoRA student, it is the base.
+        """
+        if self.alias_of:
+            model, overrides = self.alias_of.pipeline, self.teacher_settings
+        elif self.student and self.student.lora:
+            model, overrides = self.base.pipeline, recorded_overrides(self.student)
+        elif self.teacher_settings:
+            model, overrides = self, self.teacher_settings
+        else:
+            return self
+        return replace(model, settings={**model.settings, **overrides})
+
+    @property
+    def makes_only_images(self) -> bool:
+        """Whether its pipeline makes images from prompts, and cannot make clips."""
+        name = self.files.class_name
+        for model in PUBLISHED.values():
+            if model.blueprint.pipeline == name:
+                return model.settings.frames == 1
+        if not name or not self.takes_prompts:
+            return False
+        diffusers_class = pipeline_class(name)
+        return diffusers_class is not None and length_argument(diffusers_class) is None
+
+    @property
+    def predicts_noise(self) -> bool:
+        """Whether its pipeline is a variance-preserving model, such as Stable Diffusion, and not a flow."""
+        if self.folder.is_file():  # a checkpoint in a single file is always Stable Diffusion
+            return True
+        _, scheduler = self.files.parts.get("scheduler", ("", ""))
+        return is_variance_preserving(scheduler, self.files.config(SCHEDULER_CONFIG))
+
+    @property
+    def is_distilled(self) -> bool:
+        """Whether it needs few steps already: it is a student of pdmd, or its name or model_index.json says so."""
+        model = self.without_alias
+        return bool(model.student or self.files.index.get("is_distilled")) or needs_few_steps(model.name)
+
+    @cached_property
+    def blueprint(self) -> Blueprint:
+        """The architecture of a pipeline with one transformer and one text encoder. Raises UserError for any other."""
+        if self.planned:
+            return self.planned
+        files = self.files
+        if "text_encoder" not in files.parts:
+            raise UserError(f"{self.name} has no text_encoder in its {INDEX}")
+        transformer, vae, scheduler, encoder = (read_table(files.path / name) for name in BLUEPRINT_FILES)
+        encoder["_class_name"] = files.parts["text_encoder"][1]
+        return Blueprint(files.class_name, files.options, transformer, vae, scheduler, encoder)
+
+    @property
+    def published(self) -> str | None:
+        """The key in PUBLISHED of the model with the same architecture; None if there is no such model.
+
+        That entry has the makers' default settings. A fine-tune or a copy of a published model gets the same key.
+        """
+        for name, model in PUBLISHED.items():
+            if model.blueprint.pipeline == self.files.class_name and self.blueprint.same_model(model.blueprint):
+                return name
+        return None
+
+    @property
+    def outline(self) -> Outline | None:
+        """What the model generates; None if that is known only once the model is loaded."""
+        name = self.short_name
+        if self.kind == MODULE:
+            return None
+        if not self.takes_prompts:
+            return Outline(name, domain=self.kind, frames=1, first_frames=False)
+        settings = self.pipeline.settings
+        if "domain" not in settings or "frames" not in settings:
+            return None
+        takes_image = settings.get("image")
+        if takes_image is None:
+            takes_image = bool(TAKES_IMAGE.search(self.pipeline.files.class_name))
+        return Outline(name, settings["domain"], settings["frames"], takes_image)
+
+    def with_options(self, origin: str = Origin.OPTIONS, **options: Any) -> ModelSource:
+        """Return the model with further sampling options, which take precedence over the earlier ones.
+
+        `origin` tells the user where the options come from. Options that are None are ignored. Raises UserError if a
+        LoRA file is missing.
+        """
+        for name in options.get("lora") or ():
+            check_lora(name)
+        stated = {key: value for key, value in options.items() if value is not None}
+        return replace(self, layers=(*self.layers, Layer(origin, stated))) if stated else self
+
+    def with_teacher_settings(self, origin: str, settings: Mapping[str, Any]) -> ModelSource:
+        """Return the model with further keys of a pdmd.json, which replace its settings for training and sampling."""
+        return replace(self, layers=(*self.layers, Layer(origin, settings, for_training=True)))
+
+    def without_options(self) -> ModelSource:
+        """Return the model without the settings that only sampling follows."""
+        return replace(self, layers=tuple(layer for layer in self.layers if layer.for_training))
+
+    @property
+    def option_layers(self) -> list[Layer]:
+        """The layers that only sampling follows."""
+        return [layer for layer in self.layers if not layer.for_training]
+
+    @property
+    def options(self) -> dict[str, Any]:
+        """The settings that only sampling follows, such as --steps and a scheduler."""
+        return merge_layers(self.option_layers)
+
+    @property
+    def teacher_settings(self) -> dict[str, Any]:
+        """The settings that replace the model's own, in training as well as in sampling."""
+        return merge_layers([layer for layer in self.layers if layer.for_training])
+
+    @property
+    def loras(self) -> list[str]:
+        return self.options.get("lora", [])
+
+    def from_image(self) -> ModelSource:
+        """Return Wan2.2 TI2V-5B as a model that starts from an image. Any other model stays the same."""
+        return replace(self, files=ti2v.from_image(self.files), alias_of=self.alias_of and self.alias_of.from_image())
+
+    def as_recorded(self, recorded: Mapping[str, Any]) -> ModelSource:
+        """Return a teacher as a run or a student has `recorded` it. Only TI2V-5B changes, if it took an image."""
+        return self.from_image() if ti2v.took_image(recorded) else self
+
+    @property
+    def user_settings(self) -> dict[str, Any]:
+        """The keys of the pdmd.json files that count as the user's choice.
+
+        With LoRAs, these are only the keys of the user's file. The settings in a base's own folder are meant for that
+        base, and not for a LoRA on it.
+        """
+        return self.teacher_settings if self.loras else dict(self.pipeline.settings)
+
+    def user_states(self, key: str) -> bool:
+        """Return whether the `user_settings` have a key.
+
+        An argument in `call` counts too, and timesteps count as stating the steps.
+        """
+        settings = self.user_settings
+        in_call = any(name in (settings.get("call") or {}) for name in IN_CALL.get(key, ()))
+        return key in settings or in_call or (key == "steps" and bool(self.options.get("timesteps")))
+
+    def unpacked(self) -> ModelSource:
+        """Return the model as a folder. A single-file checkpoint is converted to diffusers' layout once, and cached."""
+        if not self.folder.is_file():
+            return self
+        return replace(self, files=PipelineFolder.read(single_file.converted(self.folder)))
+
+    @property
+    def large_files(self) -> list[str]:
+        """The files that `downloaded` fetches, which are usually the weights.
+
+        A student on the hub needs all of its files, because its checksums cover them all.
+        """
+        if self.snapshot and self.student:
+            return list(self.snapshot.files)
+        return self.files.unet_weights if self.kind == UNCONDITIONAL else self.files.weights
+
+    @property
+    def needs_download(self) -> bool:
+        """Whether some of the model's large files are still to be fetched from the hub."""
+        if self.planned:  # it has no files, so look for the published model in the hub's cache
+            cached = hub.in_cache(ti2v.HUB_ID if self.spec == ti2v.FROM_IMAGE else HUB_IDS.get(self.spec, self.spec))
+            if cached is None:
+                return True
+            files = PipelineFolder.read(cached.folder, cached.files)
+            return not files.index or bool(files.lacking(weights=True))
+        return bool(self.snapshot) and not all((self.folder / file).is_file() for file in self.large_files)
+
+    def downloaded(self) -> ModelSource:
+        """Return the model with its weights on the disk. The work is done only once.
+
+        Raises UserError if the weights cannot be downloaded, or if a student's files differ from their checksums.
+        """
+        return self._downloaded
+
+    @cached_property
+    def _downloaded(self) -> ModelSource:
+        if self.snapshot and self.snapshot.failure:  # the hub cannot be used, so the cache must have everything
+            missing = self._missing_files()
+            if missing:
+                raise hub.HubError(f"the cache lacks {missing[0]} of {self.name}, and pdmd {self.snapshot.failure}")
+        self.files.check_classes(self.name)  # before the download, which is wasted if a network cannot be loaded
+        if self.snapshot:
+            self.snapshot.download(self.large_files)
+            self.snapshot.keep_for_offline_use()
+        refuse_pointers(self.folder / file for file in self.large_files)  # a clone without Git LFS has only pointers
+        if self.student:
+            check_student(self.folder)
+        return self.unpacked()
+
+    def _missing_files(self) -> list[str]:
+        """Return what the model needs and its folder lacks, as file names or as words such as "the weights"."""
+        if self.student and SUMS in self.files.names:
+            return [file for file in listed_in(self.folder / SUMS) if not (self.folder / file).is_file()]
+        if self.student and self.student.lora:
+            return [file for file in self.student.lora.files if file not in self.files.names]
+        if self.kind == UNCONDITIONAL:
+            return [] if self.files.has_all(self.files.unet_weights) else ["the weights"]
+        return [] if self.files.is_modular else self.files.lacking(weights=True)
+
+
+@dataclass(frozen=True)
+class Outline:
+    """What a model generates, as far as that is known without loading it.
+
+    name          the model's short name
+    domain        the kind of prompts that it understands, such as "open" or "sprites"
+    frames        the number of frames in a sample, which is 1 for images
+    first_frames  whether each prompt needs an image: the first frame of a clip, or the image to edit
+    """
+
+    name: str
+    domain: str
+    frames: int
+    first_frames: bool
+
+
+@dataclass(frozen=True)
+class MovedTeacher:
+    """A student's teacher in the new place that the user has named with --teacher.
+
+    `has_weights` takes the checksum that a student or a run has recorded of its teacher, and returns whether the model
+    in `source` has that checksum.
+    """
+
+    source: ModelSource
+    has_weights: Callable[[object], bool]
+
+
 # Aliases
 
 
@@ -600,7 +609,7 @@ def read_alias(name: str) -> tuple[str, dict[str, Any]] | None:
         )
     if base not in SHIPPED and (folder / with_home(base)).exists():
         return str(folder / with_home(base)), overrides
-    if base == ti2v.FROM_IMAGE:
+    if base == ti2v.FROM_IMAGE:  # pdmd's name for Wan2.2 TI2V-5B when it starts from an image
         return ti2v.HUB_ID, overrides | {"image": True}
     base = HUB_IDS.get(base, base)
     if base not in SHIPPED and not HUB_ID.fullmatch(base):
@@ -616,7 +625,7 @@ def _alias(base: ModelSource, name: str, keys: Mapping[str, Any]) -> ModelSource
     The hub id of a public LoRA is an alias too (see `read_alias`). Messages then call its settings official.
     """
     overrides, sampling = split_keys(keys)  # the keys for both training and sampling, and those for sampling only
-    if overrides.get("image") and ti2v.is_ti2v(base.files):
+    if overrides.get("image") and ti2v.is_ti2v(base.files):  # Wan2.2 TI2V-5B then needs its image-to-video pipeline
         base, overrides = base.from_image(), ti2v.other_settings(overrides)
     alias = replace(base, name=name, student=None, alias_of=base).with_teacher_settings(Origin.YOUR_FILE, overrides)
     is_public_lora = not Path(name).exists()  # every other alias is a folder

@@ -1,6 +1,10 @@
 """Refuses a name that cannot be a model, and says which names there are.
 
 These checks read no model's files and do not ask the hub, so a command can report a typing mistake at once.
+
+A model is usually named by a path, by a hub id (owner/name), or by a name that pdmd knows. BUILT_IN has the small
+teachers that come with pdmd, such as "sprites", and PUBLISHED has short names for public models, such as "wan2.1-1.3b".
+`check_name` accepts these. `check_sampled` adapts that check to sampling, and `check_planned` to a dry run.
 """
 
 from __future__ import annotations

@@ -5,6 +5,9 @@ times: in two formats, or in "variants" such as fp16. `PipelineFolder` chooses a
 and hashes the same files.
 
 Files are chosen by their names alone, so the choice is the same on the hub, in the hub's cache and in a copy.
+
+The folder may hold a student with several "experts", networks that each take some of its steps. Runs and students
+record the checksums, to notice later if their teacher has changed.
 """
 
 from __future__ import annotations
@@ -136,7 +139,10 @@ class PipelineFolder:
 
     @cached_property
     def variant(self) -> str | None:
-        """The variant that diffusers is asked for: that of the first part which has no plain weights."""
+        """The variant that diffusers is asked for, such as "fp16". It is None if all parts have plain weights.
+
+        Otherwise it is the variant of the first part that has no plain weights.
+        """
         for part in self.parts:
             weights = chosen_weights(self.inside(part))
             if weights and variant_of(weights[0]) and part != SAFETY_CHECKER:

@@ -1,7 +1,8 @@
 """A table of the few-step models that others have published, with the settings at which their makers sample them.
 
 The files of such a model or LoRA usually do not say how many steps it needs. So pdmd recognises it by its name, and
-`pdmd.sample.resolve` takes its settings from this table.
+`pdmd.sample.resolve` takes its settings from this table. For example, a folder called sdxl-turbo gets the settings
+{"steps": 1, "guidance": 0.0}. The table is PUBLIC_STUDENTS, and `recognise_public_student` looks a model up in it.
 """
 
 from __future__ import annotations

@@ -20,13 +20,6 @@ from pdmd.teachers.sources.model_files import Settings
 TI2V_ADVICE = '; to start Wan2.2 TI2V-5B from an image, name it wan2.2-ti2v-5b-i2v, or give its pdmd.json "image": true'
 
 
-def build_part(config: dict[str, Any]) -> Any:
-    """Build a network with random weights, or a scheduler, from its configuration in a blueprint."""
-    import diffusers  # slow to import
-
-    return getattr(diffusers, config["_class_name"]).from_config(config)
-
-
 @dataclass(frozen=True)
 class Blueprint:
     """A pipeline's architecture: its diffusers class, its `options` from model_index.json, and each part's config.
@@ -233,6 +226,13 @@ PUBLISHED = {
     ),
 }
 HUB_IDS = {name: model.hub_id for name, model in PUBLISHED.items() if model.hub_id}
+
+
+def build_part(config: dict[str, Any]) -> Any:
+    """Build a network with random weights, or a scheduler, from its configuration in a blueprint."""
+    import diffusers  # slow to import
+
+    return getattr(diffusers, config["_class_name"]).from_config(config)
 
 
 def shift_for_size(defaults: Settings, height: int, width: int) -> float:

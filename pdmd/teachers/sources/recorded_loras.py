@@ -7,7 +7,10 @@ things could differ:
 - Their scale, alpha / rank. A file may state its alpha in its header, or in PEFT's adapter_config.json beside it.
   Earlier versions of pdmd ignored these, so `ignored_header_alpha` and `ignored_peft_config` say what the training did.
 
-The record is the entry "fine_tune" of the teacher's identity, in the run's config.json or in student.json.
+A run's config.json and a student's student.json both have the teacher's "identity", a dict that describes its weights.
+`RecordedLoras.of` reads the entry "fine_tune" of that dict, which looks like this:
+
+    {"strength": 1.0, "files": {"ink.safetensors": SHA256}, "header_alphas": {SHA256: 16.0}}
 """
 
 from __future__ import annotations
@@ -40,10 +43,11 @@ class RecordedLoras:
 
     #: The sha256 of each file, in the order in which they were merged.
     checksums: Sequence[str]
-    #: The files that were scaled by the alpha in their header.
+    #: The checksums of the files that were scaled by the alpha in their header.
     checksums_with_header_alpha: Collection[str] = ()
     peft_configs: PeftConfigs = PeftConfigs.UNKNOWN
-    #: True for a new run with `start_from`, which may have other files. The record says nothing about those.
+    #: True for a new run that starts from an earlier student (the setting `start_from`). Its teacher may have other
+    #: files, about which the record says nothing.
     allows_other_files: bool = False
 
     @classmethod
@@ -64,13 +68,18 @@ class RecordedLoras:
         return recorded.completed_by_run(begun_with) if recorded else None
 
     def completed_by_run(self, begun_with: Mapping[str, Any]) -> RecordedLoras:
-        """Settle an UNKNOWN `peft_configs` if the run is so recent that it would have recorded any that it used."""
-        would_have_recorded_configs = "rules" in begun_with  # runs have had this key since the same release
+        """Return the record with `peft_configs` changed from UNKNOWN to UNUSED, if the run is recent enough to tell.
+
+        A recent run records each adapter_config.json that it uses. So if it has recorded none, it has used none.
+        """
+        # The unrelated key "rules" shows the run's age, because the same release began to record both.
+        would_have_recorded_configs = "rules" in begun_with
         if self.peft_configs is PeftConfigs.UNKNOWN and would_have_recorded_configs:
             return replace(self, peft_configs=PeftConfigs.UNUSED)
         return self
 
     def applies_to(self, file: Path) -> bool:
+        """Return whether a file must be merged as recorded. Only the other files of a new run need not be."""
         return not self.allows_other_files or cached_sha256(file) in self.checksums
 
     def ignored_header_alpha(self, file: Path) -> bool:
@@ -95,14 +104,21 @@ class RecordedLoras:
         has_all_strengths = not isinstance(strength, Sequence) or len(strength) == len(files)
         if sorted(checksums) != sorted(self.checksums) or not has_all_strengths or self.allows_other_files:
             return files, strength
-        order: list[int] = []
+
+        order: list[int] = []  # for each recorded file, its index in `files`
         for checksum in self.checksums:
+            # A file may be given twice, so take its first index that is still free.
             order.append(next(i for i, other in enumerate(checksums) if other == checksum and i not in order))
         files = [files[index] for index in order]
-        turns = [slice(first, None, denoiser_count) for first in range(denoiser_count)]
-        if any(sorted(checksums[turn]) != sorted(self.checksums[turn]) for turn in turns):
+        if isinstance(strength, Sequence):
+            strength = [strength[index] for index in order]
+
+        # With two denoisers, the first gets the files [0::2], and the second the files [1::2].
+        shares = [slice(first, None, denoiser_count) for first in range(denoiser_count)]
+        changes_denoiser = any(sorted(checksums[share]) != sorted(self.checksums[share]) for share in shares)
+        if changes_denoiser:
             warn_once_per_command(
                 f"teacher_lora keeps the order that the training began with, {','.join(files)}; to give its files to "
                 "other transformers, start a new run"
             )
-        return files, [strength[index] for index in order] if isinstance(strength, Sequence) else strength
+        return files, strength

@@ -60,7 +60,8 @@ class Origin(StrEnum):
 class Layer:
     """The settings that one origin states, by their keys in a pdmd.json.
 
-    Most layers hold only for sampling. A layer `for_training` changes the teacher itself, as a size in an alias does.
+    Most layers hold only for sampling, such as --steps. A layer `for_training` changes the teacher itself, so training
+    follows it too. An example is a size in the user's pdmd.json.
     """
 
     origin: str
@@ -96,10 +97,11 @@ class RequestedSettings:
     values            each requested setting with the value that wins, by the names of the fields of SamplingSettings
     layers            what each origin has requested, also if it lost. The strongest origin is last
     teacher_settings  the keys of a pdmd.json that replace the model's own. They hold for training too, so a teacher is
-                      built with them, and its identity records them
+                      built with them
     sampling_only     the keys in `values` that hold only for sampling, such as that of --guidance
     pipeline_class    the class of a diffusers pipeline; None for other models, and if diffusers lacks the class
-    boundaries        if the LoRA files are the experts of a student: the noise levels between them
+    boundaries        if the LoRA files are a student's "experts", which each take some of its steps: the noise levels
+                      between them
     copies_denoiser   whether those experts share one denoiser, so that each needs a copy of it
     own_loras         the LoRAs that make the model what it is, such as a student's experts or a teacher's fine-tune
     added_loras       the other LoRAs, which go on top of a student or its teacher

@@ -96,27 +96,6 @@ ARCHITECTURES = (
 )
 
 
-@dataclass(frozen=True)
-class Checkpoint:
-    """What is known of a checkpoint before it is converted.
-
-    architecture  SD 1.5 or SDXL
-    dtype         the precision in which its weights can be converted without loss
-    has_scales    whether it has 8-bit weights that must be multiplied by their scales
-    sampling      what it says about its scheduler and its clip skip
-    """
-
-    architecture: Architecture
-    dtype: str
-    has_scales: bool
-    sampling: CheckpointSampling
-
-    @property
-    def settings(self) -> dict[str, Any]:
-        """The arguments that the checkpoint needs in its pipeline's call, as the keys of a pdmd.json."""
-        return {"call": {"clip_skip": self.sampling.clip_skip}} if self.sampling.clip_skip else {}
-
-
 def converted(file: Path) -> Path:
     """Return the folder of a checkpoint's pipeline, and convert the checkpoint first unless the cache has it.
 
@@ -141,6 +120,27 @@ def converted(file: Path) -> Path:
     for sentence in checkpoint.sampling.warnings:
         warn_once(sentence)
     return folder
+
+
+@dataclass(frozen=True)
+class Checkpoint:
+    """What is known of a checkpoint before it is converted.
+
+    architecture  SD 1.5 or SDXL
+    dtype         the precision in which its weights can be converted without loss
+    has_scales    whether it has 8-bit weights that must be multiplied by their scales
+    sampling      what it says about its scheduler and its clip skip
+    """
+
+    architecture: Architecture
+    dtype: str
+    has_scales: bool
+    sampling: CheckpointSampling
+
+    @property
+    def settings(self) -> dict[str, Any]:
+        """The arguments that the checkpoint needs in its pipeline's call, as the keys of a pdmd.json."""
+        return {"call": {"clip_skip": self.sampling.clip_skip}} if self.sampling.clip_skip else {}
 
 
 def read_checkpoint(file: Path) -> Checkpoint:

@@ -7,6 +7,9 @@ the model that the LoRAs fit, and chains one sampler node for each expert:
 
 ComfyUI reads no diffusers folder. It needs each of the base's transformers as one file, and such files exist only for
 published models. For any other base, `base_advice` tells the user how to make them.
+
+The argument `teacher` is the base. `teacher.comfyui` names its files and nodes in ComfyUI, `teacher.first_frames` says
+that it starts from an image, and `teacher.merged` has the changes of any LoRA that the user had merged into it.
 """
 
 from __future__ import annotations
@@ -175,7 +178,8 @@ def has_workflow(teacher: PipelineTeacher, student: StudentFile) -> bool:
 def left_out_by_comfyui(teacher: PipelineTeacher) -> str:
     """Return in words where the workflow skips changes by the teacher's own LoRA; empty if it skips none."""
     parts = []
-    # ComfyUI patches only modules without submodules (`_load_list` in its ModelPatcher), and those have no such table.
+    # ComfyUI patches only modules without submodules (`_load_list` in its ModelPatcher). So it misses a scale-shift
+    # table, which belongs to a whole block.
     changed_parameters = [name for fine_tune in teacher.merged for name in fine_tune.dense]
     if any("scale_shift_table" in name for name in changed_parameters):
         parts.append("tables of scales and shifts")

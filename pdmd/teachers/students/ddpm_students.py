@@ -1,7 +1,7 @@
 """Saves, loads and initialises the students of unconditional U-Nets, such as google/ddpm-cifar10-32.
 
-A student is saved as a folder that diffusers' DDIMPipeline samples in the student's steps. Each expert gets a
-subfolder.
+A student is saved as a folder that diffusers' DDIMPipeline samples in the student's steps. A student may have several
+"experts", U-Nets that each take some of its steps, and each gets a subfolder.
 
 DDIM gives the U-Net evenly spaced timesteps, but the student was trained with the teacher's timesteps for its noise
 levels. So `retime` rewrites the first layer of the saved U-Net's time embedding, which then treats DDIM's timesteps as
@@ -53,9 +53,8 @@ def save(
     # student.json gets the noise levels at which the saved scheduler samples.
     levels = Schedule.read(scheduler.config, None).levels[scheduler.timesteps.numpy()]
     # It also records the teacher: what identifies its weights, a name without a private path, and its hub commit.
-    identity = (
-        identity_without_path(teacher.identity()) | {"name": public_name(teacher.source.spec)} | pin_record(teacher.pin)
-    )
+    identity = identity_without_path(teacher.identity()) | {"name": public_name(teacher.source.spec)}
+    identity |= pin_record(teacher.pin)
     student = StudentFile([*levels.tolist(), 0.0], list(expert_of_step), identity)
     student.write(to)
     card = unconditional_card(student, teacher.shape(1), expert_names(len(experts)), licence_in(teacher.source.folder))

@@ -1,7 +1,8 @@
 """Writes a student's model card: the README.md that says what the student is, and has code to sample it.
 
 `card` joins two of the templates below, HEAD and the instructions for the way in which the student is stored, and fills
-in their fields. "Experts" are the student's networks, and the "stock pipeline" is diffusers' unmodified class.
+in their fields. "Experts" are the student's networks, and the "stock pipeline" is diffusers' unmodified class. The
+student's "base" is the model that it was distilled from, which the argument `teacher` describes.
 
 Students get published, so this file also has the functions that keep the user's private paths out of their files.
 """

@@ -3,6 +3,9 @@
 A student consists of "experts", copies of the module that each take some of its steps. Its folder has the state dict of
 each expert, and no code. So only a caller who has the module can load the student. pdmd then checks that the module has
 the same weights as in training, and warns if its "fingerprint", a summary of what it computes, has changed.
+
+pdmd calls the three main functions through FAMILY, at the end of the file. A `ModuleTeacher` wraps the user's module,
+and its "identity" is a dict with the checksum of its weights and its settings.
 """
 
 from __future__ import annotations
@@ -38,27 +41,20 @@ def _save_student(
     expert_of_step: Sequence[int],
     folder: Path,
 ) -> None:
-    """Write a file for each expert, student.json and STEPS_FILE."""
+    """Write a file for each expert, student.json and STEPS_FILE. `grid` has the student's noise levels."""
     for k, expert in enumerate(experts):
         # The weights are copied, because safetensors refuses tensors that share memory or are not contiguous.
         weights = {name: x.cpu().clone().contiguous() for name, x in expert.state_dict().items()}
         save_file(weights, folder / f"expert_{k}.safetensors")
+
+    # student.json also records the teacher, so that loading can check the caller's module against it.
     record = teacher.identity() | {"name": teacher.name, "network_calls": teacher.network_calls(teacher.steps)}
-    StudentFile(list(grid), list(expert_of_step), record | {FINGERPRINT: asdict(teacher.fingerprint)}).write(folder)
+    record[FINGERPRINT] = asdict(teacher.fingerprint)
+    StudentFile(list(grid), list(expert_of_step), record).write(folder)
+
+    # Each row of STEPS_FILE has a step's expert, and the coefficients of that Euler step.
     rows = [{"expert": k} | step for k, step in zip(expert_of_step, teacher.caller.steps(grid), strict=True)]
     (folder / STEPS_FILE).write_text(json.dumps(rows, indent=1) + "\n")
-
-
-def _load_expert(folder: Path, index: int, net: nn.Module) -> nn.Module:
-    """Load the weights of a student's expert into `net`, and return `net`."""
-    path = folder / f"expert_{index}.safetensors"
-    with explained(f"cannot load {path}"):
-        # Layers may have been compiled only when the file was saved, or only now. So names are matched without
-        # torch.compile's prefix.
-        name_in_net = {name.replace(COMPILED, ""): name for name in net.state_dict()}
-        weights = {name_in_net.get(name.replace(COMPILED, ""), name): x for name, x in load_file(path).items()}
-        copy_weights(weights, net)
-    return net
 
 
 def _start_student(teacher: ModuleTeacher, source: ModelSource, net: nn.Module, level: float) -> None:
@@ -74,6 +70,7 @@ def _load_student(source: ModelSource, compute: Compute) -> tuple[Teacher, list[
     """
     assert source.student
     teacher = load_teacher(source, TeacherOptions(compute))
+    # Earlier versions of pdmd hashed some weights differently, and a student may have recorded such a checksum.
     checksums = [teacher.sha256, *(keys["sha256"] for keys in teacher.earlier_identities())]
     if source.student.teacher.get("sha256") not in checksums:
         raise UserError(f"{source.name} is the student of other weights than {teacher.name} has; give its own teacher")
@@ -81,6 +78,18 @@ def _load_student(source: ModelSource, compute: Compute) -> tuple[Teacher, list[
     experts = [_load_expert(source.folder, k, teacher.network()) for k in range(source.student.expert_count)]
     identity = student_identity(source) | {"family": MODULE, "first_sample": teacher.first_sample}
     return teacher, [net.requires_grad_(False) for net in experts], identity
+
+
+def _load_expert(folder: Path, index: int, net: nn.Module) -> nn.Module:
+    """Load the weights of a student's expert into `net`, and return `net`."""
+    path = folder / f"expert_{index}.safetensors"
+    with explained(f"cannot load {path}"):
+        # Layers may have been compiled only when the file was saved, or only now. So names are matched without
+        # torch.compile's prefix.
+        name_in_net = {name.replace(COMPILED, ""): name for name in net.state_dict()}
+        weights = {name_in_net.get(name.replace(COMPILED, ""), name): x for name, x in load_file(path).items()}
+        copy_weights(weights, net)
+    return net
 
 
 def _warn_of_changed_code(teacher: ModuleTeacher, source: ModelSource) -> None:

@@ -9,6 +9,9 @@ Two things make this harder than loading one LoRA:
   switch files between steps. `transformer_of_expert` says which transformer of the base model each file changes.
 - If the user has merged a LoRA into the teacher ("the teacher's own LoRA"), the student's files include its changes.
   Not every program can load all of them, and the card then says so.
+
+The argument `teacher` is the base model. `teacher.experts` are its transformers, usually one, and `teacher.merged` has
+the changes of its own LoRA. `student.experts` has the index of the expert for each step, such as [0, 0, 1, 1].
 """
 
 from __future__ import annotations
@@ -114,7 +117,9 @@ def _lightx2v_section(teacher: PipelineTeacher, base_name: str, transformer_of_e
         task="i2v --image_path IMAGE" if teacher.first_frames else "t2v",
         base=_original_name(base_name),
     )
-    return text + LIGHTX2V_SKIPS if any(fine_tune.encoders for fine_tune in teacher.merged) else text
+    if any(fine_tune.encoders for fine_tune in teacher.merged):
+        text += LIGHTX2V_SKIPS
+    return text
 
 
 def _is_lora_student(teacher: PipelineTeacher) -> bool:
@@ -179,6 +184,7 @@ def _activation_code(teacher: PipelineTeacher, student: StudentFile) -> list[str
         ]
     if student.expert_count == 1:
         return ['pipe.set_adapters(["expert_1", "style"])']
+    # These lines change the variable `experts` that `_switching_code` has defined: an endless iterator, or else a list.
     if "callback_on_step_end" not in call_parameters(teacher.pipeline_class):
         return ['experts = ([expert, "style"] for expert in experts)']
     return ['experts = [[expert, "style"] for expert in experts]', "pipe.set_adapters(experts[0])"]
@@ -213,8 +219,8 @@ def _loading_code(
 def _scheduler_code(teacher: PipelineTeacher, scheduler: Any) -> str:
     """Return a Python expression that makes the student's scheduler.
 
-    It usually lists the options that differ from their defaults. A `StockTeacher` saves the scheduler in the student's
-    folder instead.
+    It usually lists the options that differ from their defaults. A `StockTeacher`, which serves pipelines that pdmd has
+    no special code for, saves the scheduler in the student's folder instead.
     """
     scheduler_class = type(scheduler)
     if isinstance(teacher, StockTeacher):

@@ -52,6 +52,7 @@ def from_model(teacher: PipelineTeacher, source: ModelSource, net: nn.Module, le
     `source` is the model to start from: an earlier student, or a pipeline.
     """
     student = source.student
+    # `bounds` are the noise levels between a model's networks, and `expert_at` returns the index of a level's network.
     expert = expert_at(level, student.bounds if student else teacher.bounds)
     if student and student.lora:
         _from_lora_student(source, teacher, net, expert, expert_at(level, teacher.bounds))
@@ -134,7 +135,8 @@ def _apply_change(teacher: PipelineTeacher, net: nn.Module, change: FineTune) ->
     differences = {f"{path}.weight": product(a, b) for path, (a, b) in change.factors.items()}
     for name, difference in (*differences.items(), *change.dense.items()):
         weight = net.get_parameter(name).data
-        weight.copy_(round_merged_weight(weight + difference.to(weight), teacher.experts[0].get_parameter(name).dtype))
+        dtype_in_run = teacher.experts[0].get_parameter(name).dtype
+        weight.copy_(round_merged_weight(weight + difference.to(weight), dtype_in_run))
 
 
 def _fill_adapter(net: Adapted, change: FineTune) -> None:

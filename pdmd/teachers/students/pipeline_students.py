@@ -7,6 +7,9 @@ A student consists of "experts", networks that each take some of its steps. `sav
 
 LoRA files apply to a "base", which is usually the teacher itself. But the user may have merged a LoRA into the base to
 make the teacher. The student's files then include that LoRA too, so that they work on the plain base.
+
+A `FineTune` holds what LoRAs change in one network: low-rank `factors`, `dense` differences, and changes of the text
+`encoders`. At the end of the file, `attach` loads a student's LoRA files as adapters on their base.
 """
 
 from __future__ import annotations
@@ -145,6 +148,7 @@ def save_pipeline(
     settings = teacher.student_settings(student.grid).stated
     (to / SETTINGS_FILE).write_text(json.dumps(settings, indent=1) + "\n")
     student.write(to)
+    # The model card's instructions depend on whether diffusers' pipeline has a slot for each expert.
     kind = "pipeline" if holds_all_experts(teacher, student) else "beside"
     (to / CARD).write_text(card(teacher, student, kind, dtype=str(dtype).removeprefix("torch.")), encoding="utf-8")
 
