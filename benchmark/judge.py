@@ -79,6 +79,120 @@ def judge(aligned: Aligned, gates: Gates | None = None, ballots: Ballots | None 
     return comparison
 
 
+def apply_rules(aligned: Aligned, gates: Gates) -> Comparison:
+    """Apply all rules, and return the comparison with their checks. The worst check is the comparison's `verdict`."""
+    results = aligned.results
+    check_gates(gates, results)
+    gates = without_idle_subject_gates(gates, aligned)  # no gate on a subject's motion if the base has none to lose
+    damage = judge_pairs(results, gates)  # looks for damage in each sample, against the base's sample for its prompt
+
+    # The gates on the metrics and on speed.
+    by_metric = {values.metric: values for values in aligned.values}
+    gates_for_size = for_small_frames(gates) if results.has_small_frames else gates
+    outcomes = decide(gates_for_size, by_metric, unjudged_gates(gates, aligned))
+    outcomes = tuple(_judged_both_ways(outcome, gates_for_size, aligned) for outcome in outcomes)
+    # A metric is "inflated" if it has risen too far to be believed, as artefacts can make the sharpness do.
+    changes, inflated = mark_inflated(changes_of(aligned, outcomes, gates.level), results)
+    timing = speedup(results.base.result.speed, results.student.result.speed)
+    checks = [outcome.as_check() for outcome in (*outcomes, *decide_speed(gates, timing))]
+
+    # The other findings, such as missing and damaged samples. The gates file can allow any of them, which then passes.
+    for check in *check_missing(results), *check_artefacts(results, gates), *damage.checks, *inflated:
+        checks.append(check.allowed() if gates.allows(check.name) else check)
+    comparison = Comparison(
+        schema_version=SCHEMA_VERSION,
+        suite=results.base.result.suite,
+        base=origin_of(results.base),
+        student=origin_of(results.student),
+        gates=gates.source,
+        level=gates.level,
+        changes=changes,
+        checks=tuple(with_repeats_marked(checks, damage.main_cause)),
+        notes=(*aligned.notes, *damage.notes, *aligned.background),
+        background=tuple(aligned.background),
+        same_files=results.same_files,
+        results=results,
+        coverage=coverage_of(results),
+        speedup=timing,
+        distance=distance_to_base(results),
+        follows_its_base=damage.follows_its_base,
+        shares_first_frames=damage.shares_first_frames,
+        tone=tone_of(results, gates.level),
+    )
+    return comparison.with_caveats(*caveats_of(aligned, gates, outcomes), *damage.caveats)
+
+
+def _all_gates(aligned: Aligned, gates: Gates | None) -> Gates:
+    """Return the given gates or the suite's defaults, plus a gate for each user's metric that states a margin."""
+    return with_user_gates(gates_for(aligned.results, gates), aligned.results)
+
+
+def _judge_by(aligned: Aligned, gates: Gates) -> Comparison:
+    """Apply the rules with the error rates of the student's round, against the base and the first baseline."""
+    overall_level = gates.level  # the confidence of all rounds together
+    round = aligned.results.student.result.round
+    if round:
+        gates = for_round(gates, round)
+    if aligned.first is None:
+        comparison = apply_rules(aligned, gates)
+    else:
+        comparison = _against_both_baselines(aligned, aligned.first, replace(gates, alpha_share=0.5))
+    if round:  # report the confidence that the user asked for, and not the round's stricter one
+        comparison = replace(comparison, level=overall_level)
+    if round and comparison.passed and not round.may_pass:  # too few prompts so far, so the pass becomes undecided
+        comparison = replace(comparison, checks=(*comparison.checks, TOO_EARLY))
+    if needs_network(aligned.results, gates, comparison.outcomes):  # only thumbnails have judged the diversity
+        comparison = replace(comparison, checks=(*comparison.checks, NEEDS_NETWORK))
+    return comparison
+
+
+def for_round(gates: Gates, round: Round) -> Gates:
+    """Return the gates for one round of --until-decided, which may use only its share of the error rates."""
+    return replace(gates, level=1 - round.error_share * (1 - gates.level), is_early=round.is_early)
+
+
+def _caveats_on_gates(comparison: Comparison, aligned: Aligned, gates: Gates) -> Iterator[Caveat]:
+    """Yield the caveats on the choice of gates. If they replace the default gates, the student is judged by both."""
+    yield from turned_off_gates(comparison, gates)
+    yield from other_gates_than_benchmark(aligned.results.student.result, gates)
+    yield from unapplied_gates(comparison, gates)
+    if gates.is_default or comparison.verdict == FAILED:
+        return
+    try:
+        by_default = _judge_by(aligned, _all_gates(aligned, None))
+    except UserError:  # the suite has no default gates, or the results have none of their metrics
+        return
+    yield from failures_by_default(by_default, gates)
+
+
+def _judged_both_ways(outcome: Outcome, gates: Gates, aligned: Aligned) -> Outcome:
+    """Return a gate's outcome, made stricter for a user's metric that does not say whether higher or lower is better.
+
+    pdmd takes a rise in such a metric for a gain. But the metric may be an error, for example, and a rise would then
+    pass wrongly. So the gate is decided again with the base and the student swapped. If that gives a worse status, the
+    user is asked for the direction: by a UserError if it fails, or else by a warning and an undecided outcome.
+    """
+    name = outcome.metric
+    code = code_in(aligned.results.student, name)  # None for pdmd's own metrics
+    if code is None or code.states_direction or not outcome.rows:
+        return outcome
+    swapped = {values.metric: replace(values, base=values.student, student=values.base) for values in aligned.values}
+    swapped_outcomes = decide(gates, {name: swapped[name]}, {})
+    status = next(other.status for other in swapped_outcomes if other.metric == name)
+    swapped_is_worse = WORST_FIRST.index(status) < WORST_FIRST.index(outcome.status)
+    if not swapped_is_worse:
+        return outcome
+    line = f'{name} = MetricSpec(unit="no unit", direction=..., of_sample={name})'
+    question = f'{name} may have risen, so its gate needs the better direction, "higher" or "lower"; write {line}'
+    if status == FAILED:
+        raise UserError(f"gates {gates.source}: {question} below the function (docs/own-metric.md)")
+    warn_once(question)
+    return Outcome(name, outcome.margin, outcome.require, status, question)
+
+
+# Several students against one base, for the table of `pdmd bench` and `pdmd report`
+
+
 @dataclass(frozen=True)
 class Verdict:
     """What `judge_all` found for one student. `status` is its verdict, such as "passed".
@@ -110,115 +224,6 @@ def judge_all(results: Mapping[str, SavedResult], gates: Gates | None = None) ->
         except UserError as error:
             verdicts[label] = Verdict(aligned, judge(aligned, NO_GATES), str(error), own_gates)
     return verdicts
-
-
-def _all_gates(aligned: Aligned, gates: Gates | None) -> Gates:
-    return with_user_gates(gates_for(aligned.results, gates), aligned.results)
-
-
-def _judge_by(aligned: Aligned, gates: Gates) -> Comparison:
-    """Apply the rules with the error rates of the student's round, against the base and the first baseline."""
-    overall_level = gates.level  # the confidence of all rounds together
-    round = aligned.results.student.result.round
-    if round:
-        gates = for_round(gates, round)
-    if aligned.first is None:
-        comparison = apply_rules(aligned, gates)
-    else:
-        comparison = _against_both_baselines(aligned, aligned.first, replace(gates, alpha_share=0.5))
-    if round:  # report the confidence that the user asked for, and not the round's stricter one
-        comparison = replace(comparison, level=overall_level)
-    if round and comparison.passed and not round.may_pass:  # too few prompts so far, so the pass becomes undecided
-        comparison = replace(comparison, checks=(*comparison.checks, TOO_EARLY))
-    if needs_network(aligned.results, gates, comparison.outcomes):
-        comparison = replace(comparison, checks=(*comparison.checks, NEEDS_NETWORK))
-    return comparison
-
-
-def apply_rules(aligned: Aligned, gates: Gates) -> Comparison:
-    """Apply all rules, and return the comparison with their checks. The worst check is the comparison's `verdict`."""
-    results = aligned.results
-    check_gates(gates, results)
-    gates = without_idle_subject_gates(gates, aligned)
-    damage = judge_pairs(results, gates)  # looks for damage in each sample, against the base's sample for its prompt
-
-    # The gates on the metrics and on speed.
-    by_metric = {values.metric: values for values in aligned.values}
-    gates_for_size = for_small_frames(gates) if results.has_small_frames else gates
-    outcomes = decide(gates_for_size, by_metric, unjudged_gates(gates, aligned))
-    outcomes = tuple(_judged_both_ways(outcome, gates_for_size, aligned) for outcome in outcomes)
-    changes, inflated = mark_inflated(changes_of(aligned, outcomes, gates.level), results)
-    timing = speedup(results.base.result.speed, results.student.result.speed)
-    checks = [outcome.as_check() for outcome in (*outcomes, *decide_speed(gates, timing))]
-
-    # The other findings, such as missing and damaged samples. The gates file can allow any of them, which then passes.
-    for check in *check_missing(results), *check_artefacts(results, gates), *damage.checks, *inflated:
-        checks.append(check.allowed() if gates.allows(check.name) else check)
-    comparison = Comparison(
-        schema_version=SCHEMA_VERSION,
-        suite=results.base.result.suite,
-        base=origin_of(results.base),
-        student=origin_of(results.student),
-        gates=gates.source,
-        level=gates.level,
-        changes=changes,
-        checks=tuple(with_repeats_marked(checks, damage.main_cause)),
-        notes=(*aligned.notes, *damage.notes, *aligned.background),
-        background=tuple(aligned.background),
-        same_files=results.same_files,
-        results=results,
-        coverage=coverage_of(results),
-        speedup=timing,
-        distance=distance_to_base(results),
-        follows_its_base=damage.follows_its_base,
-        shares_first_frames=damage.shares_first_frames,
-        tone=tone_of(results, gates.level),
-    )
-    return comparison.with_caveats(*caveats_of(aligned, gates, outcomes), *damage.caveats)
-
-
-def _caveats_on_gates(comparison: Comparison, aligned: Aligned, gates: Gates) -> Iterator[Caveat]:
-    """Yield the caveats on the choice of gates. If they replace the default gates, the student is judged by both."""
-    yield from turned_off_gates(comparison, gates)
-    yield from other_gates_than_benchmark(aligned.results.student.result, gates)
-    yield from unapplied_gates(comparison, gates)
-    if gates.is_default or comparison.verdict == FAILED:
-        return
-    try:
-        by_default = _judge_by(aligned, _all_gates(aligned, None))
-    except UserError:  # the suite has no default gates, or the results have none of their metrics
-        return
-    yield from failures_by_default(by_default, gates)
-
-
-def for_round(gates: Gates, round: Round) -> Gates:
-    """Return the gates for one round of --until-decided, which may use only its share of the error rates."""
-    return replace(gates, level=1 - round.error_share * (1 - gates.level), is_early=round.is_early)
-
-
-def _judged_both_ways(outcome: Outcome, gates: Gates, aligned: Aligned) -> Outcome:
-    """Return a gate's outcome, made stricter for a user's metric that does not say whether higher or lower is better.
-
-    pdmd takes a rise in such a metric for a gain. But the metric may be an error, for example, and a rise would then
-    pass wrongly. So the gate is decided again with the base and the student swapped. If that gives a worse status, the
-    user is asked for the direction: by a UserError if it fails, or else by a warning and an undecided outcome.
-    """
-    name = outcome.metric
-    code = code_in(aligned.results.student, name)  # None for pdmd's own metrics
-    if code is None or code.states_direction or not outcome.rows:
-        return outcome
-    swapped = {values.metric: replace(values, base=values.student, student=values.base) for values in aligned.values}
-    swapped_outcomes = decide(gates, {name: swapped[name]}, {})
-    status = next(other.status for other in swapped_outcomes if other.metric == name)
-    swapped_is_worse = WORST_FIRST.index(status) < WORST_FIRST.index(outcome.status)
-    if not swapped_is_worse:
-        return outcome
-    line = f'{name} = MetricSpec(unit="no unit", direction=..., of_sample={name})'
-    question = f'{name} may have risen, so its gate needs the better direction, "higher" or "lower"; write {line}'
-    if status == FAILED:
-        raise UserError(f"gates {gates.source}: {question} below the function (docs/own-metric.md)")
-    warn_once(question)
-    return Outcome(name, outcome.margin, outcome.require, status, question)
 
 
 # The first baseline. Each accepted baseline may have lost a little against the one before, and these losses add up.

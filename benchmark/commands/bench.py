@@ -8,7 +8,9 @@ teacher is the base, which is the result that the others are judged against.
 
 A model appears in two forms. A ModelSource is what the model's name stands for, and holds no loaded weights. A
 LazyModel is a row of the result table, and loads its weights when its turn comes. A "module" is the user's own network,
-wrapped in a FlowModel. Most imports stand inside the functions, so that `pdmd --help` starts quickly.
+wrapped in a FlowModel. A `Call` holds what only the Python function `pdmd.bench` can pass, such as models in memory.
+
+Most imports stand inside the functions, so that `pdmd --help` starts quickly.
 """
 
 from __future__ import annotations
@@ -124,6 +126,7 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Meas
     names_to_load = [name for name in options.model or [] if name not in call.in_memory]
     if options.model:  # the name RUN/checkpoints stands for each checkpoint in that folder
         options = replace(options, model=with_each_checkpoint(options.model))
+    # --teacher gives either the user's own module, or the new place of a teacher that has moved since training.
     own_teacher, moved_teacher = read_teacher_option(call.teacher or options.teacher)
     sources = find_models(options, call, own_teacher, moved_teacher)
 
@@ -326,9 +329,10 @@ def _with_base(request: Request, sources: Sequence[ModelSource], is_dry_run: boo
 
 
 def _with_folders(requests: list[Request]) -> list[Request]:
-    """Return the requests with the folders of --media, which are read once for all suites, and like the base.
+    """Return the requests with the listed files of each folder of --media, so that all suites share one reading.
 
-    If there are only such folders, and their images are previews of their videos, the diversity suite compares clips.
+    A folder may hold both videos and images, and the base then decides which are the samples. If only folders are
+    measured, and their images are previews of their videos, the diversity suite compares clips.
     """
     from ..results.saved import read_saved
     from ..samples.folder import read_folders, suite_for_folders
@@ -336,6 +340,7 @@ def _with_folders(requests: list[Request]) -> list[Request]:
     first = requests[0]
     if not first.media:
         return requests
+    # The base is either the `stored` result of an earlier run, or one of the folders, which is then read first.
     stored = read_saved(first.base_file) if first.base_file and first.base not in first.names else None
     bases = [path for path, name in zip(first.media, first.media_names, strict=True) if name == first.base]
     folders = read_folders([*bases, *first.media], stored.samples if stored else (), first.images)

@@ -33,7 +33,11 @@ SETS_PAGE = "compare-sets.html"
 
 @dataclass(frozen=True)
 class Pages:
-    """The page goes to --html. Without it, each kind of comparison has a default place."""
+    """The place of a comparison's page. It is --html, or else a default place for each kind of comparison.
+
+    The fields are the command's arguments and options. compare.py calls the method for its kind of comparison:
+    `by_prompt`, `of_same_seed` or `of_sets`.
+    """
 
     sides: Sequence[Path]
     html: Path | None
@@ -43,7 +47,8 @@ class Pages:
     accept: bool
 
     def by_prompt(self, comparison: Comparison) -> Sequence[Path]:
-        """Return the page and its copies. Two stored results get no page by default."""
+        """Return the page and its copies. By default they go next to the results that the comparison had to measure,
+        so two stored results get no page."""
         from ..render.comparison_report.comparison_page import paths_in
 
         if self.html:
@@ -52,6 +57,7 @@ class Pages:
         return paths_in(folder, comparison) if folder else []
 
     def of_same_seed(self, comparison: SameSeedComparison, even_if_passed: bool) -> Path | None:
+        """Return the page, or None: a check that has passed gets no page unless the user has asked for it."""
         if self.html:
             return self.html
         needs_page = self.out or even_if_passed or not comparison.passed
@@ -65,10 +71,12 @@ class Pages:
         return same_seed_page(self.sides, self.out) if self.is_same_seed_check and not self.html else None
 
     def removing_defaults_on_error(self) -> AbstractContextManager[None]:
+        """Return a context that deletes these sides' earlier pages from the default places if its block raises."""
         may_write_into_result_folder = not (self.html or self.accept or self.is_same_seed_check)
         return removing_pages_on_error(self.sides if may_write_into_result_folder else (), self.out, self.suite)
 
     def _folder_of_new_results(self, comparison: Comparison) -> Path | None:
+        """Return the folder into which the comparison has measured a side, or None if both sides were stored."""
         from ..results.saved import locate
 
         for result in comparison.results.base.path, comparison.results.student.path:
@@ -76,6 +84,18 @@ class Pages:
             if is_newly_measured:
                 return result.parents[1]  # the result is FOLDER/NAME/result.json
         return None
+
+
+def same_seed_page(sides: Sequence[Path], out: Path | None) -> Path:
+    """Return where the check of samples from the same seed writes its page if --html is not given."""
+    from ..compare.same_seed import FOLDER, names_of
+    from ..render.comparison_report.comparison_page import file_name
+
+    names = names_of(sides)
+    return out / file_name([FOLDER.name, *names]) if out else FOLDER / file_name(names)
+
+
+# --- Removing the files of an earlier comparison
 
 
 def remove_answers(paths: Sequence[Path | None]) -> None:
@@ -86,15 +106,6 @@ def remove_answers(paths: Sequence[Path | None]) -> None:
     for path in paths:
         if path and path != Path("-"):
             remove_output(path, COMPARISON)
-
-
-def same_seed_page(sides: Sequence[Path], out: Path | None) -> Path:
-    """Return where the check of samples from the same seed writes its page if --html is not given."""
-    from ..compare.same_seed import FOLDER, names_of
-    from ..render.comparison_report.comparison_page import file_name
-
-    names = names_of(sides)
-    return out / file_name([FOLDER.name, *names]) if out else FOLDER / file_name(names)
 
 
 @contextmanager

@@ -3,6 +3,9 @@
 The samples are made one at a time, so each equals what `pdmd sample --prompt` gives for its seed. The command
 calls `check_prompts` before it loads the model, and then `sample_prompts`. An Outline is what is known of a model
 before it is loaded. A Generation is the plan of all samples: the model, the prompts and their seeds.
+
+A model with `first_frames` takes an input image for each prompt. A test world is a built-in toy such as `sprites`,
+which can draw such images from their descriptions.
 """
 
 from __future__ import annotations
@@ -55,6 +58,7 @@ class PromptJob:
 def check_prompts(job: PromptJob, outline: Outline | None) -> None:
     """Raise UserError for the bad input that shows before the model is loaded, and warn of what the file leaves out."""
     _check_folder(job.out)
+    # The prompts are read only for their errors and warnings.
     if outline:
         _prompts_for(outline, job)
     else:
@@ -114,7 +118,11 @@ def _plan(model: Any, job: PromptJob) -> Generation:
 
 
 def _suite(model: Any, job: PromptJob, own_length: int) -> Suite:
-    """Return a suite without metrics. It has the name of the suite that measures such samples by default."""
+    """Return a Suite, which is how a Generation takes its seeds and the length of its samples.
+
+    This suite has no metrics, and is named after the suite that would measure such samples by default. `own_length` is
+    the number of frames that the model makes without --frames.
+    """
     length = job.frames or own_length
     clip_suite = FIRST_FRAMES if model.first_frames else MOTION.name
     return Suite(
@@ -145,6 +153,7 @@ def _prompts_for(model: Any, job: PromptJob) -> PromptSet:
             raise UserError(f"model {model.name} takes no --image")
         return prompts
 
+    # The input images come from the files that the prompt file names, from --image, or from a test world.
     with_images = first_frames.named_files(prompts, job.file, edits=model.frames == 1)
     if with_images and job.images:
         raise UserError(f"{job.file} names an image for each prompt; leave out --image")

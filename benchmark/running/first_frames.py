@@ -10,6 +10,9 @@ A run calls `with_first_frames`, which takes them from one of three places:
 To fill such a folder, `pdmd bench prepare-i2v` calls `prepare`. A prompt's `image` field describes its first frame in
 words, and a text-to-image or text-to-video model gets this description as its prompt. The frames are generated like
 samples: resumable, sharded across ranks, and hashed in manifest.jsonl.
+
+A `Generation` is the plan of what one model samples: its suite, prompts and seeds. A model's `first_frames` says that
+it takes an input image. If its `frames` is 1 too, it makes single images, and so is an editing model.
 """
 
 from __future__ import annotations
@@ -89,6 +92,9 @@ def with_first_frames(
     return replace(generation, prompts=attach(_with_descriptions(generation), folder, command))
 
 
+# --- 1. From a folder
+
+
 def attach(prompts: PromptSet, folder: Path, command: str = "") -> PromptSet:
     """Return the prompts with their first frames from a folder.
 
@@ -97,6 +103,7 @@ def attach(prompts: PromptSet, folder: Path, command: str = "") -> PromptSet:
 
     Raises UserError if a frame is missing, unreadable or damaged, or if it belongs to another prompt.
     """
+    # Match the folder's files to the prompts that the frames were made from.
     frame_prompts = {}
     for prompt in prompts.prompts:  # a prompt that describes no first frame is matched by its own text
         frame_prompts[prompt.id] = first_frame_prompt(prompt, prompts.domain) if prompt.image else prompt
@@ -110,6 +117,7 @@ def attach(prompts: PromptSet, folder: Path, command: str = "") -> PromptSet:
         files = images.with_any_sample(all_images(images.listing)).files
         matched = match_names(files, replace(prompts, prompts=tuple(frame_prompts.values())))
 
+    # Give each prompt its file.
     frames = {sample.id: sample for sample in matched.samples}
     media = SampleFolder(folder, FIRST_FRAMES, folder.name, prompts.domain, matched.samples)
     with_frames = []
@@ -133,13 +141,7 @@ def _missing_frame(folder: Path, prompt: Prompt, matched: Match, command: str) -
     return f"{folder} has no first frame of prompt {prompt.id}{unused}; {advice}"
 
 
-def _first_frame(names: Sequence[str], folder: Path) -> FirstFrame:
-    """Return the FirstFrame for these files in `folder`. Any files after the first are further references of an
-    edit."""
-    paths = [typed_path(name, folder) for name in names]
-    for path in paths:
-        read_video(path)  # raises for a missing or unreadable file
-    return FirstFrame(paths[0], " ".join(map(digest, paths)), tuple(paths[1:]))
+# --- 2. From the files that a prompt file names
 
 
 def named_files(prompts: PromptSet, file: Path | None, edits: bool = False) -> PromptSet | None:
@@ -190,9 +192,21 @@ def _with_named_images(prompt: Prompt, names: Sequence[str], file: Path, edits: 
     return replace(prompt, first_frame=_first_frame(names, file.parent))
 
 
+def _first_frame(names: Sequence[str], folder: Path) -> FirstFrame:
+    """Return the FirstFrame for these files in `folder`. Any files after the first are further references of an
+    edit."""
+    paths = [typed_path(name, folder) for name in names]
+    for path in paths:
+        read_video(path)  # raises for a missing or unreadable file
+    return FirstFrame(paths[0], " ".join(map(digest, paths)), tuple(paths[1:]))
+
+
 def _missing_image(file: Path, prompt: Prompt, name: str) -> str:
     path = typed_path(name, file.parent)
     return f"{file}: prompt {prompt.id} has no image file {path}; correct its path, which is relative to {file.name}"
+
+
+# --- 3. From a test world's renderer
 
 
 class Renders:

@@ -4,9 +4,11 @@ Values can be compared only if they come from the same estimator and the same we
 measured on a laptop has its optical flow from OpenCV's DIS. A student must then be measured by DIS too, even on a
 machine that has RAFT's weights.
 
-So a run follows its stored base, which is a result of an earlier run. Without one, it follows the gates, each of which
-names a metric and says how much of it may be lost. Only if neither decides do the weights on the machine decide. The
-first three of these functions run before the first sample, and none downloads anything:
+So a run follows its "stored base", which is a result of an earlier run. Without a stored base, the run follows the
+gates, each of which names a metric and says how much of it may be lost. If the gates leave the choice open too, the run
+uses whatever weights the machine has.
+
+There are four entry points, which do not depend on each other. The first three run before the first sample:
 
     with_chosen_flow     chooses the `flow`, which is the name of an estimator: RAFT, or a version of DIS
     check_weights        refuses networks that are lacking, or whose weights differ from the base's
@@ -40,6 +42,8 @@ from ..scoring.scorer import Scorer
 from .networks import networks_of_metrics
 from .request import Request, suite_in
 
+# --- The estimator of optical flow
+
 
 def with_chosen_flow(request: Request, folders: Sequence[SampleFolder], gates: Gates | None) -> Request:
     """Return the request with the version of DIS that its stored base or its `gates` call for.
@@ -48,6 +52,7 @@ def with_chosen_flow(request: Request, folders: Sequence[SampleFolder], gates: G
     UserError if the options, the base and the gates call for different estimators.
     """
     base = stored_base_of(request)
+    # `asked_flow` is what the options ask for, and `base_flow` is what has measured the base. Either may be None.
     asked_flow = RAFT if request.dynamic_degree == "vbench" else request.flow  # VBench's dynamic degree needs RAFT
     base_flow = flow_of(base) if base else None
     if base and asked_flow and base_flow and asked_flow != base_flow:
@@ -131,6 +136,9 @@ def _gates_call_for_dis(flow_gates: Sequence[Gate]) -> bool:
     return all(gate.metric.endswith(DIS) for gate in required or flow_gates)
 
 
+# --- The weights of the metrics' networks
+
+
 def check_weights(
     request: Request, folders: Sequence[SampleFolder], networks: Mapping[str, Any], gates: Gates | None
 ) -> None:
@@ -138,9 +146,6 @@ def check_weights(
 
     Raises UserError if a network that they call for is lacking, or has other weights than it had for the base. Also
     prints which of the metrics from the Phased DMD paper a model will lack.
-
-    SOURCES describes the weights of each network. There, `required` marks the networks of the paper's metrics. It has
-    nothing to do with a required gate, which is a gate that is not optional.
     """
     wanted = networks_of_metrics(request, folders)
     lacking = [name for name in SOURCES if name in wanted and name not in networks]
@@ -149,10 +154,10 @@ def check_weights(
 
     for metric in request.needed:  # the metrics with gates that are not optional
         name = spec(metric).network
-        if name in lacking and SOURCES[name].required and not metric.endswith(DIS):
+        if name in lacking and _is_of_paper(name) and not metric.endswith(DIS):
             raise UserError(f"there is a gate for {metric!r}, but {missing_reason(name)}; {_how_to_get([name])}")
 
-    paper_networks = [name for name in lacking if SOURCES[name].required]
+    paper_networks = [name for name in lacking if _is_of_paper(name)]
     has_real_model = any(not domain_of(model.domain).is_world for model in request.models)  # not a built-in toy
     if paper_networks and has_real_model and not request.quiet:
         # The keys of STAND_INS are the paper's metrics.
@@ -170,9 +175,9 @@ def _check_against_base(
     Raises UserError if a network of the paper's metrics has other weights, or if the comparison needs it and it is
     lacking. If any other network is needed and lacking, there is only a warning that its gate will fail.
     """
-    to_match = networks_to_match(base, gates)
+    to_match = networks_to_match(base, gates)  # the base's networks that the comparison needs for the student too
     _check_alternatives(base, networks, to_match.intersection(lacking))
-    paper_networks = [name for name in lacking if name in to_match and SOURCES[name].required]
+    paper_networks = [name for name in lacking if name in to_match and _is_of_paper(name)]
     if paper_networks:
         titles = " and ".join(map(with_size, paper_networks))
         raise UserError(
@@ -182,12 +187,17 @@ def _check_against_base(
         source = SOURCES[name]
         if name in lacking and name in to_match:
             warn(f"a gate will fail, since {base.path} was measured with {source.what}, and this run is not")
-        elif source.required and _has_other_weights(networks, name, record):
+        elif _is_of_paper(name) and _has_other_weights(networks, name, record):
             file = Path(str(record.get("weights") or record.get("trunk_weights"))).name
             raise UserError(
                 f"not comparable: {base.path} was measured with other {source.name} weights than {networks[name].path}"
                 f"; name its {file} (sha256 {str(record['sha256'])[:8]}) with --weights {name}=PATH"
             )
+
+
+def _is_of_paper(network: str) -> bool:
+    """Return whether a network measures one of the Phased DMD paper's metrics. The other networks are optional."""
+    return SOURCES[network].required
 
 
 def _has_other_weights(networks: Mapping[str, Any], name: str, record: Mapping[str, Any]) -> bool:
@@ -214,6 +224,9 @@ def _check_alternatives(base: SavedResult, networks: Mapping[str, Any], lacking:
 def _how_to_get(names: Sequence[str]) -> str:
     own_files = " ".join(f"--weights {name}=PATH" for name in names)
     return f"add --fetch or {own_files}, or run: {' && '.join(map(fetch_command, names))}"
+
+
+# --- Metrics that are left out
 
 
 def check_without(request: Request, gates: Gates | None) -> None:
@@ -251,10 +264,12 @@ def check_keeps_gates_of(base: SavedResult, request: Request, gates: Gates | Non
 
 
 def _all_gates(request: Request, gates: Gates) -> Gates:
+    """Return a file's gates, together with the suite's default gates if the file extends these."""
     return extended(gates, request.suite.name, request.suite.metrics) if gates.extends_default else gates
 
 
 def _further_metrics(without: Sequence[str]) -> list[str]:
+    """Return the other metrics that --without leaves out, because they share a network with a metric that it names."""
     names = []
     for name, row in METRICS.items():
         is_only_for_sets = row.network == "dinov2" and name not in CONTENT
@@ -275,7 +290,7 @@ def keeping_cached_flow(request: Request, folder: SampleFolder, scorer: Scorer) 
         return scorer
     names = tuple(name for name in scorer.suite.metrics if name != SUBJECT_MOTION)
     without_subject = replace(scorer, suite=replace(scorer.suite, metrics=names))
-    caches = []
+    caches = []  # the cache of scores with the metric, and the cache without it
     for candidate in scorer, without_subject:
         built_in = [metric for metric in candidate.metrics_for(folder) if not metric.user]
         caches.append(candidate.cache_for(folder, built_in))

@@ -1,6 +1,8 @@
 """Loads the metrics of `--metric FILE.py:NAME` and of `metrics=[...]`, and refuses those that cannot work.
 
-The user gives a plain function of one sample, or a MetricSpec. Each becomes a UserMetric, which has three checksums:
+The user gives a plain function of one sample, or a MetricSpec, which is such a function with its unit, its direction
+and its margin (the loss that a comparison allows). `load_metrics` turns each into a UserMetric, which the scoring then
+calls. A UserMetric has three checksums:
 
 cache_key     decides whether cached scores can be reused. Any edit of the metric's files changes it
 code          decides whether two stored results have measured the same thing. It ignores edits that change no value,
@@ -79,6 +81,9 @@ def load_metrics(metrics: Sequence[Any]) -> tuple[UserMetric, ...]:
             raise UserError(f"{metric.source}: another metric is called {metric.name} too; leave one out, or rename it")
         by_name[metric.name] = metric
     return tuple(by_name.values())
+
+
+# --- A metric in a file
 
 
 def file_and_name(text: str) -> tuple[Path, str]:
@@ -174,6 +179,9 @@ def _is_any_imported(files: Sequence[Path], modules: Sequence[ModuleType]) -> bo
     return not imported.isdisjoint(files)
 
 
+# --- A metric that is passed from Python
+
+
 def _from_memory(metric: Any) -> UserMetric:
     """Return the UserMetric for a function or a MetricSpec that was passed in a call from Python.
 
@@ -207,6 +215,9 @@ def _checksum_of_function(formula: Callable[..., Any]) -> str:
         return json_sha256(code)
     bound = [*(formula.__defaults__ or ()), *inspect.getclosurevars(formula).nonlocals.values()]
     return json_sha256([code, plain_values(bound)])
+
+
+# --- Whether pdmd can measure and judge a metric
 
 
 def _checked_spec(metric: Any, name: str, source: str) -> MetricSpec:
@@ -268,6 +279,9 @@ def _taken_names() -> set[str]:
     columns = {*statistics.values(), *(field.name for field in fields(Item)), "image"}
     metrics = METRICS.keys() - {SUBJECT_MOTION}  # a user's metric may have had that name before pdmd's own did
     return {*metrics, *names_of_counts(), *columns, *PROVENANCE_KEYS.split(), USER_CODE}
+
+
+# --- Whether a stored result has these metrics already
 
 
 def check_measured(saved: SavedResult, metrics: Sequence[UserMetric]) -> None:

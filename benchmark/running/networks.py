@@ -7,6 +7,7 @@ The networks for the metrics of the Phased DMD paper are required, so their fail
 optional. If an optional network fails, a NetworkError takes its place in `networks`, and the run continues without its
 metrics. A network whose weights are simply absent has no entry.
 
+`request` has the options of the run. SOURCES describes the weights of each network that can be downloaded.
 `media_folders` are folders of samples that other tools have made. A domain says which prompts some samples show: "open"
 for real models, or a test world, which is a built-in toy such as `sprites`.
 """

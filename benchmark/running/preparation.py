@@ -55,8 +55,8 @@ def prepare_run(
 ) -> tuple[list[Generation], dict[str, Any]]:
     """Load and check everything that could fail before the first sample. Raises UserError for bad input.
 
-    Returns what each model has to generate, and the first value of `Session.networks`. Only rank 0 loads the networks
-    here, to try them out. If the models need the same GPU, the networks are then unloaded.
+    Returns what each model has to generate, and the `networks`. In a distributed run, only rank 0 loads them here, to
+    try them out. If the models need the same GPU, the networks are then unloaded, and only their failures are returned.
     """
     suite, shard = request.suite, request.shard
     networks = networks_for_trial(request, folders) if shard.rank == 0 else {}

@@ -200,7 +200,7 @@ class Request:
         if self.shard.rank > 0:
             return
         for name, folder in zip(self.media_names, folders, strict=True):
-            inventory = folder.inventory
+            inventory = folder.inventory  # which files are samples, and why the others were left out
             assert inventory, "the folders are those of match_media"
             for warning in inventory.warnings:
                 warn(warning)
@@ -208,7 +208,8 @@ class Request:
             if with_matching:
                 line += f"; {how_matched(folder)}"
             has_news = with_matching or not inventory.is_plain
-            if inventory.frozen or inventory.has_severity("warning"):
+            takes_images_for_clips = bool(inventory.frozen)
+            if takes_images_for_clips or inventory.has_severity("warning"):
                 warn(line)
             elif inventory.has_severity("notable") or (has_news and not self.quiet):
                 log(line)

@@ -1,7 +1,10 @@
 """Converts and checks the settings that are passed by keyword to the benchmark's Python functions.
 
-A caller may pass a str for a path, or a single value where a list is expected. A converter takes the setting's name and
-its value, and raises UserError for a value of the wrong type.
+A caller may pass a str for a path, or a single value where a list is expected. For example, `converted` turns
+{"out": "bench", "steps": 4} into {"out": Path("bench"), "steps": [4]}.
+
+Each setting has a converter in the table at the end. A converter takes the setting's name and its value, and raises
+UserError for a value of the wrong type.
 """
 
 from __future__ import annotations
@@ -30,6 +33,25 @@ from pdmd.io.arguments import (
 from pdmd.io.files import named_files
 
 T = TypeVar("T")
+
+
+def converted(settings: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the settings in the types that pdmd uses, without those that are None. Raises UserError for a value of the
+    wrong type."""
+    values = {}
+    for name, value in settings.items():
+        if value is not None:
+            values[name] = CONVERTERS[name](name, value) if name in CONVERTERS else value
+    return values
+
+
+def checked(function: str, settings: Mapping[str, Any], known: Iterable[str]) -> dict[str, Any]:
+    """Return the `converted` settings that were passed to the named `function`. Raises UserError if a setting is not
+    among the `known` names."""
+    names = list(dict.fromkeys(known))
+    for name in settings:
+        check_known(f"{function}: unknown setting {name!r}", name, names)
+    return converted(settings)
 
 
 def _one_or_more(name: str, values: Any, convert: Callable[[str, Any], T]) -> list[T]:
@@ -105,22 +127,3 @@ def _converters_by_setting() -> dict[str, Callable[[str, Any], Any]]:
 
 #: The converter of each setting. A setting that is one of pdmd's own objects, such as `codec`, has no converter.
 CONVERTERS = _converters_by_setting()
-
-
-def converted(settings: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the settings in the types that pdmd uses, without those that are None. Raises UserError for a value of the
-    wrong type."""
-    values = {}
-    for name, value in settings.items():
-        if value is not None:
-            values[name] = CONVERTERS[name](name, value) if name in CONVERTERS else value
-    return values
-
-
-def checked(function: str, settings: Mapping[str, Any], known: Iterable[str]) -> dict[str, Any]:
-    """Return the `converted` settings that were passed to the named `function`. Raises UserError if a setting is not
-    among the `known` names."""
-    names = list(dict.fromkeys(known))
-    for name in settings:
-        check_known(f"{function}: unknown setting {name!r}", name, names)
-    return converted(settings)

@@ -1,7 +1,10 @@
 """Times a model while it generates a suite's samples, to give the speed that its result reports.
 
+models.py calls `generate_and_time` in place of a plain `generate`. It hands the model a stopwatch, on which the model
+times its text encoder, its denoising and its decoder. A `Speed` has the seconds that each of these takes for a sample.
+
 Only the batches that are really generated are timed, and never the samples that are reused from an earlier run. With
---until-decided, the speed covers all rounds.
+--until-decided, prompts are added in rounds, and the speed covers all rounds.
 """
 
 from __future__ import annotations

@@ -5,7 +5,9 @@ a failed training often ends in such clips. The metrics of motion are still repo
 each clip also gets a second set of values, in which such pairs of frames count as standing still. Comparisons between
 models use that second set.
 
-score.py gets the flow of every clip from `flow_pairs`, which runs the estimator and marks such pairs as `blank`.
+score.py gets the flow of every clip from `flow_pairs`, which runs the estimator and marks such pairs as `blank`. To
+decide that, each frame is reduced to its `Structure`: a small blurred picture without its smooth background. A pair is
+marked if these structures show `nothing_to_follow`, or if its flow is large but `explains_nothing` of their difference.
 """
 
 from __future__ import annotations
@@ -43,7 +45,8 @@ def flow_pairs(frames: Iterable[np.ndarray], estimator: FlowEstimator, interval:
     """Yield the estimator's flow between neighbouring frames, and between every `interval`-th frame.
 
     If the estimator guesses on blank frames, each pair's `blank` says whether its flow is such a guess. A pair of
-    neighbouring frames also has their `pictures`. Raises ValueError if the estimator fails on the clip.
+    neighbouring frames also gets both frames as small grey `pictures`, for the metrics that check the flow against
+    them. Raises ValueError if the estimator fails on the clip.
     """
     pictures: deque[np.ndarray] = deque()  # of the frames whose pairs are still to come
 
@@ -53,7 +56,9 @@ def flow_pairs(frames: Iterable[np.ndarray], estimator: FlowEstimator, interval:
             yield frame
 
     for pair in marked_pairs(watched_frames(), estimator, interval):
-        yield replace(pair, pictures=(pictures.popleft(), pictures[0])) if pair.stride == 1 else pair
+        if pair.stride == 1:  # the frames are neighbours
+            pair = replace(pair, pictures=(pictures.popleft(), pictures[0]))
+        yield pair
 
 
 def marked_pairs(frames: Iterable[np.ndarray], estimator: FlowEstimator, interval: int) -> Iterator[PairFlow]:
@@ -156,6 +161,7 @@ def structure(frame: np.ndarray) -> Structure:
     grain_tolerance = DEVIATIONS * min(grain, MAX_GRAIN) / width  # the blur divides the grain by its width
 
     rows, columns = blurred.shape[:2]
+    # The background is the polynomial that fits best, first along each column and then along each row.
     background = np.einsum("ij,jkc,kl->ilc", _smoothing(rows), blurred, _smoothing(columns), optimize=True)
     return Structure(
         detail=np.ascontiguousarray(blurred - background),

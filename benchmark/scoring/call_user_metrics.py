@@ -7,8 +7,14 @@ returns a meter, which is then fed the clip's optical flow.
 Unlike pdmd's own formulas, a user's formula need not be thread-safe, and it gets its frames as an array. Any error in
 it ends the run, with a message that names the metric's file and the sample.
 
-The entry point is `UserMetric.guarded_spec`. A sample's "facts" are notes that a formula may leave beside its value,
-and that become columns of items.csv.
+The entry point is `UserMetric.guarded_spec`. A call of the formula that it returns goes through these layers:
+
+    _repeated_if_needed  calls again with a fallback, such as gradients, if the call has failed
+    _of_sample           takes the lock, and prepares the view (or `_of_seeds`, or `_GuardedMeter`)
+    value                checks that the result is one finite number
+    running_on           runs the user's code, and turns its errors into a MetricError
+
+A sample's "facts" are notes that a formula may leave beside its value, and that become columns of items.csv.
 """
 
 from __future__ import annotations
@@ -144,47 +150,6 @@ class UserMetric:
         """Return a sample's path in a form that is valid where the formula is called."""
         return path.absolute() if path and self._uses_own_directory else path
 
-    def warn_of_inputs(self, items: Sequence[Item]) -> None:
-        """Warn if the formula has read a prompt that was not known, or has got only the middle frames of clips."""
-        lacked_prompt = {item.facts.get(self.name + LACKED_PROMPT) for item in items}  # see `watching_prompt`
-        if 1 in lacked_prompt:
-            warn_once(f"{self.source} reads the prompt, but got an empty one; {NAME_THE_PROMPTS}")
-        elif 0 in lacked_prompt:
-            warn_once(f"{self.source} gets each file's name as its prompt; if that is wrong, {NAME_THE_PROMPTS}")
-        if self.spec.of_seeds and any(item.frames > 1 for item in items):
-            warn_once(f"{self.source} gets the middle frame of each clip; only of_sample gets whole clips")
-
-    def check_has_values(self, name: str, groups: Sequence[PromptScore]) -> None:
-        """Raise MetricError if the formula has given no value for any readable sample. `name` is the metric's name in
-        the result.
-
-        Two cases get only a warning:
-
-        - The metric needs prompts and got none, and it has no margin. It then cannot fail a comparison, so its missing
-          values cannot hide a failure.
-        - The first sample without a value is blank. The fault is then the model's, and a comparison will report it.
-        """
-        readable: list[Item | PromptScore] = []
-        for group in groups:
-            readable += [item for item in group.items if item.frames]
-        readable += [group for group in groups if all(item.frames for item in group.items)]
-        failed = [score for score in readable if name in score.problems]
-        if not failed or any(name in score.values for score in readable):
-            return
-
-        example = failed[0] if isinstance(failed[0], Item) else failed[0].items[0]
-        problem = f"{self.source} has no value for any sample, such as {example.file} ({failed[0].problems[name]})"
-        lacks_prompts = self.spec.needs_prompt and not example.prompt
-        is_blank = set(str(example.statistics.get("look"))) == {"0"}  # "look" is a thumbnail in hexadecimal digits
-        if lacks_prompts:
-            if self.spec.margin:
-                raise MetricError(f"{problem}; {NAME_THE_PROMPTS}")
-            warn_once(f"{problem}; {NAME_THE_PROMPTS}")
-        elif is_blank:
-            warn_once(f"{problem}; that sample is blank")
-        else:
-            raise MetricError(f"{problem}; it must return a number")
-
     def value(self, formula: Callable[[], Any], sample: str, facts: dict[str, Any]) -> float:
         """Call the formula, and return its number. `sample` is what messages call the sample.
 
@@ -249,6 +214,51 @@ class UserMetric:
         lines = [frame.lineno for frame in frames if frame.filename == self.file]
         where = f" in line {lines[-1]}" if lines else ""
         return f"{type(error).__name__}{where}: {first_line(error)}"
+
+    # score.py calls these two once it has measured a whole folder.
+
+    def warn_of_inputs(self, items: Sequence[Item]) -> None:
+        """Warn if the formula has read a prompt that was not known, or has got only the middle frames of clips."""
+        # `watching_prompt` has noted 1 if the formula read an empty prompt, and 0 if it read the file's name instead.
+        lacked_prompt = {item.facts.get(self.name + LACKED_PROMPT) for item in items}
+        if 1 in lacked_prompt:
+            warn_once(f"{self.source} reads the prompt, but got an empty one; {NAME_THE_PROMPTS}")
+        elif 0 in lacked_prompt:
+            warn_once(f"{self.source} gets each file's name as its prompt; if that is wrong, {NAME_THE_PROMPTS}")
+        if self.spec.of_seeds and any(item.frames > 1 for item in items):
+            warn_once(f"{self.source} gets the middle frame of each clip; only of_sample gets whole clips")
+
+    def check_has_values(self, name: str, groups: Sequence[PromptScore]) -> None:
+        """Raise MetricError if the formula has given no value for any readable sample. `name` is the metric's name in
+        the result.
+
+        Two cases get only a warning:
+
+        - The metric needs prompts and got none, and it has no margin. It then cannot fail a comparison, so its missing
+          values cannot hide a failure.
+        - The first sample without a value is blank. The fault is then the model's, and a comparison will report it.
+        """
+        # A value belongs either to a sample (Item) or to a prompt's group of samples (PromptScore), so look at both.
+        readable: list[Item | PromptScore] = []
+        for group in groups:
+            readable += [item for item in group.items if item.frames]
+        readable += [group for group in groups if all(item.frames for item in group.items)]
+        failed = [score for score in readable if name in score.problems]
+        if not failed or any(name in score.values for score in readable):
+            return
+
+        example = failed[0] if isinstance(failed[0], Item) else failed[0].items[0]
+        problem = f"{self.source} has no value for any sample, such as {example.file} ({failed[0].problems[name]})"
+        lacks_prompts = self.spec.needs_prompt and not example.prompt
+        is_blank = set(str(example.statistics.get("look"))) == {"0"}  # "look" is a thumbnail in hexadecimal digits
+        if lacks_prompts:
+            if self.spec.margin:
+                raise MetricError(f"{problem}; {NAME_THE_PROMPTS}")
+            warn_once(f"{problem}; {NAME_THE_PROMPTS}")
+        elif is_blank:
+            warn_once(f"{problem}; that sample is blank")
+        else:
+            raise MetricError(f"{problem}; it must return a number")
 
 
 def _advice_on(error: BaseException, directory: Path, may_need_gradients: bool) -> str:

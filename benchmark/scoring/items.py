@@ -1,6 +1,8 @@
 """The containers that score.py fills with values, and the CSV files that are made from them.
 
-An Item is one sample, a PromptScore is a group of samples, and Scored is a whole folder.
+An Item is one sample, a PromptScore is a group of samples, and Scored is a whole folder. For each metric, an Item or a
+PromptScore gets either a value or a "problem", which is a sentence that says why there is no value. `record` stores one
+or the other.
 """
 
 from __future__ import annotations

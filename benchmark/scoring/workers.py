@@ -1,4 +1,8 @@
-"""Measures several samples in parallel threads, on all cores that this process may use."""
+"""Measures several samples in parallel threads, on all cores that this process may use.
+
+`in_parallel` is a parallel map with a progress bar. A clip can take minutes, so each task also reports its own progress
+through a `TaskProgress`. That report is also where a running task is stopped after an error or Ctrl-C.
+"""
 
 from __future__ import annotations
 

@@ -43,6 +43,7 @@ def score_reading(
     reader = folder.reader
     assert reader
     formulas = {metric.name: metric.spec.of_reading for metric in metrics if metric.spec.of_reading}
+    # Read the sample. Its facts become columns of items.csv, and each metric of the reading gets its value.
     try:
         reading = reader.read(frames)
         if scorer.scores_clips:
@@ -54,7 +55,7 @@ def score_reading(
     except ValueError as error:
         item.problems |= dict.fromkeys(formulas, str(error))
     else:
-        first_frame = folder.first_frame(sample) if scorer.scores_clips else ""
+        first_frame = folder.first_frame(sample) if scorer.scores_clips else ""  # the input image, described in words
         view = ReadingView(item.prompt, reader, reading, first_frame)
         for name, formula in formulas.items():
             record(item, name, partial(formula, view))
@@ -73,6 +74,23 @@ def check_read(items: Sequence[Item]) -> None:
             problems = list(item.problems.values())
             reason = problems[0] if problems else "the reader cannot read it"
             raise ValueError(f"seed {item.seed}: {reason}")
+
+
+def against_base(
+    scored: Scored, media: SampleFolder, encoder: Any, base: Path | None, command: str
+) -> Metric | Missing:
+    """Return the Fréchet distance (`frechet_sprites`) between a scored folder and the base.
+
+    `base` is the folder of the base's result. If it is None, the run has no base and the metric is Missing. The advice
+    is then to repeat the run's `command` with the world's teacher as a further model.
+    """
+    if base is None:
+        model = f"{media.domain}-i2v" if "first_frames" in media.record else media.domain  # the world's teacher
+        return Missing(FRECHET, "the base model was not measured in the same run", f"{command} --model {model}")
+    base_embeddings = embeddings.load(base / embeddings.WORLD)
+    label = encoder.label(0, 0)  # this encoder's label does not depend on the frames' height and width
+    model_embeddings = embeddings_of(scored.items, embeddings.WORLD)
+    return distance_metric(model_embeddings, base_embeddings, media.prompts, base.name, label)
 
 
 def distance_metric(ours: Embeddings, base: Embeddings, expected: int, model: str, estimator: str) -> Metric | Missing:
@@ -98,20 +116,3 @@ def distance_metric(ours: Embeddings, base: Embeddings, expected: int, model: st
         comparable_with_paper=False,
         details={"base": model, "samples": distance.samples, "with_its_bias": distance.biased},
     )
-
-
-def against_base(
-    scored: Scored, media: SampleFolder, encoder: Any, base: Path | None, command: str
-) -> Metric | Missing:
-    """Return the Fréchet distance (`frechet_sprites`) between a scored folder and the base.
-
-    `base` is the folder of the base's result. If it is None, the run has no base and the metric is Missing. The advice
-    is then to repeat the run's `command` with the world's teacher as a further model.
-    """
-    if base is None:
-        model = f"{media.domain}-i2v" if "first_frames" in media.record else media.domain  # the world's teacher
-        return Missing(FRECHET, "the base model was not measured in the same run", f"{command} --model {model}")
-    base_embeddings = embeddings.load(base / embeddings.WORLD)
-    label = encoder.label(0, 0)  # this encoder's label does not depend on the frames' height and width
-    model_embeddings = embeddings_of(scored.items, embeddings.WORLD)
-    return distance_metric(model_embeddings, base_embeddings, media.prompts, base.name, label)

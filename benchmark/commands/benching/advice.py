@@ -31,28 +31,33 @@ DEFAULT_TEACHER_CALLS = 80
 
 
 def advise_on_bench_device(options: Options, sources: Sequence[ModelSource], dtype: str, is_from_python: bool) -> None:
-    """Say if the models would be sampled beside an idle GPU, or in emulated bfloat16. `dtype` is the benchmark's
-    precision, which a module follows only if the user has asked for it."""
+    """Say if the models would be sampled beside an idle GPU, or in emulated bfloat16.
+
+    `dtype` is the benchmark's precision. A module, which is the user's own network, keeps its own precision unless the
+    user has given --dtype.
+    """
     dtypes = {source.module.dtype if source.module and not options.dtype else dtype for source in sources}
     remedies = ('device="cuda"', 'dtype="float32"') if is_from_python else ("--device cuda", "--dtype float32")
     advise_on_device(options.device, "bfloat16" if "bfloat16" in dtypes else "float32", *remedies, quiet=options.quiet)
 
 
 def warn_of_single_images(requests: Sequence[Request], sources: Sequence[ModelSource]) -> None:
-    """Name --clips if a suite of images is about to sample a video student that was not trained on images."""
+    """Warn if a suite of images is about to sample a video student that was not trained on images. Its single images
+    may be poor although its clips are good, so the warning suggests --clips."""
     of_images = [request for request in requests if request.suite.frames == 1]
     if not of_images or of_images[0].shard.rank > 0:
         return
     students = [model for model in of_images[0].models if model.identity.get("kind") == "student"]
     if not any(model.frames > 1 for model in students):
         return
-    # A student that has left its run has no record. Only the recipes of the built-in worlds train on images by default.
-    is_likely_without_record = not all(domain_of(model.domain).is_world for model in students)
+    # A student that was moved out of its run's folder has no record of its training, so the defaults are assumed. By
+    # default, only the students of the built-in toy worlds also train on images.
+    only_clips_by_default = not all(domain_of(model.domain).is_world for model in students)
     for source in filter(_is_student, sources):
         only_clips = _learnt_only_clips(source)
         if only_clips:
             problem = f"{source.name} was trained only on clips"
-        elif only_clips is None and is_likely_without_record:
+        elif only_clips is None and only_clips_by_default:
             problem = f"{source.name} was trained only on clips, unless its run set image_every"
         else:
             continue
@@ -97,6 +102,8 @@ def how_to_compare(request: Request, sources: Sequence[ModelSource], results: Se
         if request.gates:
             command += ["--gates", str(request.gates)]
         return f"{goal}: {shlex.join(command)}"
+
+    # The teacher has no result yet. Estimate its time from the student's speed and the two models' network calls.
     advice = f"{goal}, add --with-teacher"
     speed = results[0].speed
     teacher_calls = sources[0].student.teacher.get("network_calls")

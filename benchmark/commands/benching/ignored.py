@@ -30,6 +30,7 @@ if TYPE_CHECKING:
 
     from ...running.request import Request
 
+# A Case has the reason that ends the warning, and may have advice.
 ONLY_MEDIA = Case("the samples of --media are already there")
 NO_MEDIA = Case("there is no folder of --media")
 ONLY_IMAGES = Case("this suite stores images, which are always lossless")
@@ -42,6 +43,7 @@ MIXTURE = Case("models of the teacher mixture have a benchmark of their own")
 
 _NO_PROMPTS = (UNCONDITIONAL, MIXTURE)
 
+#: For each option, the cases in which it has no effect.
 IGNORED: Table = {
     # How models are sampled
     "teacher": (MIXTURE,),
@@ -76,28 +78,33 @@ IGNORED: Table = {
 }
 
 
-def changed_options(options: Options) -> list[str]:
-    """Return the names of the options that differ from their defaults."""
-    return [field.name for field in fields(Options) if getattr(options, field.name) != field.default]
-
-
 def warn_for_requests(
     options: Options, request_settings: Mapping[str, Any], requests: Sequence[Request], sources: Sequence[ModelSource]
 ) -> None:
-    """Name the options that all `requests` ignore. `request_settings` are the further settings of `pdmd.bench`."""
+    """Warn of each option that the user has given, and that all `requests` ignore.
+
+    There is a request for each suite to run, and a source for each model. `request_settings` are the keyword arguments
+    of `pdmd.bench` that have no option on the command line.
+    """
     if requests[0].shard.rank > 0:
         return
     given = [*changed_options(options), *request_settings]
     if options.suite in (DIVERSITY.name, FIRST_FRAMES):  # prepare-i2v makes the images of these suites
         given.remove("suite")
-    if options.batch_size == 1 and options.model:
+    if options.batch_size == 1 and options.model:  # even a model that takes no batches follows that
         given.remove("batch_size")
     warn_of_ignored(IGNORED, given, [PREPARE] if options.action else _cases_of(requests, sources))
     if options.weights and not options.action:
         warn_of_ignored_weights(named_files("--weights", options.weights), _usable_networks(requests))
 
 
+def changed_options(options: Options) -> list[str]:
+    """Return the names of the options that differ from their defaults."""
+    return [field.name for field in fields(Options) if getattr(options, field.name) != field.default]
+
+
 def _cases_of(requests: Sequence[Request], sources: Sequence[ModelSource]) -> list[Case]:
+    """Return the cases that apply to this benchmark. All requests have the same models and folders."""
     from ...running.unloaded import takes_no_batches
 
     first = requests[0]

@@ -1,5 +1,8 @@
 """The options of `pdmd bench`, with their help, and the further arguments of the function `pdmd.bench`.
 
+Each field of `Options` is one option: typer reads its type and its help from the annotation. The types in `shared` are
+options that other commands have too. `Call`, at the end, holds what only a caller in Python can pass.
+
 A help text may end with its default in brackets, after two spaces. pdmd/commands/help.py prints that as
 "[default: ...]".
 """

@@ -16,6 +16,10 @@ A source is of one of these kinds:
     pipeline  a diffusers pipeline, which takes any number of steps. So does a "module", the user's own network
     student   a distilled model, whose steps are fixed
     function  the user's own make(prompt, seed), or a model that a Python caller has loaded. Neither takes options
+
+`plan_models` is the entry point. It makes the rows of the named models, adds the teacher's row, and loads each row, and
+each of these steps has a section below. The "overrides" are the options that change how a model is sampled, such as
+--steps. A pipeline's "base" is the same pipeline without its LoRAs and changed settings (`alias_of`).
 """
 
 from __future__ import annotations
@@ -76,7 +80,7 @@ def plan_models(
     teacher = teacher_row(rows, overrides) if with_teacher else None
     if teacher and has_students:
         rows = [with_euler_steps_if_teacher(teacher.source, row) for row in rows]
-    if untrained and teacher:
+    if untrained and teacher:  # the undistilled teachers take pdmd's Euler steps, so their teacher does too
         teacher = with_euler_steps(teacher)
     elif untrained:  # the first model is the teacher
         rows[0] = with_euler_steps(rows[0])
@@ -226,11 +230,11 @@ def rows_of_named_models(
             rows += [replace(row, name="") for row in _rows_of_pipeline(source, overrides)]  # a module keeps its name
         elif is_pipeline(source):
             rows += _rows_of_pipeline(_with_shared_noise_or_size(source, sources, overrides.is_from_python), overrides)
-        elif pipelines:  # a student or function; the overrides are for another model
+        elif pipelines:  # a student or function next to a pipeline, which takes the overrides
             rows.append(Row(source))
-        else:  # unless the teacher takes the overrides, loading this model will refuse any that are set
+        else:  # a student or function, and no pipeline is named
             own_rows = _rows_with_lora(source, overrides) if source.student else [Row(source)]
-            if not teacher_takes_overrides:
+            if not teacher_takes_overrides:  # loading this model will then refuse any override that is set
                 own_rows = [replace(overrides.applied_to(row.source), name=row.name) for row in own_rows]
             rows += own_rows
     return rows
@@ -354,7 +358,7 @@ class _AddedLoras:
 
 
 def _common_added_loras(students: Sequence[ModelSource]) -> _AddedLoras:
-    """Raises UserError if the students differ in their LoRAs or in the strength."""
+    """Return the LoRAs that the user has added to the students. Raises UserError unless all students have the same."""
     first, *others = [
         _AddedLoras(source.options.get("lora"), source.options.get("lora_strength")) for source in students
     ]
@@ -367,7 +371,7 @@ def _common_added_loras(students: Sequence[ModelSource]) -> _AddedLoras:
 
 
 def _overrides_for_teacher(command_line: SamplingOptions, students_loras: _AddedLoras) -> SamplingOptions:
-    """If --lora has gone to a pipeline, the overrides are meant for that pipeline, and not for the teacher."""
+    """Return the overrides that the added teacher gets: usually all, but none if --lora has gone to a pipeline."""
     lora_went_to_a_pipeline = bool(command_line.lora) and not students_loras.files
     return SamplingOptions(command_line.compute) if lora_went_to_a_pipeline else command_line
 
@@ -391,6 +395,7 @@ def _common_teacher(students: Sequence[ModelSource], overrides: SamplingOptions)
 
 
 def _teacher_traits(source: ModelSource, teacher: Row, overrides: SamplingOptions) -> dict[str, Any]:
+    """Return what must be equal for two students to share a teacher. `source` is a student, and `teacher` its row."""
     assert source.student
     recorded_in_training = source.student.teacher
     traits = {key: recorded_in_training.get(key) for key in ("sha256", "fine_tune", "settings")}

@@ -1,4 +1,9 @@
-"""Lists what a benchmark would download: models, LoRAs, and the networks of its metrics."""
+"""Lists what a benchmark would download: models, LoRAs, and the networks of its metrics.
+
+`pdmd bench --dry-run` prints this list, and adds up the sizes for the disk space. Nothing is downloaded here. A Request
+is the run of one suite, and a PlannedModel describes a model without its weights. A model's `source` says where its
+files are. A source may be an alias, which is a folder with only settings for another model.
+"""
 
 from __future__ import annotations
 
@@ -44,24 +49,6 @@ def downloads(requests: Sequence[Request], models: Sequence[PlannedModel], devic
     return list(dict.fromkeys(needed))
 
 
-def _unsized_download(name: str) -> Download:
-    return Download(f"{name} (size unknown)")
-
-
-def _pipeline_download(name: str, architecture: Size | None) -> Download:
-    if architecture is None:
-        return _unsized_download(name)
-    size = download_bytes(architecture)
-    return Download(f"{name} ({size / GB:.3g} GB, or half that in bfloat16)", size)
-
-
-def _network_download(name: str, source: WeightsSource, remark: str = "") -> Download:
-    if name != "raft":  # clips always need their flow
-        remark += f"; {option_without(name)} leaves it out"
-    number, unit = source.size.split()
-    return Download(source.with_size + remark, float(number) * UNITS[unit] if unit in UNITS else None)
-
-
 def _model_downloads(model: PlannedModel) -> list[Download]:
     """Return the downloads for a model and its LoRAs. A student that is a LoRA also needs the pipeline that it was
     trained on."""
@@ -93,3 +80,21 @@ def _metric_downloads(request: Request, device: str) -> list[Download]:
     others = [_network_download(name, source) for name, source in missing.items()]
     gpu_is_elsewhere = device.startswith("cuda") and not torch.cuda.is_available()
     return [*others, _network_download("qwen_vl", qwen_vl, ", on a large GPU")] if gpu_is_elsewhere else others
+
+
+def _unsized_download(name: str) -> Download:
+    return Download(f"{name} (size unknown)")
+
+
+def _pipeline_download(name: str, architecture: Size | None) -> Download:
+    if architecture is None:
+        return _unsized_download(name)
+    size = download_bytes(architecture)
+    return Download(f"{name} ({size / GB:.3g} GB, or half that in bfloat16)", size)
+
+
+def _network_download(name: str, source: WeightsSource, remark: str = "") -> Download:
+    if name != "raft":  # clips always need their flow
+        remark += f"; {option_without(name)} leaves it out"
+    number, unit = source.size.split()
+    return Download(source.with_size + remark, float(number) * UNITS[unit] if unit in UNITS else None)

@@ -40,7 +40,7 @@ ADDED_ARGUMENTS = ("guidance_scale_2", "intermediate_timesteps", "max_sequence_l
 
 def existing_samples(generation: Generation, model: PlannedModel, request: Request) -> Counter[str] | None:
     """Return how many samples would be reused, by prompt id. Return None if only the real run can tell."""
-    folders = folders_with_samples(request.out / model.name)
+    folders = folders_with_samples(request.out / model.name)  # with those whose samples were set aside earlier
     if not folders:
         return Counter()
     if model.architecture is None or model.source.checkpoint:  # a checkpoint's student has no checksum yet
@@ -51,11 +51,14 @@ def existing_samples(generation: Generation, model: PlannedModel, request: Reque
         if not has_image_files:
             return None  # the input images would have to be rendered, which a dry run does not do
         generation = with_first_frames(generation, request.first_frames, request.prompts, request.limit, request.out)
+
+    # Take the first folder whose samples fit the planned model.
     for folder in folders:
         record = record_in(folder)
         if record is None or _other_settings(record, model) or _has_shifted_levels(record, model):
             continue
-        # Find the samples that would be reused if the model had the recorded identity. Then check that it has.
+        # The settings agree. Find the samples that a model with the recorded identity would reuse, and then check
+        # their size and the weights. The record's name, domain and PIN, a commit on the hub, are not in an identity.
         identity = {key: value for key, value in record["model"].items() if key not in ("name", "domain", PIN)}
         recorded_model: Any = SimpleNamespace(identity=identity, fps=model.fps)
         batch_size = _batch_size(record, generation, model, request)
@@ -81,7 +84,8 @@ def _warn_of_other_samples(folder: Path, generation: Generation, model: PlannedM
 def _batch_size(record: Mapping[str, Any], generation: Generation, model: PlannedModel, request: Request) -> int:
     """Return the batch size that the benchmark would take for a model, if its samples have this record.
 
-    The request of a dry run for another machine's GPU names the CPU, on which every earlier batch size fits.
+    Another batch size gives other samples. So without --batch-size, the benchmark keeps the recorded size if that fits
+    into memory. A dry run for another machine's GPU assumes that it fits.
     """
     earlier = record["media"].get("batch_size")
     may_keep = request.prefers_earlier_batch_size and isinstance(earlier, int) and not model.one_at_a_time
@@ -158,6 +162,9 @@ def _has_weights(identity: Mapping[str, Any], model: PlannedModel) -> bool:
     lacks_local_files = source.planned or source.needs_download or None in loras
     if lacks_local_files or identity.get("sha256") != source.files.sha256:
         return False
+
+    # An identity has the LoRAs that are put on top of a model under "added_lora", and a teacher's own LoRAs under
+    # "fine_tune". The round trip through JSON turns tuples into lists, as in the record.
     if identity.get("added_lora") != json.loads(json.dumps(added_identity(requested.added_loras))):
         return False
     if identity["kind"] == "student":

@@ -62,6 +62,8 @@ from ....running.first_frames import UNKNOWN_PARAMETERS
 from ....suites import PREDICTOR_CORRECTOR, UNGUIDED
 from ..undistilled import plan_rows
 
+# --- 1. Finding a model's source
+
 
 def find_without_weights(name: str, moved: MovedTeacher | None = None) -> ModelSource:
     """Return the source of a model, a checkpoint or FILE.py:FUNCTION. A real run calls `find_trained` instead, since
@@ -99,13 +101,19 @@ def _checkpoint_source(checkpoint: Path, moved: MovedTeacher | None) -> ModelSou
     return replace(source, name=str(checkpoint), spec=str(checkpoint), student=student, checkpoint=checkpoint)
 
 
+# --- 2. Describing the model
+
+
 @dataclass
 class PlannedModel:
     """A stand-in for a model that is not loaded. It has the attributes that are needed to plan a benchmark.
 
+    domain         which prompts it gets: "open" for a real model, or a built-in toy world such as "sprites"
+    first_frames   whether it takes an input image
     identity       the known entries of the loaded model's identity; None marks an entry that it will not have
     frames, size   a sample's length, and its height and width; 0 where only the loaded model knows them
     network_calls  the NFE of one sample, or None if it is not known
+    requested      the settings for sampling it, from the command line and from its own files
     architecture   its sizes and its counts of operations, or None if they are not known
     unknown        why the architecture is not known, as words for the user
     """
@@ -159,6 +167,9 @@ def plan_loaded(source: ModelSource, model: Any) -> PlannedModel:
     return planned
 
 
+# --- A user's function or module
+
+
 def _plan_function(source: ModelSource) -> PlannedModel:
     """Return the stand-in for FILE.py:FUNCTION. The file is only parsed, because running it may load weights.
 
@@ -206,7 +217,8 @@ def _text_assigned(statement: ast.stmt, target: str) -> str:
 
 
 def _plan_module(model: PlannedModel) -> PlannedModel:
-    """Return the stand-in completed with a module's steps and guidance. A module's cost is not estimated."""
+    """Return the stand-in completed with the steps and guidance of a module, which is the user's own PyTorch network.
+    Its cost is not estimated."""
     source, requested, module = model.source, model.requested, model.source.module
     assert module
     steps = requested.get("steps") or module.steps
@@ -219,6 +231,9 @@ def _plan_module(model: PlannedModel) -> PlannedModel:
         network_calls=network_calls(steps, guidance),
         unknown="pdmd cannot count the operations of a plain PyTorch module",
     )
+
+
+# --- A diffusers pipeline, or its student
 
 
 def _plan_pipeline(model: PlannedModel) -> PlannedModel:
@@ -261,6 +276,7 @@ def _plan_pipeline(model: PlannedModel) -> PlannedModel:
 
 
 def _report_loras(model: PlannedModel, pipeline: Any) -> None:
+    """Report on the model's LoRAs as loading them would. `pipeline` has no weights, and is None if none was built."""
     own, added = model.requested.own_loras, model.requested.added_loras
     report_planned(own.files, own.strength, pipeline, model.name, model.source.recorded_loras)
     report_planned(added.files, added.strength, pipeline, model.name, None)
@@ -335,6 +351,9 @@ def _sampling_identity(source: ModelSource, requested: RequestedSettings, settin
         order = noise_order(source, requested, takes_image=bool(settings.image))
         identity["noise"] = None if order == AS_PIPELINE else order
     return identity
+
+
+# --- The rows of --with-untrained
 
 
 def with_untrained_rows(teacher: PlannedModel, calls: Sequence[int], solvers: Sequence[str]) -> list[PlannedModel]:
