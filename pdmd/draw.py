@@ -130,4 +130,5 @@ class Stream(IntEnum):
 def random_stream(*key: int) -> torch.Generator:
     """Return the random generator for a key such as (seed, Stream.UPDATE, phase, step). It depends only on the key, so
     a resumed run gets the same numbers."""
-    return torch.Generator().manual_seed(int(np.random.SeedSequence(key).generate_state(1, np.uint64)[0]) >> 1)
+    hashed_key = int(np.random.SeedSequence(key).generate_state(1, np.uint64)[0])
+    return torch.Generator().manual_seed(hashed_key >> 1)

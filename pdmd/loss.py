@@ -1,7 +1,11 @@
 """The losses of the critic and of the student.
 
-The student's samples x_s are at the noise level s where the phase ends. Adding the noise eps gives x_t, at a higher
-level t. In equations, T is the guided teacher's velocity at x_t, and F is the critic's.
+The critic minimises `critic_loss`. The student gets its gradient from `student_gradient`, and `student_loss` turns that
+gradient into a loss. The `plan`, which describes the method, chooses among their variants.
+
+A `phase` is the part of the student's steps that is trained. Its samples x_s are at the noise level s where it ends,
+and `sample.x0` is the student's estimate of the clean sample. Adding the noise eps gives x_t, at a higher level t. In
+equations, T is the guided teacher's velocity at x_t, and F is the critic's.
 """
 
 from __future__ import annotations
@@ -129,9 +133,9 @@ WEIGHTED_GRADIENTS = {"paper": _paper_gradient, "normalised": _normalised_gradie
 def student_loss(x_s: Tensor, sample: Rollout, gradient: Tensor) -> Tensor:
     """Return the student's loss, a scalar. x_s carries the graph, and usually has the same values as `sample.x_s`.
 
-    The pull is then zero. It only acts in a phase with `each_step`, where x_s is the result of jumping from one of the
-    steps straight to the phase's end. That x_s is pulled towards `sample.x_s`, the result of taking all steps. Without
-    the pull the early steps decide too little, and the last steps cannot make up for it.
+    Usually the loss only passes on `gradient`. The method `stepwise` adds a pull: there, x_s is the result of jumping
+    from one of the steps straight to the phase's end, and is pulled towards `sample.x_s`, the result of taking all
+    steps. Without the pull the early steps decide too little, and the last steps cannot make up for it.
     """
     pull = STRAIGHTEN * (x_s - sample.x_s).detach()
     return surrogate(x_s, gradient + pull)

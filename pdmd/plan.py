@@ -1,7 +1,13 @@
 """The methods as data. A method is a function that returns a Plan, and the trainer never branches on its name.
 
-In the table, t is the noise level at which the student's samples are compared with the teacher's. The critic's target
-is "exact" for Phased DMD's score matching above s, and "x0" for TDM's regression on the student's x0 (loss.py).
+A plan splits the student's N sampling steps into "phases", and each step is taken by one of the student's networks, an
+"expert". Training goes through "stages", usually one for each phase. The "critic", called `fake` in names, is DMD's
+fake score network. With SGTS (stochastic gradient truncation), sampling stops at a random step, and only that step is
+trained.
+
+In the table, t is the noise level at which the student's samples are compared with the teacher's, and s is the level at
+which a phase ends. The critic's target is "exact" for Phased DMD's score matching above s, and "x0" for TDM's
+regression on the student's x0 (loss.py).
 
 | method     | steps | phases | gradient through                | t drawn from          | critic's target |
 |------------|-------|--------|---------------------------------|-----------------------|-----------------|

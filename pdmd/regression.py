@@ -3,6 +3,10 @@
 Each of the student's steps is regressed on the guided teacher's mean velocity over that step. `trajectory` takes that
 mean along the student's straight step, and `path` along the teacher's own path. DMD, SGTS and Phased DMD themselves
 need nothing from this file.
+
+The entry point is `follow_teacher`. `nets` holds the teacher and the student, `plan` describes the method, and a
+`phase` is a run of consecutive sampling steps through the noise levels `phase.times`. The student may have several
+networks, its "experts". A `group` is a few micro-batches, each with its `share` of the batch.
 """
 
 from __future__ import annotations
@@ -46,7 +50,7 @@ def follow_teacher(
     Returns the mean squared error of the velocities, averaged over the steps, and the largest gradient norm.
     """
     groups = in_groups(nets, batch, parts, before_part, phase.times)
-    samples = [group.starts for group in groups]
+    samples = [group.starts for group in groups]  # for each group, the current x of each of its micro-batches
     errors, norms = [], []
     for step, (t, s) in enumerate(pairwise(phase.times)):
         step_nets = nets.with_student(network_of(nets.student.net, phase, step))

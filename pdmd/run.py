@@ -204,7 +204,8 @@ class Run:
         """Record in config.json what a new run begins with. For a resumed run, compare it with that record instead.
 
         The record has the `teacher`'s identity, its commit on the hub (`pin`), the checksum of the `prompts`, the
-        library versions and the number of threads.
+        library versions and the number of threads. `earlier` has the identities that earlier versions of pdmd would
+        have recorded for the same teacher.
 
         Returns warnings about other versions or threads. Raises UserError if the teacher or the prompts changed.
         """

@@ -1,7 +1,14 @@
 """The two updates between which the trainer alternates: `update_student` and `update_critic`.
 
+The student samples, and noise is added to its samples. The critic learns the velocity of these noisy samples. The
+student descends the difference between the critic's velocity and the teacher's.
+
+`nets` holds the three networks, `plan` describes the method, and `phase` is the part of the student's steps that is
+trained. A "rollout" is one pass through these steps, which ends in the samples x_s at the noise level `phase.end`.
+
 Each update accumulates its gradient over `parts` micro-batches. `before_part` is called before each, and may raise to
-stop the run. Micro-batches and their groups only save memory, and do not change the result.
+stop the run. Micro-batches come in groups, usually of one, and a larger group only spares moving an offloaded network
+again. Neither micro-batches nor groups change the result.
 """
 
 from __future__ import annotations

@@ -1,18 +1,23 @@
-"""Decides which files are samples, in a folder that has no manifest. A suite reads either clips or images.
+"""Decides which files in a folder are samples, and which are previews, copies or other files that tools leave there.
+
+This is for a folder without a manifest that lists its samples. A benchmark suite measures either clips or images, so
+there are two entry points: `inventory_of_clips` and `inventory_of_images`. Each takes the listing of the folder, `top`,
+and returns an Inventory: the samples, and a LeftOut with the reason for each other file.
 
 The clips of a folder are usually its video files, and an animated image counts as a video. A clip's second copy, as a
-GIF or with sound, is left out.
+GIF or with sound, is left out. Two other things can be a clip:
 
-A clip may also be a folder of frames: a subfolder of numbered images, such as fox/frame_0001.png and
-fox/frame_0002.png. Videos inside it, such as fox/video.mp4, are then left out. But if there is any video outside such
-subfolders, all video files are the clips, and the frames are left out.
-
-An encoder saves an animation that does not move as a single image, so a still WebP file may be a frozen clip.
+- A "folder of frames": a subfolder of numbered images, such as fox/frame_0001.png and fox/frame_0002.png. Videos
+  inside it, such as fox/video.mp4, are then left out. But if there is any video outside such subfolders, all video
+  files are the clips, and the frames are left out.
+- A "frozen clip": a still WebP file. An encoder saves an animation that does not move as a single image, and a model
+  that has lost its motion must still be measured.
 
 The images of a folder are all its still images, except previews, grids and copies. A preview is an image with the name
 of a video, such as wan_00001.png beside wan_00001.mp4.
 
-Some files can be read in two ways. They are then read like the base's, whose samples are the `base_files`.
+Some files can be read in two ways, such as numbered WebP files, which may be frames or frozen clips. In a comparison,
+the student's folder is then read like the base model's. `base_files` are the names of that model's samples.
 """
 
 from __future__ import annotations
@@ -85,7 +90,7 @@ def inventory_of_clips(top: Directory, base_files: Collection[str] = ()) -> Inve
     clip_files = {file for file in (*videos, *stills) if file not in left_out}
 
     # Say what each remaining file is.
-    frames: dict[str, str] = {}
+    frames: dict[str, str] = {}  # for each frame, the name of its folder
     for folder in frame_folders:
         frames |= {frame.name: folder.name for frame in folder.numbered_images}
     for file in top.files:
@@ -95,7 +100,8 @@ def inventory_of_clips(top: Directory, base_files: Collection[str] = ()) -> Inve
     names = [folder.name for folder in frame_folders] + [file.name for file in clip_files]
     frozen = frozenset(file.name for file in stills if file in clip_files)
     warnings = []
-    if misread := next((frame for frame in frames if frame in base_files), None):
+    misread = next((frame for frame in frames if frame in base_files), None)
+    if misread:
         warnings.append(
             f"{top.path / misread} is a frame of a moving clip, but the base has a frozen clip of that name; if the "
             "base's files are frames too, measure it again"
@@ -228,8 +234,11 @@ def folders_of_frames(directory: Directory, base_files: Collection[str] = ()) ->
 
 
 def _holds_frames(folder: Directory, base_files: Collection[str]) -> bool:
-    """Return whether a subfolder's numbered images are frames. They are, unless they belong to the videos beside them,
-    or are a prompt's frozen clips."""
+    """Return whether a subfolder's numbered images are the frames of one clip.
+
+    Usually they are. But they may belong to the videos beside them. And a few images with the names of ComfyUI's
+    animations may be the frozen clips of one prompt, so they are frames only if the base or their pixels say so.
+    """
     images = folder.numbered_images
     if not images or videos_come_first(folder, base_files):
         return False
@@ -281,8 +290,9 @@ def _length(video: File) -> int:
 def _is_one_clip(top: Directory, base_files: Collection[str]) -> bool:
     """Return whether the whole folder holds the frames of one clip, as after `ffmpeg ... frame_%04d.png`.
 
-    Here numbered images are usually separate samples, so it takes the word "frame" in their names. ComfyUI's WebP files
-    would otherwise count as frozen clips, so their pixels may show it too.
+    At the top of a folder, numbered images are usually separate samples. So they are frames only if their names have
+    the word "frame". Images with the names of ComfyUI's animations are an exception: they are frames if the base is one
+    such clip, or if their pixels show one moving scene.
     """
     images = top.numbered_images
     if not images or top.videos or folders_of_frames(top, base_files):

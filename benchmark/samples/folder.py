@@ -1,11 +1,15 @@
 """Reads a folder of samples once for a whole command, and answers every question about what it holds.
 
-A command calls `read_folders` first, and hands the Folders on. The choice of a suite and the matching of prompts then
-work from the same inventory:
+`pdmd bench` and `pdmd compare` call `read_folders` first, and hand the Folders on. Later steps ask them which benchmark
+suite fits, and which files are samples:
 
     folders = read_folders([base, student])
     folders[base].has_clips                    # so the suite is motion
     folders[base].inventory("clip").summary()  # "24 clips; left out 24 previews"
+
+An "inventory" says of each file whether it is a sample or is left out, and why. A "manifest" is a file that lists a
+folder's samples. A "preview" is an image with the name of a video, such as cat.png beside cat.mp4. The "base" is the
+model that a student is compared with, given as a folder or as the stored result of an earlier measurement.
 """
 
 from __future__ import annotations
@@ -91,6 +95,7 @@ class Folder:
         return inventory_of_images(self.listing, base_files, self.keeps_previews)
 
     def _base_files(self, kind: SampleKind) -> frozenset[str]:
+        """Return the names of the base's samples, which decide how an ambiguous file of this folder is read."""
         if self.base is None:
             return frozenset(sample.file for sample in self.stored_samples)
         return frozenset((self.base.clips if kind == "clip" else self.base.images).files)
@@ -109,10 +114,10 @@ class Folder:
 
     @cached_property
     def manifests_above(self) -> Manifests | None:
-        """Return pdmd's manifests one folder up, from which matching/ takes the prompts of a folder media/.
+        """Return the manifests one folder up, if this folder is the media/ of a folder that pdmd wrote; else None.
 
-        A stored base that knows the same files only by their names could not be paired with these prompts. So beside
-        such a base, this folder is read by its names too.
+        They have the prompts of this folder's samples. But a stored base that knows the same files only by their names
+        could not be paired with these prompts. For such a base the result is None, so this folder is read by names too.
         """
         if knows_only_by_name(self.stored_samples, {file.name for file in self.listing.files}):
             return None
@@ -146,7 +151,8 @@ class Folder:
             files_in_frame_folders.update(folder.files)
         if any(video not in files_in_frame_folders for video in top.videos):
             return True
-        return self.clips.files == [TOP] and is_named_as_frame(top.numbered_images[0].path)
+        is_one_clip = self.clips.files == [TOP]  # the folder's own images are the frames of a single clip
+        return is_one_clip and is_named_as_frame(top.numbered_images[0].path)
 
     @cached_property
     def frame_folders(self) -> list[Directory]:
@@ -194,11 +200,11 @@ class Folder:
 
 
 def suite_for_folders(suite: Suite, folders: Collection[Folder]) -> Suite:
-    """Return the diversity suite for clips if all folders have videos, and the images of some folder are mostly their
-    previews. In any other case, return `suite`.
+    """Return the suite to measure the folders with. That is usually `suite` itself.
 
-    Previews say nothing about diversity: all those of an image-to-video model show the input image. But the images may
-    also be the samples, which a later step has animated, and the user can say so with --images.
+    The diversity suite measures images by default. It is switched to clips if all folders have videos, and the images
+    of some folder are mostly previews of these videos. Previews say nothing about diversity: those of an image-to-video
+    model all show its input image. If the images really are the samples, the user can say so with --images.
     """
     if suite.name != DIVERSITY.name or suite.frames != 1:
         return suite

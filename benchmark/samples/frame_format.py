@@ -1,7 +1,9 @@
 """Decides whether two samples can be compared, by their size and frame rate, and says how to convert them if not.
 
-Optical flow is measured in pixels per frame, so only samples that agree in both are averaged or compared. GIFs
-complicate this, because they show each frame for whole hundredths of a second, so that 7 fps become 7.14.
+Optical flow is measured in pixels per frame, so only samples that agree in both are averaged or compared.
+`FrameFormat.fits` decides that. GIFs complicate it, because they show each frame for whole hundredths of a second, so
+that 7 fps become 7.14. If the samples of a base model and its student do not fit, `how_to_match` writes the advice for
+the error, with ffmpeg commands that convert them.
 """
 
 from __future__ import annotations
@@ -91,6 +93,9 @@ def is_rounded_rate(first: float | None, second: float | None) -> bool:
     is_whole = any(abs(duration - round(duration)) < 0.02 for duration in durations)
     is_close = abs(first - second) <= ROUNDED_TOLERANCE * max(first, second)
     return is_whole and is_close and abs(durations[0] - durations[1]) < 1
+
+
+# Advice on converting the samples
 
 
 def how_to_match(pairs: FormatPairs, folders: Sequence[Path]) -> str:
@@ -222,6 +227,9 @@ def _glob_for(file: Path) -> str:
     """Return a shell pattern for all files at the same depth with the same ending: cats/1.mp4 gives ./*/*.mp4."""
     folders = "*/" * (len(file.parts) - 1)
     return f"./{folders}*{file.suffix}"
+
+
+# Reading and comparing formats. items.csv is the table in which a result has a row for each sample.
 
 
 def same_formats(clips: Set[FrameFormat], others: Set[FrameFormat]) -> bool:

@@ -1,6 +1,8 @@
 """Finds images that tools save beside their samples: grids of samples, and copies in another size or format.
 
-Such images would distort the metrics.
+Such images would distort the metrics, so the benchmark leaves them out. The entry point, `grids_and_copies`, makes two
+passes. The first finds copies that are named after their original, such as cat_upscaled.png beside cat.png. The second
+finds grids, and copies with any other name.
 
 A file's name or its unusual size makes it a suspect. That is usually not enough, because a prompt may contain a word
 such as "grid", and samples may differ in size. So the suspect's pixels are compared with those of the samples. Files
@@ -124,6 +126,7 @@ class _Pictures:
         return False
 
     def _shows(self, file: Name, size: Size, sample: Name, is_named_like_copy: bool = False) -> bool:
+        """Return whether an image, if resized to `size`, shows the sample anywhere."""
         return len(self._places(file, size, sample, is_named_like_copy)) > 0
 
     def _places(
@@ -253,7 +256,11 @@ def _grids_and_unnamed_copies(pictures: _Pictures, files: Sequence[Name]) -> dic
 
 
 class _SuspectSearch:
-    """Chooses the suspects among the sorted `files`, and the samples with which each is compared."""
+    """Chooses the suspects among the sorted `files`, and the samples with which each is compared.
+
+    `size_counts` says how many images have each size. The commonest size is taken for that of the samples. If enough
+    images share it, it is the "usual" size, and any other size is unusual.
+    """
 
     def __init__(self, pictures: _Pictures, files: Sequence[Name], size_counts: Counter[Size]) -> None:
         self.pictures = pictures
@@ -271,6 +278,7 @@ class _SuspectSearch:
         return [file for file in self.files if self._has_unusual_size(file) or _has_grid_word(file)]
 
     def original_of(self, suspect: Name) -> Name | None:
+        """Return the sample of which the suspect is a resized copy, or None."""
         # Suppose that a folder has a thumbnail of each sample. The thumbnails' size may then be the usual one, and the
         # real samples would pass for copies. So a copy's size must be under half as common as the usual.
         has_rare_size = 2 * self.size_counts[self.sizes[suspect]] < self.commonest_count
@@ -282,6 +290,7 @@ class _SuspectSearch:
         return None
 
     def is_grid(self, suspect: Name) -> bool:
+        """Return whether the suspect is a grid of samples. The three tests go from the quickest to the slowest."""
         return (
             self._is_obvious_grid(suspect)
             or self.pictures.is_grid(suspect, self._neighbours(suspect))
@@ -289,10 +298,12 @@ class _SuspectSearch:
         )
 
     def _is_obvious_grid(self, suspect: Name) -> bool:
+        """Return whether both the name and the size say that the suspect is a grid, so that no pixels are needed."""
         has_odd_size = self._has_unusual_size(suspect) or self.pictures.area(suspect) >= 2 * self.largest_area
         return _is_called_grid(suspect) and has_odd_size
 
     def _search_for_resized_samples(self, suspect: Name) -> bool:
+        """Return whether the suspect is a grid of resized samples. This search is slow, so it is often skipped."""
         if _has_grid_word(suspect):  # the name justifies the slow search, however often that has failed
             if self._has_commonest_size(suspect):
                 return False

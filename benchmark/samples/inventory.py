@@ -1,6 +1,9 @@
 """Defines the Inventory, which says what each file in a folder is: a sample, a frame of a sample, or left out.
 
-The Reasons below are all the reasons for which a file is left out, and each says how the user learns of it.
+Other tools leave more than samples in a folder, such as previews and grids. The benchmark takes an inventory before it
+measures anything, and tells the user the outcome: "24 clips; left out 24 previews".
+
+The constants below are all the Reasons for which a file is left out, and each says how the user learns of it.
 """
 
 from __future__ import annotations
@@ -100,10 +103,10 @@ class Inventory:
     def with_samples(self, samples: Sequence[Sample], dropped: Iterable[LeftOut] = ()) -> Inventory:
         """Return the inventory with new `samples`. `dropped` says why each other file is no longer a sample."""
         sample_files = {sample.file for sample in samples}
-        frames_by_clip = grouped(self.frames, self.frames.__getitem__)
+        frames_by_clip = grouped(self.frames, lambda frame: self.frames[frame])
         left_out = list(self.left_out)
         for entry in dropped:
-            if entry.file in frames_by_clip and entry.file not in sample_files:
+            if entry.file in frames_by_clip and entry.file not in sample_files:  # a whole folder of frames is dropped
                 left_out += [replace(entry, file=frame, folder=entry.file) for frame in frames_by_clip[entry.file]]
             else:
                 left_out.append(entry)
@@ -117,7 +120,10 @@ class Inventory:
         return any(entry.reason.severity == severity for entry in self.left_out)
 
     def stored_reasons(self) -> dict[str, str]:
-        """Return the explanations that a result stores, by the name of the file or of its folder of frames."""
+        """Return the explanations that a result stores, by the name of the file or of its folder of frames.
+
+        NotASample is a subclass of str, by which a comparison later recognises the files that only repeat a sample.
+        """
         reasons = {}
         for entry in self.left_out:
             if entry.reason.is_stored:

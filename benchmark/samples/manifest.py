@@ -42,6 +42,7 @@ NO_SEED = ", without a seed"  # is appended if nothing states the seed
 
 #: A comparison fails if more than this share of another tool's samples are damaged.
 MAX_DAMAGED_SHARE = 0.05
+#: This many rows are examined to find out where the paths in another tool's manifest start.
 ROWS_TRIED = 20
 
 

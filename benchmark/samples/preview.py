@@ -1,7 +1,7 @@
 """Previews of clips: the few small frames that reports show. An image is a clip of one frame.
 
-Scoring decodes each clip anyway, so it collects these frames and puts them into the spool. `preview_of` only decodes a
-clip if the spool does not have it.
+Scoring decodes each clip anyway, so it collects these frames in PreviewFrames, and puts them into the "spool", a
+temporary store on disk. A report calls `preview_of`, which only decodes a clip if the spool does not have it.
 """
 
 from __future__ import annotations
@@ -46,6 +46,26 @@ class ClipPreview:
     first: np.ndarray
     strip: Sequence[np.ndarray]
     steps: Sequence[tuple[np.ndarray, np.ndarray]]
+
+
+def preview_of(path: Path) -> ClipPreview:
+    """Return the preview of a video or an image. A clip that this process has scored is usually in the spool. Tiny
+    clips are never stored there, so they are decoded again.
+
+    Raises UserError if the file cannot be read.
+    """
+
+    def decode(clip: Clip) -> PreviewFrames:
+        collected = PreviewFrames(len(clip))
+        for index, frame in zip(collected.indices, clip.pick(collected.indices), strict=True):
+            collected.add(index, frame)
+        return collected
+
+    check_file(path)
+    with suppress(OSError):  # decoding, below, will say what is wrong
+        if collected := PreviewFrames.kept(path):
+            return collected.preview()
+    return read_through(path, decode).preview()
 
 
 def evenly(items: Sequence[T], n: int) -> list[T]:
@@ -104,26 +124,6 @@ class PreviewFrames:
         collected.first = first
         collected.frames = dict(zip(collected.indices, frames, strict=True))
         return collected
-
-
-def preview_of(path: Path) -> ClipPreview:
-    """Return the preview of a video or an image. A clip that this process has scored is usually in the spool. Tiny
-    clips are never stored there, so they are decoded again.
-
-    Raises UserError if the file cannot be read.
-    """
-
-    def decode(clip: Clip) -> PreviewFrames:
-        collected = PreviewFrames(len(clip))
-        for index, frame in zip(collected.indices, clip.pick(collected.indices), strict=True):
-            collected.add(index, frame)
-        return collected
-
-    check_file(path)
-    with suppress(OSError):  # decoding, below, will say what is wrong
-        if collected := PreviewFrames.kept(path):
-            return collected.preview()
-    return read_through(path, decode).preview()
 
 
 def shrunk(image: np.ndarray, side: int) -> np.ndarray:

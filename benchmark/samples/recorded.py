@@ -1,4 +1,7 @@
-"""Takes the inventory of a folder whose samples a manifest lists. What is recorded comes before any guess.
+"""Finds the samples of a folder that lists them in a manifest, so that the benchmark need not guess from file names.
+
+`read_manifests` reads the lists. `inventory_by_manifest` then says of each file in the folder whether it is a sample,
+or is left out and why.
 
 A user may write a manifest.jsonl for another tool's samples. pdmd itself writes these files:
 
@@ -72,9 +75,10 @@ def read_manifests(folder: Path) -> Manifests:
     if record is None:
         return Manifests(folder, with_relative_paths(folder, samples))
 
-    parts = sorted(folder.glob(RANK_MANIFESTS))
-    for part in parts:
-        new_samples = read_manifest(part, torn_tail=True)
+    # Add the samples of an unfinished command. `torn_tail` allows a last line that a killed process left incomplete.
+    rank_manifests = sorted(folder.glob(RANK_MANIFESTS))
+    for rank_manifest in rank_manifests:
+        new_samples = read_manifest(rank_manifest, torn_tail=True)
         new_files = {sample.file for sample in new_samples}
         samples = [sample for sample in samples if sample.file not in new_files] + new_samples
     others = folder / OTHER_SAMPLES
@@ -84,7 +88,8 @@ def read_manifests(folder: Path) -> Manifests:
     made = GenerationRecord.read(record)
     planned = made.prompts.n * len(made.suite.seeds)
     unfinished = ""
-    may_have_stopped_on_purpose = samples and not parts and not made.only_samples
+    is_from_pdmd_sample = made.only_samples
+    may_have_stopped_on_purpose = samples and not rank_manifests and not is_from_pdmd_sample
     if len(samples) < planned and not may_have_stopped_on_purpose:
         unfinished = (
             f"the sampling in {folder} is unfinished, with {len(samples)} of {planned} samples; "
@@ -124,7 +129,8 @@ def inventory_by_manifest(top: Directory, manifests: Manifests, kind: SampleKind
 def _other_seeds_set_aside(manifests: Manifests) -> list[LeftOut]:
     """Return the samples in earlier/ that show the same prompts from other seeds.
 
-    pdmd knows a user's function by its first sample, so after a change of the seeds it seems to be another model.
+    A model may be a user's Python function, which pdmd recognises by its first sample. Other seeds give another first
+    sample, so `pdmd sample` takes the function for another model, and moves its samples into earlier/.
     """
     if not GenerationRecord.read(manifests.record).only_samples:
         return []

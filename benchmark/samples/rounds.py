@@ -1,7 +1,9 @@
 """Plans the rounds of `pdmd bench --until-decided`: their sizes, their prompts, and their shares of the error rates.
 
-A suite of 220 prompts has rounds that end after 16, 32, 64, 128 and 220 prompts. Each round's verdict is another chance
-to fail a good model or to pass a bad one. So the rounds split the error rates that a single verdict would have.
+With that option, the benchmark samples a few prompts, judges the student against its base, and goes on only if the
+verdict is still open. A suite of 220 prompts has rounds that end after 16, 32, 64, 128 and 220 prompts. Each round's
+verdict is another chance to fail a good model or to pass a bad one. So the rounds split the error rates that a single
+verdict would have.
 """
 
 from __future__ import annotations

@@ -1,4 +1,10 @@
-"""The tools that keep users' programs for earlier versions of pdmd working."""
+"""The tools that keep users' programs for earlier versions of pdmd working. They deal with three kinds of change:
+
+- A function has other arguments now: the decorator `also_accepts` hands old calls to a function of the old form.
+- A keyword was renamed: the decorator `earlier_keywords` translates it.
+- A module or a name has moved: the import hook `EarlierNames` finds it, so that `import pdmd.training` gives
+  `pdmd.train`. compat.py has the tables of these moves, and installs the hook.
+"""
 
 from __future__ import annotations
 

@@ -5,6 +5,10 @@ pdmd's own code uses none of them. Their signatures were released, and must not 
 Some functions kept their name but changed their arguments, so one name has to serve two signatures. The decorator
 `also_accepts` does that. For example, `fit_fake(nets, ...)` runs `fit_fake` itself, whereas version 0.1.0's call
 `fit_fake(teacher, ...)` is handed to `first_fit_fake`. Each `first_NAME` is NAME as version 0.1.0 had it.
+
+Earlier versions called the critic `fake`, and the student `expert` or `generator`. Today `Nets` bundles the teacher,
+the student and the critic, a Trainee is a network with its optimiser, and a Batch holds an update's samples, noise and
+noise levels. The critic's "gap" says how far it lags behind the student.
 """
 
 from __future__ import annotations

@@ -1,5 +1,13 @@
-"""Builds the two commands that `pdmd train` suggests for a finished student: `pdmd sample` and `pdmd bench`. Both must
-work exactly as they are printed, so their prompt, image and suite are chosen to fit the teacher."""
+"""Builds the two commands that `pdmd train` suggests for a finished student. For example:
+
+    pdmd sample runs/wan --prompt 'a dog runs along a beach' --device cuda
+    pdmd bench --suite motion --model runs/wan --with-teacher --device cuda
+
+Both must work exactly as they are printed, so their prompt, image and benchmark suite are chosen to fit the teacher.
+`task` holds the run's settings, teacher and prompts. A teacher has `first_frames` if it takes an image with each
+prompt. Its `domain` says what its prompts are about: any text (OPEN), one of pdmd's built-in test worlds, or nothing
+(UNCONDITIONAL). "Triggers" are the words that a LoRA in the teacher needs in its prompts.
+"""
 
 from __future__ import annotations
 

@@ -48,6 +48,7 @@ def warn_of_repeats(command: str, parameters: Sequence[Any], words: Sequence[str
     numeric_options = [
         parameter.opts[0] for parameter in parameters if type(parsed.get(parameter.name)) in (int, float)
     ]
+    # Group the occurrences by what they set. `--device cpu` and `--set device=cuda` both set ("--set", "device").
     by_target: dict[tuple[str, str], list[Occurrence]] = {}
     for occurrence in _occurrences(parameters, words):
         is_shortcut = command == "train" and occurrence.option in SHORT_FOR_SETTINGS
@@ -55,6 +56,7 @@ def warn_of_repeats(command: str, parameters: Sequence[Any], words: Sequence[str
         by_target.setdefault(target, []).append(occurrence)
 
     for occurrences in by_target.values():
+        # The last occurrence counts, except that --set always beats a shortcut such as --device.
         *earlier, used = sorted(occurrences, key=lambda occurrence: occurrence.option == SET)
         ignored = [other for other in earlier if not _is_same_value(other, used, used.option in numeric_options)]
         if ignored:

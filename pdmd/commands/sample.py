@@ -3,7 +3,9 @@
 The usual output is an .mp4 or a .png, and several seeds give a contact sheet. An unconditional model makes a grid of
 images, and `mixture` makes a plot of points. Samples that are not pictures go into an .npy file.
 
-Loading a model can take minutes, so the command checks as much as it can before that.
+Loading a model can take minutes, so the command checks as much as it can before that. `source` says where the model is
+and how to sample it, without holding any weights, and `loaded` is the loaded model. A "module" is a teacher that is the
+user's own torch network. A model has `first_frames` if it takes an image with its prompt.
 """
 
 from __future__ import annotations

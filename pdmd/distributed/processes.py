@@ -2,6 +2,9 @@
 
 Every rank draws the same global batch and computes its own rows, so the result does not depend on the world size. In a
 single process, everything here is a no-op. docs/teachers.md explains how to start a distributed run.
+
+A command trains inside `joined`. The small collectives, such as `broadcast` and `any_rank`, keep the ranks in step, and
+`RowSplit` gives each rank its rows of a batch.
 """
 
 from __future__ import annotations
@@ -43,6 +46,54 @@ def world_size() -> int:
 
 def rank() -> int:
     return dist.get_rank() if dist.is_initialized() else 0
+
+
+# Connecting the processes
+
+
+@contextlib.contextmanager
+def joined() -> Iterator[None]:
+    """Join torchrun's process group for this block. Only rank 0 writes to standard output.
+
+    A UserError in the block is reported only once: one rank raises it, and the others exit with code 2. If another
+    process dies, torch's error becomes a UserError, which is also reported once. Raises UserError too if the rendezvous
+    fails.
+    """
+    if os.environ.get("WORLD_SIZE", "1") == "1":
+        yield
+        return
+    store = meet()
+    try:
+        with contextlib.nullcontext() if rank() == 0 else contextlib.redirect_stdout(io.StringIO()):
+            yield
+    except UserError:
+        if _claim_error_report(store):
+            raise
+        raise SystemExit(2) from None
+    except RuntimeError as error:
+        if not lost_peer(error):
+            raise
+        if _claim_error_report(store):
+            lost = f"another process of this run has ended ({first_line(error)})"
+            raise UserError(f"{lost}; resume from the last checkpoint with --resume") from error
+        raise SystemExit(2) from None
+    dist.destroy_process_group()
+
+
+def lost_peer(error: BaseException) -> bool:
+    """Return whether an error means that another process has ended."""
+    return isinstance(error, dist.DistError) or (isinstance(error, RuntimeError) and "gloo" in str(error))
+
+
+def _claim_error_report(store: dist.Store) -> bool:
+    """Try to become the one rank that reports an error. Only the first rank to call this gets True.
+
+    If the store has died, the ranks cannot agree, so all get True.
+    """
+    try:
+        return store.add("pdmd/ended", 1) == 1
+    except RuntimeError:
+        return True
 
 
 def meet(timeout: timedelta = TIMEOUT) -> dist.Store:
@@ -143,49 +194,7 @@ def _warn_still_waiting() -> None:
     print(line, file=sys.stderr, flush=True)
 
 
-@contextlib.contextmanager
-def joined() -> Iterator[None]:
-    """Join torchrun's process group for this block. Only rank 0 writes to standard output.
-
-    A UserError in the block is reported only once: one rank raises it, and the others exit with code 2. If another
-    process dies, torch's error becomes a UserError, which is also reported once. Raises UserError too if the rendezvous
-    fails.
-    """
-    if os.environ.get("WORLD_SIZE", "1") == "1":
-        yield
-        return
-    store = meet()
-    try:
-        with contextlib.nullcontext() if rank() == 0 else contextlib.redirect_stdout(io.StringIO()):
-            yield
-    except UserError:
-        if _claim_error_report(store):
-            raise
-        raise SystemExit(2) from None
-    except RuntimeError as error:
-        if not lost_peer(error):
-            raise
-        if _claim_error_report(store):
-            lost = f"another process of this run has ended ({first_line(error)})"
-            raise UserError(f"{lost}; resume from the last checkpoint with --resume") from error
-        raise SystemExit(2) from None
-    dist.destroy_process_group()
-
-
-def lost_peer(error: BaseException) -> bool:
-    """Return whether an error means that another process has ended."""
-    return isinstance(error, dist.DistError) or (isinstance(error, RuntimeError) and "gloo" in str(error))
-
-
-def _claim_error_report(store: dist.Store) -> bool:
-    """Try to become the one rank that reports an error. Only the first rank to call this gets True.
-
-    If the store has died, the ranks cannot agree, so all get True.
-    """
-    try:
-        return store.add("pdmd/ended", 1) == 1
-    except RuntimeError:
-        return True
+# Exchanging values
 
 
 def any_rank(flag: bool) -> bool:
@@ -238,6 +247,9 @@ def mean(x: Tensor) -> Tensor:
     return total / world_size()
 
 
+# Sharing a disk
+
+
 def check_shared_disk(folder: Path) -> None:
     """Check that all ranks see the same disk at `folder`, which need not exist yet. Raises UserError otherwise.
 
@@ -280,6 +292,9 @@ def own_share(missing: Sequence[T], folder: Path, advice: str = "") -> Sequence[
     finally:
         markers[rank()].unlink(missing_ok=True)
     return missing[sharing.index(rank()) :: len(sharing)]
+
+
+# Splitting a batch
 
 
 def check_batch_split(batch: int, context: int, processes: int) -> str:

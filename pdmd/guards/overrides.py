@@ -1,12 +1,16 @@
-"""Calls the four methods that a user's subclass of `Trainer` may override, each through the function of the same name.
+"""Calls the methods that a user's subclass of `Trainer` overrides, and checks them for mistakes that would go
+unnoticed.
 
-The user's code runs in the caller's autocast, which pdmd's own code turns off. A result that would train wrongly raises
-UserError, and code that would silently have no effect gets a warning.
+A user changes the distillation method by overriding `loss`, `student_gradient`, `draw_batch` or `make_optimizer`. The
+Trainer never calls these directly, but through the function of the same name in this file. For example,
+`overrides.draw_batch(trainer, ...)` calls `trainer.draw_batch(...)`, and checks the batch that it returns. A result
+that would train wrongly raises UserError, and code that would silently have no effect gets a warning.
 
-The methods are `loss`, `student_gradient`, `draw_batch` and `make_optimizer`. For example, the Trainer calls
-`overrides.draw_batch(trainer, ...)`, which calls `trainer.draw_batch(...)` and checks what a subclass returns.
-`x_s` is the student's sample, the tensor through which a loss reaches the student's weights. Each trainer has an
-`Overrides` as its attribute `_pdmd_overrides`, in which the checks keep their notes.
+pdmd's own code runs with autocast off. The user's methods run in the autocast of the code that called the trainer.
+
+The `plan` describes the method, and a `phase` is the part of the student's steps that is being trained. `x_s` is the
+student's sample, the tensor through which a loss reaches the student's weights. Each trainer has an `Overrides` as its
+attribute `_pdmd_overrides`, in which the checks keep their notes.
 """
 
 from __future__ import annotations
@@ -68,49 +72,6 @@ class Overrides:
         if is_first_process and text not in self.warnings:
             self.warnings.add(text)
             warn(text)
-
-
-# Modes
-
-
-@contextmanager
-def training_modes(trainer: Any) -> Iterator[None]:
-    """Run an update with gradients on, and with the caller's autocast off.
-
-    The "caller" is the user's code that calls the trainer, perhaps inside `torch.autocast`. That autocast is noted, so
-    that `in_callers_mode` can turn it back on. If the teacher is of the user's own class, it stays on throughout.
-
-    Autocast's cache is always off, because it keeps the cast weights until the outermost autocast block ends. The
-    networks would then go on computing with their weights from before the optimiser's step.
-    """
-    state = trainer._pdmd_overrides
-    enabled = filter(torch.is_autocast_enabled, AUTOCAST_DEVICES)
-    state.callers_autocast = {device: torch.get_autocast_dtype(device) for device in enabled}
-    keeps_autocast = not is_built_in(trainer.teacher)
-    if keeps_autocast:
-        _warn_of_float16(trainer)
-    try:
-        with torch.enable_grad(), _autocast(state.callers_autocast, enabled=keeps_autocast):
-            yield
-    finally:
-        state.callers_autocast = {}
-        torch.clear_autocast_cache()
-
-
-def _warn_of_float16(trainer: Any) -> None:
-    """Warn if the caller's autocast is float16. This matters only where the user's code runs under that autocast."""
-    state = trainer._pdmd_overrides
-    if torch.float16 in state.callers_autocast.values():
-        state.warn_once(
-            "under float16 autocast the gradient of a large latent underflows, since pdmd does not scale the loss; "
-            "use torch.autocast(device, torch.bfloat16), or no autocast"
-        )
-
-
-def in_callers_mode(trainer: Any, function: Callable[..., Any], *arguments: object) -> Any:
-    """Call a function of the user's from within an update, in the autocast that the caller had set."""
-    with _autocast(trainer._pdmd_overrides.callers_autocast, enabled=True):
-        return function(*arguments)
 
 
 # The four methods
@@ -178,7 +139,59 @@ def _built_in(trainer: Any, name: str) -> Callable[..., Any]:
     return partial(getattr(trainer._pdmd_overrides.base, name), trainer)
 
 
-# What would have no effect
+# Autocast
+
+
+@contextmanager
+def training_modes(trainer: Any) -> Iterator[None]:
+    """Run an update with gradients on, and with the caller's autocast off.
+
+    The "caller" is the user's code that calls the trainer, perhaps inside `torch.autocast`. That autocast is noted, so
+    that `in_callers_mode` can turn it back on. If the teacher is of the user's own class, it stays on throughout.
+
+    Autocast's cache is always off, because it keeps the cast weights until the outermost autocast block ends. The
+    networks would then go on computing with their weights from before the optimiser's step.
+    """
+    state = trainer._pdmd_overrides
+    enabled = filter(torch.is_autocast_enabled, AUTOCAST_DEVICES)
+    state.callers_autocast = {device: torch.get_autocast_dtype(device) for device in enabled}
+    keeps_autocast = not is_built_in(trainer.teacher)
+    if keeps_autocast:
+        _warn_of_float16(trainer)
+    try:
+        with torch.enable_grad(), _autocast(state.callers_autocast, enabled=keeps_autocast):
+            yield
+    finally:
+        state.callers_autocast = {}
+        torch.clear_autocast_cache()
+
+
+def _warn_of_float16(trainer: Any) -> None:
+    """Warn if the caller's autocast is float16. This matters only where the user's code runs under that autocast."""
+    state = trainer._pdmd_overrides
+    if torch.float16 in state.callers_autocast.values():
+        state.warn_once(
+            "under float16 autocast the gradient of a large latent underflows, since pdmd does not scale the loss; "
+            "use torch.autocast(device, torch.bfloat16), or no autocast"
+        )
+
+
+def in_callers_mode(trainer: Any, function: Callable[..., Any], *arguments: object) -> Any:
+    """Call a function of the user's from within an update, in the autocast that the caller had set."""
+    with _autocast(trainer._pdmd_overrides.callers_autocast, enabled=True):
+        return function(*arguments)
+
+
+@contextmanager
+def _autocast(dtypes: Mapping[str, torch.dtype], enabled: bool) -> Iterator[None]:
+    """Turn autocast on or off for these types of devices, without its cache."""
+    with ExitStack() as stack:
+        for device, dtype in dtypes.items():
+            stack.enter_context(torch.autocast(device, dtype, enabled, cache_enabled=False))
+        yield
+
+
+# Warnings about a loss or a learning rate that would have no effect
 
 
 def _checked_loss(
@@ -240,6 +253,10 @@ def _checked_loss(
     return loss
 
 
+def _is_close(value: float, plain_value: float) -> bool:
+    return abs(value - plain_value) <= LOSS_TOLERANCE * abs(plain_value)
+
+
 @contextmanager
 def setting_rates(trainer: Any) -> Iterator[None]:
     """Wrap the block in which pdmd's decay sets the student's learning rates.
@@ -259,25 +276,12 @@ def setting_rates(trainer: Any) -> Iterator[None]:
     state.decayed_rates = learning_rates_of(optimizer)
 
 
-def _is_close(value: float, plain_value: float) -> bool:
-    return abs(value - plain_value) <= LOSS_TOLERANCE * abs(plain_value)
-
-
 def learning_rates_of(optimizer: torch.optim.Optimizer) -> list[float]:
     """Return the learning rate of each group. The list is empty for an optimiser that chooses its own step size."""
     return [float(group["lr"]) for group in optimizer.param_groups if group.get("lr") is not None]
 
 
-@contextmanager
-def _autocast(dtypes: Mapping[str, torch.dtype], enabled: bool) -> Iterator[None]:
-    """Turn autocast on or off for these types of devices, without its cache."""
-    with ExitStack() as stack:
-        for device, dtype in dtypes.items():
-            stack.enter_context(torch.autocast(device, dtype, enabled, cache_enabled=False))
-        yield
-
-
-# The subclass
+# Checks of the subclass itself, when a trainer is made
 
 
 def prefer_subclass_loss(trainer: Any) -> None:
@@ -348,7 +352,7 @@ def check_overrides(subclass: type, base: type, plan: Plan, strict: bool = False
         warn(f"pdmd does not call {subclass.__name__}._next_batch; override draw_batch instead")
 
 
-# What its methods return
+# Checks of what the subclass's methods return
 
 
 def _described(value: object) -> str:

@@ -3,6 +3,8 @@
 The .toml files in this folder are the built-in recipes, and each kind of teacher has one. A user may name another
 built-in recipe with `--recipe`, or a file whose settings override the built-in ones. Start reading at `find_recipe`.
 
+A teacher is usually a diffusers pipeline. A "module" is a teacher that is a plain torch network, such as a user's own.
+
 micro_batch.py  how many images of a teacher like Stable Diffusion fit a GPU at once
 module.py       the settings that suit a user's own torch module
 compat.py       the defaults of earlier versions
@@ -41,55 +43,6 @@ DEFAULT_METHOD_KEYS = (
 )
 #: Settings that name files and folders.
 PATHS = ("teacher", "teacher_lora", "start_from", "prompts", "embeddings")
-
-
-@dataclass(frozen=True)
-class Recipe:
-    """A built-in recipe, together with the user's file that overrides it.
-
-    name         describes both in words, such as "mine.toml over the recipe default"
-    teacher      the teacher of the run
-    base         the settings of the built-in recipe
-    stated       the settings in the user's file; empty without a file
-    for_images   whether the default method is FOR_IMAGES, because the teacher makes images
-    micro_batch  how many of the teacher's samples fit a GPU at once. If 4 fit, a batch of 16 is split into 4
-                 micro-batches (the setting `accumulate`). None leaves that setting as it is in `base`
-    is_of_paper  whether the built-in recipe is one of those for the paper's experiments
-    """
-
-    name: str
-    teacher: ModelSource
-    base: dict[str, Any]
-    stated: dict[str, Any]
-    for_images: bool = False
-    micro_batch: int | None = None
-    is_of_paper: bool = False
-
-    def with_accumulate_for(self, defaults: Mapping[str, Any], user: Mapping[str, Any]) -> dict[str, Any]:
-        """Return the `defaults`, with `accumulate` set to the number of micro-batches that the batch needs.
-
-        The batch is that in the `user`'s settings, or else the default.
-        """
-        if self.micro_batch is None:
-            return dict(defaults)
-        batch = user.get("batch", defaults["batch"])
-        return {**defaults, "accumulate": math.ceil(batch / self.micro_batch)}
-
-    def default_method(self, overridden: Collection[str]) -> tuple[str, str]:
-        """Return the method of a run whose command line names none, and a sentence that gives the reason.
-
-        `overridden` are the keys that the command line sets. Usually the recipe decides, and the sentence is empty. For
-        an image teacher the method is FOR_IMAGES, unless the user has set one of the DEFAULT_METHOD_KEYS.
-        """
-        if "method" in self.stated or not self.for_images:
-            return (self.base | self.stated).get("method", DEFAULT_METHOD), ""
-        method_keys = [key for key in DEFAULT_METHOD_KEYS if key in overridden or key in self.stated]
-        if method_keys:
-            keys = ", ".join(f"[{key}]" if key == DEFAULT_METHOD else key for key in method_keys)
-            reason = f"the method is {DEFAULT_METHOD} because you set {keys}"
-            return DEFAULT_METHOD, f"{reason}; for the default of image teachers, add --method {FOR_IMAGES}"
-        note = f"; {compat.EARLIER_METHOD_NOTE}" if self.stated else ""
-        return FOR_IMAGES, f"the method is {FOR_IMAGES}, the default for image teachers{note}"
 
 
 def find_recipe(
@@ -149,6 +102,55 @@ def recipe_of(teacher: ModelSource, user_keys: Collection[str] = ()) -> str:
     if not teacher.takes_prompts:  # each kind of teacher without prompts has a recipe of the same name
         return teacher.kind
     return "stable-diffusion" if teacher.pipeline.predicts_noise else "default"
+
+
+@dataclass(frozen=True)
+class Recipe:
+    """A built-in recipe, together with the user's file that overrides it.
+
+    name         describes both in words, such as "mine.toml over the recipe default"
+    teacher      the teacher of the run
+    base         the settings of the built-in recipe
+    stated       the settings in the user's file; empty without a file
+    for_images   whether the default method is FOR_IMAGES, because the teacher makes images
+    micro_batch  how many of the teacher's samples fit a GPU at once. If 4 fit, a batch of 16 is split into 4
+                 micro-batches (the setting `accumulate`). None leaves that setting as it is in `base`
+    is_of_paper  whether the built-in recipe is one of those for the paper's experiments
+    """
+
+    name: str
+    teacher: ModelSource
+    base: dict[str, Any]
+    stated: dict[str, Any]
+    for_images: bool = False
+    micro_batch: int | None = None
+    is_of_paper: bool = False
+
+    def with_accumulate_for(self, defaults: Mapping[str, Any], user: Mapping[str, Any]) -> dict[str, Any]:
+        """Return the `defaults`, with `accumulate` set to the number of micro-batches that the batch needs.
+
+        The batch is that in the `user`'s settings, or else the default.
+        """
+        if self.micro_batch is None:
+            return dict(defaults)
+        batch = user.get("batch", defaults["batch"])
+        return {**defaults, "accumulate": math.ceil(batch / self.micro_batch)}
+
+    def default_method(self, overridden: Collection[str]) -> tuple[str, str]:
+        """Return the method of a run whose command line names none, and a sentence that gives the reason.
+
+        `overridden` are the keys that the command line sets. Usually the recipe decides, and the sentence is empty. For
+        an image teacher the method is FOR_IMAGES, unless the user has set one of the DEFAULT_METHOD_KEYS.
+        """
+        if "method" in self.stated or not self.for_images:
+            return (self.base | self.stated).get("method", DEFAULT_METHOD), ""
+        method_keys = [key for key in DEFAULT_METHOD_KEYS if key in overridden or key in self.stated]
+        if method_keys:
+            keys = ", ".join(f"[{key}]" if key == DEFAULT_METHOD else key for key in method_keys)
+            reason = f"the method is {DEFAULT_METHOD} because you set {keys}"
+            return DEFAULT_METHOD, f"{reason}; for the default of image teachers, add --method {FOR_IMAGES}"
+        note = f"; {compat.EARLIER_METHOD_NOTE}" if self.stated else ""
+        return FOR_IMAGES, f"the method is {FOR_IMAGES}, the default for image teachers{note}"
 
 
 def _read_recipe_option(recipe: Path | None) -> tuple[dict[str, Any], str | None]:

@@ -1,7 +1,11 @@
 """Keeps the defaults of earlier versions of pdmd for the recipes and runs that were written with them.
 
 When a default changes, a user's recipe must still train the same student, and an unfinished run must resume as it
-began.
+began. A "recipe" is a TOML file of training settings: pdmd has one for each kind of teacher, and a user's file
+overrides it. Each function below keeps one earlier default, and they are independent of each other.
+
+A "stock" teacher is a diffusers pipeline that pdmd runs through the pipeline's own call. The "pool" caches the samples
+from which a later phase of training starts.
 """
 
 from __future__ import annotations
@@ -39,8 +43,9 @@ EARLIER_METHOD_NOTE = "earlier versions trained this recipe with --method phased
 def has_default_for_images(teacher: ModelSource) -> bool:
     """Return whether a teacher is distilled by the default method for image models, and not by the general default.
 
-    That holds for teachers that make only images. The exception is an earlier student that the user names by its run's
-    folder. Released versions gave such a teacher the general default, and the same command must keep its method.
+    That holds for teachers that make only images, with one exception. The teacher may itself be a student, which the
+    user names by its run's folder, as in `--teacher runs/a`. Released versions gave such a teacher the general default,
+    and the same command must keep its method.
     """
     model = teacher.without_alias
     is_named_by_run = Path(model.name, STUDENT) == model.folder

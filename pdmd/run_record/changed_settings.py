@@ -41,7 +41,8 @@ def changed_settings(folder: Path, stated: Stated) -> dict[str, Any]:
         del changes["dtype"]
     _check_may_change(folder, config, changes)
 
-    # Look at each change that would take a setting back to a value that the run had before.
+    # Look at each change that would take a setting back to a value that the run had before. If it only repeats the
+    # first command, it is dropped. Otherwise it stays.
     earlier = _earlier_values(folder, content)
     # A requeued job never gives the run a length that it has not had before, so such a command is the user's own.
     has_new_length = "generator_steps" in changes and ["generator_steps", changes["generator_steps"]] not in earlier

@@ -85,7 +85,11 @@ def _with_earlier_defaults(config: Config, teacher: str, pdmd_version: str) -> C
 
 
 def _with_resolved_paths(folder: Path, config: Config, content: Mapping[str, Any]) -> Config:
-    """Return the configuration of the run in `folder`, with paths that work from the current directory."""
+    """Return the configuration of the run in `folder`, with paths that work from the current directory.
+
+    If the teacher or its LoRA files have moved, the run also remembers their `earlier_places`. Of all these places,
+    the first that still has the recorded files is taken.
+    """
     resolve = partial(path_from_here, started_in=Path(str(content.get("started_in", ""))), run=folder)
     loras = []
     for file in map(resolve, config.lora_files):

@@ -1,10 +1,12 @@
-"""Speaks to the clients of Weights & Biases and MLflow, for trackers.py. A client is imported only when it is used.
+"""Sends a training run's metrics and previews to Weights & Biases or MLflow, through their Python clients.
 
-accelerate has trackers for both, but they need its process state, and cannot say which updates a resumed run has sent.
+trackers.py reads the run's log, and calls the methods of `Client`, which WandbClient and MlflowClient implement. The
+hard part is `open`. A run may be stopped and resumed, so it consists of several "jobs". Each job must find the same run
+in the tracker again, and learn which steps the tracker has. accelerate's trackers cannot say that.
 
 A `record` is what the run's folder remembers of its run in a tracker: the "id", and the last "step" that was sent. It
-is empty for a new run, and `open` adds what the tracker needs to find that run again. Since 0.16.0, W&B's
-record also has the "mode" of the last job, "online" or "offline".
+is empty for a new run, and `open` adds what the tracker needs to find that run again. Since 0.16.0, W&B's record also
+has the "mode" of the last job, "online" or "offline".
 """
 
 from __future__ import annotations
@@ -84,6 +86,7 @@ class WandbClient:
     def open(self, run_name: str, settings: Mapping[str, Any], record: dict[str, Any]) -> int:
         name = self.wandb_settings.run_name or run_name
         entity, project = record.get("entity"), record.get("project") or self.wandb_settings.project or PROJECT
+        # Continue the recorded run, or else the run that WANDB_RUN_ID names, or else start a new run.
         if record:
             is_open = self._init_unless_deleted(id=record.get("id"), entity=entity, project=project, config=settings)
         elif self.wandb_settings.run_id:
@@ -91,7 +94,7 @@ class WandbClient:
         else:
             self._init(project=project, name=name, config=settings)
             is_open = True
-        if not is_open:
+        if not is_open:  # that run was deleted or holds another training, so start a run with a new id
             record.clear()
             self._init(id=secrets.token_hex(4), entity=entity, project=project, name=name, config=settings)
             if self._last_step_on_server() != NO_STEP:  # in a sweep, W&B ignores the id that it is given
@@ -215,7 +218,8 @@ class MlflowClient:
         run_id = record.get("id") or os.environ.get("MLFLOW_RUN_ID")
         run: Any = self._existing_run(run_id) if run_id else None
         last_step = NO_STEP if run is None else self._last_step(run)
-        if run_id and not record and last_step != NO_STEP:
+        has_another_training = run_id and not record and last_step != NO_STEP
+        if has_another_training:
             _warn_of_used_id("MLFLOW_RUN_ID", run_id)
             # The new run belongs in the experiment that the user has chosen with the id.
             run, last_step = self.client.create_run(run.info.experiment_id, run_name=run_name), NO_STEP
@@ -230,7 +234,8 @@ class MlflowClient:
     def _last_step(self, run: Any) -> int:
         points = self.client.get_metric_history(run.info.run_id, "stage")  # each update has this metric
         steps = [point.step for point in points]
-        return int(max(steps, default=0 if "teacher/distance" in run.data.metrics else NO_STEP))
+        has_step_0 = "teacher/distance" in run.data.metrics  # step 0 has only the teacher's metrics
+        return int(max(steps, default=0 if has_step_0 else NO_STEP))
 
     def _existing_run(self, run_id: str) -> Any:
         """Return the run with this id, or None after a warning if it was deleted or is in another store."""

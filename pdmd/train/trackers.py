@@ -3,6 +3,9 @@
 A tracker gets the rows of metrics.jsonl that it does not have yet. So it gets each update once, although a killed run
 repeats some, and it catches up on the updates that it has missed. Each tracker has a thread of its own, because a
 client may wait minutes for its server, and the other ranks would time out meanwhile.
+
+A command calls `load_clients`, and trains inside `reporting`. A "client" speaks to W&B or MLflow (tracker_clients.py).
+The run's folder keeps a "record" for each tracker, with the run's id there and the last step that was sent.
 """
 
 from __future__ import annotations
@@ -36,22 +39,6 @@ if TYPE_CHECKING:
 PATIENCE_SECONDS = UPLOAD_SECONDS + 20
 
 
-def record_path(folder: Path, name: str) -> Path:
-    """Return the file in which a run's folder remembers its run in a tracker."""
-    return folder / f"tracker-{name}.json"
-
-
-def read_record(path: Path) -> dict[str, Any]:
-    """Return the record in this file, which is empty if no tracker has the run. Raises ValueError if it is damaged."""
-    if not path.exists():
-        return {}
-    try:
-        record = dict(parse_json(path.read_bytes()))
-    except (ValueError, TypeError) as error:
-        raise ValueError(f"{path} is damaged, so delete it to start a new run in the tracker") from error
-    return {} if is_of_disabled_run(record) else record
-
-
 def load_clients(names: Sequence[str]) -> dict[str, Client]:
     """Return the trackers' clients by name. A client that is disabled or cannot start is left out, with a warning."""
     clients = {}
@@ -63,13 +50,6 @@ def load_clients(names: Sequence[str]) -> dict[str, Client]:
         except Exception as error:
             _warn_of_failure(name, first_line(error))
     return clients
-
-
-def _warn_of_failure(name: str, cause: str) -> None:
-    warn(
-        f"--report-to {name} has failed, which does not affect the training: {cause.rstrip('.')}; once that is mended, "
-        f"--resume --report-to {name} sends the missing updates, also of a finished run"
-    )
 
 
 @contextmanager
@@ -124,6 +104,7 @@ class Tracker:
             self.thread.join(0.1)
 
     def _follow(self) -> None:
+        """The thread's work: open the run, send the new rows after each notice, and close the run at its end."""
         try:
             self._open()
             outcome = None
@@ -194,4 +175,28 @@ class Tracker:
             if isinstance(value, int | float) and not is_unit:
                 metrics[name] = value
         self.teacher_metrics |= {name: value for name, value in metrics.items() if name.startswith("teacher/")}
-        return metrics | self.teacher_metrics if "probe/distance" in metrics else metrics
+        was_validated = "probe/distance" in metrics  # the log's keys call validation "probe"
+        return metrics | self.teacher_metrics if was_validated else metrics
+
+
+def record_path(folder: Path, name: str) -> Path:
+    """Return the file in which a run's folder remembers its run in a tracker."""
+    return folder / f"tracker-{name}.json"
+
+
+def read_record(path: Path) -> dict[str, Any]:
+    """Return the record in this file, which is empty if no tracker has the run. Raises ValueError if it is damaged."""
+    if not path.exists():
+        return {}
+    try:
+        record = dict(parse_json(path.read_bytes()))
+    except (ValueError, TypeError) as error:
+        raise ValueError(f"{path} is damaged, so delete it to start a new run in the tracker") from error
+    return {} if is_of_disabled_run(record) else record
+
+
+def _warn_of_failure(name: str, cause: str) -> None:
+    warn(
+        f"--report-to {name} has failed, which does not affect the training: {cause.rstrip('.')}; once that is mended, "
+        f"--resume --report-to {name} sends the missing updates, also of a finished run"
+    )

@@ -1,6 +1,11 @@
 """Splits a file name into words and numbers, so that letter case, spaces and punctuation do not matter.
 
-For example, `name_of` turns "cats/A_red_Fox-seed42.png" into the words "cats", "a", "red", "fox" and "seed42".
+The benchmark reads samples that other tools have written, and often only a file's name says which prompt and seed it
+shows. This is the first step in reading such a name. For example, `name_of` turns "cats/A_red_Fox-seed42.png" into the
+words "cats", "a", "red", "fox" and "seed42". `names_of` does that for a whole folder.
+
+To compare a name with a prompt or with another name, `compact` joins its words into a "key", such as "aredfox". A
+TextIndex looks such keys up.
 """
 
 from __future__ import annotations
@@ -22,15 +27,15 @@ WAN = re.compile(
     r"_(?P<prompt>.+)_\d{8}_\d{6}",
     re.DOTALL,
 )
-#: A compound counts as one word although it contains punctuation. It is a "time" (a date with a time of day), an "id"
-#: (a UUID), or a "setting" (a decimal fraction, such as the guidance 7.5). This is the template of the two expressions
-#: below, which replace its word NEGATIVE.
+#: A "compound" counts as one word although it contains punctuation. There are three kinds: a "time" such as
+#: 2024-06-12_15-30, an "id", which is a UUID, and a "setting" such as the guidance 7.5. This is a template, whose word
+#: NEGATIVE is replaced below.
 COMPOUND = (
     r"(?P<time>(?<!\d)20\d\d-?[01]\d-?[0-3]\d[-_ T]?[0-2]\d[-_:.h]?[0-5]\d(?:[-_:.m]?[0-5]\d)?(?!\d))"
     r"|(?P<id>[0-9a-fA-F]{8}-(?:[0-9a-fA-F]{4}-){3}[0-9a-fA-F]{12})"
     r"|(?P<setting>NEGATIVE(?<![^\W_])\d+\.\d+(?![^\W_]))"
 )
-#: They differ in a name such as "pan_-30". UNSIGNED takes the dash for punctuation, and SIGNED finds the setting -30.
+#: These two differ in a name such as "pan_-30". UNSIGNED takes the dash for punctuation, and SIGNED finds -30.
 UNSIGNED = re.compile(COMPOUND.replace("NEGATIVE", ""))
 SIGNED = re.compile(COMPOUND.replace("NEGATIVE", r"(?<=[\s_=])-\d+(?:\.\d+)?(?![^\W_])|"))
 #: The seconds since 1970 of the years 2017 to 2033, perhaps with milliseconds or a fraction.
@@ -44,108 +49,9 @@ COUNTED = re.compile(r"(?:.*[-_ ])?(?:\d{5,}_|0\d{4,})", re.DOTALL)
 MAX_DIGITS = 20
 #: A key needs this many letters and digits to count as the beginning of a prompt that was cut.
 CUT_LENGTH = 20
-#: A text keeps at most this many items, and a lookup tries at most this many texts. Callers only need to know that
-#: there are several matches.
+#: A TextIndex keeps at most this many items for a text, and a lookup tries at most this many texts. Callers only need
+#: to know that there are several matches.
 MAX_MATCHES = 8
-
-
-class _Letters(dict[int, str]):
-    """A table for str.translate that keeps letters, accents and digits, and turns everything else into a space.
-
-    The table fills itself as characters are looked up.
-    """
-
-    def __missing__(self, code: int) -> str:
-        letter = chr(code)
-        self[code] = letter if unicodedata.category(letter)[0] in "LMN" else " "
-        return self[code]
-
-
-LETTERS = _Letters()
-
-
-def words(text: str) -> tuple[str, ...]:
-    """Return the words and numbers of a text, in lower case and without punctuation.
-
-    Accents are normalised, so it does not matter how they were encoded. "A red_Fox, 2" gives ("a", "red", "fox", "2").
-    """
-    return tuple(unicodedata.normalize("NFC", text.casefold()).translate(LETTERS).split())
-
-
-def compact(parts: Iterable[str]) -> str:
-    """Join words into a key that does not depend on a tool's separators, or on leading zeros in numbers.
-
-    Only neighbouring numbers keep a separator: ["red", "fox", "01", "02"] gives "redfox1_2".
-    """
-    joined = re.sub(r"(?<=\d) (?=\d)", "_", " ".join(parts)).replace(" ", "")
-    return re.sub(r"(?<!\d)0+(?=\d)", "", joined)
-
-
-def is_number(text: str) -> bool:
-    return text.isdecimal() and len(text) <= MAX_DIGITS
-
-
-@dataclass(frozen=True)
-class Word:
-    """One word or number of a file name.
-
-    text   the word in lower case, without punctuation
-    span   where the word starts and ends in `Name.written`
-    depth  0 in the file's own name, 1 in the name of its folder, and so on
-    kind   "time", "id" or "setting" if the word's form shows that (see COMPOUND); otherwise empty
-    """
-
-    text: str
-    span: tuple[int, int]
-    depth: int
-    kind: str = ""
-
-    @property
-    def has_digit(self) -> bool:
-        return not self.text.isalpha() and any(letter.isdecimal() for letter in self.text)
-
-
-@dataclass(frozen=True)
-class Name:
-    """A file's path, split into words.
-
-    written  the path without its extension. Of a name that Wan wrote, the part before the prompt is dropped
-    words    the words of the folders' names and of the file's own name, from left to right
-    """
-
-    written: str
-    words: tuple[Word, ...]
-    ends_in_counter: bool = False  # as ComfyUI writes it: cat_00001_
-    tool_names_by_prompt: bool = False  # as Wan's script does
-
-    def marked_seeds(self, apart: bool = True) -> dict[int, int]:
-        """Return the seeds that the word "seed" marks, by the index of each word that belongs to such a mark.
-
-        "cat_seed42" gives {1: 42}. With `apart`, the number may also be a separate word. "cat_seed_42" then gives
-        {1: 42, 2: 42}, with an entry for "seed" and one for "42".
-        """
-        seeds = {}
-        for i, word in enumerate(self.words):
-            follows_seed = i > 0 and self.words[i - 1].text == "seed" and self.words[i - 1].depth == word.depth
-            if word.text.startswith("seed") and is_number(word.text[4:]):
-                seeds[i] = int(word.text[4:])
-            elif apart and follows_seed and is_number(word.text) and not word.kind:
-                seeds[i - 1] = seeds[i] = int(word.text)
-        return seeds
-
-    def without(self, indices: Iterable[int]) -> str:
-        """Return the name as it is written, without the words at these indices and the separators before them."""
-        written = self.written
-        for i in sorted(indices, reverse=True):
-            start, end = self.words[i].span
-            written = written[:start].rstrip("-_ ") + written[end:]
-        parts = (part.strip("-_ ") for part in written.split("/"))
-        return "/".join(part for part in parts if part)
-
-    def spelling(self, index: int) -> str:
-        """Return a word as it is written, with its letter case and punctuation."""
-        start, end = self.words[index].span
-        return self.written[start:end]
 
 
 def name_of(file: str, signed: bool = False) -> Name:
@@ -192,6 +98,69 @@ def names_of(files: Sequence[str], signed: bool = False, other_files: Iterable[s
             marked[index] = replace(marked[index], kind="time")
             names[row] = replace(names[row], words=tuple(marked))
     return names
+
+
+@dataclass(frozen=True)
+class Name:
+    """A file's path, split into words.
+
+    written  the path without its extension. Of a name that Wan wrote, the part before the prompt is dropped
+    words    the words of the folders' names and of the file's own name, from left to right
+    """
+
+    written: str
+    words: tuple[Word, ...]
+    ends_in_counter: bool = False  # as ComfyUI writes it: cat_00001_
+    tool_names_by_prompt: bool = False  # as Wan's script does
+
+    def marked_seeds(self, apart: bool = True) -> dict[int, int]:
+        """Return the seeds that the word "seed" marks, by the index of each word that belongs to such a mark.
+
+        "cat_seed42" gives {1: 42}. With `apart`, the number may also be a separate word. "cat_seed_42" then gives
+        {1: 42, 2: 42}, with an entry for "seed" and one for "42".
+        """
+        seeds = {}
+        for i, word in enumerate(self.words):
+            follows_seed = i > 0 and self.words[i - 1].text == "seed" and self.words[i - 1].depth == word.depth
+            if word.text.startswith("seed") and is_number(word.text[4:]):
+                seeds[i] = int(word.text[4:])
+            elif apart and follows_seed and is_number(word.text) and not word.kind:
+                seeds[i - 1] = seeds[i] = int(word.text)
+        return seeds
+
+    def without(self, indices: Iterable[int]) -> str:
+        """Return the name as it is written, without the words at these indices and the separators before them."""
+        written = self.written
+        for i in sorted(indices, reverse=True):
+            start, end = self.words[i].span
+            written = written[:start].rstrip("-_ ") + written[end:]
+        parts = (part.strip("-_ ") for part in written.split("/"))
+        return "/".join(part for part in parts if part)
+
+    def spelling(self, index: int) -> str:
+        """Return a word as it is written, with its letter case and punctuation."""
+        start, end = self.words[index].span
+        return self.written[start:end]
+
+
+@dataclass(frozen=True)
+class Word:
+    """One word or number of a file name.
+
+    text   the word in lower case, without punctuation
+    span   where the word starts and ends in `Name.written`
+    depth  0 in the file's own name, 1 in the name of its folder, and so on
+    kind   "time", "id" or "setting" if the word's form shows that (see COMPOUND); otherwise empty
+    """
+
+    text: str
+    span: tuple[int, int]
+    depth: int
+    kind: str = ""
+
+    @property
+    def has_digit(self) -> bool:
+        return not self.text.isalpha() and any(letter.isdecimal() for letter in self.text)
 
 
 def _possible_unix_times(names: Sequence[Name]) -> dict[tuple[int, int], re.Match[str]]:
@@ -241,6 +210,45 @@ def _plain_words(text: str, offset: int) -> Iterator[tuple[str, int, int, str]]:
     """Yield the words of a text that has no compounds, as `_split` does. `offset` is where the text starts."""
     for word in re.finditer(r"[^ ]+", text.translate(LETTERS)):
         yield "".join(words(word[0])), offset + word.start(), offset + word.end(), ""
+
+
+# Plain texts and their keys
+
+
+class _Letters(dict[int, str]):
+    """A table for str.translate that keeps letters, accents and digits, and turns everything else into a space.
+
+    The table fills itself as characters are looked up.
+    """
+
+    def __missing__(self, code: int) -> str:
+        letter = chr(code)
+        self[code] = letter if unicodedata.category(letter)[0] in "LMN" else " "
+        return self[code]
+
+
+LETTERS = _Letters()
+
+
+def words(text: str) -> tuple[str, ...]:
+    """Return the words and numbers of a text, in lower case and without punctuation.
+
+    Accents are normalised, so it does not matter how they were encoded. "A red_Fox, 2" gives ("a", "red", "fox", "2").
+    """
+    return tuple(unicodedata.normalize("NFC", text.casefold()).translate(LETTERS).split())
+
+
+def compact(parts: Iterable[str]) -> str:
+    """Join words into a key that does not depend on a tool's separators, or on leading zeros in numbers.
+
+    Only neighbouring numbers keep a separator: ["red", "fox", "01", "02"] gives "redfox1_2".
+    """
+    joined = re.sub(r"(?<=\d) (?=\d)", "_", " ".join(parts)).replace(" ", "")
+    return re.sub(r"(?<!\d)0+(?=\d)", "", joined)
+
+
+def is_number(text: str) -> bool:
+    return text.isdecimal() and len(text) <= MAX_DIGITS
 
 
 def counting_order(file: str) -> tuple[list[str | int], str]:

@@ -3,11 +3,18 @@
     rank0_a_red_fox-0.png        rank0 | a red fox | 0
     rank1_two_dogs-1.png         rank1 | two dogs  | 1
 
+A benchmark must know which of another tool's files show the same prompt, and often only their names say so. The table
+is the class FolderNames. It only describes the numbers, and decides nothing about them.
+
 A column is a position at which most names have a number, here the first and the last. Any word with a digit counts as
 a number. A marked seed is a number that the name itself calls a seed, as in cat_seed42.png.
 
 A file's key is what is left of its name without the marked seed and without the columns that are ignored, such as
 "aredfox". Files with equal keys show the same prompt.
+
+The input is a Name for each file, whose `words` are those of its whole path. A word has a `text` and a `depth`, which
+is 0 in the file's own name, 1 in its folder's name, and so on. Its `kind` is "time", "id" or "setting" if its form
+shows that, and otherwise empty.
 """
 
 from __future__ import annotations
@@ -181,6 +188,7 @@ def _seed_column(names: Sequence[Name]) -> NameColumn | None:
 
 
 def _is_majority(entries: Sequence[Sized]) -> bool:
+    """Return whether more than half of the entries are not empty."""
     filled = [entry for entry in entries if entry]
     return 2 * len(filled) > len(entries)
 
@@ -259,15 +267,15 @@ def _columns_by_position(names: Sequence[Name], free: Sequence[Sequence[int]], p
     taken: list[set[int]] = [set() for _ in names]  # for each name, the words that are in a column already
     for position in fullest_first:
         indices = []  # the entries of this position, without the words that an earlier column has taken
-        for index, used in zip(numbers[position], taken, strict=True):
-            indices.append(index if used.isdisjoint(index) else ())
+        for index, taken_in_name in zip(numbers[position], taken, strict=True):
+            indices.append(index if taken_in_name.isdisjoint(index) else ())
         if not _is_majority(indices):
             continue
         is_last = part == "name" and (_ends_most_names(indices, free) or _only_shared_words_follow(names, indices))
         kind = _kind(names, indices, is_last)
         columns.append(NameColumn(f"{part} {position}", kind, indices, _values(names, indices), is_last))
-        for used, index in zip(taken, indices, strict=True):
-            used.update(index)
+        for taken_in_name, index in zip(taken, indices, strict=True):
+            taken_in_name.update(index)
     return columns
 
 

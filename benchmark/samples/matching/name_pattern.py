@@ -5,6 +5,9 @@
     {prompt+1}                      0000.mp4 is the prompt 1, for a tool that counts from 0
 
 A pattern describes the end of a file's path. Letter case and the file's extension do not matter.
+
+`parse_pattern` turns the user's text into a NamePattern, whose `read` matches one file. `samples_by_pattern` then turns
+the matches of a folder's files into the samples that the benchmark measures.
 """
 
 from __future__ import annotations
@@ -33,6 +36,40 @@ LETTER = re.compile(r"[^\W\d_]")
 #: Each placeholder multiplies the ways in which a name may fit, so their number is limited.
 MAX_PLACEHOLDERS = 8
 EXAMPLE = '"{category}/{prompt}_{seed}"'
+
+
+def parse_pattern(written: str) -> NamePattern:
+    """Parse the text of --names.
+
+    Raises UserError for an unknown field, a stray brace, and a pattern that cannot tell prompts apart.
+    """
+    text = EXTENSION.sub("", written.replace("\\", "/")).removeprefix("./")
+    parts: list[str | Field] = []
+    position = 0
+    for placeholder in PLACEHOLDER.finditer(text):
+        parts += [text[position : placeholder.start()], _field(placeholder, written)]
+        position = placeholder.end()
+    parts.append(text[position:])
+    roles = [part.role for part in parts if isinstance(part, Field)]
+    if any(isinstance(part, str) and {"{", "}"} & set(part) for part in parts):
+        raise UserError(f"--names {written}: a brace has no partner; write it like {EXAMPLE}")
+    tells_prompts_apart = PROMPT in roles or CATEGORY in roles
+    if not tells_prompts_apart or roles.count(SEED) > 1 or len(roles) > MAX_PLACEHOLDERS:
+        limits = f"{{prompt}}, at most one {{seed}}, and at most {MAX_PLACEHOLDERS} placeholders"
+        raise UserError(f"--names {written}: a pattern needs {limits}, as in {EXAMPLE}")
+    return NamePattern(written, tuple(part for part in parts if part))
+
+
+def _field(placeholder: re.Match[str], written: str) -> Field:
+    """Return the field for a match of PLACEHOLDER. Raises UserError, which quotes `written`, for an unknown name."""
+    name = (placeholder["name"] or "").strip().lower()
+    role = SYNONYMS.get(name, name)
+    if role and role not in FIELDS:
+        advice = f"{suggest(name, FIELDS)}; write * for a part that does not count"
+        raise UserError(f"--names {written}: there is no field {{{name}}}; {advice}")
+    has_number_format = bool(re.fullmatch(r":(?:0\d+d?|\d*d)", placeholder["format"] or ""))
+    only_digits = role == SEED or bool(placeholder["shift"]) or has_number_format
+    return Field(role, shift=int(placeholder["shift"] or 0), is_number=only_digits)
 
 
 @dataclass(frozen=True)
@@ -120,40 +157,6 @@ class NamePattern:
                 values[part.role].append(str(int(text) + part.shift) if is_number(text) else text)
         seed = int(values[SEED][0]) if values[SEED] else None
         return PatternMatch(folders, tuple(values[CATEGORY]), "_".join(values[PROMPT]), seed)
-
-
-def parse_pattern(written: str) -> NamePattern:
-    """Parse the text of --names.
-
-    Raises UserError for an unknown field, a stray brace, and a pattern that cannot tell prompts apart.
-    """
-    text = EXTENSION.sub("", written.replace("\\", "/")).removeprefix("./")
-    parts: list[str | Field] = []
-    position = 0
-    for placeholder in PLACEHOLDER.finditer(text):
-        parts += [text[position : placeholder.start()], _field(placeholder, written)]
-        position = placeholder.end()
-    parts.append(text[position:])
-    roles = [part.role for part in parts if isinstance(part, Field)]
-    if any(isinstance(part, str) and {"{", "}"} & set(part) for part in parts):
-        raise UserError(f"--names {written}: a brace has no partner; write it like {EXAMPLE}")
-    tells_prompts_apart = PROMPT in roles or CATEGORY in roles
-    if not tells_prompts_apart or roles.count(SEED) > 1 or len(roles) > MAX_PLACEHOLDERS:
-        limits = f"{{prompt}}, at most one {{seed}}, and at most {MAX_PLACEHOLDERS} placeholders"
-        raise UserError(f"--names {written}: a pattern needs {limits}, as in {EXAMPLE}")
-    return NamePattern(written, tuple(part for part in parts if part))
-
-
-def _field(placeholder: re.Match[str], written: str) -> Field:
-    """Return the field for a match of PLACEHOLDER. Raises UserError, which quotes `written`, for an unknown name."""
-    name = (placeholder["name"] or "").strip().lower()
-    role = SYNONYMS.get(name, name)
-    if role and role not in FIELDS:
-        advice = f"{suggest(name, FIELDS)}; write * for a part that does not count"
-        raise UserError(f"--names {written}: there is no field {{{name}}}; {advice}")
-    has_number_format = bool(re.fullmatch(r":(?:0\d+d?|\d*d)", placeholder["format"] or ""))
-    only_digits = role == SEED or bool(placeholder["shift"]) or has_number_format
-    return Field(role, shift=int(placeholder["shift"] or 0), is_number=only_digits)
 
 
 def _split(parts: Sequence[str | Field], name: str) -> list[str] | None:

@@ -1,23 +1,33 @@
 """Decides what each number in a folder's file names means: it identifies the prompt, is a seed, or means nothing.
 
-Tools put all sorts of numbers into names. For example, fox_step500_0.png and fox_0.png show the same prompt, while
-clip_1.png and clip_2.png do not.
+pdmd compares two folders of samples, the "sides": those of a base model and those of its few-step student. To pair the
+files it must know which show the same prompt, and often only their names say so. But tools put all sorts of numbers
+into names: fox_step500_0.png and fox_0.png show the same prompt, while clip_1.png and clip_2.png do not.
 
-A number identifies the prompt, unless one of these rules makes pdmd ignore it. They apply in this order:
+The entry point, `read_names`, gives each file a Label with its prompt and seed, and pairing.py pairs the files by these
+labels. It reads the names of a folder as a table (name_columns.py):
 
-1. The name marks it as a seed, as cat_seed42 does. cat_s42 does too, if several names share each such number.
-2. It is the same in all names of a folder, and the other folder does not have it, such as step500 in all the student's
-   names. The same goes for words.
-3. The folders disagree on it, as fox_17 and fox_93 do: without it, clearly more names have a partner.
-4. It looks like a counter, a process, a time or an id, as in rank0_a_red_fox, and the names still differ without it.
-5. It is the last number, and without it the names fall into small groups, as cat_0, cat_1, dog_0 and dog_1 do. Each
-   group holds the samples of one prompt.
+    file                    column  words      column    key, if both columns are ignored
+    rank0_a_red_fox-0.png   rank0   a red fox  0         aredfox
+    rank1_two_dogs-1.png    rank1   two dogs   1         twodogs
+
+A "column" is a position at which most names have a number, and a `row` is the index of a file. A file's "key" is its
+name without the ignored columns. Files with equal keys show the same prompt, and form a "group". The form of its
+numbers gives a column its `kind`: "time", "id" (a random id), "process" (rank0), "counter" (ComfyUI's running number)
+or "plain", among others. The first three are INCIDENTAL: a tool fills them in as it writes the files.
+
+A column identifies the prompt, unless one of these rules makes pdmd ignore it. They apply in this order:
+
+1. The name marks the number as a seed, as cat_seed42 does. Such a "marked seed" is found while the table is built.
+2. The number is the same in all names of a folder, and the other folder does not have it, such as step500 in all the
+   student's names. The same goes for words.
+3. The folders disagree on the number, as fox_17 and fox_93 do: without it, clearly more names have a partner.
+4. The number is incidental or counts the files, as in rank0_a_red_fox, and the names still differ without it.
+5. The number is the last in the name, and without it the names fall into small groups, as cat_0, cat_1, dog_0 and
+   dog_1 do. Each group holds the samples of one prompt.
 
 There is one special case. If the names do nothing but count the files, and the two folders count differently, rules 3
 to 5 are skipped and the files are paired by their order.
-
-The outcome is a label for each file, with its prompt and its seed, and a line that tells the user what was assumed.
-name_columns.py defines the terms column and key.
 """
 
 from __future__ import annotations
@@ -85,9 +95,10 @@ def read_names(
 ) -> NameLabels:
     """Apply the rules to the file names of one folder or of two, and return a label for each file.
 
-    `known` has the known texts of each folder. With `grouped`, the caller knows that the last number tells the samples
-    of one prompt apart. `other_files` are those with which a single folder will be compared later; they help to tell
-    Unix times from seeds.
+    `folders` has the file names of each folder. `known` has each folder's "known texts": the ids and texts of its
+    prompts, where a manifest or the benchmark suite states them. With `grouped`, the caller knows that the last number
+    tells the samples of one prompt apart. `other_files` are the files with which a single folder will be compared
+    later; they help to tell Unix times from seeds.
     """
     signed = any(_signs_matter(files) for files in folders)
     sides = []
@@ -100,6 +111,7 @@ def read_names(
     if len(sides) == 2:
         base, student = sides
         _ignore_constants(base, student)  # rule 2
+        # The special case: the names only count the files.
         by_order = _counted_in_different_ranges(base, student) or _counted_from_0_and_1(base, student)
         if not by_order:
             doubt = _ignore_disagreeing(base, student)  # rule 3
@@ -144,7 +156,10 @@ class Side:
         return compact(word for word in words(text) if word not in self.folder.added_words)
 
     def key_sets(self, without: Set[NameColumn] = frozenset(), with_seeds: bool = False) -> list[set[str]]:
-        """Return a set of keys for each of DEPTHS: the `file_keys` at that depth, and the keys of the `known_texts`."""
+        """Return a set of keys for each of DEPTHS: the `file_keys` at that depth, and the keys of the `known_texts`.
+
+        A depth is the number of enclosing folders whose names count as part of a file's name.
+        """
         cache_key = frozenset(self.ignored | without), with_seeds
         if cache_key not in self._cached_key_sets:
             known_keys = {self.short_key(text) for text in self.known_texts}
@@ -310,7 +325,10 @@ def _counted_from_0_and_1(base: Side, student: Side) -> bool:
     starts = set()
     for side in base, student:
         varying = [column for column in side.folder.columns if not column.constant]
-        if side.known_texts or len(varying) != 1 or not varying[0].counts_files or len(side.groups(set(varying))) > 1:
+        if side.known_texts or len(varying) != 1 or not varying[0].counts_files:
+            return False
+        differ_in_words = len(side.groups(without=set(varying))) > 1
+        if differ_in_words:
             return False
         starts.add(min(map(int, varying[0].values)))
     return starts == {0, 1} and len(base.folder.names) == len(student.folder.names)
@@ -337,6 +355,8 @@ class _Choice:
 
 def _ignore_disagreeing(base: Side, student: Side) -> str:
     """Apply rule 3: ignore the columns without which the most names have a partner in the other folder.
+
+    For example, fox_17 and dog_52 have no partners among fox_93 and dog_8 until that number is ignored on both sides.
 
     Each plausible choice of columns is tried. Several choices may pair about equally many names, and then the choice
     with the fewest suspect columns wins. Returns a warning for the user if the choice is unclear, and otherwise an
@@ -493,10 +513,10 @@ def _ignore_incidental(sides: Sequence[Side]) -> None:
         candidates = [column for column in side.prompt_columns if column.kind in INCIDENTAL]
         candidates += [column for column in side.prompt_columns if column.counts_files and not column.is_last]
         for column in candidates:
-            columns = _with_counterpart(sides, side, column)
+            columns_by_side = _with_counterpart(sides, side, column)
             # An earlier turn of this loop may have ignored the column already.
-            if column in side.prompt_columns and _needed_by_no_side(sides, columns):
-                _ignore_unless_pairs_are_lost(sides, columns)
+            if column in side.prompt_columns and _needed_by_no_side(sides, columns_by_side):
+                _ignore_unless_pairs_are_lost(sides, columns_by_side)
 
 
 def _needed_by_no_side(sides: Sequence[Side], columns: Sequence[Set[NameColumn]]) -> bool:
@@ -535,11 +555,11 @@ def _ignore_sample_numbers(sides: Sequence[Side], grouped: bool) -> None:
         if not varying or not _may_number_samples(side, varying[-1]):
             continue
         last_column = varying[-1]
-        columns = _with_counterpart(sides, side, last_column)
+        columns_by_side = _with_counterpart(sides, side, last_column)
         merges_files = len(side.groups(without={last_column})) < len(side.groups())
         are_samples = merges_files and (grouped or _look_like_samples(side, {last_column}))
-        if are_samples or _needed_by_no_side(sides, columns):
-            _ignore_unless_pairs_are_lost(sides, columns)
+        if are_samples or _needed_by_no_side(sides, columns_by_side):
+            _ignore_unless_pairs_are_lost(sides, columns_by_side)
 
 
 def _may_number_samples(side: Side, column: NameColumn) -> bool:

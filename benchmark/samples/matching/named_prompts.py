@@ -1,6 +1,8 @@
 """Finds the prompt that a file is named after, by the prompt's id or its text.
 
-These forms of names are understood, where N is the seed:
+The benchmark uses this for another tool's samples, when it has a list of prompts but only the file names say which
+sample shows which. For example, the entry point `named_after` finds that "student_A red fox_seed3.png" shows the prompt
+"a red fox" with the seed 3. These forms of names are understood, where N is the seed:
 
     ID    ID_seedN    seedN_ID    ID_N    ID-N    ID/seedN    ID/N
 
@@ -8,8 +10,11 @@ The text of the prompt may stand in place of the ID, and a long text may be cut.
 folder may mix these forms. Three things in a name are ignored:
 
 - a running number at its beginning
-- a timestamp or a UUID
+- a timestamp or a UUID, which are the words of the kinds "time" and "id"
 - "added words", which all names have but the prompts do not, such as "student"
+
+Names and prompts are compared by their "keys": `compact` joins their words without case and punctuation, as in
+"aredfox". A word's `depth` is 0 in the file's own name, and 1 in its folder's name.
 
 The list of prompts may also state the file that each prompt belongs to (`Prompt.file`), as a list of captions does.
 """
@@ -102,95 +107,6 @@ def _by_words(files: Sequence[str], prompts: Sequence[Prompt], other_files: Sequ
     return matches
 
 
-def _by_stated_file(files: Sequence[str], prompts: Sequence[Prompt]) -> dict[str, Prompt]:
-    """Return the files that a list of captions names in `Prompt.file`, each with its first caption.
-
-    The list may have been written on another machine. So paths are compared from their end, with as many folders as it
-    takes to tell the files apart.
-    """
-    matched: dict[str, Prompt] = {}
-    with_file = [prompt for prompt in prompts if prompt.file]
-    for depth in range(1, MAX_STATED_DEPTH + 1):
-        captions: dict[tuple[str, ...], list[Prompt]] = {}
-        for prompt in with_file:
-            captions.setdefault(_path_end(prompt.file, depth), []).append(prompt)
-        for end, files_with_end in grouped(files, partial(_path_end, depth=depth)).items():
-            candidates = captions.get(end, [])
-            if len(files_with_end) == 1 and len({prompt.file for prompt in candidates}) == 1:
-                matched.setdefault(files_with_end[0], candidates[0])
-    return matched
-
-
-def _path_end(file: str, depth: int) -> tuple[str, ...]:
-    """Return the last `depth` parts of a POSIX or Windows path, without the extension of a video or an image."""
-    path = PurePosixPath(unicodedata.normalize("NFC", file).replace("\\", "/"))
-    name = path.stem if path.suffix.lower() in MEDIA else path.name
-    return (*path.parent.parts, name)[-depth:]
-
-
-def prompts_named(texts: Mapping[str, str], prompts: Sequence[Prompt]) -> dict[str, Prompt]:
-    """Look up the prompts that --names has read from file names, and return them by sample id.
-
-    `texts` maps each sample id to the text of its {prompt}, such as "spatial/12" to "12". That text may be a prompt's
-    id, its number, its text, or the beginning of a long text.
-
-    A prompt that several sample ids match is left out. For example, "spatial/12" and "colour/12" are from different
-    categories, so they cannot both show prompt 12.
-    """
-    id_words = {prompt: words(prompt.id) for prompt in prompts}
-    text_words = {prompt: words(prompt.text) for prompt in prompts}
-    index = _index([id_words, text_words], set())
-    named = {}
-    for sample_id, text in texts.items():
-        id_key, text_key = compact(words(sample_id)), compact(words(text))
-        fitting = index.equal_to(id_key) or index.equal_to(text_key) or index.starting_with(text_key)
-        if not fitting and is_number(text):  # the prompts of a list without ids are called p001, p002, ...
-            fitting = index.equal_to(f"p{text_key}")
-        if len({prompt.text for prompt in fitting}) == 1:
-            named[sample_id] = fitting[0]
-    return _named_once(named)
-
-
-def prompts_by_line(texts: Mapping[str, str], prompts: Sequence[Prompt]) -> tuple[int, dict[str, Prompt]]:
-    """Read the `texts`, which are as in `prompts_named`, as line numbers in the list of prompts.
-
-    Returns the number of the first line, and the prompts by sample id. Lines count from 0 if some text is 0, and
-    otherwise from 1.
-
-    No prompts are returned in two cases:
-
-    - A text is not a number.
-    - The prompts are class labels, and so are numbers themselves. "12" then means the prompt "12", and not line 12.
-      That is assumed if at least as many texts fit such a prompt as fit a line.
-    """
-    if not all(map(is_number, texts.values())):
-        return 1, {}
-    numbers = {sample_id: int(text) for sample_id, text in texts.items()}
-    first_line = 0 if 0 in numbers.values() else 1
-    prompt_at_line = dict(enumerate(prompts, first_line))
-    by_line = {sample_id: prompt_at_line[number] for sample_id, number in numbers.items() if number in prompt_at_line}
-    class_labels = {int(prompt.text) for prompt in prompts if is_number(prompt.text)}
-    fitting_labels = [number for number in numbers.values() if number in class_labels]
-    if len(fitting_labels) >= len(by_line):
-        return first_line, {}
-    return first_line, _named_once(by_line)
-
-
-def states_ids(prompts: Sequence[Prompt]) -> bool:
-    """Return whether a list of prompts states its ids. A list without ids gets p001, p002 and so on."""
-    return any(prompt.id != f"p{number:03d}" for number, prompt in enumerate(prompts, 1))
-
-
-def _named_once(named: Mapping[str, Prompt]) -> dict[str, Prompt]:
-    times = Counter(named.values())
-    return {key: prompt for key, prompt in named.items() if times[prompt] == 1}
-
-
-def stated_seed(file: str) -> int | None:
-    """Return the seed that a file's name states, or None. The rest of the name is assumed to be a prompt's."""
-    return _split_off_seed(name_of(file)).seed
-
-
 def _index(wordings: Sequence[Mapping[Prompt, Sequence[str]]], added: Set[str]) -> TextIndex[Prompt]:
     """Index the prompts by each of their `wordings`, such as the words of their ids, without the `added` words."""
     entries = []
@@ -269,3 +185,96 @@ def _by_punctuation(name: Name, match: NameMatch) -> NameMatch:
     written = {in_file_name(PurePosixPath(spelling).name) for spelling in spellings}
     exact = [prompt for prompt in match.prompts if prompt.id in written or in_file_name(prompt.text) in written]
     return NameMatch(exact, match.seed) if len(exact) == 1 else match
+
+
+def _by_stated_file(files: Sequence[str], prompts: Sequence[Prompt]) -> dict[str, Prompt]:
+    """Return the files that a list of captions names in `Prompt.file`, each with its first caption.
+
+    The list may have been written on another machine. So paths are compared from their end, with as many folders as it
+    takes to tell the files apart.
+    """
+    matched: dict[str, Prompt] = {}
+    with_file = [prompt for prompt in prompts if prompt.file]
+    for depth in range(1, MAX_STATED_DEPTH + 1):
+        captions: dict[tuple[str, ...], list[Prompt]] = {}
+        for prompt in with_file:
+            captions.setdefault(_path_end(prompt.file, depth), []).append(prompt)
+        for end, files_with_end in grouped(files, partial(_path_end, depth=depth)).items():
+            candidates = captions.get(end, [])
+            if len(files_with_end) == 1 and len({prompt.file for prompt in candidates}) == 1:
+                matched.setdefault(files_with_end[0], candidates[0])
+    return matched
+
+
+def _path_end(file: str, depth: int) -> tuple[str, ...]:
+    """Return the last `depth` parts of a POSIX or Windows path, without the extension of a video or an image."""
+    path = PurePosixPath(unicodedata.normalize("NFC", file).replace("\\", "/"))
+    name = path.stem if path.suffix.lower() in MEDIA else path.name
+    return (*path.parent.parts, name)[-depth:]
+
+
+def stated_seed(file: str) -> int | None:
+    """Return the seed that a file's name states, or None. The rest of the name is assumed to be a prompt's."""
+    return _split_off_seed(name_of(file)).seed
+
+
+# With --names, the user's pattern has already picked the prompt out of each name
+
+
+def prompts_named(texts: Mapping[str, str], prompts: Sequence[Prompt]) -> dict[str, Prompt]:
+    """Look up the prompts that --names has read from file names, and return them by sample id.
+
+    `texts` maps each sample id to the text of its {prompt}, such as "spatial/12" to "12". That text may be a prompt's
+    id, its number, its text, or the beginning of a long text.
+
+    A prompt that several sample ids match is left out. For example, "spatial/12" and "colour/12" are from different
+    categories, so they cannot both show prompt 12.
+    """
+    id_words = {prompt: words(prompt.id) for prompt in prompts}
+    text_words = {prompt: words(prompt.text) for prompt in prompts}
+    index = _index([id_words, text_words], set())
+    named = {}
+    for sample_id, text in texts.items():
+        id_key, text_key = compact(words(sample_id)), compact(words(text))
+        fitting = index.equal_to(id_key) or index.equal_to(text_key) or index.starting_with(text_key)
+        if not fitting and is_number(text):  # the prompts of a list without ids are called p001, p002, ...
+            fitting = index.equal_to(f"p{text_key}")
+        if len({prompt.text for prompt in fitting}) == 1:
+            named[sample_id] = fitting[0]
+    return _named_once(named)
+
+
+def prompts_by_line(texts: Mapping[str, str], prompts: Sequence[Prompt]) -> tuple[int, dict[str, Prompt]]:
+    """Read the `texts`, which are as in `prompts_named`, as line numbers in the list of prompts.
+
+    Returns the number of the first line, and the prompts by sample id. Lines count from 0 if some text is 0, and
+    otherwise from 1.
+
+    No prompts are returned in two cases:
+
+    - A text is not a number.
+    - The prompts are class labels, and so are numbers themselves. "12" then means the prompt "12", and not line 12.
+      That is assumed if at least as many texts fit such a prompt as fit a line.
+    """
+    if not all(map(is_number, texts.values())):
+        return 1, {}
+    numbers = {sample_id: int(text) for sample_id, text in texts.items()}
+    first_line = 0 if 0 in numbers.values() else 1
+    prompt_at_line = dict(enumerate(prompts, first_line))
+    by_line = {sample_id: prompt_at_line[number] for sample_id, number in numbers.items() if number in prompt_at_line}
+    class_labels = {int(prompt.text) for prompt in prompts if is_number(prompt.text)}
+    fitting_labels = [number for number in numbers.values() if number in class_labels]
+    if len(fitting_labels) >= len(by_line):
+        return first_line, {}
+    return first_line, _named_once(by_line)
+
+
+def states_ids(prompts: Sequence[Prompt]) -> bool:
+    """Return whether a list of prompts states its ids. A list without ids gets p001, p002 and so on."""
+    return any(prompt.id != f"p{number:03d}" for number, prompt in enumerate(prompts, 1))
+
+
+def _named_once(named: Mapping[str, Prompt]) -> dict[str, Prompt]:
+    """Return only the entries whose prompt occurs once."""
+    times = Counter(named.values())
+    return {key: prompt for key, prompt in named.items() if times[prompt] == 1}

@@ -1,14 +1,18 @@
-"""Pairs the samples of a base and a student, and gives partners the same id and seeds that can be compared.
+"""Pairs the samples of a base model with those of its few-step student, so that they can be compared prompt by prompt.
 
-For example, `joint_table` pairs the base's a_red_fox-0.png with "student_A red fox_seed0.png", in three steps:
+The two folders, the "sides", may come from different tools, which name their files differently. The entry point,
+`joint_table`, finds the partners, and gives them the same id and matching seeds. For example, it pairs the base's
+a_red_fox-0.png with "student_A red fox_seed0.png", in three steps:
 
-1. It groups the samples of each side by their prompt. If no manifest, pattern or suite has told a sample's prompt,
-   name_rule.py guesses it from the file's name.
+1. It groups the samples of each side by their prompt.
 2. It pairs the groups. Each group has several keys, such as its prompt's text and its file's name (see Key). The keys
    are tried from the most reliable to the least, and two groups become a pair if they share a key with no other group.
 3. It gives the samples of both groups the base's id.
 
-A result keeps the outcome in its items.csv.
+A Sample has a `file`, a `seed` and the `id` of its prompt, and its `why` says how these were found. A prompt is "known"
+if a manifest, the benchmark suite or the user's pattern of names (--names) states it. Otherwise the sample
+`is_guessed`, and `read_names` (name_rule.py) guesses from the file's name. That `reading` has a Label for each file,
+with its prompt, its seed, and keys such as "aredfox" for the name without its seed.
 """
 
 from __future__ import annotations
@@ -122,6 +126,7 @@ def joint_table(base: Sequence[Sample], student: Sequence[Sample]) -> JointTable
     Groups are usually paired by their keys. If the names are mere running numbers (`reading.by_order`), they are paired
     in order instead, provided that both sides have equally many.
     """
+    # 1. Group the samples of each side by their prompt.
     files = [sample.file for sample in base], [sample.file for sample in student]
     known = _known_texts(base), _known_texts(student)
     has_seeds = _has_several_files_per_prompt(base) or _has_several_files_per_prompt(student)
@@ -129,6 +134,7 @@ def joint_table(base: Sequence[Sample], student: Sequence[Sample]) -> JointTable
     base_groups = _prompt_groups(base, reading.labels[0], reading)
     student_groups = _prompt_groups(student, reading.labels[1], reading)
 
+    # 2. Pair the groups. `pairs` maps each pair to a phrase that says how it was found.
     if not reading.by_order:
         pairs = _pair_by_keys(base_groups, student_groups) or _pair_without_folders(base_groups, student_groups)
         pairs |= _pair_twins(base_groups, student_groups, pairs)
@@ -139,83 +145,17 @@ def joint_table(base: Sequence[Sample], student: Sequence[Sample]) -> JointTable
     else:
         return replace(_joined((base, student), [], (base_groups, student_groups), [UNCOUNTABLE]), is_uncountable=True)
 
-    partner = {base_group: student_group for base_group, student_group in pairs}  # noqa: C416 - `pairs` is a dict
-    in_base_order = [(group, partner[group]) for group in base_groups if group in partner]
-    paired = {*partner, *partner.values()}
+    partner_of = dict(pairs.keys())  # the student's group for each of the base's groups
+    in_base_order = [(group, partner_of[group]) for group in base_groups if group in partner_of]
+    paired = {*partner_of, *partner_of.values()}
     only_base = [group for group in base_groups if group not in paired]
     only_student = [group for group in student_groups if group not in paired]
 
+    # 3. Relabel the samples, and tell the user what was assumed.
     was_guessed = not reading.by_order and any(sample.is_guessed for sample in (*base, *student))
     lines = [*_example_lines(pairs), reading.line if was_guessed else "", _why_no_partner(only_base, only_student)]
     table = _joined((base, student), in_base_order, (only_base, only_student), [line for line in lines if line])
     return replace(table, doubts=[reading.line] if was_guessed and reading.is_unclear else [])
-
-
-def paired_before(base: Sequence[Sample], student: Sequence[Sample]) -> JointTable | None:
-    """Return the joint table of two saved results by their ids alone, or None if their names have to be read again.
-
-    This is for results whose prompts are known only from the file names. An earlier comparison, with each other or with
-    a third result, may have given them matching ids already. Whether it has is judged by how many prompts of the
-    smaller result find a partner by their id:
-
-    - If both results were paired before, more than half must find one.
-    - If only one result was, all must.
-    """
-    was_paired = [_was_paired(base), _was_paired(student)]
-    if not any(was_paired) or not all(sample.is_guessed for sample in (*base, *student)):
-        return None
-    base_groups, student_groups = _groups_by_id(base), _groups_by_id(student)
-    pairs = [(group, student_groups[key]) for key, group in base_groups.items() if key in student_groups]
-    smaller = min(len(base_groups), len(student_groups))
-    needed = smaller // 2 + 1 if all(was_paired) else smaller
-    if not pairs or len(pairs) < needed:
-        return None
-    only_base = [group for key, group in base_groups.items() if key not in student_groups]
-    only_student = [group for key, group in student_groups.items() if key not in base_groups]
-    return _joined((base, student), pairs, (only_base, only_student))
-
-
-def _was_paired(samples: Sequence[Sample]) -> bool:
-    return all(sample.why.startswith(PAIRED) for sample in samples)
-
-
-def without_common_seed(base: Sequence[Sample], student: Sequence[Sample]) -> list[str]:
-    """Return the ids of the prompts for which the two sides have no seed in common.
-
-    This detects sides that were sampled from different seeds. So the list is empty unless more than half of the prompts
-    that both sides have are affected.
-    """
-    common_ids = {sample.id for sample in base} & {sample.id for sample in student}
-    common_samples = {(sample.id, sample.seed) for sample in base} & {(sample.id, sample.seed) for sample in student}
-    disjoint = sorted(common_ids - {id for id, _ in common_samples})
-    return disjoint if 2 * len(disjoint) > len(common_ids) else []
-
-
-def table_from_names(samples: Sequence[Sample], max_samples: int = 1, other_files: Sequence[str] = ()) -> list[Sample]:
-    """Return the samples of one folder, in the same order, with the ids and seeds that their file names give them.
-
-    Samples whose prompt is known stay as they are. `other_files` are those of the folder to compare with, which help to
-    tell Unix times from seeds.
-
-    A folder with only cat_0 and cat_1 probably has two seeds of one prompt. So a folder of up to `max_samples` files is
-    read a second time, with the last number as the seed. That reading counts if it leaves a single prompt.
-    """
-    files = [sample.file for sample in samples]
-    reading = read_names([files], other_files=other_files)
-    if len(samples) <= max_samples:
-        grouped_reading = read_names([files], grouped=True, other_files=other_files)
-        if len({label.prompt for label in grouped_reading.labels[0]}) == 1:
-            reading = grouped_reading
-    table = {}
-    for group in _prompt_groups(samples, reading.labels[0], reading, keep_ids=False):
-        for position, (sample, seed) in enumerate(zip(group.samples, group.seeds, strict=True)):
-            if not sample.is_guessed:
-                table[sample] = sample
-            elif seed is None:
-                table[sample] = replace(sample, id=group.id, seed=position, why=NAME + NO_SEED)
-            else:
-                table[sample] = replace(sample, id=group.id, seed=seed, why=NAME)
-    return [table[sample] for sample in samples]
 
 
 # Step 1: the groups
@@ -268,7 +208,7 @@ def _keys_of_known_prompt(sample: Sample, label: Label, reading: NameLabels) -> 
     keys[Key.ID_AND_PROMPT] = {f"{sample.id}\n{prompt}" if prompt else ""}
     keys[Key.PROMPT] = {prompt}
     keys[Key.ID] = {sample.id}
-    if not sample.by_pattern:  # beside the user's pattern, the label is a mere guess
+    if not sample.by_pattern:  # the user's pattern says how to read the name, so the guessed label is not used
         keys |= _keys_of_name(label)
     # The id and the text count as names too, so that a folder with a manifest can be paired with one without.
     for text in _known_texts([sample]):
@@ -280,6 +220,7 @@ def _keys_of_known_prompt(sample: Sample, label: Label, reading: NameLabels) -> 
 
 
 def _keys_of_name(label: Label) -> dict[Key, set[str]]:
+    """Return the keys that come from a file's name. Each looser key includes the texts of the stricter keys."""
     path, name_in_folder, name = label.keys
     short_path, short_name_in_folder, short_name = label.short_keys
     return {
@@ -519,3 +460,73 @@ def _comparable_seeds(seeds: Sequence[int | None], partner_seeds: Sequence[int |
     borrowed = [] if None in partner_seeds else list(partner_seeds)
     taken = set(borrowed)
     return borrowed + [seed for seed in range(len(seeds) + len(borrowed)) if seed not in taken]
+
+
+# Other entry points: for saved results, and for a single folder
+
+
+def paired_before(base: Sequence[Sample], student: Sequence[Sample]) -> JointTable | None:
+    """Return the joint table of two saved results by their ids alone, or None if their names have to be read again.
+
+    This is for results whose prompts are known only from the file names. An earlier comparison, with each other or with
+    a third result, may have given them matching ids already. Whether it has is judged by how many prompts of the
+    smaller result find a partner by their id:
+
+    - If both results were paired before, more than half must find one.
+    - If only one result was, all must.
+    """
+    was_paired = [_was_paired(base), _was_paired(student)]
+    if not any(was_paired) or not all(sample.is_guessed for sample in (*base, *student)):
+        return None
+    base_groups, student_groups = _groups_by_id(base), _groups_by_id(student)
+    pairs = [(group, student_groups[key]) for key, group in base_groups.items() if key in student_groups]
+    smaller = min(len(base_groups), len(student_groups))
+    needed = smaller // 2 + 1 if all(was_paired) else smaller
+    if not pairs or len(pairs) < needed:
+        return None
+    only_base = [group for key, group in base_groups.items() if key not in student_groups]
+    only_student = [group for key, group in student_groups.items() if key not in base_groups]
+    return _joined((base, student), pairs, (only_base, only_student))
+
+
+def _was_paired(samples: Sequence[Sample]) -> bool:
+    return all(sample.why.startswith(PAIRED) for sample in samples)
+
+
+def without_common_seed(base: Sequence[Sample], student: Sequence[Sample]) -> list[str]:
+    """Return the ids of the prompts for which the two sides have no seed in common.
+
+    This detects sides that were sampled from different seeds. So the list is empty unless more than half of the prompts
+    that both sides have are affected.
+    """
+    common_ids = {sample.id for sample in base} & {sample.id for sample in student}
+    common_samples = {(sample.id, sample.seed) for sample in base} & {(sample.id, sample.seed) for sample in student}
+    disjoint = sorted(common_ids - {id for id, _ in common_samples})
+    return disjoint if 2 * len(disjoint) > len(common_ids) else []
+
+
+def table_from_names(samples: Sequence[Sample], max_samples: int = 1, other_files: Sequence[str] = ()) -> list[Sample]:
+    """Return the samples of one folder, in the same order, with the ids and seeds that their file names give them.
+
+    Samples whose prompt is known stay as they are. `other_files` are those of the folder to compare with, which help to
+    tell Unix times from seeds.
+
+    A folder with only cat_0 and cat_1 probably has two seeds of one prompt. So a folder of up to `max_samples` files is
+    read a second time, with the last number as the seed. That reading counts if it leaves a single prompt.
+    """
+    files = [sample.file for sample in samples]
+    reading = read_names([files], other_files=other_files)
+    if len(samples) <= max_samples:
+        grouped_reading = read_names([files], grouped=True, other_files=other_files)
+        if len({label.prompt for label in grouped_reading.labels[0]}) == 1:
+            reading = grouped_reading
+    table = {}
+    for group in _prompt_groups(samples, reading.labels[0], reading, keep_ids=False):
+        for position, (sample, seed) in enumerate(zip(group.samples, group.seeds, strict=True)):
+            if not sample.is_guessed:
+                table[sample] = sample
+            elif seed is None:
+                table[sample] = replace(sample, id=group.id, seed=position, why=NAME + NO_SEED)
+            else:
+                table[sample] = replace(sample, id=group.id, seed=seed, why=NAME)
+    return [table[sample] for sample in samples]

@@ -1,18 +1,21 @@
-"""Finds the prompt and the seed of each sample in a folder's inventory, whichever tool made the folder.
+"""Finds the prompt and the seed of each sample in a folder, whichever tool made the folder.
 
-Six ways of matching are tried, in this order:
+This comes between listing the folder's images or clips (its `inventory`) and scoring them. The prompts are those of a
+benchmark "suite", such as motion, or those in the user's own file. A suite has a set of prompts for each "domain":
+"open" for real models, or one of pdmd's built-in test worlds. Unless the user names the domain, all sets are tried.
 
-1. The folder has a manifest.jsonl and a generation.json, as pdmd writes them. These files say everything.
+The entry point, `match`, tries six ways in this order, and each gives a Match:
+
+1. The folder has a manifest.jsonl, which lists its samples, and a generation.json (its "record"), which says how they
+   were made. pdmd writes both, and they say everything.
 2. The folder has a user's manifest.jsonl, with the id, seed and file of each sample, and optionally its prompt. A row
    belongs to the suite if the suite has a prompt with that id, and with the same text if the row states one. If no row
    belongs to the suite, the manifest has its own prompts.
-3. The user gives a pattern with --names (name_pattern.py). Its {prompt} may be the id or the text of a suite's prompt.
-4. The folder is the media/ of a folder that pdmd wrote, and the manifests there list its samples.
-5. The files are named after prompts (named_prompts.py). A name without a seed gets the suite's seed.
+3. The user gives a pattern with --names, such as "{prompt}_{seed}". Its {prompt} may be a prompt's id or text.
+4. The folder is the subfolder media/ of a folder that pdmd wrote, so the manifests one level up list its samples.
+5. The files are named after prompts, such as a_red_fox_seed3.mp4. A name without a seed gets the suite's seed.
 6. No prompt is known. Each file then counts as a separate prompt, unless the names show that several files are seeds of
-   one prompt (pairing.py).
-
-A suite has a set of prompts for each domain. Unless the user names the domain, all these sets are tried.
+   one prompt, as cat_0 and cat_1 are.
 """
 
 from __future__ import annotations
@@ -63,6 +66,7 @@ class Match:
 
     @property
     def made(self) -> GenerationRecord:
+        """Return the `record` as typed fields."""
         return GenerationRecord.read(self.record)
 
 
@@ -132,6 +136,7 @@ def how_matched(media: SampleFolder) -> str:
 
 
 def _match_manifest(manifests: Manifests, wanted: _Wanted) -> Match:
+    """Match a folder by its own manifest: a user's if there is no record (way 2), and otherwise pdmd's (way 1)."""
     rows, record = manifests.samples, manifests.record
     if record is None:
         in_sets = [_rows_in_set(rows, prompts) for prompts in wanted.prompt_sets]
@@ -146,10 +151,11 @@ def _match_manifest(manifests: Manifests, wanted: _Wanted) -> Match:
 def _match_manifests_above(
     inventory: Inventory, above: Manifests, wanted: _Wanted, base_prompts: Mapping[str, str]
 ) -> tuple[Inventory, Match | None]:
-    """Return the inventory of a folder media/ with its recorded prompts, and its match.
+    """Way 4: return the inventory of a folder media/ with the prompts that are recorded `above` it, and its match.
 
-    If the manifests do not fit the files or the user's prompts, there is no match, and the inventory gets a warning.
-    The same holds for the base's prompts with a trigger word, because other texts would stop the comparison.
+    There is no match, and the inventory gets a warning, if the manifests do not fit the files or the user's prompts.
+    Nor is there a match if the recorded prompts are the `base_prompts` of the folder to compare with, apart from a
+    LoRA's trigger word. Prompts that differ would stop the comparison, whereas the file names can still be paired.
     """
     domain_above = str(GenerationRecord.read(above.record).model.domain)
     recorded = with_recorded_prompts(inventory, above)
@@ -199,7 +205,7 @@ def _check_record(
 ) -> None:
     """Raise UserError if a folder's record names another suite, domain or prompt file than the user has asked for."""
     name, recorded_domain = made.suite.name or suite.name, str(made.model.domain)
-    if made.only_samples:
+    if made.only_samples:  # `pdmd sample` made the folder, so it suits any suite that reads its kind of samples
         has_images = made.media.frames == 1
         if has_images != (suite.frames == 1):
             kind = "images" if has_images else "clips"
@@ -271,6 +277,7 @@ def _look_up_texts(texts: Mapping[str, str], prompts: PromptSet, is_users_list: 
 def _match_by_names(
     folder: Path, inventory: Inventory, wanted: _Wanted, alone: bool, other_files: Sequence[str]
 ) -> Match:
+    """Match files to the prompts that they are named after (way 5), or else to no known prompt (way 6)."""
     in_sets = [match_names(inventory.files, prompts, other_files) for prompts in wanted.prompt_sets]
     if best := _best_within_limit(in_sets, wanted.limit):
         return replace(best, samples=list(_with_seeds(best, wanted.suite)))
@@ -371,6 +378,7 @@ def _cut_to(matched: Match, ids: Sequence[str], limit: int | None) -> Match:
 
 
 def _ready_for_scoring(folder: Path, inventory: Inventory, matched: Match, wanted: _Wanted) -> SampleFolder:
+    """Turn a match into a SampleFolder: apply --limit, refuse duplicates, and note which prompts have no sample."""
     if not matched.prompts:  # a match with a prompt set has applied the limit already
         matched = _cut_to(matched, list(dict.fromkeys(sample.id for sample in matched.samples)), wanted.limit)
 
@@ -432,7 +440,7 @@ def _record(folder: Path, suite: Suite, matched: Match) -> dict[str, Any]:
     model = {"name": name, "kind": "media", "path": path, "domain": matched.domain, "matched": matched.how}
     if matched.record:
         record = {**matched.record, "model": model | {"made_by": matched.made.model.stored}}
-        if matched.made.only_samples:
+        if matched.made.only_samples:  # `pdmd sample` made the folder, so its record names no suite yet
             record["suite"] = {**matched.made.suite.stored, "name": suite.name, "version": suite.version}
         return record
     record = {"suite": {"name": suite.name, "version": suite.version}, "model": model, "prompts": {}}

@@ -37,7 +37,7 @@ PATH_SETTINGS = ("teacher_lora", "prompts", "embeddings")
 #: These scale a LoRA's learning rate by the model's width. A learning rate that the user sets turns them off, unless
 #: they are set too.
 WIDTH_SETTINGS = ("lr_width", "fake_lr_width")
-#: A setting that means nothing without the value that another setting had.
+#: A setting -> the setting that it qualifies. If the user states the second anew, the first is not missed.
 DEPENDS_ON = {"size_shares": "sizes", "lr_width": "lr", "fake_lr_width": "fake_lr"}
 #: Text that `--set` takes without quotes, because it cannot be read as a number or as another value.
 BARE_TEXT = re.compile(r"(?!(true|false|None|inf|nan)$)[A-Za-z/.~][\w/.,~-]*")
@@ -56,11 +56,11 @@ def warn_of_dropped_settings(job: Job, choice: Choice) -> None:
         warn_on_rank_0(f"start_from takes only the weights of {folder}, whose settings cannot be read: {error}")
         return
 
-    # What did the user choose then, and not state now, either as an option or in a recipe file?
+    # Find what the user chose then, and does not state now, either as an option or in a recipe file.
     chosen = _chosen_settings(old, new.teacher, choice.recipe.teacher)
     options_now = stated_settings(job.method, None, None, job.overrides).options
     stated_now = for_method(choice.recipe.stated, new.method, str(job.recipe)) | options_now
-    left_out_keys = [key for key in chosen if not {key, DEPENDS_ON.get(key)} & stated_now.keys()]
+    left_out_keys = [key for key in chosen if key not in stated_now and DEPENDS_ON.get(key) not in stated_now]
     dropped = _usable_in(new, differences(asdict(old), asdict(new), left_out_keys))
     if not dropped:
         return
@@ -89,7 +89,10 @@ def _run_of(start_from: str) -> Path | None:
 
 
 def _chosen_settings(config: Config, teacher: str, source: ModelSource) -> dict[str, Any]:
-    """Return the settings of a run that neither the teacher's recipe nor pdmd has chosen."""
+    """Return the settings of a run that its user must have chosen.
+
+    It begins with all settings, and leaves out each one that a new run would get by default anyway.
+    """
     ignored = {*NOT_COMPARED, *PATH_SETTINGS, *_keys_filled_in(config, source)}
     settings = json.loads(json.dumps(asdict(config)))  # with lists, as a user gives them
     target = {key: value for key, value in settings.items() if key not in ignored}
@@ -126,7 +129,7 @@ def _keys_filled_in(config: Config, source: ModelSource) -> list[str]:
 
 
 def _usable_in(config: Config, dropped: Collection[Difference]) -> list[Difference]:
-    """Return the dropped settings that the new run's method takes. The others could not be pasted."""
+    """Return the dropped settings that the new run's method takes, so that the advised options will work."""
     usable = []
     for difference in dropped:
         try:

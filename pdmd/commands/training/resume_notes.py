@@ -1,8 +1,12 @@
-"""Says what a command means for the run that it resumes, where that is not what the user might expect.
+"""Tells the user what `pdmd train --resume` will do to the run, in three cases where that may come as a surprise:
 
-For example, updates that are added to a run all go to its last phase. And a recipe may state a LoRA's learning rate for
-a transformer of a reference width, which the run multiplies by sqrt(that width / the model's width). The rate on the
-screen is then not the setting `lr`, and a user who resumes with a new `lr` is told both.
+- The run was trained in several processes, and now continues in one (`warn_of_single_process`).
+- The command adds updates. They all go to the run's last phase (`announce_changes`).
+- The command changes the learning rate of a LoRA (`announce_changes` too).
+
+The last case needs care, because a run may multiply the setting `lr` by sqrt(a reference width / the model's width).
+With a factor of 2, the setting lr=1e-4 trains at 2e-4, and the screen shows 2e-4. A user who resumes with lr=3e-4
+probably has the screen's rate in mind, but would get 6e-4. So the note gives both, and advises lr=1.5e-4.
 """
 
 from __future__ import annotations
@@ -23,6 +27,7 @@ from pdmd.train.advice import LR_INCREASE
 from pdmd.train.networks import reference_width, width_factor
 from pdmd.train.saved_state import checkpoints
 
+#: The network that each learning rate belongs to. In the settings, `fake` is the critic.
 ROLE_OF_RATE = {"lr": "student", "warm_start_lr": "student", "fake_lr": "critic"}
 
 
@@ -37,7 +42,10 @@ def warn_of_single_process(folder: Path, processes: int) -> None:
 
 
 def announce_changes(folder: Path, old: Config, new: Config, size: Size | None, log: Log, warn: Log) -> None:
-    """Give a line for each new learning rate, and say what a new length does to the phases and to the student."""
+    """Give a line for each new learning rate, and say what a new length does to the phases and to the student.
+
+    `old` and `new` are the run's settings before and after the command. `size` has the model's width, if it is known.
+    """
     adapter_width = size.adapter_width if size else 0
     for change in differences(asdict(old), asdict(new), ROLE_OF_RATE):
         note, advice = _describe_rate(change, old, adapter_width)
@@ -61,14 +69,14 @@ def announce_changes(folder: Path, old: Config, new: Config, size: Size | None, 
 
 
 def _describe_rate(change: Difference, old: Config, adapter_width: int) -> tuple[str, str]:
-    """Describe a new learning rate. A new run uses a given rate as it is, but a resumed run keeps its scaling.
+    """Return a note on a changed learning rate, and advice. `adapter_width` is the model's width, or 0 if unknown.
 
-    Also returns advice if the user seems to mean the scaled rate, which is the one on the screen; otherwise "".
+    The advice is empty unless the user seems to mean the scaled rate, which is the rate on the screen.
     """
     role = ROLE_OF_RATE[change.name]
-    training = old.student if role == "student" else old.fake
+    lora_or_full = old.student if role == "student" else old.fake
     width = reference_width(old, role)
-    is_scaled = training == "lora" and width not in (0, adapter_width)
+    is_scaled = lora_or_full == "lora" and width not in (0, adapter_width)
     if not is_scaled or not change.new:
         return str(change), ""
     if not adapter_width:

@@ -1,7 +1,10 @@
 """Reads the images that come with a run's prompts, and gives the samples the shape of these images.
 
 Some teachers take images as well as a prompt (`teacher.first_frames`): the first frame of a clip, or the images to edit
-(`teacher.edits`). The run's file of prompts then names the image files in its columns.
+(`teacher.edits`). The run's file of prompts then names the image files in its columns. Each of its
+`rows` is a pair: where the row stands in the file, for error messages, and its values by column.
+
+A run calls `images_for` to get each prompt's images, and `in_shape_of_images` to choose its samples' aspect ratio.
 """
 
 from __future__ import annotations
@@ -23,6 +26,31 @@ from pdmd.teachers import References, Teacher
 from pdmd.teachers.input_images import MAY_STRETCH, aspect_ratio, shape_warning
 from pdmd.teachers.sources.published import TI2V_ADVICE
 from pdmd.train.data.sizes import parse_sizes
+
+
+def images_for(teacher: Teacher, rows: Sequence[Row], folder: Path) -> ImageFiles | None:
+    """Return the images that the teacher starts from; None if the teacher takes no images.
+
+    Raises UserError, with the line, if a row has no image or more images than the teacher takes.
+    """
+    if not teacher.first_frames:
+        return None
+    images = image_files(rows, folder, teacher.edits)
+    for where, paths in images.files:
+        if len(paths) > 1 and not teacher.several_references:
+            raise UserError(f"{where}: it names {len(paths)} images, but teacher {teacher.name} takes one; choose one")
+    return images
+
+
+def image_files(rows: Sequence[Row], folder: Path, edits: bool = False) -> ImageFiles:
+    """Return the images or clips that the rows of a prompt file name, with paths relative to `folder`.
+
+    With `edits`, they are the images to edit. Raises UserError, with the line, if a row names no file.
+    """
+    files = []
+    for (where, row), columns in zip(rows, image_columns(rows, edits), strict=True):
+        files.append((where, [typed_path(name, folder) for name in row_images(row, columns)]))
+    return ImageFiles(files)
 
 
 @dataclass(frozen=True)
@@ -82,31 +110,6 @@ class Cropped(Sequence[References]):
 def crops_images(config: Config, teacher: Teacher) -> bool:
     """Return whether the run crops its images to its `sizes`. An unmodified editing pipeline gets them whole."""
     return bool(config.sizes) and not (teacher.edits and teacher.has_fixed_size)
-
-
-def image_files(rows: Sequence[Row], folder: Path, edits: bool = False) -> ImageFiles:
-    """Return the images or clips that the rows of a prompt file name, with paths relative to `folder`.
-
-    With `edits`, they are the images to edit. Raises UserError, with the line, if a row names no file.
-    """
-    files = []
-    for (where, row), columns in zip(rows, image_columns(rows, edits), strict=True):
-        files.append((where, [typed_path(name, folder) for name in row_images(row, columns)]))
-    return ImageFiles(files)
-
-
-def images_for(teacher: Teacher, rows: Sequence[Row], folder: Path) -> ImageFiles | None:
-    """Return the images that the teacher starts from; None if the teacher takes no images.
-
-    Raises UserError, with the line, if a row has no image or more images than the teacher takes.
-    """
-    if not teacher.first_frames:
-        return None
-    images = image_files(rows, folder, teacher.edits)
-    for where, paths in images.files:
-        if len(paths) > 1 and not teacher.several_references:
-            raise UserError(f"{where}: it names {len(paths)} images, but teacher {teacher.name} takes one; choose one")
-    return images
 
 
 def column_warning(teacher: Teacher, rows: Sequence[Row], path: Path) -> str:

@@ -80,6 +80,8 @@ def size_settings(config: Config, source: ModelSource) -> list[dict[str, Any]]:
     size_shares(config)  # raises if the shares do not match the sizes
     if not (sizes or length) or has_own_code(source):
         return sizes or [length]
+
+    # Of the other teachers, only a stock teacher can change its size, and it takes a single size.
     if source.kind != PIPELINE:
         raise UserError(f"teacher {source.name} takes no {'sizes' if sizes else 'frames'}; leave it out")
     if len(sizes) > 1:
@@ -93,7 +95,9 @@ def size_settings(config: Config, source: ModelSource) -> list[dict[str, Any]]:
 def _in_place_of_call(size: dict[str, int], source: ModelSource) -> dict[str, Any]:
     """Return the settings that give a stock teacher this size, even if the "call" in its pdmd.json has another."""
     call = source.pipeline.settings.get("call") or {}
-    replaced = {*size, *(LENGTH_ARGUMENTS if "frames" in size else ())}
+    replaced = set(size)
+    if "frames" in size:
+        replaced.update(LENGTH_ARGUMENTS)  # the names that pipelines have for the number of frames
     if replaced.isdisjoint(call):
         return size
     return {**size, "call": {name: value for name, value in call.items() if name not in replaced}}

@@ -111,6 +111,7 @@ def check_without_weights(source: ModelSource, config: Config, has_begun: bool, 
     from pdmd.teachers.adapters.fine_tune import check_fit, report_planned  # both imports load diffusers
     from pdmd.teachers.load_pipeline import planned_teacher
 
+    # Build the teacher without its weights, and check the sizes, the noise levels and the LoRA files against it.
     check_sampling_keys(source)
     guidance = {} if config.guidance_weights is None else {"guidance": config.guidance_weights}
     first_size = size_settings(config, source)[0]
@@ -126,6 +127,8 @@ def check_without_weights(source: ModelSource, config: Config, has_begun: bool, 
         check_fit(teacher.pipeline, teacher.experts, config.lora_files, teacher.name)
     elif config.context > 1:  # any other pipeline shows its sizes and noise levels only when it runs
         check_tokens(teacher, config, [teacher.frames])
+
+    # Check the student to start from, say what the LoRA files will change, and check the prompts.
     if not has_begun:
         _check_start(config)
         if Path(config.start_from).is_dir():  # a model on the hub is not examined

@@ -1,8 +1,13 @@
 """Matches the student's networks to a teacher that has an expert for each range of noise levels, such as Wan2.2.
 
-Each of the student's networks starts from one of the teacher's experts. With the setting `student_experts`, the student
-changes its network where the teacher changes its expert. For that, this module chooses the setting `boundary`, the
-number of sampling steps that the student's first network takes.
+Each of the student's networks starts as a copy of one of the teacher's experts, and should take the sampling steps in
+that expert's range. `bounds` are the noise levels at which the teacher changes its expert. For example, the bounds are
+(0.9,), and the student's four steps start at 1, 0.94, 0.83 and 0.63. The first two steps then belong to expert 0, and
+the other two to expert 1.
+
+With the setting `student_experts`, `on_teachers_experts` arranges that. It chooses the setting `boundary`, the number
+of steps that the student's first network takes, here 2. `experts_warning` tells the user of steps that remain on the
+wrong expert. In a `plan`, `grid` has the steps' noise levels, and `experts` has the student's network for each step.
 """
 
 from __future__ import annotations

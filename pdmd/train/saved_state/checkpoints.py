@@ -172,6 +172,58 @@ def load(trainer: RunTrainer, checkpoint: Path) -> None:
 
 
 @_without_needless_warnings()
+def _load_folder(trainer: RunTrainer, folder: Path) -> None:
+    """Load a checkpoint of today's format."""
+    import torch.distributed.checkpoint as dcp
+
+    reader = dcp.HuggingFaceStorageReader(str(folder))
+    try:
+        if (folder / POOLS).exists():
+            _load_pools(trainer, torch.load(folder / POOLS, map_location="cpu", weights_only=True))
+        saved_names = reader.read_metadata().state_dict_metadata
+        dcp.load(
+            _tensors_to_load_into(trainer, saved_names), storage_reader=reader, no_dist=processes.world_size() == 1
+        )
+    except (Exception, dcp.CheckpointException) as error:  # a damaged file may raise anything
+        if processes.lost_peer(error):  # the connection to another rank broke, which is not the checkpoint's fault
+            raise
+        raise UserError(f"checkpoint {folder} is damaged or does not fit this teacher: {_cause(error)}") from error
+
+
+def _load_file(trainer: RunTrainer, path: Path) -> None:
+    """Load the single-file checkpoint of an earlier version."""
+    content = compat.read(path)
+    try:
+        saved = compat.tensors_in(content, trainer.trainees)
+        targets = _tensors_to_load_into(trainer, saved)
+        if targets.keys() != saved.keys() or any(x.shape != saved[name].shape for name, x in targets.items()):
+            raise ValueError("its weights have other names or shapes")
+        for name, x in targets.items():
+            sharding.copy_into(x, saved[name])
+        _load_pools(trainer, content.get("pools", {}))
+    except (KeyError, IndexError, ValueError, RuntimeError, TypeError) as error:
+        raise UserError(f"the checkpoint does not fit this teacher: {first_line(error)}") from error
+
+
+def _tensors_to_load_into(trainer: RunTrainer, saved_names: Collection[str]) -> dict[str, Tensor]:
+    """Return the trainer's tensors that a checkpoint with these tensor names is loaded into.
+
+    A parameter that no loss depends on never gets optimiser moments, so a checkpoint has none for it. But asking torch
+    for an optimiser's tensors creates moments for every parameter. The moments that the checkpoint lacks are therefore
+    removed from the optimiser again, and left out of the result.
+    """
+    has_moments = any(name.startswith("optimizers.") for name in saved_names)
+    tensors = _tensors(trainer, with_moments=has_moments)
+    for role, trainee in trainer.trainees.items():
+        for name, parameter in trainee.net.named_parameters():
+            moments = trainee.optimizer.state.get(parameter, ())
+            has_saved_moments = any(f"optimizers.{role}.{name}.{moment}" in saved_names for moment in moments)
+            if not has_saved_moments:
+                trainee.optimizer.state.pop(parameter, None)
+    return {name: x for name, x in tensors.items() if name in saved_names or not name.startswith("optimizers.")}
+
+
+@_without_needless_warnings()
 def load_network(net: nn.Module, checkpoint: Path, group: str) -> None:
     """Load one group of a checkpoint's tensors, such as "average", into the parameters of a network that is not
     sharded. Raises UserError if the checkpoint is damaged, has been removed, or does not fit."""
@@ -220,57 +272,6 @@ def _tensors(trainer: RunTrainer, with_moments: bool) -> dict[str, Tensor]:
             moments: Any = get_optimizer_state_dict(trainee.net, trainee.optimizer)["state"]
             groups |= {f"optimizers.{role}.{name}": tensors for name, tensors in moments.items()}
     return compat.flat_tensors(groups)
-
-
-def _tensors_to_load_into(trainer: RunTrainer, saved_names: Collection[str]) -> dict[str, Tensor]:
-    """Return the trainer's tensors that a checkpoint with these tensor names is loaded into.
-
-    A parameter that no loss depends on never gets optimiser moments, so a checkpoint has none for it. But asking torch
-    for an optimiser's tensors creates moments for every parameter. The moments that the checkpoint lacks are therefore
-    removed from the optimiser again, and left out of the result.
-    """
-    has_moments = any(name.startswith("optimizers.") for name in saved_names)
-    tensors = _tensors(trainer, with_moments=has_moments)
-    for role, trainee in trainer.trainees.items():
-        for name, parameter in trainee.net.named_parameters():
-            moments = trainee.optimizer.state.get(parameter, ())
-            has_saved_moments = any(f"optimizers.{role}.{name}.{moment}" in saved_names for moment in moments)
-            if not has_saved_moments:
-                trainee.optimizer.state.pop(parameter, None)
-    return {name: x for name, x in tensors.items() if name in saved_names or not name.startswith("optimizers.")}
-
-
-def _load_file(trainer: RunTrainer, path: Path) -> None:
-    """Load the single-file checkpoint of an earlier version."""
-    content = compat.read(path)
-    try:
-        saved = compat.tensors_in(content, trainer.trainees)
-        targets = _tensors_to_load_into(trainer, saved)
-        if targets.keys() != saved.keys() or any(x.shape != saved[name].shape for name, x in targets.items()):
-            raise ValueError("its weights have other names or shapes")
-        for name, x in targets.items():
-            sharding.copy_into(x, saved[name])
-        _load_pools(trainer, content.get("pools", {}))
-    except (KeyError, IndexError, ValueError, RuntimeError, TypeError) as error:
-        raise UserError(f"the checkpoint does not fit this teacher: {first_line(error)}") from error
-
-
-@_without_needless_warnings()
-def _load_folder(trainer: RunTrainer, folder: Path) -> None:
-    import torch.distributed.checkpoint as dcp
-
-    reader = dcp.HuggingFaceStorageReader(str(folder))
-    try:
-        if (folder / POOLS).exists():
-            _load_pools(trainer, torch.load(folder / POOLS, map_location="cpu", weights_only=True))
-        saved_names = reader.read_metadata().state_dict_metadata
-        dcp.load(
-            _tensors_to_load_into(trainer, saved_names), storage_reader=reader, no_dist=processes.world_size() == 1
-        )
-    except (Exception, dcp.CheckpointException) as error:  # a damaged file may raise anything
-        if processes.lost_peer(error):  # the connection to another rank broke, which is not the checkpoint's fault
-            raise
-        raise UserError(f"checkpoint {folder} is damaged or does not fit this teacher: {_cause(error)}") from error
 
 
 def _cause(error: BaseException) -> str:

@@ -74,6 +74,9 @@ def origin_of(source: ModelSource) -> ModelSource:
     return teacher
 
 
+# The teacher of a student
+
+
 def run_of(source: ModelSource) -> Path | None:
     """Return the folder of the run that a student lies in; None if the student has left its run."""
     if source.checkpoint:
@@ -105,37 +108,6 @@ def _teacher_of(source: ModelSource, student: StudentFile) -> ModelSource:
     )
 
 
-def _recorded_loras(source: ModelSource) -> RecordedLoras | None:
-    """Return how the LoRAs of a student's teacher were merged; None if it had none, or if the model is no student."""
-    recorded = RecordedLoras.of(source.student.teacher) if source.student else None
-    run = run_of(source) if recorded else None
-    begun_with: Any = _begun_with(run) if run else {}
-    return recorded.completed_by_run(begun_with) if recorded and RecordedLoras.of_run(begun_with) else recorded
-
-
-def _begun_with(run: Path) -> Any:
-    _, content = read_config(run, check_plan=False)
-    return content.get("made_of")
-
-
-def with_loras_of_start(teacher: ModelSource, config: Config) -> ModelSource:
-    """Return the teacher of a new run, set to scale its LoRA files as the training of `start_from` did.
-
-    The weights that the run starts from have learnt these files at that scale.
-    """
-    name = config.start_from
-    if teacher.recorded_loras or not config.lora_files or not name or name.endswith(".safetensors"):
-        return teacher
-    if names_checkpoint(name):
-        path = Path(name).absolute()
-        run = next((folder for folder in (path, *path.parents[:2]) if (folder / "config.json").is_file()), None)
-        recorded = RecordedLoras.of_run(_begun_with(run)) if run else None
-    else:
-        start = find_planned(name)
-        recorded = _recorded_loras(start.without_alias)
-    return replace(teacher, recorded_loras=replace(recorded, allows_other_files=True)) if recorded else teacher
-
-
 def _setup_from_run(run: Path, student: StudentFile) -> _TrainingSetup:
     """Return the teacher's setup for a student that lies in its run, from the run's config.json."""
     config, _ = read_config(run)
@@ -162,61 +134,6 @@ def _setup_from_student(source: ModelSource, student: StudentFile) -> _TrainingS
         guidance=_read_guidance(recorded.get("guidance")),
         negative_prompt=recorded.get("negative_prompt"),
     )
-
-
-def _base_of(source: ModelSource) -> ModelSource:
-    """Return the base of a model, set to make samples of the same size from the same prompts as that model."""
-    base = source.without_alias
-
-    # The settings of the model itself. "call" holds arguments for its pipeline, which may state the size too.
-    overrides = {key: value for key, value in source.teacher_settings.items() if key in SHARED_WITH_BASE}
-    call = source.teacher_settings.get("call") or {}
-    size_arguments = {name: value for name, value in call.items() if name in ("height", "width", *LENGTH_ARGUMENTS)}
-    if size_arguments:
-        overrides["call"] = {**(base.settings.get("call") or {}), **size_arguments}
-
-    # The options for sampling: the base's scheduler, but the prompt suffix, the noise and the size of `source`. If
-    # `source` is a published few-step model that pdmd knows, its official prompt suffix applies too.
-    public_student = recognise_public_student(base.name, base.files.class_name, source.loras)
-    layers = [layer.only("scheduler", "timesteps") for layer in base.option_layers]
-    if public_student:
-        layers += [layer.only("prompt_suffix") for layer in public_student.layers]
-    layers += [layer.only("prompt_suffix", "noise", *SIZE_KEYS) for layer in source.option_layers]
-    alias = replace(base, student=None, alias_of=base, layers=tuple(layers))
-    return alias.with_teacher_settings(Origin.YOUR_FILE, overrides)
-
-
-def check_unchanged(teacher: Teacher, origin: ModelSource) -> None:
-    """Raise UserError if a student's teacher or its fine-tune has changed since the student was trained.
-
-    `origin` is what `origin_of` returned for the student, and `teacher` is the model that was loaded from it.
-    """
-    source = origin.teacher_of
-    assert source
-    assert source.student
-    recorded, identity = source.student.teacher, teacher.identity()
-    checksum = recorded.get("sha256")
-    identities = chain([identity], teacher.earlier_identities())  # earlier versions hashed the same files differently
-    has_same_weights = any(candidate.get("sha256") == checksum for candidate in identities)
-    if not has_same_weights:
-        changed = origin.name
-        advice = "restore it, or name the right model with --teacher FOLDER"
-    elif not _same_adapters(recorded.get("fine_tune") or {}, identity.get("fine_tune") or {}):
-        changed = ", ".join(origin.loras) or "the fine-tune"
-        advice = "restore it, or name a teacher with --model in place of --with-teacher"
-    else:
-        return
-    raise UserError(f"{changed} is not what {source.name} was distilled from (its checksum differs); {advice}")
-
-
-def _same_adapters(recorded: dict[str, Any], current: dict[str, Any]) -> bool:
-    """Return whether two fine-tunes have files with the same checksums, under any names, and the same PEFT settings.
-
-    Earlier releases recorded no PEFT configurations, so these are compared only if they were recorded.
-    """
-    if "peft_configs" in recorded and recorded["peft_configs"] != current.get("peft_configs"):
-        return False
-    return list(recorded.get("files", {}).values()) == list(current.get("files", {}).values())
 
 
 def _read_guidance(recorded: Any, default: Guidance | None = None) -> Guidance | None:
@@ -258,3 +175,102 @@ def _find_lora(name: str, checksum: str, source: ModelSource) -> str:
         f"cannot find {name}, the fine-tune that {source.name} was distilled from: give the student's run, or put "
         "that file beside the student's folder"
     )
+
+
+def _recorded_loras(source: ModelSource) -> RecordedLoras | None:
+    """Return how the LoRAs of a student's teacher were merged; None if it had none, or if the model is no student.
+
+    The student records that itself. If it still lies in its run, the run's record completes the student's.
+    """
+    recorded = RecordedLoras.of(source.student.teacher) if source.student else None
+    if not recorded:
+        return recorded
+    run = run_of(source)
+    begun_with: Any = _begun_with(run) if run else {}
+    return recorded.completed_by_run(begun_with) if RecordedLoras.of_run(begun_with) else recorded
+
+
+def _begun_with(run: Path) -> Any:
+    """Return what a run has recorded about the teacher and the prompts that it began with."""
+    _, content = read_config(run, check_plan=False)
+    return content.get("made_of")
+
+
+# The base of any other model
+
+
+def _base_of(source: ModelSource) -> ModelSource:
+    """Return the base of a model, set to make samples of the same size from the same prompts as that model."""
+    base = source.without_alias  # for a folder of settings, the model that it names; otherwise the model itself
+
+    # The settings of the model itself. "call" holds arguments for its pipeline, which may state the size too.
+    overrides = {key: value for key, value in source.teacher_settings.items() if key in SHARED_WITH_BASE}
+    call = source.teacher_settings.get("call") or {}
+    size_arguments = {name: value for name, value in call.items() if name in ("height", "width", *LENGTH_ARGUMENTS)}
+    if size_arguments:
+        overrides["call"] = {**(base.settings.get("call") or {}), **size_arguments}
+
+    # The options for sampling: the base's scheduler, but the prompt suffix, the noise and the size of `source`. If
+    # `source` is a published few-step model that pdmd knows, its official prompt suffix applies too.
+    public_student = recognise_public_student(base.name, base.files.class_name, source.loras)
+    layers = [layer.only("scheduler", "timesteps") for layer in base.option_layers]
+    if public_student:
+        layers += [layer.only("prompt_suffix") for layer in public_student.layers]
+    layers += [layer.only("prompt_suffix", "noise", *SIZE_KEYS) for layer in source.option_layers]
+    alias = replace(base, student=None, alias_of=base, layers=tuple(layers))
+    return alias.with_teacher_settings(Origin.YOUR_FILE, overrides)
+
+
+# Other uses of what a student records about its teacher
+
+
+def check_unchanged(teacher: Teacher, origin: ModelSource) -> None:
+    """Raise UserError if a student's teacher or its fine-tune has changed since the student was trained.
+
+    `origin` is what `origin_of` returned for the student, and `teacher` is the model that was loaded from it.
+    """
+    source = origin.teacher_of
+    assert source
+    assert source.student
+    recorded, identity = source.student.teacher, teacher.identity()
+    checksum = recorded.get("sha256")
+    identities = chain([identity], teacher.earlier_identities())  # earlier versions hashed the same files differently
+    has_same_weights = any(candidate.get("sha256") == checksum for candidate in identities)
+    if not has_same_weights:
+        changed = origin.name
+        advice = "restore it, or name the right model with --teacher FOLDER"
+    elif not _same_adapters(recorded.get("fine_tune") or {}, identity.get("fine_tune") or {}):
+        changed = ", ".join(origin.loras) or "the fine-tune"
+        advice = "restore it, or name a teacher with --model in place of --with-teacher"
+    else:
+        return
+    raise UserError(f"{changed} is not what {source.name} was distilled from (its checksum differs); {advice}")
+
+
+def _same_adapters(recorded: dict[str, Any], current: dict[str, Any]) -> bool:
+    """Return whether two fine-tunes have files with the same checksums, under any names, and the same PEFT settings.
+
+    Earlier releases recorded no PEFT configurations, so these are compared only if they were recorded.
+    """
+    if "peft_configs" in recorded and recorded["peft_configs"] != current.get("peft_configs"):
+        return False
+    return list(recorded.get("files", {}).values()) == list(current.get("files", {}).values())
+
+
+def with_loras_of_start(teacher: ModelSource, config: Config) -> ModelSource:
+    """Return the teacher of a new run, set to merge its LoRA files at the same scales as an earlier run did.
+
+    That earlier run made the student in the setting `start_from`, from which the new run takes its weights. Those
+    weights have learnt the LoRAs at the earlier scales.
+    """
+    name = config.start_from
+    if teacher.recorded_loras or not config.lora_files or not name or name.endswith(".safetensors"):
+        return teacher
+    if names_checkpoint(name):
+        path = Path(name).absolute()
+        run = next((folder for folder in (path, *path.parents[:2]) if (folder / "config.json").is_file()), None)
+        recorded = RecordedLoras.of_run(_begun_with(run)) if run else None
+    else:
+        start = find_planned(name)
+        recorded = _recorded_loras(start.without_alias)
+    return replace(teacher, recorded_loras=replace(recorded, allows_other_files=True)) if recorded else teacher

@@ -1,8 +1,8 @@
 """Keeps small updates from being rounded away when a network's forward pass is in bfloat16.
 
-Trained weights are float32, and autocast rounds them in every pass. A weight that starts exactly on a value of bfloat16
-is rounded back to that value until it has moved half-way to the next one. That takes hundreds of updates at a learning
-rate of 4e-7.
+Trained weights are float32, and autocast rounds them in every pass. The teacher's weights often lie exactly on values
+of bfloat16. Such a weight is rounded back to its first value until it has moved half-way to the next one, so the
+network does not change. That takes hundreds of updates at a learning rate of 4e-7.
 
 So the weights are dithered: each weight starts at a random place among the numbers that round to its value. The first
 forward pass stays the same, and afterwards the rounded weights follow the float32 weights on average (reports/lora).
@@ -30,9 +30,10 @@ PERIOD = 65537
 
 
 def keep_small_updates(trainer: RunTrainer) -> None:
-    """Dither the student and the critic (`config.fake`) of a stage that is about to begin, if fully fine-tuned.
+    """Dither the student and the critic, if they are fully fine-tuned. A run calls this before each stage of training.
 
-    If either is a LoRA, the adapters are fused with their layers, which serves the same purpose (see fused_lora.py).
+    `config.student` and `config.fake` (the critic) are each "full" or "lora". If either is a LoRA, the adapters are
+    fused with their layers, which serves the same purpose.
 
     This does nothing in float32, or in a run that an earlier version began without it.
     """

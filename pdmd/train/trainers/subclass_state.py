@@ -1,8 +1,9 @@
 """Saves and restores the part of a checkpoint that belongs to a user's subclass of Trainer.
 
-checkpoints.py stores the networks and the optimisers' moments. For a subclass it also stores the bytes from `packed`,
-and calls `restore` after loading. Each rank has a file of its own, since a subclass's running means come from that
-rank's rows of the batches. The files are read with `weights_only`, and hold:
+Such a subclass may keep state of its own, such as a running mean, and may change the learning rates with a scheduler. A
+resumed run needs both to continue exactly. checkpoints.py stores the networks and the optimisers' moments. For a
+subclass it also stores the bytes from `packed`, and calls `restore` after loading. Each rank has a file of its own,
+since a subclass's running means come from that rank's rows of the batches. The files hold:
 
     state              what the subclass's `state_dict` adds
     groups             by role, the settings of each parameter group that training has changed, as a scheduler does
@@ -11,12 +12,11 @@ rank's rows of the batches. The files are read with `weights_only`, and hold:
     rate_factors       with a late schedule: by role, the factor by which the last update changed each group's rate
 
 A "role" says whose optimiser is meant: "expert" for the student's, and "fake" for the critic's. `trainer.task.trainer`
-is the user's class, and attributes that begin with `_pdmd_` are the run's own notes on the trainer.
-
-A group's "base rate" is its learning rate when the optimiser was made, before any scheduler's first factor.
+is the user's class. Attributes that begin with `_pdmd_` are the run's own notes on the trainer, such as
+`_pdmd_initial_groups`, the settings of each parameter group when its optimiser was made.
 
 A "late schedule" is a scheduler that the subclass makes in its first update, and does not save. It makes that scheduler
-again after resuming, so the saved settings have to be restored later than usual (`_restore_at_first_step`).
+again after resuming, so the saved settings have to be restored later than usual. That rare case has its own section.
 """
 
 from __future__ import annotations
@@ -235,6 +235,9 @@ def _restore_groups(optimizer: Optimizer, changes: list[GroupSettings]) -> None:
             group[key] = np.array(value) if isinstance(group.get(key), np.ndarray) else value
 
 
+# Loading with a late schedule
+
+
 def _restore_at_first_step(trainer: RunTrainer, role: str, saved_groups: list[GroupSettings]) -> None:
     """Restore an optimiser's settings just before its first step, and only those that the subclass has not set by then.
 
@@ -301,11 +304,6 @@ def _is_same_rate(rate: Any, other: Any) -> bool:
     return math.isclose(rate, other, rel_tol=1e-6)
 
 
-def _base_rate(group: GroupSettings) -> Any:
-    """Return a new parameter group's learning rate, before a scheduler has applied its first factor."""
-    return group.get("initial_lr", group.get("lr"))
-
-
 # For both saving and loading
 
 
@@ -324,6 +322,11 @@ def added_state(trainer: RunTrainer) -> dict[str, Any]:
             "your own keys added"
         )
     return dict(state)
+
+
+def _base_rate(group: GroupSettings) -> Any:
+    """Return a new parameter group's learning rate, before a scheduler has applied its first factor."""
+    return group.get("initial_lr", group.get("lr"))
 
 
 def has_state_dict(trainer: RunTrainer) -> bool:

@@ -2,7 +2,8 @@
 
 A user's subclass of Trainer may keep state in its attributes, and must then add that state to its `state_dict`. The two
 may hold it in different forms, such as a scheduler and the scheduler's own state dict, so only their numbers are
-compared.
+compared. A run calls `values_in` on an attribute and on the `state_dict`. If numbers of the attribute are missing from
+the `state_dict`, it can warn that a resumed run would differ.
 
 Only the types in `_parts_of` are read, and only a few elements of each tensor. So no data set and no frozen network is
 loaded.

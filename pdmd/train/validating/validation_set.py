@@ -47,7 +47,8 @@ PROMPTS, SEEDS = 4, 4
 #: Validation sample i starts from the noise of the seed FIRST_SEED + i. The metric `following` needs further noise, and
 #: takes it from lower seeds: 4 (SEEDS) to add noise to the samples, and 5, 6 and so on to sample the extra prompts.
 FIRST_SEED = 1000
-#: Further prompts with one sample each, which only the student generates.
+#: In the last stage, the student also makes one sample each of this many further prompts, to measure how well it
+#: follows prompts.
 EXTRA_PROMPTS = 32
 #: Frames of each clip in a preview.
 PREVIEW_FRAMES = 5
