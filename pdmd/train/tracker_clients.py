@@ -218,8 +218,7 @@ class MlflowClient:
         run_id = record.get("id") or os.environ.get("MLFLOW_RUN_ID")
         run: Any = self._existing_run(run_id) if run_id else None
         last_step = NO_STEP if run is None else self._last_step(run)
-        has_another_training = run_id and not record and last_step != NO_STEP
-        if has_another_training:
+        if run_id and not record and last_step != NO_STEP:  # the user's id names a run that holds another training
             _warn_of_used_id("MLFLOW_RUN_ID", run_id)
             # The new run belongs in the experiment that the user has chosen with the id.
             run, last_step = self.client.create_run(run.info.experiment_id, run_name=run_name), NO_STEP
