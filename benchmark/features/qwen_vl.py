@@ -2,7 +2,7 @@
 
 A vision-language model is asked whether an image or a clip shows its prompt, and the score is the probability that it
 answers "Yes". The model is Qwen2.5-VL or Qwen3-VL, through transformers. The question, and what the model sees of a
-clip, are those of t2v_metrics 3.1 for `qwen2.5-vl-7b`.
+clip, are those of t2v_metrics 3.1 for `qwen2.5-vl-7b`. Start at `QwenVL.shows`.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
 """Reads a file of weights safely, and explains what is wrong with a file that does not hold the expected network.
 
-The argument `network` is always a key of weights.SOURCES, which has the names and the advice for error messages.
+These are the weights of the networks behind the benchmark's metrics. The argument `network`, such as "raft", is a key
+of the table SOURCES, which has each network's title and the advice for error messages.
 """
 
 from __future__ import annotations

@@ -5,6 +5,8 @@ depends strongly on a clip's size and frame rate. The flow is RAFT's (features/r
 
 RAFT also reports motion in blank frames, which have nothing to follow. The metric counts that motion, but `OpticalFlow`
 also notes what the value would be without it.
+
+The benchmark makes an `OpticalFlow` for each clip, calls `add` with the flow of each pair of frames, and then `value`.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 Suites, results and gates files refer to metrics by these names. A metric of optical flow has a second name, such as
 "optical_flow_dis", for values that OpenCV's DIS has measured instead of RAFT. `spec` accepts both names.
+
+The constants below the table group the metrics for reports. A "result" is one model's measurements, and a "comparison"
+sets a student's result against its base model's. A "gate" is the rule for how much of a metric the student may lose.
 """
 
 from __future__ import annotations
@@ -59,7 +62,7 @@ DIS = "_dis"  # ends the name of a metric that OpenCV's DIS has measured instead
 #: Whether samples show their prompts: `fidelity` is for the built-in world, `prompt_match` for all others.
 PROMPT_FIDELITY_METRICS = "fidelity", "prompt_match"
 LIKENESS = "dinov3_likeness"  # how similar the student's images are to the base's
-SIMILARITY = "dinov3_similarity"  # how similar one model's images are to each other; LIKENESS is held to the base's
+SIMILARITY = "dinov3_similarity"  # how similar one model's images are to each other
 #: The metrics that a comparison computes from the DINOv2 embeddings of both results.
 CONTENT = "content", "prompts_alike", "seeds_alike"
 #: These metrics need the embeddings of both results, so a single result has no value for them. If a result lacks the

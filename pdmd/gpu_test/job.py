@@ -3,6 +3,8 @@
 The job's model has the weights of the tiny built-in teacher `sprites`, but it has the scheduler of a published Wan, and
 accepts any prompt. So the job runs the same code as Wan does: adapters in bfloat16, the unmodified pipeline with UniPC,
 and a merged LoRA.
+
+`whole_job` yields the rows of a table in the test's report. A row is a dict, and its key `passed` makes it a check.
 """
 
 from __future__ import annotations
@@ -30,7 +32,7 @@ from .parts import Measurement, attempt, timed
 SETTINGS = {"domain": "open", "frames": 9, "fps": 8, "height": 64, "width": 64, "guidance": 3.0, "steps": 8}
 TINY_SETTINGS = SETTINGS | {"frames": 5, "height": 32, "width": 32, "steps": 2}
 SHORT_TRAINING = "generator_steps=2", "batch=2", "accumulate=2", "pool=2", "prompt_count=4", "ema=0"
-#: Any speed-up passes this gate, but times that cannot be compared fail it.
+#: The rule for passing `pdmd compare`. Any speed-up passes it, but times that cannot be compared fail it.
 GATES = "min_speedup = 1e-6\n"
 BENCH = "bench --suite motion --limit 4 --with-teacher --quiet"
 

@@ -1,10 +1,14 @@
-"""The parts of the GPU test that time kernels, check the benchmark's networks and train a student, and shared helpers.
+"""Three parts of the GPU test, `python -m pdmd.gpu_test`, and the helpers that all its parts share.
+
+    kernels   times a matrix product and attention
+    networks  checks that the benchmark's networks give the same values on the GPU as on the CPU
+    student   trains a student of the toy teacher `sprites`, and benchmarks it
+
+A part is a function that yields the rows of one table in the test's report, as dicts. The key `what` is a row's label,
+and a row with the key `passed` is a check. `tiny` asks for sizes that suit a CPU.
 
 Each part imports what it needs when it runs. So the first part answers within seconds, and a missing package stops only
 the parts that need it.
-
-The test is `python -m pdmd.gpu_test`. A part is a function that yields the rows of one table in its report, as dicts.
-The key `what` is a row's label, and a row with the key `passed` is a check. `tiny` asks for sizes that suit a CPU.
 """
 
 from __future__ import annotations
@@ -45,55 +49,6 @@ BASELINE = Path(__file__).parents[2] / "reports" / "baselines" / "motion"
 TRAINING_SHARE = 0.6
 #: The settings that make training as short as possible, for `tiny`.
 TINY_SETTINGS = ("generator_steps=2", "batch=2", "fits=1", "pool=2", "prompt_count=4", "probe_every=0")
-
-
-def attempt(what: str, measure: Callable[[], Measurement]) -> Measurement:
-    """Call `measure`, and return its cells as a row with the label `what`.
-
-    The row gets the seconds that the call took, unless `measure` returns seconds itself. An exception gives a failed
-    row with the error, so that the next measurement can run. The traceback goes to standard error.
-    """
-    start = time.perf_counter()
-    try:
-        row = measure()
-    except Exception as error:
-        traceback.print_exc()
-        row = {"passed": False, "error": f"{type(error).__name__}: {first_line(error)}"}
-    return {"what": what, "seconds": time.perf_counter() - start} | row
-
-
-def within(values: np.ndarray, expected: np.ndarray, scale: Any, allowed: float) -> Measurement:
-    """Return the cells of a check that passes if |values - expected| / scale is at most `allowed` everywhere."""
-    difference = float((abs(values - expected) / scale).max())
-    return {"difference": difference, "allowed": allowed, "passed": difference <= allowed}
-
-
-def timed(run: Callable[[], object], device: str) -> Measurement:
-    """Call `run`, and return a cell with its seconds, including the GPU work that it queued.
-
-    On a GPU there are two more cells: the peak of the allocated memory, and of the reserved memory ("GB with gaps").
-    """
-    on_gpu = device.startswith("cuda")
-    if on_gpu:
-        torch.cuda.synchronize(device)
-        torch.cuda.reset_peak_memory_stats(device)
-    start = time.perf_counter()
-    run()
-    if not on_gpu:
-        return {"seconds": time.perf_counter() - start}
-    torch.cuda.synchronize(device)
-    seconds = time.perf_counter() - start
-    allocated, reserved = torch.cuda.max_memory_allocated(device), torch.cuda.max_memory_reserved(device)
-    return {"seconds": seconds, "GB": allocated / 1e9, "GB with gaps": reserved / 1e9}
-
-
-def speed(device: str, operations: float, seconds: float) -> Measurement:
-    """Return cells with the TFLOP and the TFLOP/s. For a known GPU, add the share of its data sheet's peak speed."""
-    row = {"TFLOP": operations / 1e12, "TFLOP/s": operations / seconds / 1e12}
-    peak = peak_flops(torch.cuda.get_device_name(device)) if device.startswith("cuda") else None
-    if peak:
-        row["of the peak"] = operations / seconds / peak
-    return row
 
 
 def kernels(device: str, tiny: bool, **_: object) -> Iterator[Measurement]:
@@ -225,3 +180,55 @@ def student(device: str, tiny: bool, seconds: float, **_: object) -> Iterator[Me
         yield metrics_row("this student", path) | {"seconds": time.monotonic() - start}
     if BASELINE.exists():
         yield metrics_row("the default student, from a CPU", BASELINE / "result.json")
+
+
+# The helpers that all parts share
+
+
+def attempt(what: str, measure: Callable[[], Measurement]) -> Measurement:
+    """Call `measure`, and return its cells as a row with the label `what`.
+
+    The row gets the seconds that the call took, unless `measure` returns seconds itself. An exception gives a failed
+    row with the error, so that the next measurement can run. The traceback goes to standard error.
+    """
+    start = time.perf_counter()
+    try:
+        row = measure()
+    except Exception as error:
+        traceback.print_exc()
+        row = {"passed": False, "error": f"{type(error).__name__}: {first_line(error)}"}
+    return {"what": what, "seconds": time.perf_counter() - start} | row
+
+
+def within(values: np.ndarray, expected: np.ndarray, scale: Any, allowed: float) -> Measurement:
+    """Return the cells of a check that passes if |values - expected| / scale is at most `allowed` everywhere."""
+    difference = float((abs(values - expected) / scale).max())
+    return {"difference": difference, "allowed": allowed, "passed": difference <= allowed}
+
+
+def timed(run: Callable[[], object], device: str) -> Measurement:
+    """Call `run`, and return a cell with its seconds, including the GPU work that it queued.
+
+    On a GPU there are two more cells: the peak of the allocated memory, and of the reserved memory ("GB with gaps").
+    """
+    on_gpu = device.startswith("cuda")
+    if on_gpu:
+        torch.cuda.synchronize(device)
+        torch.cuda.reset_peak_memory_stats(device)
+    start = time.perf_counter()
+    run()
+    if not on_gpu:
+        return {"seconds": time.perf_counter() - start}
+    torch.cuda.synchronize(device)
+    seconds = time.perf_counter() - start
+    allocated, reserved = torch.cuda.max_memory_allocated(device), torch.cuda.max_memory_reserved(device)
+    return {"seconds": seconds, "GB": allocated / 1e9, "GB with gaps": reserved / 1e9}
+
+
+def speed(device: str, operations: float, seconds: float) -> Measurement:
+    """Return cells with the TFLOP and the TFLOP/s. For a known GPU, add the share of its data sheet's peak speed."""
+    row = {"TFLOP": operations / 1e12, "TFLOP/s": operations / seconds / 1e12}
+    peak = peak_flops(torch.cuda.get_device_name(device)) if device.startswith("cuda") else None
+    if peak:
+        row["of the peak"] = operations / seconds / peak
+    return row

@@ -1,6 +1,6 @@
 """Tells the files that pdmd has written from the user's files, so that a command never overwrites the user's work.
 
-pdmd recognises its files in four ways:
+`ownership_of` recognises pdmd's files in four ways, and the functions from `marked_text` on write the markers:
 
 - Markdown, HTML, XML and LaTeX end in a marker: a comment with the file's kind, and with the length and the checksum
   of the text, which show whether somebody has edited it.

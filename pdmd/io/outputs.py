@@ -1,10 +1,13 @@
 """Writes reports and samples without destroying a file that is already at their path.
 
-What happens to that file depends on its `ownership_of`:
+pdmd puts a "marker", a hidden comment, into the files that it writes. From that marker, `ownership_of` tells whether an
+existing file is pdmd's, which `kind` of file it is, and whether somebody has edited it. That decides what happens:
 
     an unchanged report of pdmd's    It is "disposable", since pdmd can write it again cheaply, and is replaced.
     a sample, or an edited report    It moves to NAME.earlier, and replaces an older copy of the same kind there.
     any other file                   It moves to the first free name of NAME.earlier, NAME.earlier-2 and so on.
+
+`keeping_earlier` applies these rules, and the functions that write go through it.
 """
 
 from __future__ import annotations

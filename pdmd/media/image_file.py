@@ -1,6 +1,7 @@
 """Decodes images with Pillow, as a viewer shows them: upright, in sRGB, and on white where they are transparent.
 
-Animated GIF, PNG, WebP and AVIF files are read as clips.
+Animated GIF, PNG, WebP and AVIF files are read as clips. A file is read in two steps: `image_times` checks it and says
+when its frames appear, and `image_frames` then yields their pixels.
 """
 
 from __future__ import annotations

@@ -2,6 +2,8 @@
 
 An image states its colours with an ICC profile. A video states them with two codes from ITU-T H.273: `transfer` names
 the curve between pixel values and light, and `primaries` names the gamut.
+
+The readers of samples call `check_picture` for the size, `in_srgb` for an image, and `on_screen` for a video's frame.
 """
 
 from __future__ import annotations

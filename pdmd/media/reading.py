@@ -1,6 +1,9 @@
 """Reads a sample as frames, whether it is a video, an image, an animation, a .npy file or a folder of frames.
 
 The frames come at a constant rate. If a file stores a frame once but shows it for longer, the frame is repeated.
+
+There are two entry points. `read_video` decodes a whole file into a `Video`, which holds an array. `read_through` hands
+a function a `Clip`, which decodes its frames one at a time, so that a long video need not fit into memory.
 """
 
 from __future__ import annotations

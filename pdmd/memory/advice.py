@@ -121,9 +121,9 @@ def check_disk(size: Size, config: Config, folder: Path) -> str | None:
     if disk_needs(size, replace(config, keep=1)) <= free:
         return f"{message}; make room, or add --set keep=1"
     message += "; make room, or name another disk with --out"
-    # Refuse only a run that certainly does not fit. `teacher_lora`, the user's LoRA for the teacher, is saved with
-    # a LoRA student, but its size is only an estimate. So leave it out, and merely warn if the rest fits. Leave out
-    # the timed checkpoint too, which a run gives up on a full disk.
+    # Refuse only a run that certainly does not fit. So this lower bound leaves out two things:
+    # - the user's LoRA for the teacher, which is saved with a LoRA student, but whose size is only an estimate;
+    # - the timed checkpoint, which a run gives up on a full disk.
     least_needed = disk_needs(size, replace(config, keep=1, teacher_lora="")) - checkpoint
     if least_needed > free:
         raise UserError(message)

@@ -1,5 +1,7 @@
 """Counts a teacher's FLOPs and activation memory by running it without weights.
 
+With these counts, pdmd estimates a run's memory and time before it downloads the model.
+
 The teacher's networks are on torch's meta device, where a tensor has a shape but no values, so even a huge model runs
 in little memory. `Weightless` intercepts every operation of torch, and adds up its FLOPs and the bytes of the tensors
 that it creates.
@@ -99,7 +101,11 @@ def count(teacher: PipelineTeacher) -> Counts:
 
 
 def _count_stock(teacher: StockTeacher, counter: Weightless) -> Counts:
-    """Count a stock teacher, by running its pipeline's own loop without guidance."""
+    """Count a stock teacher, by running its pipeline's own loop without guidance.
+
+    `survey` tries the pipeline out. It returns the pipeline's denoising loop with and without guidance, and an encoded
+    `example` prompt to run them on.
+    """
     net: Any = teacher.experts[0]
     surveyed = survey(teacher.loop(), teacher.settings, net)
     loop, example = surveyed.unguided, surveyed.example

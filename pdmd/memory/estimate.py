@@ -7,7 +7,10 @@ from the frozen teacher, the student, the critic (the fake score network, "fake"
 
 An "expert" is one of several networks that divide the noise levels among them, as in Wan2.2. A run trains in "stages",
 each of which updates some of the student's experts. The "pool" caches the outputs of experts that are finished, from
-which later stages start. A bare factor of 4 is usually the bytes of a float32.
+which later stages start. `config.plan()` is the run's schedule of stages. `size.bounds` are the noise levels between
+the teacher's experts, so the teacher has `len(size.bounds) + 1` experts.
+
+A bare factor of 4 is usually the bytes of a float32, and a factor of 2 those of a bfloat16.
 """
 
 from __future__ import annotations
@@ -79,7 +82,8 @@ def memory_by_activity(size: Size, config: Config, processes: int = 1) -> dict[s
     weights = sum(step.values()) - step[ACTIVATIONS]
     autoencoder = 4.0 * size.autoencoder
     text_encoder = size.encoder * (4.0 if config.device == "cpu" else 2.0)
-    samples = config.rows_at_once(processes) / config.context
+    micro_batch = config.rows_at_once(processes)
+    samples = micro_batch / config.context  # with context parallelism, a process has only a share of each sample
     forward = samples * (2 * size.activations[config.dtype].block_forward + size.level_bytes)  # 2: with guidance
     memory = {
         STEP: sum(step.values()),
@@ -129,7 +133,7 @@ def experts_on_device(size: Size, config: Config) -> int:
     each adapter that it trains.
     """
     plan = config.plan()
-    counts = []
+    counts = []  # for each stage, the number of the teacher's experts that it needs
     for stage in range(len(plan.stages)):
         noise_levels = [plan.fake_level(stage)]
         if config.student == "lora":
@@ -156,7 +160,7 @@ def student_expert_counts(config: Config) -> tuple[int, int]:
     """Return the most experts of the student that a stage trains, and how many others are frozen meanwhile."""
     plan = config.plan()
     trained = max(len(plan.trained_experts(stage)) for stage in range(len(plan.stages)))
-    expert_count = 1 + max(plan.experts)
+    expert_count = 1 + max(plan.experts)  # `plan.experts` holds indices, which count from 0
     return trained, expert_count - trained
 
 

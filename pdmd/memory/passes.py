@@ -1,5 +1,7 @@
 """Counts the forward and backward passes of a run. They are a method's cost, whatever the model and the machine.
 
+`pdmd train --dry-run` multiplies these counts by the cost of one pass to estimate a run's time. Start at `passes`.
+
 A training step updates the critic (the fake score network) `fits` times, and then the student once. Each update needs a
 "rollout", in which the student samples from noise. A `Plan` divides the student's steps into "phases", and groups the
 phases into "stages", which are trained one after another. A later phase may start its rollouts from the "pool", a cache
@@ -41,7 +43,7 @@ def passes(config: Config, guided: bool = True) -> Passes:
     updates_by_phase: list[float] = []
     passes_by_phase = []
     if plan.warm_start:
-        regression = warm_start_plan(plan)
+        regression = warm_start_plan(plan)  # the warm start as a plan of its own
         updates_by_phase.append(plan.warm_start.updates)
         passes_by_phase.append(_passes_of(config, regression, regression.phases[0], teacher_passes))
     for phases, stage_length in zip(plan.stages, config.stage_lengths, strict=True):
@@ -59,26 +61,27 @@ def _passes_of(config: Config, plan: Plan, phase: Phase, teacher_passes: int) ->
     """
     forward = 0.0
 
-    # Each rollout first takes the steps of the earlier phases, unless it starts from the pool. By default, each update
-    # still takes these steps once, to add a batch to the pool.
+    # Usually each rollout first takes the steps of the earlier phases. A rollout that starts from the pool skips them.
     earlier_steps = sum(earlier.steps for earlier in plan.before(phase))
     if earlier_steps and has_pool(config, phase):
-        if config.pool_refresh is None:
+        if config.pool_refresh is None:  # the default: each training step samples one new batch for the pool
             forward += earlier_steps
         earlier_steps = 0
 
-    if plan.has_fake:
+    if plan.has_fake:  # the method has a critic
         # The critic is updated `fits` times. Each time takes one pass of the critic and a new rollout, except that the
         # last may reuse the rollout of the student's update.
         new_rollouts = plan.fits - 1 if plan.reuses_sample(phase) else plan.fits
-        forward += plan.fits + new_rollouts * (earlier_steps + plan.rollout_steps(phase, of_fake=True))
+        passes_per_rollout = earlier_steps + plan.rollout_steps(phase, of_fake=True)
+        forward += plan.fits + new_rollouts * passes_per_rollout
         # The student's update takes a rollout, the teacher, and the critic.
         forward += earlier_steps + plan.rollout_steps(phase) + teacher_passes + 1
     else:
         # Without a critic, each step runs the student once, and the teacher at several points.
         forward += earlier_steps + phase.steps * (1 + teacher_passes * plan.points)
 
-    student_backward = phase.steps if phase.full_graph or phase.each_step else 1
+    all_steps_get_gradients = phase.full_graph or phase.each_step  # by default only a rollout's last step does
+    student_backward = phase.steps if all_steps_get_gradients else 1
     critic_backward = plan.fits if plan.has_fake else 0
     return Passes(forward, student_backward, critic_backward)
 

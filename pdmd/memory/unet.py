@@ -1,6 +1,7 @@
 """The dry run of `pdmd train` for an unconditional U-Net, such as a DDPM of CIFAR-10.
 
 Such a network is small, so pdmd builds it without its trained weights and times a few passes on this machine.
+`requirements` scales these measurements up to the whole run, and `dry_run` puts the result into words.
 """
 
 from __future__ import annotations
@@ -44,7 +45,8 @@ def requirements(source: ModelSource, config: Config) -> dict[str, Any]:
     # Make a small batch to measure with.
     shape = teacher.shape(1)
     _, height, width = shape
-    rows = max(1, min(config.rows_at_once(1), TIMED_PIXELS // (height * width)))
+    micro_batch = config.rows_at_once(1)  # in a single process
+    rows = max(1, min(micro_batch, TIMED_PIXELS // (height * width)))
     x = torch.zeros(rows, *shape, device=teacher.device)
     t = torch.full((rows,), 0.5, device=teacher.device)
     net = teacher.network()
@@ -61,7 +63,8 @@ def requirements(source: ModelSource, config: Config) -> dict[str, Any]:
     backward_seconds = _seconds(forward_and_backward) / rows - forward_seconds
     backward_passes = per_sample.student_backward + per_sample.critic_backward
     step_seconds = config.batch * (per_sample.forward * forward_seconds + backward_passes * backward_seconds)
-    passes_outside_steps = _validation_passes(config, teacher.steps) + first_pools(config)
+    pool_passes = first_pools(config)  # these fill the cache of samples from which a later phase starts
+    passes_outside_steps = _validation_passes(config, teacher.steps) + pool_passes
 
     # Measure the activations of one image. The whole network counts as a single block.
     parameters = count_parameters(net)

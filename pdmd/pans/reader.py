@@ -2,6 +2,9 @@
 
 Each frame of this world is one of a fixed set of circular panoramas, shifted sideways to where the camera points. The
 reader finds the nearest panorama, and then its shift in each frame.
+
+The benchmark checks a toy model's clips against their prompts with this reading. The reading consists of "factors",
+such as the land, the season, the camera's direction, and its heading: the quarter of the panorama in which it starts.
 """
 
 from __future__ import annotations

@@ -22,8 +22,10 @@ LIST_LINES = 3
 def folder_rows(folder: Path, recursive: bool = True, lists: bool = True) -> list[Row]:
     """Return the prompts in a folder and, if `recursive`, in its subfolders.
 
-    The prompt is the value "text", and "file_name" is the path of its clip or image. If any text file has a clip or an
-    image beside it, the text files without one are ignored. With `lists` turned off, no file is read as a list.
+    A row has the prompt's place for messages, and its values: ("cat.txt", {"text": "a cat", "file_name": "/cat.mp4"}).
+
+    If any text file has a clip or an image beside it, the text files without one are ignored. With `lists` turned off,
+    no file is read as a list.
 
     Raises UserError if there is no prompt, or if a file cannot be read.
     """

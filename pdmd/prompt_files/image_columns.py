@@ -91,9 +91,10 @@ def is_file_column(column: str) -> bool:
 
 
 def unused_file_columns(rows: Sequence[Row], takes_images: bool, edits: bool) -> list[str]:
-    """Return the columns of files that pdmd knows, but that a model does not get. `read_rows` names all other columns.
+    """Return the columns of images or clips that pdmd knows, but that this model does not use, to tell the user.
 
-    A column `image` that describes first frames in words, as pdmd's own prompts do, is not among them.
+    An example is the column `video` with a text-to-video model. In pdmd's own prompts, the column `image` describes a
+    first frame in words. Such a column names no file, so it is not returned.
     """
     source = _source_name(rows) if edits else None
     used: set[str] = set()

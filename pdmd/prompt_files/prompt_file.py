@@ -170,7 +170,10 @@ def _is_json(text: str, ending: str, name: str, log: Log | None) -> bool:
 
 
 def _unknown_columns(rows: Sequence[Row], content: bytes) -> list[str]:
-    """Return the filled columns that no command reads. Whether a known column of files is used depends on the model."""
+    """Return the columns that have values but that no command reads, such as "seed" or "rating".
+
+    Columns that name images or clips are not among them, because some models do use those.
+    """
     filled: dict[str, None] = {}  # an ordered set
     for _, row in rows:
         for column, cell in row.items():
@@ -184,6 +187,10 @@ def _unknown_columns(rows: Sequence[Row], content: bytes) -> list[str]:
 
 
 def _about_unknown_columns(unknown: Sequence[str], rows: Sequence[Row], options: Sequence[str]) -> str:
+    """Return a message that names the `unknown` columns, with advice for those that the user may have meant to work.
+
+    A column with the names of images should be renamed. For a column such as "seed", the command has an option.
+    """
     names = ", ".join(map(repr, unknown[:MAX_NAMED_COLUMNS]))
     if len(unknown) > MAX_NAMED_COLUMNS:
         names += f" and {len(unknown) - MAX_NAMED_COLUMNS:,} more"
@@ -191,9 +198,11 @@ def _about_unknown_columns(unknown: Sequence[str], rows: Sequence[Row], options:
     with_files = [column for column in unused_columns(rows, used=()) if column in unknown]
     if with_files:
         parts.append(f"if {with_files[0]!r} has first frames, call it 'image', or 'edit_image' for images to edit")
+    other_columns = [column.casefold() for column in unknown if column not in with_files]
     similar = []
     for option in options:
-        if any(re.search(rf"(\b|_){option}s?$", column.casefold()) for column in unknown if column not in with_files):
+        ends_in_option = rf"(\b|_){option}s?$"  # for "seed", this matches "seeds" and "noise_seed" too
+        if any(re.search(ends_in_option, column) for column in other_columns):
             similar.append(f"--{option.replace('_', '-')}")
     if similar:
         parts.append(f"to set a value for all prompts, give {', '.join(similar)}")
@@ -272,7 +281,11 @@ def _split_names_at_bars(rows: list[Row]) -> list[Row]:
 
 
 def with_file_names(rows: list[Row], name: str, log: Log | None) -> list[Row]:
-    """Drop comments and notes, and split off file names at any separator, also at several bars: `cat.png|||a cat`."""
+    """Turn the lines of a text file into prompts. This is the `LineFilter` that pdmd uses today.
+
+    Comments and notes are dropped. If every line begins with a file's name, as in `cat.png|a cat` or `cat.png, a cat`,
+    that name is split off. Several bars count as one, as in `cat.png|||a cat`.
+    """
     captions = []
     for where, row in without_notes(rows, name, log):
         is_split_at_bar = "file_name" in row

@@ -3,9 +3,11 @@
 The teacher is a Gaussian mixture, whose score is exact. A student is measured by TV, the total variation between its
 modes' shares of the samples and the modes' true weights.
 
-A row's label names a method, and how its settings differ from the usual ones. NOTE below explains the labels.
+The file begins with data. ROWS has the compared variants of the methods, each as (name, method, changed settings). For
+example, the row "sgts, 4 x" is DMD with stochastic gradient truncation (SGTS), trained four times as long. CLAIMS says
+which rows should beat which. NOTE opens the page, and explains the other labels.
 
-Students of the mixture train in seconds to minutes, so every comparison has five training seeds.
+`make` then trains each row with five seeds, tests the claims over these seeds, and writes the page.
 """
 
 from __future__ import annotations

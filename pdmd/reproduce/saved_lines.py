@@ -1,7 +1,7 @@
-"""Reads and writes the files of saved results, OUT/results/STEM.jsonl, which have one line of JSON per model.
+"""Reads and writes the saved results of `pdmd reproduce`: OUT/results/STEM.jsonl, with one line of JSON per model.
 
-Training a student takes minutes to hours, but its result is only a few kilobytes, so results are committed. Each line
-ends with the sha256 of its content, so that an edited line is noticed.
+Training a student takes minutes to hours, but its result is only a few kilobytes, so results are committed. A clone
+can then redraw the tables without training. Each line ends with its sha256, so that an edited line is noticed.
 
 The repository has these files compressed, as STEM.jsonl.gz. A compressed file is only read, and only while there is no
 STEM.jsonl. The first new result writes STEM.jsonl with all lines.

@@ -43,7 +43,7 @@ from .tables import Variant
 #: Settings that override the recipe of `sprites`:
 #:   keep=1               keeps only one checkpoint
 #:   probe_every=0        turns validation off, because it would take a tenth of the time
-#:   generator_steps=480  doubles the student updates, because the drawback of the method SGTS shows late in training
+#:   generator_steps=480  doubles the student updates, because the drawback of the method `sgts` shows late in training
 #:   pool=0               samples new starts for the second phase in each step, instead of caching them
 SPRITES_SETTINGS = ("keep=1", "probe_every=0", "generator_steps=480", "pool=0")
 DEFAULT_RECIPE_SETTINGS = ("keep=1", "probe_every=0")  # for the default recipe; they do not affect the student

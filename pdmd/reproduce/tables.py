@@ -6,8 +6,10 @@ that Phased DMD's clips move more than those of SGTS (DMD with stochastic gradie
 
     Part("Clips", "motion", {"sgts": SGTS, "phased": PHASED}, MOTION, claims="phased > sgts")
 
-A "recipe" is a file of training settings, and "fidelity" is prompt accuracy. `pdmd --help` reads the names of the
-tables here, so this module has no slow imports.
+Phased DMD divides the student's sampling steps into "phases", and trains them one after another. The "critic" is DMD's
+fake score network. A "recipe" is a file of training settings, and "fidelity" is prompt accuracy.
+
+`pdmd --help` reads the names of the tables here, so this module has no slow imports.
 """
 
 from __future__ import annotations
@@ -148,8 +150,8 @@ TWICE_THE_UPDATES = {
 }
 
 #: The student updates of each row in the tables that compare methods at equal training compute. The methods' updates
-#: differ in cost, so these numbers give all rows the same total of network calls, as counted by
-#: pdmd/reproduce/same_price.py at commit e58d5e0. With "finished", the critic's rollouts never stop early.
+#: differ in cost, so these numbers give all rows the same total of network calls (counted by same_price.py at commit
+#: e58d5e0). In the rows with "finished", the critic learns only from samples that have taken all their steps.
 UPDATES = {"sgts": 320, "sgts, finished": 261, "phased": 401, "phased, finished": 367, "stepwise": 188}
 #: The same for `trajectory`. Its update makes 20 network calls per sample, and that of `sgts` 11.6: 320 * 11.6 / 20.
 TRAJECTORY_UPDATES = 186
@@ -163,7 +165,7 @@ def at_equal_compute(label: str, guidance: float = 3.0) -> Variant:
     `generator_steps` is the number of student updates. `fits` is the number of critic updates for each of them, and
     `image_fits` replaces it in the updates on single frames.
     """
-    method, _, finished = label.partition(", ")
+    method, _, finished = label.partition(", ")  # a label is "sgts" or "sgts, finished", for example
     settings = ["fits=1", "image_fits=4", "ema=0.95", "pool=512"]
     if finished:
         settings.append("fake_samples=finished")

@@ -248,8 +248,7 @@ def leads(rows: Mapping[str, RowValues], pair: tuple[str, str], metric: str) -> 
     """
     first_label, second_label = pair
     first, second = paired_values(rows[first_label][metric], rows[second_label][metric])
-    # A scale is a class that takes two arrays. `Scale(a, b).drops` is a minus b on that scale, and for Ratio it is the
-    # difference of their logarithms. So the drops from the first model to the second are the first model's leads.
+    # `scale(a, b).drops` is a minus b on the metric's scale. For the scale Ratio, that is log(a) - log(b).
     if metric == FLOW_READ:  # a kind of flow that is not among the benchmark's metrics, so `scale_of` does not know it
         return Ratio(first, second).drops
     scale = scale_of(metric, first.ravel(), second.ravel())

@@ -8,6 +8,9 @@ of_flow     a ClipView. The formula returns a FlowMeter, which then gets a PairF
 of_reading  a ReadingView, with what a test world's reader sees in one sample
 
 The field `details` may hold a further function, which gets the values of all samples as ClipsByPrompt.
+
+A "test world" is a built-in toy data set, such as moving shapes. Its "reader" is a program that recognises what a
+sample shows. items.csv is the table in a benchmark's result that has a row for each sample.
 """
 
 from __future__ import annotations

@@ -104,13 +104,14 @@ class CameraPath:
         short_side = self.size.min()
         spacing = max(min(SPACING, short_side // SPACING), short_side // MAX_ROWS)
         step = max(1, spacing * flow.shape[1] // int(self.size[0]))
-        pixels = np.stack(np.meshgrid(*(np.arange(step // 2, n, step) for n in flow.shape[1::-1])), axis=-1)
+        flow_size = flow.shape[1::-1]  # width and height
+        columns, rows = (np.arange(step // 2, length, step) for length in flow_size)
+        pixels = np.stack(np.meshgrid(columns, rows), axis=-1)  # each point's x and y in the flow's array
+
         # The fit gets positions and flow as shares of the short side, with the origin in the frame's centre.
-        positions = ((pixels + 0.5) / flow.shape[1::-1] - 0.5) * self.size / short_side
-        motion = fit(
-            flow[pixels[..., 1], pixels[..., 0]].reshape(-1, 2).astype(np.float64) / short_side,
-            positions.reshape(-1, 2),
-        )
+        positions = ((pixels + 0.5) / flow_size - 0.5) * self.size / short_side
+        vectors = flow[pixels[..., 1], pixels[..., 0]].reshape(-1, 2).astype(np.float64) / short_side
+        motion = fit(vectors, positions.reshape(-1, 2))
         self.moved += motion[:3] * (-1, 1, 0.5)  # the picture moves left if the camera moves right
 
     def followed(self, move: str) -> float:

@@ -6,6 +6,8 @@ popping content move them once, and leave them there. All of these raise the opt
 So points are followed through the flow for a quarter of a second. Steadiness is their net distance from the start,
 divided by the length of their path. A single jump should not count as getting somewhere. So a point's net distance per
 frame is capped at the length of its median step, which one jump hardly changes.
+
+The benchmark gives `Steadiness` a clip's flow, one pair of frames at a time, and `PointTracks` follows the points.
 """
 
 from __future__ import annotations
@@ -28,6 +30,25 @@ POINT_SPACING = 4  # pixels between the start points, up to a short side of REFE
 REFERENCE_SIDE = 480  # pixels
 SMALL_SIDE = 240  # in frames with a shorter side, every pixel is followed
 SLOW_MOTION = 1 / 1000  # a speed, as a share of the short side per frame; slower motion hardly counts
+
+
+class Steadiness:
+    """Measures the steadiness of one clip."""
+
+    def __init__(self, clip: ClipView) -> None:
+        self.clip = clip
+        self.tracks = PointTracks(clip.height, clip.width, float(clip.fps or 0))
+
+    def add(self, pair: PairFlow) -> None:
+        if pair.stride == 1:  # only consecutive frames
+            self.tracks.add(pair.flow)
+
+    def value(self) -> float:
+        """Return the clip's steadiness, and record its net flow among the clip's `facts`, where `details` reads it."""
+        if not self.clip.fps and self.clip.frames > 2:
+            raise ValueError(NO_FRAME_RATE)
+        self.clip.facts["net_flow"] = self.tracks.net_flow
+        return self.tracks.value
 
 
 @dataclass
@@ -72,7 +93,8 @@ class PointTracks:
             self.open.append(_Window(self.grid, np.ones(self.grid.shape[:2], bool)))
         self.seen += 1
         # `scale` converts a position in the frame to a position in the flow's array.
-        scale = np.divide(flow.shape[1::-1], [side + 1 for side in self.last], dtype=np.float32)
+        flow_size, frame_size = flow.shape[1::-1], [side + 1 for side in self.last]  # both as width and height
+        scale = np.divide(flow_size, frame_size, dtype=np.float32)
         scale = np.tile(scale, (self.grid.shape[1], 1))  # only for speed: broadcasting a last axis of 2 is slow
         for window in self.open:  # read the flow at each point's position, and move the point by it
             positions = (window.now + 0.5) * scale - 0.5
@@ -117,7 +139,8 @@ def _sums(window: _Window) -> tuple[float, float, int]:
     Both sums are in pixels a frame. Only the points that never left the frame count.
     """
     steps = np.stack(window.steps)
-    net = np.minimum(magnitude(steps.mean(axis=0)), magnitude(median(window.steps)))
+    net_per_frame, median_step = magnitude(steps.mean(axis=0)), magnitude(median(window.steps))
+    net = np.minimum(net_per_frame, median_step)  # the cap keeps a single jump from counting
     path = magnitude(steps).mean(axis=0)
     net_sum, path_sum = (float((length * window.inside).sum(dtype=np.float64)) for length in (net, path))
     return net_sum, path_sum, int(window.inside.sum())
@@ -132,25 +155,6 @@ def median(arrays: Sequence[np.ndarray]) -> np.ndarray:
             ordered[i : i + 2] = np.minimum(a, b), np.maximum(a, b)
     middle = len(ordered) // 2
     return ordered[middle] if len(ordered) % 2 else (ordered[middle - 1] + ordered[middle]) / 2
-
-
-class Steadiness:
-    """Measures the steadiness of one clip."""
-
-    def __init__(self, clip: ClipView) -> None:
-        self.clip = clip
-        self.tracks = PointTracks(clip.height, clip.width, float(clip.fps or 0))
-
-    def add(self, pair: PairFlow) -> None:
-        if pair.stride == 1:  # only consecutive frames
-            self.tracks.add(pair.flow)
-
-    def value(self) -> float:
-        """Return the clip's steadiness, and record its net flow among the clip's `facts`, where `details` reads it."""
-        if not self.clip.fps and self.clip.frames > 2:
-            raise ValueError(NO_FRAME_RATE)
-        self.clip.facts["net_flow"] = self.tracks.net_flow
-        return self.tracks.value
 
 
 def details(prompts: ClipsByPrompt) -> dict[str, Any]:

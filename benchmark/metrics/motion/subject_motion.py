@@ -44,8 +44,9 @@ INLIER_LIMIT = 2.5  # a refit uses the points whose remainder is within this man
 STANDS_OUT = 2.5  # a remainder counts from this many times the frame's median remainder
 MIN_REMAINDER = 1 / 4000  # and from this share of the short side
 
-# The frames confirm a remainder if the camera's move alone leaves ERROR_RATIO times the squared error that the whole
-# flow leaves, plus ROUNDING squared grey levels. They are compared as small, blurred pictures, which have little grain.
+# To confirm a remainder, the later frame is warped back onto the earlier frame twice: by the camera's move alone, and
+# by the whole flow. The first squared error must exceed ERROR_RATIO times the second, plus ROUNDING squared grey
+# levels. The frames are compared as small, blurred pictures, which have little grain.
 ERROR_RATIO, ROUNDING = 2.0, 0.05
 PIXELS_PER_POINT = 2  # of such a picture, in each axis
 FLICKER_WINDOW = 9  # pixels a side: a difference that is even over this window is a change of brightness
@@ -121,10 +122,11 @@ def step_of(pair: PairFlow, pictures: Pictures, grid: Grid) -> Step:
 
     lengths = magnitude(remainder)
     (median,) = percentiles(lengths, 50)
-    counts = lengths > max(STANDS_OUT * median, MIN_REMAINDER * grid.size.min())
-    counts &= grid.stays_inside(flow) & grid.stays_inside(camera)  # the flow of other points is a guess
-    counts &= ERROR_RATIO * pictures.error_of(flow) + ROUNDING < camera_error
-    subject = cv2.copyTo(remainder, counts.view(np.uint8))
+    stands_out = lengths > max(STANDS_OUT * median, MIN_REMAINDER * grid.size.min())
+    stays_in_frame = grid.stays_inside(flow) & grid.stays_inside(camera)  # the flow of other points is a guess
+    is_confirmed = ERROR_RATIO * pictures.error_of(flow) + ROUNDING < camera_error
+    is_subject = stands_out & stays_in_frame & is_confirmed
+    subject = cv2.copyTo(remainder, is_subject.view(np.uint8))  # zero at all other points
     return Step(flow / grid.spacing, camera, subject, cv2.blur(remainder, (REGION, REGION)))
 
 
@@ -140,7 +142,9 @@ def best_camera(flow: np.ndarray, pictures: Pictures, grid: Grid) -> tuple[np.nd
     if 1 - is_nonzero.mean() > MAX_UNKNOWN:
         other_camera = fitted_camera(flow, is_nonzero, grid)
         other_error = pictures.error_of(other_camera)
-        if (other_error + ROUNDING < error).sum() > (error + ROUNDING < other_error).sum():
+        points_better = (other_error + ROUNDING < error).sum()
+        points_worse = (error + ROUNDING < other_error).sum()
+        if points_better > points_worse:
             return other_camera, other_error
     return camera, error
 
@@ -174,16 +178,23 @@ def lasting_motion(step: Step, neighbours: Sequence[tuple[Step, int]]) -> list[f
     """
     around = np.zeros_like(step.subject)  # the sum of each point's motion in the neighbours
     for neighbour, sign in neighbours:
-        around += _read_at(neighbour.regional, _positions(*around.shape[:2]) + sign * step.moves, cv2.INTER_NEAREST)
-    speed = magnitude(step.subject)
-    counts = speed > 0
-    (x, y), (around_x, around_y) = step.subject[counts].T, around[counts].T
-    (camera_x, camera_y), speed = step.camera[counts].T, speed[counts]
+        positions_then = _positions(*around.shape[:2]) + sign * step.moves  # follows each point into that step
+        around += _read_at(neighbour.regional, positions_then, cv2.INTER_NEAREST)
 
-    opposite = -(x * around_x + y * around_y) / speed
+    # From here on, the arrays have only the points at which a subject moves.
+    speed = magnitude(step.subject)
+    is_subject = speed > 0
+    speed = speed[is_subject]
+    x, y = step.subject[is_subject].T
+    around_x, around_y = around[is_subject].T
+    camera_x, camera_y = step.camera[is_subject].T
+
+    opposite = -(x * around_x + y * around_y) / speed  # how far the neighbours move the point against its direction
     lasting_share = np.clip(1 - REVERSAL * opposite / speed, 0, 1)
     across = abs(x * camera_y - y * camera_x) / (np.hypot(camera_x, camera_y) + TINY)
-    means = [float(lasting_share @ length) / counts.size for length in (speed, across, abs(camera_x), abs(camera_y))]
+    means = []
+    for length in speed, across, abs(camera_x), abs(camera_y):
+        means.append(float(lasting_share @ length) / is_subject.size)  # a mean over all points of the grid
     return [*means, float(magnitude(step.camera).mean())]
 
 

@@ -3,6 +3,10 @@
 Both sets are embeddings (n, d) of length 1. Each row of the reference has a neighbourhood, which reaches as far as its
 fifth nearest neighbour in the reference. Coverage is the share of these neighbourhoods that hold a sample, so it drops
 when modes are lost. A neighbourhood's edge is given as a cosine, and whatever has a larger cosine lies inside.
+
+The functions from `coverage_replicates` on serve the metric's confidence interval, which comes from the jackknife. Row
+i of each set belongs to group i % GROUPS, and a "replicate" is the coverage with some groups left out of both sets.
+`kept_groups`, bool (replicates, GROUPS), says which groups each replicate keeps.
 """
 
 from __future__ import annotations
@@ -70,7 +74,8 @@ def neighbourhood_replicates(reference: np.ndarray, kept_groups: np.ndarray) -> 
     nearest = _nearest_in_groups(reference, reference, -rank)
     edges = []
     for is_kept in kept_groups:
-        edges.append(np.partition(nearest[:, is_kept].reshape(len(reference), -1), rank, axis=1)[:, rank])
+        candidates = nearest[:, is_kept].reshape(len(reference), -1)  # each row's largest cosines in the kept groups
+        edges.append(np.partition(candidates, rank, axis=1)[:, rank])
     return np.where(kept_rows(kept_groups, len(reference)), edges, np.inf)
 
 

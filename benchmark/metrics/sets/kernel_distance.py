@@ -62,7 +62,12 @@ def paired_kernel_distance(twins: np.ndarray, samples: np.ndarray) -> float:
 
 
 def kernel_distance_replicates(reference: np.ndarray, samples: np.ndarray, kept_groups: np.ndarray) -> np.ndarray:
-    """Return the `kernel_distance` of each replicate, as an array (replicates,). The kernel is computed only once."""
+    """Return the jackknife's replicates of `kernel_distance` (replicates,), which give its confidence interval.
+
+    Row i of each set belongs to group i % GROUPS, and a replicate is the distance with some groups left out of both
+    sets. `kept_groups`, bool (replicates, GROUPS), says which groups each replicate keeps. The kernel is computed only
+    once, and summed by group.
+    """
 
     def kernel_sums(a: np.ndarray, b: np.ndarray) -> np.ndarray:
         """Return `_kernel_sum` over the rows that each replicate keeps (replicates,)."""
@@ -77,7 +82,9 @@ def kernel_distance_replicates(reference: np.ndarray, samples: np.ndarray, kept_
     def means_within(a: np.ndarray) -> np.ndarray:
         """Return `_kernel_mean_within` of the rows that each replicate keeps (replicates,)."""
         is_kept = kept_rows(kept_groups, len(a))
-        diagonal, counts = is_kept @ (1 + (a * a).sum(1, dtype=np.float64)) ** 3, is_kept.sum(1)
+        kernel_with_itself = (1 + (a * a).sum(1, dtype=np.float64)) ** 3
+        diagonal = is_kept @ kernel_with_itself
+        counts = is_kept.sum(1)
         return (kernel_sums(a, a) - diagonal) / (counts * (counts - 1))
 
     pairs = kept_rows(kept_groups, len(reference)).sum(1) * kept_rows(kept_groups, len(samples)).sum(1)

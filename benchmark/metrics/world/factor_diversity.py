@@ -1,7 +1,10 @@
 """The metric `factor_diversity` says how much the samples of one prompt vary in whatever the prompt leaves open.
 
-It exists only in the built-in test worlds. If a prompt states no colour, its seeds should give different colours. The
-metric is the mean normalised entropy of the factors that are left open, from 0 to 1.
+It exists only in the built-in toy worlds, whose scenes consist of a few "factors", such as colour and shape. A program,
+the `Reader`, recognises these factors in each sample, and the result is the sample's "reading".
+
+If a prompt states no colour, its seeds should give different colours. The metric is the mean normalised entropy of the
+factors that are left open, from 0 to 1.
 """
 
 from __future__ import annotations
@@ -62,10 +65,11 @@ def entropy(readings: Sequence[str | None], values: int) -> float:
     n = len(readings)
     if min(n, values) < 2:
         raise ValueError(f"{n} readings of a factor with {values} values have no spread")
-    counts = sorted(Counter(r for r in readings if r is not None).values())
-    # Add the illegible readings to the largest count. If all readings are illegible, `counts` goes from [] to [n].
-    counts[-1:] = [n - sum(counts[:-1])]
-    return max(0.0, -math.fsum(c / n * math.log(c / n) for c in counts) / math.log(min(n, values)))
+    legible_counts = sorted(Counter(reading for reading in readings if reading is not None).values())
+    smaller_counts = legible_counts[:-1]
+    largest_count = n - sum(smaller_counts)  # includes the illegible readings
+    shares = [count / n for count in (*smaller_counts, largest_count)]
+    return max(0.0, -math.fsum(share * math.log(share) for share in shares) / math.log(min(n, values)))
 
 
 def expected_entropy(n: int, values: int) -> float:

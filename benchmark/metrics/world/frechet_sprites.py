@@ -72,10 +72,9 @@ def jackknife(groups: Sequence[np.ndarray], statistic: Callable[[np.ndarray], fl
     on_all = statistic(everything)
     replicates = np.array([statistic(np.concatenate([*groups[:k], *groups[k + 1 :]])) for k in range(g)])
     value = g * on_all - (g - 1) * replicates.mean()
-    # Half of the interval's width is the t distribution's quantile times the standard error.
-    half = special.stdtrit(g - 1, (1 + stats.LEVEL) / 2) * np.sqrt(
-        (g - 1) / g * ((replicates - replicates.mean()) ** 2).sum()
-    )
+    standard_error = np.sqrt((g - 1) / g * ((replicates - replicates.mean()) ** 2).sum())
+    t_quantile = special.stdtrit(g - 1, (1 + stats.LEVEL) / 2)
+    half = t_quantile * standard_error
     method = f"jackknife over {g} groups of prompts"
     return float(value), stats.Interval(float(value - half), float(value + half), stats.LEVEL, method)
 

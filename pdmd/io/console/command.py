@@ -45,6 +45,7 @@ WARNINGS = [getattr(signal, name) for name in ("SIGUSR1", "SIGUSR2") if hasattr(
 
 
 def run_command(command: Callable[[], object]) -> None:
+    """Set up the process, and call `command`. After an error or a signal, print one line and exit."""
     _let_threads_sleep_if_busy()
     _prepare_standard_streams()
     _set_library_variables()

@@ -1,4 +1,7 @@
-"""Downloads one file from a URL, with a timeout, retries and a progress bar."""
+"""Downloads one file from a URL, such as a metric's weights, with a timeout, retries and a progress bar.
+
+The file is checked before it is kept, because a connection may break, and a web filter may send its own page instead.
+"""
 
 from __future__ import annotations
 
@@ -47,6 +50,7 @@ def _write_checked(url: str, sha256_prefix: str, part: Path) -> None:
     something else arrives."""
 
     def is_whole() -> bool:
+        """Return whether all has arrived. A web page counts as whole, so that it is refused below and not retried."""
         file.flush()
         return is_web_page(part) or not _problem_of(part, sha256_prefix)
 

@@ -1,4 +1,9 @@
-"""Says why a request to the Hugging Face hub has failed, and what to do."""
+"""Says why a request to the Hugging Face hub has failed, and what to do.
+
+`explain` turns an exception of huggingface_hub into one line for the user, such as "it is gated; accept its terms". It
+first looks for a fault in the user's own setup, such as a bad name, offline mode or a proxy. If there is none, the
+reason comes from the hub's answer. Without an answer, the cause is a web filter, the disk or the network.
+"""
 
 from __future__ import annotations
 
@@ -21,8 +26,10 @@ URL_IN_TEXT = re.compile(r"(https?://[^/\s)\"']+)[^\s)\"']*")
 
 
 def explain(repository: str, error: Exception, cache_variable: str) -> tuple[str, int | None] | None:
-    """Return why a request failed, with advice, and the `status` for its HubError. Returns None for an error that has
-    nothing to do with the hub. `cache_variable` is the environment variable that moves the hub's cache.
+    """Return why a request failed, with advice, and the HTTP status if the caller may act on it.
+
+    Returns None for an error that has nothing to do with the hub. `cache_variable` is the environment variable that
+    moves the hub's cache.
 
     huggingface_hub reports most failures as a file that is not in the cache. It keeps the hub's answer as the cause of
     that error, so the causes are searched for an answer.

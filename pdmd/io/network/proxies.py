@@ -71,7 +71,7 @@ class Proxy:
 
 def setup_fault(error: BaseException, url: str, client: Client) -> str:
     """Return how a certificate or a proxy's address is at fault, with the remedy, or "" if neither is."""
-    if status_of(error) is not None:
+    if status_of(error) is not None:  # a server has answered, so the connection itself works
         return ""
     return _certificate_fault(error, client) or _address_fault(error, url, client)
 
@@ -82,11 +82,14 @@ def proxy_fault(error: BaseException, url: str, client: Client) -> str:
     proxy, status = _proxy_for(url, client), status_of(error)
     if proxy is None:
         return ""
-    if status == NEEDS_LOGIN or (status is None and re.search(rf"(^|: ){NEEDS_LOGIN}\b", _text_of(error), re.M)):
+    # Some errors have the proxy's status only in their text, as in "Tunnel connection failed: 407".
+    text_asks_for_login = status is None and re.search(rf"(^|: ){NEEDS_LOGIN}\b", _text_of(error), re.M)
+    if status == NEEDS_LOGIN or text_asks_for_login:
         with_login = f"{proxy.scheme}://USER:PASSWORD@{proxy.host}"
         return f"{proxy} wants a valid login ({NEEDS_LOGIN}); set {proxy.variable}={with_login}"
     server = urlsplit(url)
-    if status is not None and not (server.scheme == "http" and status in PROXY_STATUSES):
+    status_may_be_proxys = server.scheme == "http" and status in PROXY_STATUSES
+    if status is not None and not status_may_be_proxys:
         return ""
     reason = f"status {status}" if status else first_line(list(causes(error))[-1])
     advice = f"check that it runs and allows {server.hostname}, or add that host to NO_PROXY"
@@ -94,6 +97,7 @@ def proxy_fault(error: BaseException, url: str, client: Client) -> str:
 
 
 def _certificate_fault(error: BaseException, client: Client) -> str:
+    """Return a line if the user's file of certificates is unreadable or the server is not trusted, and otherwise ""."""
     import ssl  # slow to import
 
     variable, text = client.certificate_variable, _text_of(error)

@@ -1,4 +1,7 @@
-"""Repeat a request after a transient error of the network or the server, and wait as long as the server asks.
+"""Repeats a request after a transient error of the network or the server, and waits as long as the server asks.
+
+pdmd's downloads go through `with_retries`. The other functions read from an error whether a retry is worthwhile, and
+how long to wait. `causes(error)` yields the error and the chain of errors behind it.
 
 huggingface_hub's `http_backoff` is not used, for four reasons. pdmd's light install lacks that package. The function
 obeys HF_HUB_OFFLINE even for servers other than the hub. It does not cover a connection that breaks after the headers.

@@ -61,7 +61,10 @@ class UserFile:
 def user_file(
     file: Path, folders: Sequence[Path], added: Sequence[Path], earlier: Sequence[UserFile], called: Sequence[str] = ()
 ) -> UserFile:
-    """Describe a file that has just run, after the `earlier` files."""
+    """Return the record of which modules a file needs. The file has just run, after the `earlier` files.
+
+    `folders`, `added` and `called` become the record's `folders`, `added_to_path` and `called_functions`.
+    """
     # Collect the file's imports, and those of the user's modules that it imports.
     search_path = _search_path_if_alone(folders, earlier)
     statements = statements_that_run(file, called)
@@ -71,10 +74,11 @@ def user_file(
 
     modules = _locate_absolute_imports(imports, search_path)
     # A file with relative imports also needs the package around it, such as FOLDER/pkg for FOLDER/pkg/model.py.
-    # `parents[1:]` are the folders above the file's own, and an import with leading dots is relative.
     for folder in folders:
-        if folder in file.parents[1:] and any(leading_dots for _, leading_dots in imports_of(file)):
-            modules |= _locate(file.relative_to(folder).parts[:1], [folder])
+        is_above_files_folder = folder in file.parents[1:]
+        if is_above_files_folder and any(leading_dots for _, leading_dots in imports_of(file)):
+            outermost_package = file.relative_to(folder).parts[0]
+            modules |= _locate([outermost_package], [folder])
 
     # Find the deferred imports. An import at the top level has run already, but one inside a statement with a body,
     # such as a function or an `if`, may still come.
@@ -224,7 +228,8 @@ def _files_in(module: Path) -> set[Path]:
 # the functions that pdmd calls, whose names are in `called`. It goes by words alone, so it is an estimate.
 #
 # For that search, each statement gets its "triggers": the names whose mention makes the statement run. The trigger of
-# `def fit` is `fit`, and that of a top-level statement in utils.py is `utils`. Without triggers, it always runs.
+# `def fit` is `fit`, and that of a top-level statement in utils.py is `utils`. A statement without triggers always
+# runs. `without_unused` does the search: it starts from some names, and follows the triggers that it meets.
 
 
 def statements_that_run(file: Path, called: Sequence[str]) -> list[ast.stmt]:

@@ -6,7 +6,7 @@ little keeps all motion. The table of methods in the project's README comes from
 
 `make` has the page's text, and each function below it fills in one table. They use these terms:
 
-    row             a method with its settings, such as PHASED or SGTS
+    row             a method with its settings, such as PHASED or SGTS (DMD with stochastic gradient truncation)
     trial           one student of a row, with a learning rate and a training seed
     challenger      a further row that might beat Phased DMD
     world           the teacher `pans`, or a variant of it with another top speed, network or kind of prompts

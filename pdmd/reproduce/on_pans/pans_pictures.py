@@ -1,4 +1,9 @@
-"""Draws the two plots and the animation of the page `pdmd reproduce fast-motion`."""
+"""Draws the two plots and the animation of the page `pdmd reproduce fast-motion`.
+
+That page compares distillation methods on the toy teacher `pans`, whose camera pans over a landscape. A `MotionAndBlur`
+holds two arrays, with a value for each training seed. `motion` is the camera's speed in percent of the teacher's, and
+`blur` is the frames' distance from perfect frames. A good student keeps the motion, and has little blur.
+"""
 
 from __future__ import annotations
 
@@ -28,22 +33,6 @@ COLOURS = {
 GREY = "#6b7280"
 #: The animation's cells, the gaps between them, and the width of its labels, in pixels.
 CELL, GAP, LABEL_WIDTH = 96, 4, 110
-
-
-def _motion_figure(x_label: str) -> tuple[Figure, Axes]:
-    """Return an empty plot with motion on the y axis, and a dashed line at the teacher's 100 %."""
-    figure = Figure(figsize=(7.5, 4.2), dpi=130, layout="constrained")
-    axes = figure.subplots()
-    axes.axhline(100, color=GREY, lw=0.8, ls="--")
-    axes.set(xlabel=x_label, ylabel="motion, % of the teacher's")
-    axes.spines[["top", "right"]].set_visible(False)
-    return figure, axes
-
-
-def _save(figure: Figure, axes: Axes, path: Path) -> None:
-    axes.set_ylim(bottom=0)
-    figure.legend(loc="outside right upper", frameon=False, fontsize=8)
-    write_plot(path, figure)
 
 
 def plot_blur(
@@ -76,6 +65,22 @@ def plot_speed(top_speeds: Sequence[float], curves: Mapping[str, Sequence[Motion
             axes.plot([speed] * len(outcome.motion), outcome.motion, "o", color=COLOURS[label], alpha=0.5, ms=4)
     axes.set_xticks(top_speeds)
     _save(figure, axes, path)
+
+
+def _motion_figure(x_label: str) -> tuple[Figure, Axes]:
+    """Return an empty plot with motion on the y axis, and a dashed line at the teacher's 100 %."""
+    figure = Figure(figsize=(7.5, 4.2), dpi=130, layout="constrained")
+    axes = figure.subplots()
+    axes.axhline(100, color=GREY, lw=0.8, ls="--")
+    axes.set(xlabel=x_label, ylabel="motion, % of the teacher's")
+    axes.spines[["top", "right"]].set_visible(False)
+    return figure, axes
+
+
+def _save(figure: Figure, axes: Axes, path: Path) -> None:
+    axes.set_ylim(bottom=0)
+    figure.legend(loc="outside right upper", frameon=False, fontsize=8)
+    write_plot(path, figure)
 
 
 def animate(clips: Mapping[str, np.ndarray], path: Path) -> None:

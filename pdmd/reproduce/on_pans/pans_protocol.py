@@ -4,7 +4,8 @@ The protocols in reports/paper fixed the experiment in advance, and this module 
 tried at three learning rates. The page then reports students with the chosen rates and fresh training seeds.
 
 A "row" is a distillation method with its settings, and a `Trial` is one student of a row. The teacher is the toy
-`pans`, whose camera pans over a landscape, and a `World` is that teacher or a variant of it.
+`pans`, whose camera pans over a landscape, and a `World` is that teacher or a variant of it. SGTS is DMD with
+stochastic gradient truncation, the main rival of Phased DMD.
 """
 
 from __future__ import annotations
@@ -19,6 +20,7 @@ from ..students import ReproduceOptions
 from .pans_trials import LATENTS, PansMethod, PansModel, Teacher, Trial, column, measured_values, saved_line
 from .pans_worlds import PANS, World
 
+# The rows. Each has a name for files, a label for the page, a method, and the settings that it changes.
 FEW_STEP = PansMethod("few-step", "DMD, four steps", "few-step")
 SGTS = PansMethod("sgts", "SGTS", "sgts")
 SGTS_2 = PansMethod("sgts-2-networks", "SGTS, two networks", "sgts", {"boundary": 2})
@@ -140,8 +142,9 @@ class JudgedStudents:
 
     def others(self) -> list[Trial]:
         """Return the students of the further questions: prompts with headings, challengers, and other worlds."""
-        pairs = [*WITH_HEADINGS, *product(CHALLENGERS, [PANS]), *product((SGTS, PHASED), (*SPEEDS, TRANSFORMER))]
+        challengers = product(CHALLENGERS, [PANS])
+        in_other_worlds = product((SGTS, PHASED), (*SPEEDS, TRANSFORMER))
         trials = []
-        for row, world in pairs:
+        for row, world in [*WITH_HEADINGS, *challengers, *in_other_worlds]:
             trials += self.trials(row, world=world)
         return trials

@@ -1,10 +1,12 @@
-"""Measures the diversity of a model of the test world `pans`: how much do the clips of one prompt differ?
-
-reports/paper/protocol-diversity.md defines the measures. The latents give the camera's true path, so the true diversity
-is known. The paper's measures, LPIPS and DINOv2's similarity, look at the middle frames of the decoded clips instead.
+"""Measures the diversity of a model of the toy world `pans`: how much do the clips of one prompt differ?
 
 In `pans`, a camera turns in a circular panorama. A latent has a row for each frame, which is a ring of CELLS cells with
-a bright spot where the camera points. A "path" is that spot's position in each frame. A last row selects the scene.
+a bright spot where the camera points. A last row selects the scene. A "path" is the spot's position in each frame, and
+"blur" is the rows' distance from perfect spots.
+
+The latents give the camera's true path, so the true diversity is known. The measures of the Phased DMD paper, LPIPS and
+DINOv2's similarity, look at the middle frames of the decoded clips instead. `draw_latents` samples a model, and
+`spread_and_lpips` and `similarity` measure those latents, as reports/paper/protocol-diversity.md defines it.
 """
 
 from __future__ import annotations

@@ -5,8 +5,9 @@ variant, such as a faster one. The entry point is `measured_values`:
 
     measured_values(options, [Teacher(), Trial(row, lr=2e-4, seed=0)])  # [{"speed": ..., "blur": ...}, {...}]
 
-By default it measures the true speed and blur, which the latents of this toy give exactly. Other measurements use
-optical flow, or the diversity of the clips. The protocols in reports/paper define them all.
+A `row` is a distillation method with its settings. By default the camera's true speed and the frames' blur are
+measured, which the latents of this toy give exactly. Other measurements use optical flow, or the diversity of the
+clips. The protocols in reports/paper define them all.
 
 Each measurement is saved as a line in OUT/results/PAGE.jsonl, so a later run continues with the missing measurements,
 and several processes can share the work. A line is only reused while its teacher and its settings stay the same.

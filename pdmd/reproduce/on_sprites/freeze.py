@@ -1,14 +1,15 @@
 """The additional section of `pdmd reproduce freeze`: does a longer second phase change what a clip shows?
 
-The paper on Phased DMD claims that it changes only the detail, and not the composition. To test that, two students
-share their first expert. The "long" student gets four times as many updates in its second phase as the "short" student.
-Their clips from the same prompt and noise are compared.
-
-Composition is measured by the share of equal factors, and by the distance between the objects. Detail is measured by a
-clip's distance from a clean render of what was read in it.
+Phased DMD trains one network, or "expert", for the high noise levels, freezes it, and then trains a second expert for
+the low levels. Its paper claims that a longer second phase changes only a clip's detail, and not its composition. To
+test that, two students share their first expert. The "long" student gets four times as many updates in its second
+phase as the "short" student. Their clips from the same prompt and noise are compared.
 
 The clips are of the toy world `sprites`, and show moving shapes. A program has read from each clip its "factors", such
-as the shapes' colour and count, and the shapes' positions. This file only compares those saved readings.
+as the shapes' colour and count, and the shapes' positions. This file only compares those saved readings:
+
+- Composition: the share of factors that are equal in two clips, and the distance between their shapes.
+- Detail: a clip's distance from a clean render of what was read in it.
 """
 
 from __future__ import annotations
@@ -35,7 +36,10 @@ SAME, APART, RENDER_ERROR = "factors the same, share", "apart, pixels", "from a 
 
 
 def section(results: Sequence[PartResult], options: ReproduceOptions) -> list[Section]:
-    """Return the section that compares the two students' clips in composition and in detail."""
+    """Return the section that compares the two students' clips in composition and in detail.
+
+    `results` has the experiment's only comparison, which lists both students for each training seed.
+    """
     (result,) = results
     clips, first_experts = _load_readings(result, options)
 
@@ -46,15 +50,15 @@ def section(results: Sequence[PartResult], options: ReproduceOptions) -> list[Se
     if len(short) > 1:
         partners[f"{SHORT} and {SHORT} of another training seed"] = [*short[1:], short[0]]  # each seed's next seed
 
-    # Measure.
+    # Measure the composition of each pair, and the detail of each model.
     same, apart = {}, {}
     for label, partner in partners.items():
         same[label] = _pairwise(same_factors, short, partner)
         apart[label] = _pairwise(_track_distance, short, partner)
     render_error = {label: _render_errors(by_seed) for label, by_seed in clips.items()}
 
-    # Judge whether the short student is nearer to the long student than to the base model, and whether the long student
-    # is cleaner. Each claim is an `Ordering`. There is one per metric, so no correction for multiple tests is needed.
+    # Test two claims: that the short student is nearer to the long student than to the base model (the teacher), and
+    # that the long student is cleaner. Each metric has a single test, so no correction for multiple tests is needed.
     judged = [
         *_judge(SAME, (to_long, to_base), larger=same[to_long], smaller=same[to_base]),
         *_judge(APART, (to_long, to_base), larger=apart[to_base], smaller=apart[to_long]),

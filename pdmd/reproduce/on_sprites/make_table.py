@@ -1,7 +1,8 @@
 """Runs an experiment of `pdmd reproduce` on the toy teacher `sprites`, from the training of students to its page.
 
 An experiment, or "table", is data. It consists of parts. Each part names the methods that it compares (its rows), the
-kind of samples that they generate, and its claims, such as "phased > sgts". The command takes two steps:
+kind of samples that they generate, and its claims. For example, the claim "phased > sgts" says that the method `phased`
+should beat the method `sgts` in the part's metrics. The command takes two steps:
 
 1. `prepare` chooses each method's learning rate by a sweep, and trains and measures the students that have no saved
    result. A row has one student for each training seed.
@@ -91,8 +92,8 @@ def part_result(part: Part, options: ReproduceOptions, rates: Mapping[str, float
         results[label] = [by_name[student.name] for student in row_students]
     metrics = ["fidelity"]  # prompt accuracy; always needed, since models that differ in it may get no verdict
     for name in part.metrics:
-        all_have_column = all(name in saved.rows(name)[0] for saved in by_name.values())
-        if all_have_column:
+        is_in_every_result = all(name in saved.rows(name)[0] for saved in by_name.values())
+        if is_in_every_result:
             metrics.append(name)
     rows = {label: read_values(by_seed, metrics) for label, by_seed in results.items()}
     return PartResult(part, students, results, metrics, rows, judge_part(part, rows))

@@ -106,8 +106,7 @@ class Replicate:
         return models
 
     def saved(self) -> dict[str, dict[str, Any]]:
-        """Return the saved line of each row. A line only counts if it was measured with the current `--limit`, the
-        limit on the number of prompts."""
+        """Return the saved line of each row, if it was measured with the current `--limit` on the prompts."""
         lines = {}
         for row, model in (self.teachers() | self.students()).items():
             line = find_line(self.options, THREE_METHODS, model)
@@ -127,7 +126,8 @@ def measured_replicates(options: ReproduceOptions, rows: Sequence[str]) -> list[
     Raises UserError before the first training if the weights of a metric are missing.
     """
     count = options.seeds or REPLICATES
-    # The slow flow estimator RAFT scores every eighth clip in each replicate, so fewer prompts would leave it none.
+    # RAFT, the estimator of optical flow, is slow, so each replicate gives it only every eighth clip. With fewer than
+    # eight prompts, some replicates would have no clip for it.
     too_few_prompts = options.limit and options.limit < REPLICATES
     if count > REPLICATES or too_few_prompts:
         raise UserError(f"this table takes --seeds up to {REPLICATES}, and --limit {REPLICATES} or more")
@@ -188,7 +188,11 @@ def find_weights(options: ReproduceOptions) -> dict[str, Path]:
 
 
 def measure_and_save(replicate: Replicate, rows: Sequence[str], weights: Mapping[str, Path]) -> None:
-    """Measure these rows of a replicate, and save a line for each."""
+    """Measure these rows of a replicate, and save a line for each.
+
+    Each model is sampled on two suites, or sets of prompts, of the benchmark: clips for motion, and images for
+    diversity. "Fidelity" is prompt accuracy, and "distance" is a Fréchet distance from the teacher's clips.
+    """
     options = replicate.options
     teachers, students = replicate.teachers(), replicate.students()
 

@@ -1,9 +1,17 @@
-"""The further analyses that five experiments of `pdmd reproduce` add to their pages. SECTIONS, at the end, lists them.
+"""The further analyses that five experiments of `pdmd reproduce` add to their pages.
 
-Each analysis gets the experiment's finished comparisons, one `PartResult` for each, and returns sections of Markdown.
-In a result, `rows[label][metric]` is a DataFrame (training seeds, prompts) of one compared model, such as "phased",
-"sgts" or the teacher, BASE. A claim such as "phased > sgts" says which model should lead, and an `Ordering` is its test
-on one metric.
+Each experiment trains students with several distillation methods, and tests claims such as "phased > sgts": Phased DMD
+should beat DMD with stochastic gradient truncation (SGTS). The analyses here ask follow-up questions of those results:
+
+    base_by_guidance     How diverse is the teacher itself at lower guidance scales?
+    by_stated_motion     Is a method's lead larger where the prompt does not say how things move?
+    freeze.section       Does longer training of the second phase change what a clip shows?
+    equal_fidelity_only  Do the claims hold on those prompts that both methods follow equally well?
+    curves               How does each method trade diversity and motion against prompt accuracy?
+
+Each analysis gets a `PartResult` for each "part", or comparison, of the experiment, and returns sections of Markdown.
+A "row" is one compared model, and `result.rows[label][metric]` is a DataFrame (training seeds, prompts) of its values.
+The teacher's label is BASE. An `Ordering` is the statistical test of one claim on one metric.
 
 All models are of the toy world `sprites`, whose clips show moving shapes. "Fidelity" is prompt accuracy, and FLOW_READ
 is the true optical flow of the shapes. That flow is missing if a clip is not "legible", so that no shape is found.
@@ -132,8 +140,9 @@ def equal_fidelity_only(results: Sequence[PartResult], options: ReproduceOptions
     sections = []
     for result in results:
         title = f"{result.part.title}, asked afterwards: the prompts of equal fidelity"
+        # Each model's fidelity by prompt id, averaged over training seeds.
         phased, sgts, base = (result.rows[label]["fidelity"].mean() for label in ("phased", "sgts", BASE))
-        # These are fidelities by prompt id. `why_fidelities_differ` returns "" if they are about equal.
+        # `why_fidelities_differ` returns "" if the fidelities are about equal.
         ids = {key for key in result.prompts if not why_fidelities_differ(phased[key], sgts[key], base[key])}
         if ids:
             part = replace(result.part, looks=result.part.looks + 1)

@@ -234,7 +234,9 @@ def verdicts(replicates: Replicates, comparisons: Sequence[tuple[str, str]]) -> 
         verdict = "no difference shown"
         if p <= ALPHA:
             verdict = "**higher**" if lead.mean() > 0 else "**lower**"
-        fidelity = _fidelity_gap(FIDELITY_OF[measure], first, second, replicates) if measure in FIDELITY_OF else ""
+        fidelity = ""
+        if measure in FIDELITY_OF:
+            fidelity = _fidelity_gap(FIDELITY_OF[measure], first, second, replicates)
         models = [LABELS[first], LABELS[second]]
         body.append([*models, measure.title, verdict, measure.difference_text(lead), f"{p:.2g}", fidelity])
     columns = ["model", "against", "measure", "test", "difference", "p after Holm", "difference in prompt accuracy"]
