@@ -7,7 +7,8 @@ dis-2  `Dis`       the usual version
 dis-1  `Dis1`      for small objects in small frames, and for comparing with old results
 dis-3  `PlainDis`  for small frames that move as a whole
 
-Each class is followed by the functions that it needs. reports/speed/README.md has the errors of the versions.
+Each class yields a clip's flow from its method `pairs`, and `dis_version` returns a version by its name. The helpers of
+dis-2 follow its class, and those of dis-1 are near the end. reports/speed/README.md has the errors of the versions.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""Wraps the small encoder of `sprites` (pdmd/sprites/frame_encoder.py) as one of the benchmark's networks.
+"""Wraps the small encoder of the toy world `sprites`, whose clips show moving shapes, as a network of the benchmark.
 
-For the samples of `sprites`, this encoder takes the place of DINOv3 and LPIPS, in the metrics `sprites_similarity`,
-`sprites_distance` and `frechet_sprites`. The weights come with the package, and torch is imported only when such a
-sample is measured.
+For the samples of that world, this encoder takes the place of DINOv3 and LPIPS, in the metrics `sprites_similarity`,
+`sprites_distance` and `frechet_sprites`. The network itself is in pdmd/sprites/frame_encoder.py. Its weights come with
+the package, and torch is imported only when such a sample is measured.
 """
 
 from __future__ import annotations
