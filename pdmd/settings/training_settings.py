@@ -222,6 +222,7 @@ class Config:
 
     #: The student's learning rate. Multiply it by four if the student hardly learns, and halve it if the samples
     #: flicker or show grain. If you switch the student from `lora` to `full`, the default is divided by 10.
+    #: `lr_width` scales the default, to 1.8e-4 for Wan2.1-1.3B.
     lr: Positive = 1e-4
     #: The critic's learning rate. If you switch the critic from `lora` to `full`, the default is divided by 10. The
     #: opposite switch multiplies it by 10.

@@ -43,8 +43,15 @@ NOT_RUN = {
 
 #: What is replaced in a command that is typed, because tests have no GPU and no server with the metrics' weights.
 WITHOUT_GPU = {"--device cuda": "--device cpu", " --fetch": ""}
+#: How docs/paper.md starts pdmd on eight machines.
+PAPERS_LAUNCHER = (
+    "torchrun --nnodes 8 --nproc-per-node 8 --rdzv-backend c10d --rdzv-endpoint node1:29500 --rdzv-id paper "
+    "--signals-to-handle SIGTERM,SIGINT,SIGHUP,SIGUSR1 --shutdown-timeout 600 -m pdmd"
+)
 #: What is replaced in every command, because tests have little time and no package index.
 REPLACED = {
+    PAPERS_LAUNCHER: "pdmd",
+    "lr=7e-4 --set generator_steps=720": "lr=7e-4 --set generator_steps=6",
     "--processes 8": "--processes 2",
     "--nproc-per-node 8": "--standalone --nproc-per-node 2",
     "pip install nox && nox": "nox --no-venv --no-install",

@@ -41,8 +41,9 @@ def test_the_programs_make_pdmds_own_sample(tiny, tmp_path, monkeypatch):
         "length=512": f"length={student.teacher.length}",
     }
 
-    programs = re.findall(r"```python\n(import torch\n.*?)```", PAGE.read_text(encoding="utf-8"), re.DOTALL)
-    for program, model in zip(programs, (student, styled, student), strict=True):
+    with_loras, whole = re.findall(r"```python\n(import torch\n.*?)```", PAGE.read_text(encoding="utf-8"), re.DOTALL)
+    with_style = re.sub(r"experts = .*\n", documented_code("docs/export.md", '"style"'), with_loras)
+    for program, model in (with_loras, student), (with_style, styled), (whole, student):
         for old, new in for_tiny_model.items():
             program = program.replace(old, new)
         with watched(WanPipeline) as sample:

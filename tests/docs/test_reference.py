@@ -87,7 +87,7 @@ def test_the_first_gates_file_tightens_the_flow_and_nothing_else():
     gates = documented_gates("[gate.optical_flow]")
     changed = set(gates.gates) - set(gate_files.default_gates("motion").gates)
     assert {gate.metric for gate in changed} == {"optical_flow", "optical_flow_dis"}
-    assert {(gate.margin, gate.require) for gate in changed} == {(0.1, "non-inferior")}
+    assert {(gate.margin, gate.require) for gate in changed} == {(0.1, "not-worse")}
     assert not gates.allows("still")
 
 
@@ -170,3 +170,12 @@ def test_contributing_links_the_benchmarks_files_in_the_packages_reading_order()
     benchmark_map = (ROOT / "benchmark/README.md").read_text(encoding="utf-8")
     reading_order = re.findall(r"^\| \[(\w+)\.py\]", benchmark_map, re.MULTILINE)[:7]
     assert [Path(link).stem for link in re.findall(r"\]\((.*?)\)", links)] == reading_order
+
+
+def test_readme_has_the_rough_size_of_each_file_of_the_method():
+    readme = (ROOT / "README.md").read_text(encoding="utf-8")
+    stated = dict(re.findall(r"^\| \[.*\]\((pdmd/\w+\.py)\) .* \| (\d+) \|$", readme, re.MULTILINE))
+    assert len(stated) == 6
+    for name, lines in stated.items():
+        actual = len((ROOT / name).read_text(encoding="utf-8").splitlines())
+        assert int(lines) == pytest.approx(actual, rel=0.15), name

@@ -26,15 +26,7 @@ Each section has the text of `pdmd COMMAND --help`, and the longer ones end with
 Give a repeatable option once for each value, as in `--model runs/a --model runs/b`. Training has further
 [settings](settings.md), and pdmd reads a few [environment variables](environment.md).
 
-Every command ends with one of these exit codes:
-
-| exit code | meaning |
-| --- | --- |
-| 0 | The command has finished. For `pdmd compare`, the verdict is passed or undecided. |
-| 1 | A comparison has failed, or a check of `pdmd doctor` has failed. |
-| 2 | The input is wrong, a download has failed, or memory has run out. The message says what to change. |
-| 3 | pdmd has met an unexpected error, which is a defect in pdmd. |
-| 130 | The command was interrupted, for example by Ctrl-C. |
+Every command ends with one of five [exit codes](environment.md#exit-codes).
 
 These options belong to the program itself, as in `pdmd --version`:
 
