@@ -5,7 +5,6 @@ import json
 import re
 from pathlib import Path
 
-import pdmd
 from pdmd.benchmark.artefacts.faults import TITLES
 from pdmd.benchmark.judging import gate_files
 from pdmd.benchmark.judging.gate_files import extended
@@ -160,8 +159,9 @@ def test_the_manual_has_exactly_pdmds_own_environment_variables():
 def test_contributing_links_the_methods_files_in_the_packages_reading_order():
     page = (ROOT / "CONTRIBUTING.md").read_text(encoding="utf-8")
     links = re.search(r"in six files(.*?)\n\n", page, re.DOTALL)[1]
-    reading_order = re.search(r"in reading order: +(.*)", pdmd.__doc__)[1]
-    assert [Path(link).stem for link in re.findall(r"\]\((.*?)\)", links)] == reading_order.split(", ")
+    package_map = (ROOT / "pdmd/README.md").read_text(encoding="utf-8")
+    reading_order = re.findall(r"^\| \[`(\w+)\.py`\]", package_map, re.MULTILINE)[:6]
+    assert [Path(link).stem for link in re.findall(r"\]\((.*?)\)", links)] == reading_order
 
 
 def test_contributing_links_the_benchmarks_files_in_the_packages_reading_order():
@@ -178,4 +178,4 @@ def test_readme_has_the_rough_size_of_each_file_of_the_method():
     assert len(stated) == 6
     for name, lines in stated.items():
         actual = len((ROOT / name).read_text(encoding="utf-8").splitlines())
-        assert int(lines) == pytest.approx(actual, rel=0.15), name
+        assert abs(int(lines) - actual) <= 0.15 * actual, name
