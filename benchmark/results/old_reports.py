@@ -148,7 +148,8 @@ def _is_edited_csv(text: str, out: Path) -> bool:
 def _has_pdmds_layout(rows: list[list[str]], out: Path) -> bool:
     """Return whether rows begin with pdmd's titles, and have each model once. A log has a model once for each night.
 
-    A table with titles of the user's, or without any metric, also has to name a model that has a result in `out`.
+    If pdmd's marker is gone, a table with titles of the user's, or without any metric, also has to name a model that
+    has a result in `out`.
     """
     header = [_folded(cell) for cell in rows[0]]
     metric_titles = {_folded(title(name)) for name in METRICS}
@@ -162,7 +163,7 @@ def _has_pdmds_layout(rows: list[list[str]], out: Path) -> bool:
         if repeats_a_model:
             return False
         models_with_results = {file.parent.name for file in out.glob("*/result.json")}
-        titles_are_enough = bool(metric_columns) and has_only_pdmds_titles
+        titles_are_enough = CSV_MARKER_COLUMN in header or (metric_columns and has_only_pdmds_titles)
         if not titles_are_enough and models_with_results.isdisjoint(models):
             return False
 

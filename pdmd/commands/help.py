@@ -82,7 +82,7 @@ LAYOUTS = {
         {
             "Common options": "--suite --model --with-teacher --lora --media --device --fetch --without --dry-run "
             "--out",
-            "Prompts and samples": "--prompts --limit --seeds --clips --first-frames --names --domain",
+            "Prompts and samples": "--prompts --limit --seeds --clips --images --first-frames --names --domain",
             "Judging against a base": "--base --gates --until-decided --with-untrained --untrained-calls "
             "--untrained-solver",
             "Sampling": "--steps --guidance --lora-strength --height --width --batch-size --dtype --negative-prompt "
@@ -112,8 +112,8 @@ LAYOUTS = {
             "Output": "--html --markdown --junit --json --quiet",
             "Storing a baseline": "--accept --reason",
             "Checking samples from the same seed": "--same-seed --tolerance --allow",
-            "Pairing and measuring": "--names --prompts --clips --as --other-noise --downscale --metric --weights "
-            "--flow",
+            "Pairing and measuring": "--names --prompts --clips --images --as --other-noise --downscale --metric "
+            "--weights --flow",
             "Letting people vote": "--blind --question --votes",
         },
     ),

@@ -204,7 +204,7 @@ def test_every_setting_has_a_type() -> None:
     """A new option would otherwise reach the benchmark as the caller has given it."""
     names = {field.name for field in (*fields(Options), *fields(Request))}
     names.remove("metric")  # Python has it as `metrics`
-    assert names - CONVERTERS.keys() == {"suite", "model", "models", "teacher", "codec", "shard"}
+    assert names - CONVERTERS.keys() == {"suite", "model", "models", "teacher", "codec", "shard", "folders"}
 
 
 @pytest.mark.parametrize("function", [pdmd.lpips, pdmd.dinov3_similarity])
