@@ -20,10 +20,12 @@ from pdmd.benchmark.features import weights
 from pdmd.config import make_config
 from pdmd.errors import UserError
 from pdmd.io.files import identity_without_path
+from pdmd.io.network.hub import HubError
 from pdmd.memory.sizes import find_size
 from pdmd.sample import load_model
 from pdmd.teachers import Lora
 from pdmd.teachers.load import load_teacher, save_student
+from pdmd.teachers.sources.download import small_files
 from pdmd.teachers.sources.model_source import find_model
 from tests.support import stock_pipelines, tiny_pipelines
 from tests.support.hub import CUT, GATE, Hub, close_session, serving
@@ -159,6 +161,22 @@ def test_what_the_small_files_show_is_refused_before_the_weights(hub, wan_folder
     with pytest.raises(UserError, match="not multiples of 16"):
         load_teacher(MODEL)
     assert not [request for request in hub.requests if request.endswith(".safetensors")]
+
+
+def test_a_commit_that_is_gone_is_not_blamed_for_the_next_error(monkeypatch) -> None:
+    """The causes of an error decide whether its request is repeated, and what the user is told."""
+
+    def look_up(name: str, **_: object) -> None:
+        if "@" not in name:
+            raise ConnectionError
+        error = HubError("no such commit")
+        error.status = 404
+        raise error
+
+    monkeypatch.setattr("pdmd.io.network.hub.look_up", look_up)
+    with pytest.raises(ConnectionError) as raised:
+        small_files(MODEL, f"{MODEL}@{'a' * 40}")
+    assert raised.value.__context__ is None
 
 
 @pytest.mark.integration

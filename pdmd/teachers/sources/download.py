@@ -57,6 +57,8 @@ def small_files(name: str, pin: str = "") -> tuple[hub.Snapshot, PipelineFolder]
         pinned_commit_is_gone = pinned_name != name and error.status == hub.NOT_FOUND
         if not pinned_commit_is_gone:
             raise
+        snapshot = None
+    if snapshot is None:  # outside the `except`, or a new error would have that 404 as its cause
         # The recorded checksums will show later whether this is still the same model.
         warn(f"the hub no longer has {pinned_name}; trying {name} as it is now")
         return small_files(name)
