@@ -34,6 +34,7 @@ setup(
     entry_points={"console_scripts": [f"{name} = {target}" for name, target in project["scripts"].items()]},
     packages=layout["packages"],
     package_dir={package: f"../{folder}" for package, folder in layout["package-dir"].items()},
-    package_data=layout["package-data"],
+    # pyproject.toml calls every package "*", and setup() calls it "".
+    package_data={package.strip("*"): files for package, files in layout["package-data"].items()},
     cmdclass={"build_py": runpy.run_path(str(ROOT / "docs/installed.py"))["BuildWithManual"]},
 )

@@ -236,10 +236,10 @@ def test_interrupt_saves_and_exits_130(tmp_path, number, monkeypatch, cli, capsy
 @pytest.mark.parametrize(
     ("name", "saved"),
     [
-        ("train.batches.simulate", 6),
-        ("train.validation_set.simulate", 5),
-        ("train.validation_set.guided_flow", 5),
-        ("train.validation.critic_lag", 5),
+        ("train.data.batches.simulate", 6),
+        ("train.validating.validation_set.simulate", 5),
+        ("train.validating.validation_set.guided_flow", 5),
+        ("train.validating.validation.critic_lag", 5),
     ],
 )
 def test_samples_for_the_next_phase_and_validation_are_given_up(tmp_path, monkeypatch, name, saved):
