@@ -132,7 +132,6 @@ MOVED_MODULES = {
     "pdmd.benchmark.samples.folder_files": "pdmd.benchmark.samples.clips_and_images",
     "pdmd.benchmark.samples.matching.name_disagreement": "pdmd.benchmark.samples.matching.name_rule",
     "pdmd.benchmark.samples.matching.name_groups": "pdmd.benchmark.samples.matching.name_rule",
-    "pdmd.benchmark.samples.matching.name_labels": "pdmd.benchmark.samples.matching.name_rule",
     "pdmd.benchmark.samples.matching.name_sides": "pdmd.benchmark.samples.matching.name_rule",
     "pdmd.benchmark.samples.matching.text_index": "pdmd.benchmark.samples.matching.file_names",
     "pdmd.benchmark.samples.matching.unit_pairs": "pdmd.benchmark.samples.matching.pairing",
@@ -210,6 +209,10 @@ MOVED_NAMES = {
     },
     "pdmd.benchmark.render.result_report.markdown": {
         "AUTOLINK": "pdmd.benchmark.render.formats.markdown_text:AUTOLINK",
+    },
+    "pdmd.benchmark.samples.matching.name_rule": {
+        "NameLabels": "pdmd.benchmark.samples.matching.name_labels:NameLabels",
+        "read_names": "pdmd.benchmark.samples.matching.name_labels:read_names",
     },
     "pdmd.benchmark.run": {"sampling_modes": "pdmd.io.modes:sampling_modes"},
 }

@@ -11,7 +11,7 @@ a_red_fox-0.png with "student_A red fox_seed0.png", in three steps:
 
 A Sample has a `file`, a `seed` and the `id` of its prompt, and its `why` says how these were found. A prompt is "known"
 if a manifest, the benchmark suite or the user's pattern of names (--names) states it. Otherwise the sample
-`is_guessed`, and `read_names` (name_rule.py) guesses from the file's name. That `reading` has a Label for each file,
+`is_guessed`, and `read_names` (name_labels.py) guesses from the file's name. That `reading` has a Label for each file,
 with its prompt, its seed, and keys such as "aredfox" for the name without its seed.
 """
 
@@ -27,7 +27,7 @@ from pdmd.errors import listed
 
 from ..manifest import MANIFEST, NAME, NO_SEED, PAIRED, Sample, grouped
 from .file_names import TextIndex, compact, counting_order, name_of, words
-from .name_rule import Label, NameLabels, read_names
+from .name_labels import Label, NameLabels, read_names
 
 UNCOUNTABLE = "the numbers of the files only count them, so they do not say which ones one side lacks"
 #: The ways of pairing that a comparison mentions, as phrases that follow "by".

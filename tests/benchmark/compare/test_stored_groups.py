@@ -8,7 +8,7 @@ import pytest
 
 import pdmd
 from pdmd.benchmark.metrics.common.spec import MetricSpec
-from pdmd.benchmark.samples.matching import name_rule
+from pdmd.benchmark.samples.matching import name_labels, name_rule
 from pdmd.media import write_png, write_video
 
 PROMPTS = ["a heron in reeds", "one tram on a bridge", "the kite", "red fox", "a misty valley", "A misty valley"]
@@ -47,7 +47,7 @@ def test_twin_prompts_that_were_stored_as_one_still_compare(suite: str, name: st
     write_samples("base", name)
     write_samples("student", name)
     with monkeypatch.context() as earlier_rule:
-        earlier_rule.setattr(name_rule, "_seed_column", lambda *_: None)
+        earlier_rule.setattr(name_labels, "_seed_column", lambda *_: None)
         base = measured("base", suite, metrics=metrics)
     assert json.loads(base.read_text())["metrics"][0]["n"] == 5
 
