@@ -97,7 +97,9 @@ def generate(
 
         if how_long_it_takes := outlook(model, generation.batch_size * len(batches), generation.suite.frames):
             print(how_long_it_takes)
-    inputs = [[planned[key] for key in batch] for batch in batches]
+    inputs = []
+    for batch in batches:
+        inputs.append([planned[key] for key in batch])
     with SampleWriter(generation, out, shard.rank) as writer:
         outputs = generate_batches(generation, inputs, is_warm, without_copy=is_function)
         for batch, videos in zip(batches, outputs, strict=True):
@@ -135,8 +137,10 @@ def generate_batches(
         call_model(model.warm_up, generation, padded[0])
     for number, (batch, full_batch) in enumerate(zip(batches, padded, strict=True)):
         if number % BATCHES_ENCODED_AHEAD == 0 and generation.abilities.can_encode_ahead:
-            upcoming = padded[number : number + BATCHES_ENCODED_AHEAD]
-            model.encode_ahead([[prompt.text for prompt, _ in rows] for rows in upcoming])
+            upcoming_texts = []
+            for upcoming in padded[number : number + BATCHES_ENCODED_AHEAD]:
+                upcoming_texts.append([prompt.text for prompt, _ in upcoming])
+            model.encode_ahead(upcoming_texts)
         videos = call_model(method, generation, full_batch)
         if videos.ndim != 5 or videos.dtype != np.uint8 or len(videos) != len(full_batch):
             raise ValueError(f"{model.name} returned {videos.dtype} {videos.shape} for {len(full_batch)} prompts")

@@ -254,7 +254,8 @@ def _follow_edited_list(generation: Generation, out: Path, wanted: Mapping[str, 
                 break
     if moves:
         _move_samples(out, listed, moves)
-        if renamed := [key for key, sample in moves.items() if sample.file != listed[key].file]:
+        renamed = [key for key, sample in moves.items() if sample.file != listed[key].file]
+        if renamed:
             example = f"{listed[renamed[0]].file} is now {moves[renamed[0]].file}"
             log(f"{out}: keeping {count(len(renamed), 'sample')} of unchanged prompts under new names: {example}")
 

@@ -30,9 +30,9 @@ LINK = re.compile(r"^- \[.*\]\((\S+)/report\.md\)$", re.MULTILINE)
 TABLE_CSV, TABLE_TEX = TABLES = "table.csv", "table.tex"
 PREFIX = "pdmd-"
 CHECKSUM = "crc32:"  # how each cell of table.csv's marker begins
-#: The titles in table.csv that anybody's table may have, and those that point to pdmd. So does a metric's title with
-#: its network, such as "optical flow (DIS)". A table that pandas has saved may begin with a column without a title.
+#: Column titles of table.csv that any table may have. The empty title is that of the index, if pandas saved the table.
 COMMON_TITLES = "", "row", "model", "n", "nfe", "verdict"
+#: Column titles that show that pdmd wrote the table. A metric with its network, "optical flow (DIS)", shows that too.
 TELLING_TITLES = "role", "fails on quality", CSV_MARKER_COLUMN
 #: Parts of table.tex: the lines around the table, its caption, and its head with the networks in a second line.
 PDMDS_LATEX = re.compile(

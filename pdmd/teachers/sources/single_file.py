@@ -110,7 +110,8 @@ def converted(file: Path) -> Path:
             _convert(file, checkpoint, temporary)
             _unused_tensors(file, checkpoint, temporary)  # only to write UNUSED_FILE before the folder is in place
     unused = _unused_tensors(file, checkpoint, folder)
-    if in_unet := [name for name in unused if name.startswith(UNET)]:
+    in_unet = [name for name in unused if name.startswith(UNET)]
+    if in_unet:
         raise UserError(
             f"{file} has {first_and_count(in_unet)}, for which its base's U-Net has no place; give the model as a "
             "folder in diffusers' format"
