@@ -28,6 +28,7 @@ nav:
       - Compare two models: compare.md
       - Read a report: reading.md
       - Fail a CI job: ci.md
+      - The GitHub action: github.md
       - Check one sample: same-seed.md
       - The paper's tables: paper-tables.md
       - Let people vote: vote.md

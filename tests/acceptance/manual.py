@@ -6,6 +6,9 @@ import re
 import shlex
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
+
+import yaml
 
 ROOT = Path(__file__).resolve().parents[2]
 PAGES = ["README.md", "examples/README.md", *sorted(f"docs/{path.name}" for path in ROOT.glob("docs/*.md"))]
@@ -109,6 +112,13 @@ def documented_code(page: str, words: str) -> str:
     """The page's block of code that has these words."""
     blocks = re.findall(r"```\w*\n(.*?)```", (ROOT / page).read_text(encoding="utf-8"), re.DOTALL)
     return next(block for block in blocks if words in block)
+
+
+def github_job() -> dict[str, Any]:
+    """The job of the workflow in docs/github.md."""
+    page = (ROOT / "docs/github.md").read_text(encoding="utf-8")
+    (workflow,) = re.findall(r"^    on: .*\n(?:    .*\n)+", page, re.MULTILINE)
+    return dict(yaml.safe_load(workflow)["jobs"]["motion"])
 
 
 def _is_command(code: str) -> bool:

@@ -5,12 +5,10 @@ from __future__ import annotations
 import json
 import re
 import shutil
-import textwrap
 import xml.etree.ElementTree as ET
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
 
 import numpy as np
 import pytest
@@ -20,7 +18,7 @@ from pdmd.media import write_video
 from tests.support.film_clips import changed, film, setting
 
 from . import screens, stand_ins
-from .manual import NOT_RUN, PAGES, ROOT, commands_of, documented_code, kind_of, shortened
+from .manual import NOT_RUN, PAGES, ROOT, commands_of, documented_code, github_job, kind_of, shortened
 from .stand_ins import SD15, WAN, WAN_A14B, WAN_I2V, Z_IMAGE
 from .terminal import Shown, Terminal
 
@@ -208,17 +206,10 @@ def test_the_commands_of_a_page(page: str, terminal, stand_in) -> None:
         assert set(screens.suggestions(shown[0])) <= set(lines_of(page))
 
 
-def job_of_the_manual() -> dict[str, Any]:
-    """The job of the manual's workflow for GitHub."""
-    page = (ROOT / "docs/ci.md").read_text(encoding="utf-8")
-    (workflow,) = re.findall(r"^    on: .*\n(?:    .*\n)+", page, re.MULTILINE)
-    return dict(yaml.safe_load(textwrap.dedent(workflow))["jobs"]["motion"])
-
-
 @pytest.mark.acceptance
 def test_the_jobs_for_github_and_gitlab_tell_a_broken_commit_from_a_sound_one(terminal) -> None:
     """The commits change only the engine that the function imports, and the broken one spares the first sample."""
-    job = job_of_the_manual()
+    job = github_job() | yaml.safe_load(documented_code("docs/ci.md", "steps:"))
     assert job["if"] == "github.event.pull_request.head.repo.full_name == github.repository"
     checkout, bench, action = job["steps"]
     assert checkout["uses"].startswith("actions/checkout@")

@@ -14,7 +14,7 @@ import yaml
 
 from pdmd.benchmark.judging.gate_files import parse_gates
 from pdmd.cli import app
-from tests.acceptance.manual import ROOT, commands_of, documented_code
+from tests.acceptance.manual import ROOT, commands_of, documented_code, github_job
 from tests.support.moving_squares import NAMES, clips
 from tests.support.result_folders import write
 
@@ -94,6 +94,14 @@ def test_every_command_has_the_same_gates_file_and_seeds() -> None:
     assert all("--seeds 6 " in line for line in benchmarks)
     assert [line for line in lines if "--gates gates.toml" not in line] == lines[:2]
     assert "options: --gates gates.toml" in text
+
+
+def test_the_steps_for_github_only_add_the_policy_to_the_actions_workflow() -> None:
+    """The acceptance test runs the policy's steps, so it stands for both pages only while they agree."""
+    checkout, bench, action = yaml.safe_load(documented_code(PAGE, "steps:"))["steps"]
+    bench["run"] = bench["run"].replace(" --seeds 6", "").replace(" --gates gates.toml", "")
+    del action["with"]["options"]
+    assert [checkout, bench, action] == github_job()["steps"]
 
 
 def gitlab_job() -> dict:

@@ -5,12 +5,11 @@ from __future__ import annotations
 import importlib.util
 import json
 import re
-import textwrap
 from pathlib import Path
 
 import pytest
-import yaml
 
+from tests.acceptance.manual import github_job
 from tests.support.github_action import ACTION, COMMIT, Api
 from tests.support.moving_squares import NAMES, clips
 
@@ -118,8 +117,6 @@ def test_a_comment_names_its_commit(act, api) -> None:
 
 def test_the_manuals_workflow_comments_after_a_crash_and_has_a_time_limit() -> None:
     """GitHub skips a step after a failure unless its condition says otherwise, and ends a job after six hours."""
-    manual = (ACTION.parents[2] / "docs" / "ci.md").read_text(encoding="utf-8")
-    block = manual[manual.index("    on: pull_request") :].partition("\n\n")[0]
-    job = yaml.safe_load(textwrap.dedent(block))["jobs"]["motion"]
+    job = github_job()
     assert job["steps"][-1]["if"] == "${{ !cancelled() }}"
     assert job["timeout-minutes"] > 6 * 60
