@@ -118,8 +118,9 @@ def _skipped_gate(gate: Gate, default: Gate | None, comparison: Comparison, gate
     An optional gate is usually skipped in silence if the results lack its metric. That would mislead if the results
     have its twin, if the user has tightened its margin, or if the user never wrote that it is optional.
     """
-    if why_skipped(gate, comparison.results):  # caveats.py has said so
-        return
+    names = for_each_estimator(gate.metric) if gates.extends_default else (gate.metric,)  # what the user's table sets
+    if any(why_skipped(other, comparison.results) for other in gates.gates if other.metric in names):
+        return  # caveats.py has said so
     claim = f"the gate on {gate.metric} was not judged"
     with_other_estimator = [name for name in for_each_estimator(gate.metric) if name in comparison.scales]
     is_tightened = default is not None and gate.margin < default.margin

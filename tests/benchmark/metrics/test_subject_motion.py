@@ -137,6 +137,11 @@ def test_a_stored_base_without_the_metric_is_compared_as_before(tmp_path: Path, 
         assert (comparison.outcomes, comparison.summary) == (before.outcomes, before.summary)
         assert "subject" not in str(comparison).replace(str(tmp_path), "")
 
+    # A user who sets the gate is told once why it is skipped, although the file names only RAFT's metric.
+    gated = compare(tmp_path, "out/base", "anew/student", 'extends = "default"\n[gate.subject_motion]\nmargin = 0.1')
+    about_subjects = [caveat for caveat in gated.caveats if caveat.startswith(("subject", "the gate on subject"))]
+    assert about_subjects == ["subject motion (DIS) was not judged (the base was measured without it)"]
+
 
 def test_a_users_metric_of_the_same_name_keeps_working(tmp_path: Path) -> None:
     def subject_motion(sample) -> float:
