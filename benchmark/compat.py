@@ -211,8 +211,7 @@ MOVED_NAMES = {
         "AUTOLINK": "pdmd.benchmark.render.formats.markdown_text:AUTOLINK",
     },
     "pdmd.benchmark.samples.matching.name_rule": {
-        "NameLabels": "pdmd.benchmark.samples.matching.name_labels:NameLabels",
-        "read_names": "pdmd.benchmark.samples.matching.name_labels:read_names",
+        name: f"pdmd.benchmark.samples.matching.name_labels:{name}" for name in ("Label", "NameLabels", "read_names")
     },
     "pdmd.benchmark.run": {"sampling_modes": "pdmd.io.modes:sampling_modes"},
 }

@@ -5,9 +5,11 @@ file, and pairing.py pairs the files by these labels. For example, A_Fox-0.png a
 with the seeds 0 and 1.
 
 The names of a folder form a table, in which a "column" is a position where most names have a number. name_rule.py
-decides which columns to ignore, because they do not identify the prompt. Here, what is left of a name becomes the
-prompt, and an ignored column may become the seed. A "side" is one folder's table with that decision, and a file's "key"
-is its name without the ignored columns, case and punctuation.
+decides which columns to ignore, because they do not identify the prompt, and notes them in the folder's Side. What is
+left of a name becomes the prompt. Without case and punctuation, that text is the file's "key".
+
+A name may call a number its seed, as cat_seed42.png does. Such "marked seeds" are in `side.folder.seeds`. Without them,
+one of the ignored columns may become the seed.
 """
 
 from __future__ import annotations
@@ -29,7 +31,7 @@ class Label:
 
     prompt      the name as it is written, without its seed and ignored numbers: "A_Fox" for A_Fox-0.png. Files with the
                 same text are samples of one prompt, and the text becomes the prompt's id. It is empty if nothing was
-                left out, or if nothing remains
+                left out, or if nothing remains. The whole file name then serves as the id
     seed        None if the name states no seed
     keys        the same text without case and punctuation, for matching. There is a key for each of DEPTHS: with all
                 folders, the nearest one, and none. pets/wild/A_Fox-0.png has "petswildafox", "wildafox" and "afox"
@@ -49,7 +51,7 @@ class NameLabels:
     labels       for each folder, the label of each file
     line         tells the user what was assumed about the names; empty if nothing was
     by_order     whether the names only count the files, so that the files have to be paired in the order of their keys
-    short_texts  maps each of the known texts to its key, which lacks the words that only one side adds
+    short_texts  for each id and prompt in `known`, its key without the words that only one side adds to its names
     is_unclear   whether `line` includes a doubt about the pairs
     """
 

@@ -1,4 +1,4 @@
-"""Decides what each number in a folder's file names means: it identifies the prompt, is a seed, or means nothing.
+"""Decides which numbers in a folder's file names identify the prompt, and which are ignored, such as a seed.
 
 pdmd compares two folders of samples, the "sides": those of a base model and those of its few-step student. To pair the
 files it must know which show the same prompt, and often only their names say so. But tools put all sorts of numbers
@@ -13,8 +13,9 @@ rules see the names of a folder as a table (name_columns.py):
 
 A "column" is a position at which most names have a number, and a `row` is the index of a file. A file's "key" is its
 name without the ignored columns. Files with equal keys show the same prompt, and form a "group". The form of its
-numbers gives a column its `kind`: "time", "id" (a random id), "process" (rank0), "counter" (ComfyUI's running number)
-or "plain", among others. The first three are INCIDENTAL: a tool fills them in as it writes the files.
+numbers gives a column its `kind`, such as "plain", or "counter" for ComfyUI's running number. Times, random ids and
+processes such as rank0 are INCIDENTAL kinds: a tool fills them in as it writes the files. A column of any kind "counts
+the files" if it numbers them consecutively, as in 0_fox, 1_dog and 2_cat.
 
 A column identifies the prompt, unless one of these rules makes pdmd ignore it. They apply in this order:
 
@@ -23,8 +24,8 @@ A column identifies the prompt, unless one of these rules makes pdmd ignore it. 
    student's names. The same goes for words.
 3. The folders disagree on the number, as fox_17 and fox_93 do: without it, clearly more names have a partner.
 4. The number is incidental or counts the files, as in rank0_a_red_fox, and the names still differ without it.
-5. The number is the last in the name, and without it the names fall into small groups, as cat_0, cat_1, dog_0 and
-   dog_1 do. Each group holds the samples of one prompt.
+5. The number is the last that varies, and without it the names fall into small groups, as cat_0, cat_1, dog_0 and
+   dog_1 do. Each group holds the samples of one prompt, even if it has only one file.
 
 There is one special case. If the names do nothing but count the files, and the two folders count differently, rules 3
 to 5 are skipped and the files are paired by their order.
@@ -53,7 +54,7 @@ MAX_SAMPLES = 16
 class Decision:
     """What the rules have decided about the names of one folder or of two.
 
-    sides     each folder's names, with the columns that do not identify the prompt
+    sides     the sides that the rules were given, each with its `ignored` columns filled in
     by_order  whether the names only count the files, which is the special case above
     doubt     rule 3's warning that the files may be paired wrongly; empty if there is no doubt
     """
@@ -281,8 +282,8 @@ class _Choice:
 
     in_base, in_student  the columns to ignore
     common_keys          the number of keys that both folders then have
-    suspects             the number of "suspect" columns: those that are not ignored, and only follow the order in
-                         which the files were written. Pairs that rely on such a column may be accidents
+    suspects             the number of "suspect" columns: times, processes and counts of the files that are not ignored.
+                         Pairs that rely on them may be accidents, as two folders that count 0 to 99 always agree
     """
 
     in_base: frozenset[NameColumn]
@@ -443,9 +444,9 @@ def _partners(base: Side, student: Side, choice: _Choice) -> dict[int, set[int]]
 
 
 def _ignore_incidental(sides: Sequence[Side]) -> None:
-    """Apply rule 4: ignore processes, times, ids and counters, if the names differ without them.
+    """Apply rule 4: ignore the columns that are incidental or count the files, if the names differ without them.
 
-    A counter that is the names' last number is left to rule 5.
+    A column that counts the files is left to rule 5 if it is the names' last number.
     """
     for side in sides:
         candidates = [column for column in side.prompt_columns if column.kind in INCIDENTAL]
