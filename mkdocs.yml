@@ -64,6 +64,7 @@ hooks: [docs/live/website.py]
 extra_css: [website.css]
 exclude_docs: |
   *.py
+  __pycache__/
   live/
 markdown_extensions: [tables, toc]
 plugins:

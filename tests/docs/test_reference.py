@@ -168,7 +168,7 @@ def test_contributing_links_the_benchmarks_files_in_the_packages_reading_order()
     page = (ROOT / "CONTRIBUTING.md").read_text(encoding="utf-8")
     links = re.search(r"in seven files(.*?)\n\n", page, re.DOTALL)[1]
     benchmark_map = (ROOT / "benchmark/README.md").read_text(encoding="utf-8")
-    reading_order = re.findall(r"^\| \[(\w+)\.py\]", benchmark_map, re.MULTILINE)[:7]
+    reading_order = re.findall(r"^\d\. \[(\w+)\.py\]", benchmark_map, re.MULTILINE)
     assert [Path(link).stem for link in re.findall(r"\]\((.*?)\)", links)] == reading_order
 
 
