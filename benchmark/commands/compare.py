@@ -26,6 +26,7 @@ from pdmd.io.outputs import check_output, json_output
 
 from ..suites import SUITES
 from .compare_pages import Pages, remove_answers
+from .verdict_options import AllowUndecided, ReportOnly, exit_unless_passed
 
 if TYPE_CHECKING:
     from ..judging.comparison import Comparison
@@ -43,7 +44,7 @@ class Outputs:
     vote_page: Path | None
     junit: Path | None
     write_json: Callable[[str], None]
-    fail_if_undecided: bool
+    allow_undecided: bool
 
     def write(self, reporter: Reporter[Any]) -> None:
         """Print the answer, and write it as Markdown, JUnit XML and JSON if these are asked for. The callers write the
@@ -179,13 +180,8 @@ def compare(
         bool,
         typer.Option("--other-noise", help="Compare the two sides even though they were sampled with different seeds."),
     ] = False,
-    fail_if_undecided: Annotated[
-        bool,
-        typer.Option(
-            "--fail-if-undecided",
-            help="Exit with code 1 for an undecided verdict too.",
-        ),
-    ] = False,
+    allow_undecided: AllowUndecided = False,
+    report_only: ReportOnly = False,
     without_fidelity: Annotated[bool, typer.Option("--without-fidelity", hidden=True)] = False,
     accept: Annotated[
         bool,
@@ -210,10 +206,10 @@ def compare(
 
     \b
       passed     the main metrics are shown to be within their limits
-      undecided  the samples cannot tell, even if a large loss is likely
-      failed     a loss is too large, artefacts rose, or a metric is missing
+      undecided  the samples cannot tell, or something could not be judged
+      failed     a loss is too large, artefacts rose, or samples are missing
 
-    The exit code is 1 if the student fails, and otherwise 0. It is 2 if the two sides cannot be compared, for example
+    The exit code is 0 if the student passes, and otherwise 1. It is 2 if the two sides cannot be compared, for example
     because their frame rates differ.
     docs/commands.md has the details of the options.
     """
@@ -247,7 +243,7 @@ def compare(
         _check_paths({"--markdown": markdown, "--html": html, "--blind": blind, "--junit": junit}, accept)
         _warn_of_shared_files({"--markdown": markdown, "--junit": junit, "--json": json, "--html": html})
         ballots = read_ballots(votes) if votes else None
-        outputs = Outputs(markdown, pages, blind, junit, write_json, fail_if_undecided and not accept)
+        outputs = Outputs(markdown, pages, blind, junit, write_json, allow_undecided)
 
         settings: dict[str, Any] = {
             "suite": suite,
@@ -273,7 +269,7 @@ def compare(
             ignored.warn_of_settings({"question": question}, ignored.NO_BLIND_PAGE)
 
         if reason is not None:  # this means --accept, as `_check_options` has made sure
-            ignored.warn_for_accept(new, settings | {"ballots": ballots, "fail_if_undecided": fail_if_undecided})
+            ignored.warn_for_accept(new, settings | {"ballots": ballots})
             against_old_baseline = _accept(
                 baseline, new, reason, outputs, gates=gates, same_noise=not other_noise, metrics=metric or ()
             )
@@ -293,8 +289,6 @@ def compare(
             **settings,
         )
 
-        if isinstance(comparison, SameSeedComparison):
-            ignored.warn_of_settings({"fail_if_undecided": fail_if_undecided}, ignored.NEVER_UNDECIDED)
         if html and not isinstance(comparison, Comparison):
             ignored.warn_of_settings({"out": out}, ignored.OWN_PAGE)
 
@@ -306,8 +300,7 @@ def compare(
             _report_same_seed(comparison, outputs, pages.of_same_seed(comparison, even_if_passed=same_seed))
         else:
             _report_sets(comparison, outputs)
-    if code := comparison.exit_code(fail_if_undecided):
-        raise typer.Exit(code)
+    exit_unless_passed({str(new): comparison.verdict}, allow_undecided, report_only)
 
 
 def _check_options(as_: str | None, names: Sequence[str] | None, accept: bool, reason: str | None) -> None:
@@ -350,7 +343,7 @@ def _accept(baseline: Path, new: Path, reason: str, outputs: Outputs, **options:
 
     accepted = accept(baseline, new, reason, **options)
     if accepted.comparison is not None:
-        outputs.write(ComparisonReporter(accepted.comparison, may_fail_job=False))
+        outputs.write(ComparisonReporter(accepted.comparison, outputs.allow_undecided))
     print(visible(f"baseline: {accepted.path} ({accepted.entry['comparison']})"))
     for what, place in accepted.set_aside.items():
         print(f"{what}: {visible(place)}")
@@ -374,7 +367,7 @@ def _report_by_prompt(comparison: Comparison, outputs: Outputs, question: str | 
     if outputs.vote_page:
         blind_pairs(comparison.results)  # only to raise, before any answer is written, if there is nothing to vote on
     page_paths = outputs.pages.by_prompt(comparison)
-    reporter = ComparisonReporter(comparison, outputs.fail_if_undecided, bool(page_paths), command=command)
+    reporter = ComparisonReporter(comparison, outputs.allow_undecided, bool(page_paths), command=command)
     outputs.write(reporter)
     if page_paths:
         write_page(reporter, *page_paths)
@@ -403,6 +396,6 @@ def _report_sets(sets: SetComparison, outputs: Outputs) -> None:
     from ..report import write_page
     from ..unpaired.report import SetsReporter
 
-    reporter = SetsReporter(sets, outputs.fail_if_undecided)
+    reporter = SetsReporter(sets, outputs.allow_undecided)
     outputs.write(reporter)
     write_page(reporter, outputs.pages.of_sets())

@@ -51,7 +51,6 @@ FOLDERS = Case("a comparison samples no model")
 SAME_SEED = Case("samples from the same seed get no suite's metrics")
 SAME_SEED_RESULTS = Case("stored results have paired their samples already")
 NO_NETWORK = Case("this check runs no network", "to measure LPIPS, add --same-seed and --fetch")
-NEVER_UNDECIDED = Case("samples from the same seed either pass or fail")
 # The images are compared as two sets.
 SETS = Case("the images are compared as sets, without prompts or seeds", "to get pairs, see --names")
 # There is no place for an output.
@@ -84,7 +83,6 @@ IGNORED: Table = {
     "gates": (NO_OLD_BASELINE,),
     "other_noise": (SETS, NO_OLD_BASELINE),
     "ballots": (ACCEPT,),
-    "fail_if_undecided": (NEVER_UNDECIDED, ACCEPT),
     # Where the answer goes
     "question": (NO_BLIND_PAGE,),
     **dict.fromkeys(("markdown", "junit", "json"), (NO_OLD_BASELINE,)),
@@ -97,6 +95,7 @@ IGNORED: Table = {
     # These take effect, or are refused
     **dict.fromkeys(("same_seed", "tolerance", "allow", "as_sets", "needs_pairs", "most_must_pair"), ()),
     **dict.fromkeys(("metrics", "same_noise", "html", "blind", "accept", "reason", "quiet", "without_fidelity"), ()),
+    **dict.fromkeys(("allow_undecided", "report_only"), ()),
 }
 #: The defaults that are not empty.
 DEFAULTS = {"device": "cpu", "dynamic_degree": "pdmd"}

@@ -6,7 +6,6 @@ same seed.
 
 from __future__ import annotations
 
-import warnings
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Generic, TypeVar
@@ -25,6 +24,12 @@ def worst(statuses: Iterable[str]) -> str:
         if status in present:
             return status
     return UNDECIDED
+
+
+def exit_code(verdicts: Iterable[str], allow_undecided: bool = False, report_only: bool = False) -> int:
+    """Return 0 if every verdict is a pass, or if the user has waived the others, and otherwise 1."""
+    green = (PASSED, UNDECIDED) if allow_undecided else (PASSED,)
+    return 0 if report_only or all(verdict in green for verdict in verdicts) else 1
 
 
 def word(status: str) -> str:
@@ -114,17 +119,5 @@ class CheckedResult(Generic[AnyCheck]):
         """The names of the gates, counts or pairs that failed."""
         return list(dict.fromkeys(check.name for check in self.failed_checks))
 
-    def exit_code(self, fail_if_undecided: bool = False) -> int:
-        if self.verdict == FAILED or (fail_if_undecided and self.verdict == UNDECIDED):
-            return 1
-        return 0
-
     def __bool__(self) -> bool:
-        """Return True, because users' existing code may rely on every comparison being true.
-
-        `if comparison:` is probably a mistake, so a failed comparison warns. That raises if warnings are errors.
-        """
-        if self.verdict == FAILED:
-            message = "this comparison failed, but every comparison is true; test its .passed or .failed"
-            warnings.warn(message, stacklevel=2)
-        return True
+        return self.passed

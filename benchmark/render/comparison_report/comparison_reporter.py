@@ -33,7 +33,7 @@ from ..verdict import sentences, table_notes, tables, words
 from ..verdict.answers import all_answers, answers_since_first, metric_answers, sampling_answers, vote_answers
 from ..verdict.causes import repeated_caveats, without_repeats
 from ..verdict.headline import Headline, failed_gates, headline_of
-from ..verdict.next_step import hides_probable_loss, next_step
+from ..verdict.next_step import next_step
 from ..verdict.suite_answer import gained_and_kept
 from ..verdict.unchecked import unchecked_line
 from . import comparison_page
@@ -68,11 +68,9 @@ JSON_KEYS = {
 class ComparisonReporter(Reporter[Comparison]):
     """Reports one comparison.
 
-    fail_if_undecided  whether Markdown and JUnit XML say that an undecided verdict fails the job
-    has_page           whether the HTML page is written too. Piped output then omits details that the page shows and
-                       that do not change the answer
-    may_fail_job       False if no verdict changes the exit code, as with --accept
-    command            the command line, if it has measured both sides
+    has_page  whether the HTML page is written too. Piped output then omits details that the page shows and that do not
+              change the answer
+    command   the command line, if it has measured both sides
     """
 
     template = "comparison.html.j2"
@@ -81,14 +79,12 @@ class ComparisonReporter(Reporter[Comparison]):
     def __init__(
         self,
         comparison: Comparison,
-        fail_if_undecided: bool = False,
+        allow_undecided: bool = False,
         has_page: bool = False,
-        may_fail_job: bool = True,
         command: str = "",
     ) -> None:
-        super().__init__(comparison, fail_if_undecided)
+        super().__init__(comparison, allow_undecided)
         self.has_page = has_page
-        self.may_fail_job = may_fail_job
         self.command = command
 
     @property
@@ -105,10 +101,6 @@ class ComparisonReporter(Reporter[Comparison]):
         is_brief = in_terminal or (medium == Medium.PIPE and self.has_page)  # the details are elsewhere
         headline = headline_of(comparison)
         answers = _answers_beside_the_table(comparison, headline, medium, is_brief or medium == Medium.PAGE)
-        # An undecided verdict exits with 0, so warn if a CI job stays green although the student is probably worse.
-        undecided_passes_job = self.may_fail_job and not self.undecided_fails
-        if undecided_passes_job and medium != Medium.PAGE and hides_probable_loss(comparison):
-            answers = {sentences.STAYS_GREEN: False} | answers
         if not_checked := unchecked_line([comparison], self.command):
             answers[not_checked] = False
         rows = [row for row in tables.main_rows(comparison) if row.is_key or not in_terminal]

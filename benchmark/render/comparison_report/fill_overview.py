@@ -40,7 +40,7 @@ from ..verdict.causes import artefacts_in_brief, repeated_caveats
 from ..verdict.headline import failed_gates, headline_of
 from ..verdict.key_numbers import by_noun, share_kept
 from ..verdict.more_seeds import command_for_both
-from ..verdict.next_step import advised_seeds, hides_probable_loss, next_step
+from ..verdict.next_step import advised_seeds, next_step
 from ..verdict.suite_answer import gained_and_kept
 from ..verdict.tables import about_intervals, key_metrics
 from ..verdict.unchecked import unchecked_line
@@ -256,8 +256,6 @@ def _answer(row: ModelRow, base_label: str, comparison: Comparison) -> Answer:
         return Answer(f"{row.label} against {base_label}: {gained_and_kept(comparison)}")
     headline = headline_of(comparison)
     remarks = [remark.text for remark in headline.remarks]
-    if hides_probable_loss(comparison):
-        remarks.insert(0, sentences.STAYS_GREEN)
     return Answer(headline.about(row.label), remarks)
 
 

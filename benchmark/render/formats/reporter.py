@@ -24,11 +24,8 @@ from . import findings, markup
 from .findings import Findings
 
 Result = TypeVar("Result", bound=CheckedResult[Any])
-#: With --fail-if-undecided, this check is added to the Markdown and the JUnit XML, so that they agree with the exit
-#: code.
-UNDECIDED_FAILS = Statement(
-    "verdict", FAILED, "The verdict is undecided, which fails the job with --fail-if-undecided."
-)
+#: Markdown and JUnit XML get this check for an undecided verdict, so that they agree with the exit code.
+UNDECIDED_FAILS = Statement("verdict", FAILED, "The verdict is undecided, so the student has not passed.")
 
 
 class Medium(Enum):
@@ -41,15 +38,15 @@ class Medium(Enum):
 
 
 class Reporter(ABC, Generic[Result]):
-    """Writes a `comparison`. With `fail_if_undecided`, Markdown and JUnit XML say that "undecided" fails the CI job."""
+    """Writes a `comparison`. An undecided verdict is a failure in JUnit XML, unless `allow_undecided` is set."""
 
     template: ClassVar[str]  # the page's template, which extends findings.html.j2
     json_layout: ClassVar[Mapping[str, Any]] = {"indent": 1, "ensure_ascii": False}  # arguments of json.dumps
     has_junit_root: ClassVar[bool] = True  # whether an element `testsuites` holds the suites
 
-    def __init__(self, comparison: Result, fail_if_undecided: bool = False) -> None:
+    def __init__(self, comparison: Result, allow_undecided: bool = False) -> None:
         self.comparison = comparison
-        self.undecided_fails = fail_if_undecided and comparison.verdict == UNDECIDED
+        self.undecided_fails = comparison.verdict == UNDECIDED and not allow_undecided
 
     @property
     @abstractmethod

@@ -29,8 +29,7 @@ from ...results.schema import is_undistilled
 from ...suites import FIRST_FRAMES, SUITES, load_prompts
 from . import sentences
 from .answers import has_other_noise
-from .causes import comparison_of, doubtful_prompts, leading_count, ranked_estimates, ranked_failures
-from .key_numbers import Concern
+from .causes import comparison_of, doubtful_prompts, leading_count, ranked_failures
 from .more_seeds import (
     BENCH_COMMAND,
     command_for_both,
@@ -64,13 +63,6 @@ def next_step(comparison: Comparison, command: str = "", max_remedies: int | Non
     if comparison.verdict == UNDECIDED:
         return _advice_on_counts(comparison) or _look_and_decide(comparison, command)
     return ""
-
-
-def hides_probable_loss(comparison: Comparison) -> bool:
-    """Return whether the verdict is undecided, and so gets exit code 0, although a loss beyond a margin is probable."""
-    if comparison.verdict != UNDECIDED:
-        return False
-    return any(estimate.concern == Concern.PROBABLE for estimate in ranked_estimates(comparison))
 
 
 def advised_seeds(comparison: Comparison) -> int:

@@ -115,7 +115,6 @@ GATES_ALLOW = "the gates allow {names}, which would fail"
 HAS_TONE = "it has {tones}"
 MORE_TONE = "{size} more {aspect}"
 LESS_TONE = "{size} less {aspect}"
-STAYS_GREEN = "the job stays green (exit code 0); pdmd compare --fail-if-undecided fails it"
 
 # What a pass does not cover
 
