@@ -27,6 +27,7 @@ import torch
 import torch.distributed as dist
 from torch import Tensor
 
+from pdmd.distributed.store import keep_backends_on_loopback, open_store
 from pdmd.errors import UserError, first_line
 from pdmd.io.files import check_place, nearest_existing, write_bytes
 
@@ -107,15 +108,17 @@ def meet(timeout: timedelta = TIMEOUT) -> dist.Store:
     warning.daemon = True
     warning.start()
     try:
-        store, own_rank, processes = next(dist.rendezvous("env://", timeout=RENDEZVOUS_TIMEOUT))
+        store: dist.Store = open_store(RENDEZVOUS_TIMEOUT)
+        own_rank, processes = int(os.environ["RANK"]), int(os.environ["WORLD_SIZE"])
         store = attempt_store(store, own_rank, processes)
         backend = "cpu:gloo,cuda:nccl" if torch.cuda.is_available() else "gloo"  # `any_rank` always uses the CPU
+        keep_backends_on_loopback()
         dist.init_process_group(backend, store=store, rank=own_rank, world_size=processes)
         # Set the timeout for the store and the CPU's backend only, so that the GPUs' backend keeps its default.
         store.set_timeout(timeout)
         group: Any = dist.group.WORLD
         group._get_backend(torch.device("cpu"))._set_default_timeout(timeout)
-    except (ValueError, RuntimeError, TimeoutError) as error:
+    except (ValueError, RuntimeError, OSError) as error:
         raise UserError(
             f"the processes of WORLD_SIZE cannot connect ({first_line(error)}); start them with torchrun, or unset "
             "WORLD_SIZE to use one"
@@ -306,7 +309,7 @@ def check_batch_split(batch: int, context: int, processes: int) -> str:
     """
     if processes % context:
         raise UserError(
-            f"context = {context} does not divide {processes} processes; start a multiple of it with torchrun"
+            f"context = {context} does not divide {processes} processes; start a multiple of it, or add --set context=1"
         )
     groups = processes // context
     which = f"{groups} groups of {context} processes" if context > 1 else f"{processes} processes"

@@ -15,6 +15,7 @@ from datetime import timedelta
 
 import torch.distributed as dist
 
+from pdmd.distributed.store import open_store
 from pdmd.errors import first_line
 
 #: How long a rank waits for the others, and how often it looks for them.
@@ -29,19 +30,11 @@ def roll_call() -> Iterator[str]:
     open for the others.
     """
     try:
+        store = open_store(timedelta(seconds=WAIT_SECONDS), wait_for_workers=False)
         rank, count = int(os.environ["RANK"]), int(os.environ["WORLD_SIZE"])
-        torchrun_hosts_store = os.environ.get("TORCHELASTIC_USE_AGENT_STORE") == "True"
-        store = dist.TCPStore(
-            os.environ["MASTER_ADDR"],
-            int(os.environ["MASTER_PORT"]),
-            is_master=rank == 0 and not torchrun_hosts_store,
-            timeout=timedelta(seconds=WAIT_SECONDS),
-            wait_for_workers=False,
-            multi_tenant=True,
-        )
         absent = f"not all {count} ranks have started this command within {WAIT_SECONDS:g} s"
         failure = "" if all_present(store, rank, count) else absent
-    except (ValueError, RuntimeError) as error:
+    except (ValueError, RuntimeError, OSError) as error:
         failure = f"the ranks cannot connect ({first_line(error)})"
     yield failure
 

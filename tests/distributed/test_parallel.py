@@ -15,12 +15,15 @@ from pathlib import Path
 from unittest import mock
 
 import numpy as np
+import psutil
 import pytest
 import torch
 from safetensors.torch import load_file
 
 from pdmd.config import make_config
 from pdmd.distributed import processes, sharding
+from pdmd.distributed.roll_call import roll_call
+from pdmd.distributed.store import keep_backends_on_loopback
 from pdmd.errors import Interrupted, UserError
 from pdmd.io.checksums import SUMS, sha256
 from pdmd.media import write_png
@@ -384,6 +387,36 @@ def test_a_restarted_job_does_not_see_the_addresses_of_its_dead_processes() -> N
     assert attempt("first") == b"first"
     store.add("pdmd/tickets", 1)
     assert attempt("second") == b"second"
+
+
+@pytest.mark.parametrize("has_roll_call", [False, True], ids=["train", "bench"])
+def test_processes_on_one_machine_listen_only_on_loopback(tmp_path, monkeypatch, has_roll_call):
+    """The store and the backends have no password, and a cluster's shell names a public interface for all jobs."""
+    monkeypatch.setenv("GLOO_SOCKET_IFNAME", "eth0")
+    meet = processes.meet
+
+    def meet_after_roll_call() -> torch.distributed.Store:
+        with roll_call():
+            return meet()
+
+    def check_sockets(folder: Path) -> None:
+        listening = [c for c in psutil.Process().net_connections("tcp") if c.status == psutil.CONN_LISTEN]
+        assert {connection.laddr.ip for connection in listening} == {"127.0.0.1"}
+        assert os.environ["NCCL_SOCKET_IFNAME"] in ("lo", "lo0")
+        processes.barrier()
+
+    if has_roll_call:
+        monkeypatch.setattr(processes, "meet", meet_after_roll_call)
+    assert two_train(tmp_path, check_sockets)[0] == DONE
+
+
+def test_processes_on_several_machines_keep_their_interfaces(monkeypatch):
+    """On its own machine, rank 0 may know the store as localhost."""
+    variables = {"WORLD_SIZE": "4", "LOCAL_WORLD_SIZE": "2", "MASTER_ADDR": "localhost", "NCCL_SOCKET_IFNAME": "ib0"}
+    for name, value in variables.items():
+        monkeypatch.setenv(name, value)
+    keep_backends_on_loopback()
+    assert os.environ["NCCL_SOCKET_IFNAME"] == "ib0"
 
 
 def test_a_process_warns_while_it_waits(monkeypatch, capfd) -> None:
