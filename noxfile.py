@@ -59,8 +59,8 @@ KEEP_BYTECODE = {"PYTHONDONTWRITEBYTECODE": ""}
 #: would count physical cores, and GitHub's runner for a private repository has only one.
 ALL_CORES = ["--numprocesses", "logical", "--maxprocesses", "4", "--dist", "loadfile", "--no-loadscope-reorder"]
 #: The marks of tests that neither `tests` nor `integration` runs.
-OTHER_SESSIONS = "long or slow or fault or acceptance or released"
-INTEGRATION, ACCEPTANCE = f"integration and not ({OTHER_SESSIONS})", "acceptance or released"
+OTHER_SESSIONS = "long or slow or fault or acceptance"
+INTEGRATION, ACCEPTANCE = f"integration and not ({OTHER_SESSIONS})", "acceptance"
 #: What a comparison is written as, and its file's ending.
 REPORTS = {"markdown": "md", "html": "html", "junit": "xml", "json": "json"}
 #: The accepted results of the default students, each with the gates for a retraining.
@@ -101,7 +101,7 @@ PUBLISHED_VGG = {"timm/vgg16.tv_in1k": ["model.safetensors"]}
 #: Downloads files one by one. `hf download` would ask for a listing, which not every mirror has.
 DOWNLOAD = """
 import sys
-from pdmd.io import hub
+from pdmd.io.network import hub
 try:
     for file in sys.argv[2:]:
         hub.download_file(sys.argv[1], file)

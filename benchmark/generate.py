@@ -29,7 +29,6 @@ from pdmd.io.console.progress import Update, no_progress
 from pdmd.media import read_video
 from pdmd.prompt_files.prompt_set import FirstFrame, Prompt
 from pdmd.teachers import References
-from pdmd.teachers.compat import accepting_images
 
 from .generating.earlier import FILES, set_aside
 from .generating.generation import Generation, record_schedule
@@ -155,7 +154,7 @@ def call_model(method: Callable[..., Any], generation: Generation, rows: Sequenc
     images = [_read_images(prompt.first_frame) for prompt, _ in rows if prompt.first_frame]
     if not images:
         return method(texts, seeds, generation.suite.frames)
-    return accepting_images(method, generation.model.name)(texts, seeds, generation.suite.frames, images=images)
+    return method(texts, seeds, generation.suite.frames, images=images)
 
 
 def _read_images(files: FirstFrame) -> References:

@@ -15,7 +15,6 @@ from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any
 
-from pdmd._compat.earlier_names import also_accepts
 from pdmd.io.files import write_text
 
 from .results import embeddings, provenance, signatures
@@ -81,7 +80,6 @@ def _provenance_of(folder: SampleFolder, scorer: Scorer, scored: Scored) -> dict
     return origin
 
 
-@also_accepts("pdmd.benchmark.compat:write_result")  # the arguments of an earlier version
 def write_result(result: Result, scored: Scored, out: Path) -> None:
     """Write a result's files into `out`. result.json comes last, so it marks a complete result."""
     write_text(out / "items.csv", items_csv(scored.items, result.metrics))

@@ -18,7 +18,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
-from pdmd._compat.earlier_names import also_accepts
 from pdmd.errors import UserError
 from pdmd.io.console.once import log_once_per_command
 from pdmd.io.console.terminal import log
@@ -98,7 +97,6 @@ def make_results(request: Request, folders: Sequence[SampleFolder], gates: Gates
     return session.result_files
 
 
-@also_accepts("pdmd.benchmark.compat:run_suite")
 def run_suite(request: Request) -> list[Path]:
     """Run a benchmark from Python. Returns the path of each result.json: first the models', then the folders'.
 

@@ -2,14 +2,12 @@
 
 This file offers the Python interface, such as `pdmd.distill` and `pdmd.bench`. README.md has the map of the package.
 
-The modules `compat`, `_imports` and `_benchmark_compat` are imported for their side effect: each installs import hooks.
-So is `_telemetry`, which sets an environment variable.
+Two modules are imported for their side effect: `_imports` installs import hooks, and `_telemetry` sets an environment
+variable.
 """
 
-from pdmd._compat import compat
 from pdmd._startup import _imports, _telemetry
 from pdmd.api import distill, load_student
-from pdmd.benchmark import compat as _benchmark_compat
 from pdmd.benchmark.api import (
     assert_same_sample,
     compare,

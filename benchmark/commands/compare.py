@@ -11,7 +11,6 @@ SetComparison       two sets of images that have no pairs
 from __future__ import annotations
 
 import os
-import sys
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -182,7 +181,6 @@ def compare(
     ] = False,
     allow_undecided: AllowUndecided = False,
     report_only: ReportOnly = False,
-    without_fidelity: Annotated[bool, typer.Option("--without-fidelity", hidden=True)] = False,
     accept: Annotated[
         bool,
         typer.Option(
@@ -217,7 +215,6 @@ def compare(
     from ..compare.pairs_or_sets import choose_kind_and_compare
     from ..compare.same_seed import is_sample
     from ..judging.comparison import Comparison
-    from ..judging.gate_files import UNNEEDED
     from ..judging.votes import read_ballots
     from ..results import provenance
     from ..results.saved import is_result
@@ -237,8 +234,6 @@ def compare(
             )
         if flow and (accept or is_same_seed_check or as_ == "sets"):
             raise UserError("--accept, --as sets and samples from the same seed measure no flow; leave out --flow")
-        if without_fidelity:  # an obsolete option, which is still accepted
-            print(f"--without-fidelity {UNNEEDED}", file=sys.stderr)
         _check_options(as_, names, accept, reason)
         _check_paths({"--markdown": markdown, "--html": html, "--blind": blind, "--junit": junit}, accept)
         _warn_of_shared_files({"--markdown": markdown, "--junit": junit, "--json": json, "--html": html})

@@ -48,8 +48,6 @@ SMALL_FRAMES = 128
 #: The two kinds of gate; see `Gate.require`.
 NOT_WORSE: Final = "not-worse"
 NON_INFERIOR: Final = "non-inferior"
-#: Ends the warning about `without_fidelity`, an option and key that version 0.1.0 required.
-UNNEEDED = "is no longer needed: results without fidelity are compared anyway"
 EXTENDS = 'extends = "default"'
 TO_TURN_OFF = "to turn the gate off, write enabled = false"
 
@@ -318,7 +316,7 @@ def parse_gates(text: str | bytes, where: str) -> Gates:
     except ValueError as error:
         raise UserError(f"gates {where}: not TOML ({first_line(error)})") from error
     if file.without_fidelity is not None:
-        print(f"gates {visible(where)}: without_fidelity {UNNEEDED}", file=sys.stderr)
+        print(f"gates {visible(where)}: without_fidelity is no longer needed; remove it", file=sys.stderr)
     pair_limits = _pair_limits(file)
     if not (file.extends or file.gate or file.min_speedup or pair_limits):
         advice = "write [gate.METRIC] and a margin, or for two files and --same-seed a limit such as min_psnr = 25"

@@ -52,11 +52,6 @@ class Dynamic:
     kept_frames: int
     needed: int
 
-    @property
-    def kept(self) -> int:
-        """The name of `kept_frames` in version 0.1.0."""
-        return self.kept_frames
-
 
 def dynamic(scores: Sequence[float], height: int, width: int) -> Dynamic:
     """Return VBench's verdict, from the scores of a clip's pairs of kept frames.

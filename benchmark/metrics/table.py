@@ -53,8 +53,7 @@ METRICS = {
     "mode_weights": modes.WEIGHTS,
     "mode_spread": modes.SPREAD,
 }
-#: The metrics that come with pdmd. This is a copy, because users' scripts that were written for earlier versions of
-#: pdmd add their own metrics to METRICS.
+#: The metrics that come with pdmd. This is a copy, because METRICS is public, and a user's script may add to it.
 BUILT_IN = dict(METRICS)
 #: What is assumed about a metric that this version of pdmd does not know, in a result from another version.
 UNKNOWN_METRIC = MetricSpec("", "higher")

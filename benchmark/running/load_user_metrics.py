@@ -21,12 +21,12 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
 from types import ModuleType
-from typing import Any, NamedTuple
+from typing import Any
 
 from pdmd.errors import UserError, suggest, warn
 from pdmd.io.checksums import json_sha256, sha256
 from pdmd.io.user_code.function_name import FUNCTION_NAME
-from pdmd.io.user_code.python_file import directory_of_calls, keeping_directory, run_file
+from pdmd.io.user_code.python_file import keeping_directory, run_file
 from pdmd.io.user_code.python_imports import sha256_with_imports, users_imports
 
 from ..features.weights_sources import SOURCES
@@ -46,23 +46,12 @@ CHECKSUM_LENGTH = 12
 MAX_RISE = 5.0
 
 
-class LoadedFile(NamedTuple):
-    """A Python file that has run.
-
-    A file may change the working directory as it runs. `directory` is where its functions must then be called, or None
-    if they are called in pdmd's current directory.
-    """
-
-    module: ModuleType
-    directory: Path | None
-
-
 def load_metrics(metrics: Sequence[Any]) -> tuple[UserMetric, ...]:
     """Return a UserMetric for each of the `metrics`: a text FILE.py:NAME, a function, a MetricSpec or a UserMetric.
 
     Each file runs only once. Raises UserError for a metric that cannot be loaded or measured.
     """
-    loaded_files: dict[Path, LoadedFile] = {}
+    loaded_files: dict[Path, ModuleType] = {}
     by_name: dict[str, UserMetric] = {}
     imported_before = list(sys.modules.values())
     wanted_names = [str(metric).rpartition(":")[2] for metric in metrics if isinstance(metric, str | Path)]
@@ -94,7 +83,7 @@ def file_and_name(text: str) -> tuple[Path, str]:
 
 
 def _from_file(
-    text: str, loaded_files: dict[Path, LoadedFile], imported_before: Sequence[ModuleType], wanted_names: Sequence[str]
+    text: str, loaded_files: dict[Path, ModuleType], imported_before: Sequence[ModuleType], wanted_names: Sequence[str]
 ) -> UserMetric:
     """Load the metric FILE.py:NAME. Its file is run and added to `loaded_files`, unless it is there already.
 
@@ -103,7 +92,7 @@ def _from_file(
     file, name = file_and_name(text)
     if file not in loaded_files:
         loaded_files[file] = _load(file, wanted_names)
-    defined = vars(loaded_files[file].module)
+    defined = vars(loaded_files[file])
     if name not in defined:
         known = [key for key, value in defined.items() if isinstance(value, MetricSpec) or inspect.isfunction(value)]
         raise UserError(f"--metric {text}: {file} has no {name!r}; {suggest(name, known)}")
@@ -113,7 +102,7 @@ def _from_file(
     spec = replace(_checked_spec(defined[name], name, source), version=checksum[:CHECKSUM_LENGTH])
     code = _with_declarations(code_in_file(file, name, str(spec.version)), defined[name])
     cache_key = _cache_key(file, checksum, code, imported_before)
-    return UserMetric(name, spec, source, str(file), cache_key, code, loaded_files[file].directory)
+    return UserMetric(name, spec, source, str(file), cache_key, code)
 
 
 def _cache_key(file: Path, checksum: str, code: MetricCode, imported_before: Sequence[ModuleType]) -> str:
@@ -131,15 +120,14 @@ def _cache_key(file: Path, checksum: str, code: MetricCode, imported_before: Seq
     return json_sha256(inputs)
 
 
-def _load(file: Path, wanted_names: Sequence[str]) -> LoadedFile:
+def _load(file: Path, wanted_names: Sequence[str]) -> ModuleType:
     """Run a file of metrics. Warns if it leaves the job in another working directory."""
     job_directory = Path.cwd()
     with keeping_directory(file):
         module = run_file(file, wanted_names)
-        chosen_directory = Path.cwd()
     if Path.cwd() != job_directory:
         warn(f"{file} changes the working directory to {Path.cwd()}; give all other paths as absolute paths too")
-    return LoadedFile(module, directory_of_calls(file, chosen_directory))
+    return module
 
 
 def _with_declarations(code: MetricCode, metric: Any) -> MetricCode:

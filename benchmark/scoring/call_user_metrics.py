@@ -9,10 +9,9 @@ it ends the run, with a message that names the metric's file and the sample.
 
 The entry point is `UserMetric.guarded_spec`. A call of the formula that it returns goes through these layers:
 
-    _repeated_if_needed  calls again with a fallback, such as gradients, if the call has failed
-    _of_sample           takes the lock, and prepares the view (or `_of_seeds`, or `_GuardedMeter`)
-    value                checks that the result is one finite number
-    running_on           runs the user's code, and turns its errors into a MetricError
+    _of_sample  takes the lock, and prepares the view (or `_of_seeds`, or `_GuardedMeter`)
+    value       checks that the result is one finite number
+    running_on  runs the user's code, and turns its errors into a MetricError
 
 A sample's "facts" are notes that a formula may leave beside its value, and that become columns of items.csv.
 """
@@ -26,7 +25,7 @@ import sys
 import traceback
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from functools import partial
 from importlib.util import find_spec
 from pathlib import Path
@@ -45,7 +44,6 @@ from ..results.stored_user_metrics import LACKED_PROMPT, NAME_THE_PROMPTS, Metri
 from ..samples.matching.file_names import prompt_in
 from .items import Item, PromptScore
 
-Answer = TypeVar("Answer")
 View = TypeVar("View", SampleView, SeedsView, ClipView)
 #: One call at a time, so that a function can load its network in its first call.
 _LOCK = Lock()
@@ -70,20 +68,6 @@ class UserMetric:
     file       the path of the file that has its code
     cache_key  its scores are cached under this key
     code       the checksums by which two results can tell whether they have the same metric
-    directory  the working directory that its file chose while it was loaded; None if that is the job's directory
-
-    pdmd calls a formula without gradients, in the directory where its command was started (the "job's" directory). A
-    user's code may need otherwise: it may call `backward`, or open a file by a path relative to its own directory. So a
-    call that fails is repeated with a fallback:
-
-    1. With gradients. This is tried after a RuntimeError, unless the memory ran out.
-    2. In `directory`, if there is one. This is tried after any other error, or if gradients have not helped.
-
-    A fallback stays on for all later calls. Since the class is frozen, two lists serve as the switches:
-    `errors_without_gradients` for the first fallback, and `errors_in_job_folder` for the second. A fallback is turned
-    on by appending the error that called for it.
-
-    A metric of the flow keeps a state from frame to frame, so only the call that creates its meter is repeated.
     """
 
     name: str
@@ -92,17 +76,6 @@ class UserMetric:
     file: str
     cache_key: str
     code: MetricCode
-    directory: Path | None = None
-    errors_without_gradients: list[str] = field(default_factory=list)
-    errors_in_job_folder: list[str] = field(default_factory=list)
-
-    @property
-    def _uses_gradients(self) -> bool:
-        return bool(self.errors_without_gradients)
-
-    @property
-    def _uses_own_directory(self) -> bool:
-        return bool(self.errors_in_job_folder)
 
     def guarded_spec(self) -> MetricSpec:
         """Return the metric's spec with its formula wrapped in the checks of this class.
@@ -112,20 +85,10 @@ class UserMetric:
         """
         spec = replace(self.spec, details=self._details) if self.spec.details else self.spec
         if spec.of_sample:
-            return replace(spec, of_sample=partial(self._repeated_if_needed, self._of_sample))
+            return replace(spec, of_sample=self._of_sample)
         if spec.of_seeds:
-            return replace(spec, of_seeds=partial(self._repeated_if_needed, self._of_seeds))
-        return replace(spec, of_flow=partial(self._repeated_if_needed, partial(_GuardedMeter, self)))
-
-    def _repeated_if_needed(self, formula: Callable[[Any], Answer], view: object) -> Answer:
-        """Return the formula's result. If an error has turned on one of the fallbacks, call the formula again."""
-        while True:
-            fallbacks_before = self._uses_gradients, self._uses_own_directory
-            try:
-                return formula(view)
-            except MetricError:
-                if fallbacks_before == (self._uses_gradients, self._uses_own_directory):
-                    raise
+            return replace(spec, of_seeds=self._of_seeds)
+        return replace(spec, of_flow=partial(_GuardedMeter, self))
 
     def _details(self, prompts: ClipsByPrompt) -> dict[str, Any]:
         assert self.spec.details
@@ -135,7 +98,7 @@ class UserMetric:
     def _of_sample(self, sample: SampleView) -> float:
         assert self.spec.of_sample
         with _LOCK:
-            sample = replace(sample, frames=_as_array(sample.frames), path=self.path_for_formula(sample.path))
+            sample = replace(sample, frames=_as_array(sample.frames))
             sample = watching_prompt(sample, [sample.facts], self.name, self.source)
             return self.value(partial(self.spec.of_sample, sample), str(sample.path), sample.facts)
 
@@ -145,10 +108,6 @@ class UserMetric:
         watched = watching_prompt(seeds, facts_of_samples, self.name, self.source)
         with _LOCK:
             return self.value(partial(self.spec.of_seeds, watched), f"the images of {seeds.prompt!r}", {})
-
-    def path_for_formula(self, path: Path | None) -> Path | None:
-        """Return a sample's path in a form that is valid where the formula is called."""
-        return path.absolute() if path and self._uses_own_directory else path
 
     def value(self, formula: Callable[[], Any], sample: str, facts: dict[str, Any]) -> float:
         """Call the formula, and return its number. `sample` is what messages call the sample.
@@ -175,36 +134,20 @@ class UserMetric:
 
     @contextmanager
     def running_on(self, sample: str) -> Iterator[None]:
-        """Run the user's code inside this block, with the fallbacks that are on. `sample` names the sample in messages.
+        """Run the user's code inside this block, without gradients. `sample` names the sample in messages.
 
-        Raises MetricError if the code fails, or if it changes the working directory. A failure also turns on the next
-        fallback, if one is left, so that `_repeated_if_needed` tries again.
+        Raises MetricError if the code fails, or if it changes the working directory.
         """
-        job_directory = Path.cwd()
-        has_gradients = self._uses_gradients
-        directory = self.directory if self.directory and self._uses_own_directory else job_directory
+        directory = Path.cwd()
         try:
-            os.chdir(directory)
-            with _gradients(has_gradients), checking_imports(Path(self.file)):
+            with _no_gradients(), checking_imports(Path(self.file)):
                 yield
         except (Exception, SystemExit) as error:
-            cause = self._cause_of(error)
-            # If the code fails differently with gradients than without, the message names both errors.
-            if has_gradients and cause not in self.errors_without_gradients:
-                cause = f"{self.errors_without_gradients[0]}; with torch.enable_grad(), {cause}"
-
-            # Turn on at most one fallback: gradients if they may help, and otherwise the metric's own directory.
-            may_need_gradients = not has_gradients and type(error) is RuntimeError and not out_of_memory(error)
-            if may_need_gradients:
-                self.errors_without_gradients.append(cause)
-            tries_gradients_next = not has_gradients and self._uses_gradients
-            if self.directory and not self._uses_own_directory and not tries_gradients_next:
-                self.errors_in_job_folder.append(cause)
-            advice = _advice_on(error, directory, may_need_gradients)
-            raise MetricError(f"{self.source} failed on {sample} ({cause}); {advice}") from error
+            advice = _advice_on(error, directory)
+            raise MetricError(f"{self.source} failed on {sample} ({self._cause_of(error)}); {advice}") from error
         finally:
             has_moved = Path.cwd() != directory
-            os.chdir(job_directory)
+            os.chdir(directory)
         if has_moved:  # all threads share the working directory, and other threads are reading samples meanwhile
             raise MetricError(f"{self.source} changes the working directory in its call; instead, {ABSOLUTE_PATHS}")
 
@@ -261,23 +204,23 @@ class UserMetric:
             raise MetricError(f"{problem}; it must return a number")
 
 
-def _advice_on(error: BaseException, directory: Path, may_need_gradients: bool) -> str:
+def _advice_on(error: BaseException, directory: Path) -> str:
     """Return what the user should do about an error that a formula has raised in this working `directory`."""
     if isinstance(error, FileNotFoundError) and not os.path.isabs(str(error.filename or os.sep)):
         return f"pdmd runs it in {directory}, so {ABSOLUTE_PATHS}"
-    if may_need_gradients:
+    if type(error) is RuntimeError and not out_of_memory(error):
         return "correct it, or use torch.enable_grad() if it needs gradients"
     if isinstance(error, ModuleNotFoundError):
         return "check PYTHONPATH"
     return "correct it"
 
 
-def _gradients(enabled: bool) -> AbstractContextManager[object]:
+def _no_gradients() -> AbstractContextManager[object]:
     if find_spec("torch") is None:  # pdmd can be installed without torch
         return nullcontext()
     import torch
 
-    return torch.set_grad_enabled(enabled)
+    return torch.no_grad()
 
 
 class _GuardedMeter:
@@ -289,7 +232,6 @@ class _GuardedMeter:
         self.metric = metric
         self.sample = str(clip.path)
         self.facts = clip.facts
-        clip = replace(clip, path=metric.path_for_formula(clip.path))
         with _LOCK, metric.running_on(self.sample):
             self.meter = metric.spec.of_flow(watching_prompt(clip, [clip.facts], metric.name, metric.source))
 

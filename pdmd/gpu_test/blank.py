@@ -14,8 +14,8 @@ from typing import Any
 import torch
 
 from pdmd.teachers import Compute
+from pdmd.teachers.families import FAMILIES
 from pdmd.teachers.families.pipeline import PipelineTeacher
-from pdmd.teachers.load_pipeline import FAMILIES
 from pdmd.teachers.runtime.embeddings import Embeddings, Rows
 from pdmd.teachers.runtime.lora import in_dtype
 from pdmd.teachers.sources.model_source import find_planned

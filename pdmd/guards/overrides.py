@@ -347,9 +347,6 @@ def check_overrides(subclass: type, base: type, plan: Plan, strict: bool = False
             raise UserError(f"{where} must take the arguments ({', '.join(arguments)})")
         if not has_other_arguments and needs_critic and not plan.has_fake:
             raise UserError(f"a method without a critic would not use {where}; choose another method, such as phased")
-    # A subclass that was written for version 0.11.0 may override `_next_batch`, a private method that is gone.
-    if takes(getattr(subclass, "_next_batch", None), ["self", "plan", "phase", "rng"]):
-        warn(f"pdmd does not call {subclass.__name__}._next_batch; override draw_batch instead")
 
 
 # Checks of what the subclass's methods return

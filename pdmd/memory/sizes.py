@@ -132,7 +132,8 @@ def size_of(source: ModelSource, overrides: Mapping[str, Any] | None = None) -> 
     """
     if not source.takes_prompts:
         raise UserError(f"{source.name} takes no prompts and is small; pdmd train --dry-run says what it needs")
-    from pdmd.teachers.load_pipeline import FAMILIES, WITH_FORMULAS, family_of
+    from pdmd.teachers.families import FAMILIES
+    from pdmd.teachers.load_pipeline import WITH_FORMULAS, family_of
 
     model = source.pipeline.unpacked()
     overrides = overrides or {}
@@ -155,7 +156,8 @@ def _counted_or_guessed(model: ModelSource, family: type[PipelineTeacher], overr
     built-in families.
     """
     from pdmd.memory.counting import count
-    from pdmd.teachers.load_pipeline import FAMILIES, empty_teacher
+    from pdmd.teachers.families import FAMILIES
+    from pdmd.teachers.load_pipeline import empty_teacher
 
     try:
         teacher = empty_teacher(model, family, overrides)
@@ -225,7 +227,8 @@ def size_by_formulas(blueprint: Blueprint, overrides: Mapping[str, Any] | None =
     """
     from diffusers.configuration_utils import FrozenDict
 
-    from pdmd.teachers.load_pipeline import FAMILIES, WITH_FORMULAS
+    from pdmd.teachers.families import FAMILIES
+    from pdmd.teachers.load_pipeline import WITH_FORMULAS
 
     # Build the networks without weights. The family reads its default settings from a stand-in for the pipeline.
     family, vae_config = FAMILIES[blueprint.pipeline], blueprint.vae

@@ -36,7 +36,7 @@ from pdmd.sample.model import OFFLOADED, check_finite, warn_of_shape
 from pdmd.sample.schedule import TRAINING_TIMESTEPS, Schedule, follows_shift
 from pdmd.sample.settings_in_words import in_brief, in_words
 from pdmd.sample.stopwatch import DECODER, DENOISING, TEXT_ENCODER, Stopwatch
-from pdmd.teachers import MODULE, PIPELINE, Compute, Cond, Pictured, Teacher
+from pdmd.teachers import MODULE, PIPELINE, Compute, Cond, Teacher
 from pdmd.teachers.families.module import ModuleTeacher
 from pdmd.teachers.families.module_fingerprint import coarse_sha256, weights_sha256
 from pdmd.teachers.interface import CONFIGURATION, Guidance, Images, TokenLimit
@@ -202,9 +202,7 @@ class Sampler(ABC):
         x = noise(self.teacher, seeds, frames or self.teacher.frames)
         with during("encoding the prompts"), self._timing(TEXT_ENCODER, len(x)):
             cond = self.teacher.encode(self._with_suffix(prompts), images)
-        if images is None:  # a prompt may carry its image itself
-            images = [prompt.image for prompt in prompts if isinstance(prompt, Pictured)]
-        for references in images:
+        for references in () if images is None else images:
             warn_of_shape(self, references, self.size)
         with during("sampling"), self._timing(DENOISING, len(x)):
             return self._offloading_if_needed(flow, x, cond.to(self.teacher.device)), cond

@@ -2,7 +2,6 @@
 
 from pdmd.plan import expert_at
 from pdmd.protocol import Cond
-from pdmd.teachers.compat import Pictured
 from pdmd.teachers.input_images import References
 from pdmd.teachers.interface import (
     EMBEDDED,

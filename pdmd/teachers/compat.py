@@ -1,25 +1,15 @@
-"""Keeps two things about teachers working as they did in earlier versions of pdmd.
-
-`Pictured` is how Python code written for version 0.1.0 attaches an image to a prompt. `earlier_settings` returns the
-defaults that a teacher had in an earlier version, so that a run which began in that version resumes unchanged.
-"""
+"""The defaults that a teacher had in an earlier version of pdmd, so that a run from that version resumes unchanged."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
 from dataclasses import replace
-from inspect import signature
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from pdmd.io.network.hub import HUB_ID
-from pdmd.teachers.input_images import References, only_image
 from pdmd.teachers.interface import EMBEDDED
 from pdmd.teachers.sources.model_source import find_model
 from pdmd.teachers.sources.published import PUBLISHED
-
-if TYPE_CHECKING:
-    import numpy as np
 
 NO_NEGATIVE_PROMPT = {name: {"negative_prompt": ""} for name in PUBLISHED if name.startswith("wan")}
 #: By version and published model, the defaults that differ from today's. A resumed run keeps those of its version.
@@ -27,32 +17,6 @@ OTHER_DEFAULTS: dict[str, dict[str, dict[str, Any]]] = {
     "0.1.0": NO_NEGATIVE_PROMPT | {"wan2.1-1.3b": {"negative_prompt": "", "guidance": 5.0}},
     "0.2.0": NO_NEGATIVE_PROMPT,
 }
-
-
-class Pictured(str):
-    """A prompt with `image`, the first frame of its clip. Programs for version 0.1.0 pass it in place of `images`."""
-
-    image: np.ndarray
-
-    def __new__(cls, text: str, image: np.ndarray) -> Pictured:
-        prompt = super().__new__(cls, text)
-        prompt.image = image
-        return prompt
-
-
-def accepting_images(generate: Callable[..., Any], model: str) -> Callable[..., Any]:
-    """Return a model's method `generate` in a form that takes `images`. One that was written for version 0.1.0 lacks
-    that argument, and gets each image attached to its prompt."""
-    if "images" in signature(generate).parameters:
-        return generate
-
-    def with_images(
-        texts: Sequence[str], seeds: Sequence[int], frames: int | None, images: Sequence[References]
-    ) -> Any:
-        pictured = [Pictured(text, only_image(image, model)) for text, image in zip(texts, images, strict=True)]
-        return generate(pictured, seeds, frames)
-
-    return with_images
 
 
 def earlier_settings(spec: str, version: str) -> dict[str, Any]:

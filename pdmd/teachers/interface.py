@@ -28,7 +28,6 @@ from pdmd.errors import OptionError, UserError, check_choices, check_known, firs
 from pdmd.io.arguments import as_device, as_dtype
 from pdmd.io.libraries.differences import cpu_has_bfloat16
 from pdmd.teachers.device_advice import emulates_bfloat16
-from pdmd.teachers.earlier_members import alias_teacher_members, attribute_alias
 from pdmd.teachers.input_images import Images
 
 if TYPE_CHECKING:  # commands refuse bad input before they load torch
@@ -111,7 +110,6 @@ class Teacher(protocol.Teacher, Protocol):
     experts: Sequence[nn.Module] = ()
     #: Whether all experts fit on the device at once.
     experts_fit_on_device: bool = False
-    roomy: bool = attribute_alias("experts_fit_on_device")  # its name up to 0.8.0
     #: The order in which a seed's random numbers fill its latents: AS_PIPELINE, AS_TOKENS or AS_PIXELS.
     noise_order: str = AS_PIPELINE
     #: A line for the log that says how `check_parity` has confirmed that the teacher matches its pipeline.
@@ -121,10 +119,6 @@ class Teacher(protocol.Teacher, Protocol):
     #: If the user's code makes the samples: the checksum of one sample. It reveals a change in that code, which the
     #: checksum of the weights would not.
     first_sample: str = ""
-
-    def __init_subclass__(cls) -> None:
-        super().__init_subclass__()
-        alias_teacher_members(cls)  # a user's subclass may still use the earlier names of renamed members
 
     @property
     def edits(self) -> bool:
@@ -440,6 +434,3 @@ def faster_dtype(device: str) -> Dtype:
     if device == "cpu":
         return "bfloat16" if cpu_has_bfloat16() else "float32"
     return "bfloat16" if device.startswith("cuda") and not emulates_bfloat16(device) else "float32"
-
-
-alias_teacher_members(Teacher)

@@ -161,7 +161,6 @@ def test_the_three_uses_of_readme(teacher, cold_terminal, stand_in) -> None:
     assert re.search(r"step +━{10,} .*\n  critic \d.*\n  validation: prompt accuracy \d", trained.text), trained
     assert f"student: runs/{teacher}-phased/student" in trained.text
     assert measured.had_row(rf"^{teacher} +80 "), measured
-    assert "times fewer calls" not in measured.prose, measured  # only a pipe repeats the answer
     assert re.search(rf"{teacher}-phased (passed|is undecided|FAILED)", measured.prose), measured
     assert measured.had_row(rf"^{teacher}-phased +4 .* \d+ %"), measured
     assert f"motion: {teacher}-phased against {teacher}: " in compared.prose

@@ -6,6 +6,7 @@ import inspect
 import re
 import runpy
 import shlex
+from importlib import import_module
 from pathlib import Path
 from pkgutil import resolve_name
 
@@ -16,7 +17,6 @@ import yaml
 import pdmd
 from pdmd.cli import app
 from pdmd.config import Config
-from tests.released.offered import PUBLIC
 from tests.scripts import commands_page
 from tests.scripts.settings_page import page, sections
 
@@ -68,13 +68,16 @@ def test_the_reference_has_every_function_with_its_arguments_and_defaults():
         assert list(inspect.signature(eval(f"(lambda {arguments}: 0)")).parameters.values()) == actual, name
 
 
-def test_the_reference_names_what_releases_promise_to_keep():
+def test_the_public_names_of_the_reference_exist():
+    """Users' programs import them."""
     section = (ROOT / "docs" / "api.md").read_text(encoding="utf-8").partition("## Other public names")[2]
-    documented = {"pdmd": ""}
-    for modules, names in re.findall(r"^\| (`.*) \| (.*) \|$", section, re.MULTILINE):
-        for module in re.findall(r"`(.*?)`", modules):
-            documented[f"pdmd.{module}"] = " ".join(re.findall(r"`([A-Za-z]\w*)`", names))
-    assert documented == PUBLIC
+    rows = re.findall(r"^\| (`.*) \| (.*) \|$", section, re.MULTILINE)
+    assert rows
+    for modules, listed in rows:
+        for path in re.findall(r"`(.*?)`", modules):
+            module = import_module(f"pdmd.{path}")
+            names = module.__all__ if "`__all__`" in listed else re.findall(r"`(\w+)`", listed)
+            assert [name for name in names if not hasattr(module, name)] == [], path
 
 
 def anchors(page: Path) -> set[str]:

@@ -17,8 +17,8 @@ from pdmd.flow import time_grid
 from pdmd.media import read_video
 from pdmd.sample import load_model
 from pdmd.teachers import Compute
+from pdmd.teachers.families import FAMILIES
 from pdmd.teachers.load import load_teacher
-from pdmd.teachers.load_pipeline import FAMILIES
 from tests.support import stock_pipelines, tiny_pipelines
 from tests.support.new_families import documented_ltx
 from tests.support.random_students import trained_adapter, write_fine_tune

@@ -392,7 +392,7 @@ def test_a_proxy_that_blocks_xet_is_told_the_host_and_the_way_around(server, mod
     env |= {"HF_XET_CLIENT_RETRY_MAX_ATTEMPTS": "1", "HF_XET_CLIENT_RETRY_BASE_DELAY": "1ms"}
     env |= {"HF_HUB_DISABLE_TELEMETRY": "1", "HF_XET_TELEMETRY_ENABLED": "false"}
     env |= dict.fromkeys(["http_proxy", "https_proxy"], f"http://127.0.0.1:{server.server_port}")
-    program = f"from pdmd.io import hub; hub.download_file({MODEL!r}, 'model.safetensors')"
+    program = f"from pdmd.io.network import hub; hub.download_file({MODEL!r}, 'model.safetensors')"
     done = subprocess.run([sys.executable, "-c", program], env=env, capture_output=True, text=True, timeout=120)
     assert re.search("HubError: .*allows localhost.*HF_HUB_DISABLE_XET=1", done.stderr), done.stderr
 

@@ -18,9 +18,8 @@ import torch
 from hypothesis import assume, example, given, settings
 from hypothesis import strategies as st
 
-from pdmd import media
+from pdmd import compare, media
 from pdmd.benchmark.commands.report import report_on
-from pdmd.benchmark.compare import compare
 from pdmd.benchmark.features import weights_file
 from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.suites import get_suite

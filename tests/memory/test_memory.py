@@ -12,7 +12,6 @@ from pdmd.commands import train
 from pdmd.config import ON_RESUME, make_config
 from pdmd.errors import UserError
 from pdmd.io.network import hub
-from pdmd.memory import __main__ as memory_command
 from pdmd.memory import advice, estimate, gpu_dry_run, machine, sampling, sizes
 from pdmd.memory.machine import GPU
 from pdmd.prompt_files.prompt_file import read_rows
@@ -176,16 +175,6 @@ def test_a_file_of_prompts_is_read_once(tmp_path, monkeypatch):
     advice.what_would_fit(sizes.find_size(config.teacher), config, 1, 1)
     assert estimate.count_prompts(config) == 2
     assert read == [prompts]
-
-
-def test_the_module_prints_the_estimate_for_several_numbers_of_processes(monkeypatch, capsys):
-    """By a size's name in version 0.1.0."""
-    monkeypatch.setattr("sys.argv", ["pdmd.memory", "wan2.2-a14b", "--processes", "1", "8", "--set", "dtype=bfloat16"])
-    memory_command.main()
-    title, header, *rows = capsys.readouterr().out.splitlines()
-    assert "14.29 billion parameters" in title
-    assert header.split()[-2:] == ["1", "8"]
-    assert "teacher: weights                                    28.58     7.14" in rows
 
 
 def printed(monkeypatch, capsys, gpus: list[GPU], *settings: str, teacher: str, count: int = 1) -> list[str]:

@@ -262,19 +262,3 @@ def test_a_misspelt_override_gets_a_warning(capsys) -> None:
 
     British(load_teacher("mixture"), phased(shift=1.0))
     assert "British.make_optimiser" in capsys.readouterr().err
-
-
-def test_an_override_of_the_removed_next_batch_gets_a_warning_but_a_data_loader_of_that_name_does_not(capsys) -> None:
-    class Older(Trainer):
-        def _next_batch(self, plan, phase, rng):
-            raise AssertionError
-
-    class WithData(Trainer):
-        def _next_batch(self):
-            raise AssertionError
-
-    for subclass in Older, WithData:
-        subclass(load_teacher("mixture"), phased(shift=1.0))
-    warnings = capsys.readouterr().err
-    assert "Older._next_batch; override draw_batch" in warnings
-    assert "WithData" not in warnings

@@ -281,12 +281,6 @@ def test_fail_if_undecided_lets_a_passed_student_pass(cli) -> None:
     assert cli("compare", "base", "slow", "--gates=loose.toml", "--fail-if-undecided") == 0
 
 
-def test_without_fidelity(results, compare, capfd) -> None:
-    """It is obsolete, so it changes nothing, and says so."""
-    assert compare(*results, "--without-fidelity") == compare(*results)
-    assert capfd.readouterr().err.count("--without-fidelity") == 1
-
-
 @pytest.mark.parametrize(("options", "outcome"), [([], "gates failed"), (["--gates=loose.toml"], "gates passed")])
 def test_accept(options: list[str], outcome: str, results, cli) -> None:
     """If the gates pass, the old baseline stays as the first one, so that small losses add up."""

@@ -1,1 +1,1 @@
-"""Tests of the package as it is installed, and of what earlier versions offered and stored."""
+"""Tests of the package as it is installed, and of what earlier versions stored."""

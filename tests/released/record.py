@@ -2,9 +2,8 @@
 
     python -m tests.released.record [--again]
 
-VERSION.tar.gz gets the samples of store.py. VERSION.txt gets a line for everything that the version offers, and for
-each file, key and format number of those samples. It has no measured values, so it is the same on every machine.
-offered.txt gets the lines that it lacks.
+VERSION.tar.gz gets the samples of store.py. VERSION.txt gets a line for each file, key and format number of those
+samples. It has no measured values, so it is the same on every machine.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ import numpy as np
 from safetensors import safe_open
 
 from pdmd.version import __version__, version_numbers
-from tests.released import offered, store
+from tests.released import store
 
 COMMAND = "python -m tests.released.record"
 RECORD, ARCHIVE = (Path(__file__).with_name(f"{__version__}.{ending}") for ending in ("txt", "tar.gz"))
@@ -105,7 +104,7 @@ def structure(folder: Path) -> set[str]:
 def today(folder: Path) -> set[str]:
     """The lines of the record for this checkout. Its samples are written into the empty `folder`."""
     store.store_all(folder)
-    return {f"offers {line}" for line in offered.today()} | structure(folder)
+    return structure(folder)
 
 
 def main() -> None:
@@ -124,7 +123,6 @@ def main() -> None:
             for path in sorted(Path(folder).iterdir()):
                 archive.add(path, path.name)
     RECORD.write_text("".join(f"{line}\n" for line in sorted(lines)), encoding="utf-8")
-    offered.renew()
     print(f"recorded {ARCHIVE} and {RECORD.name}")
 
 

@@ -71,7 +71,7 @@ def identities_of(route: str, monkeypatch) -> dict[str, object]:
     return json.loads(masked, parse_float=lambda number: round(float(number), 4))
 
 
-@pytest.mark.released
+@pytest.mark.acceptance
 @pytest.mark.parametrize("route", ROUTES)
 def test_each_route_keeps_its_identity(route, models, monkeypatch):
     monkeypatch.chdir(models)

@@ -33,7 +33,7 @@ def models(tmp_path_factory) -> Path:
 
 
 @pytest.mark.parametrize(
-    "every", [pytest.param(7, marks=pytest.mark.released), pytest.param(1, marks=pytest.mark.long)]
+    "every", [pytest.param(7, marks=pytest.mark.acceptance), pytest.param(1, marks=pytest.mark.long)]
 )
 def test_each_pair_of_sources_keeps_its_identity(every, models, monkeypatch):
     monkeypatch.chdir(models)
@@ -42,7 +42,7 @@ def test_each_pair_of_sources_keeps_its_identity(every, models, monkeypatch):
             assert identities(planned_models(options_of(case))) == RECORDED[case], case
 
 
-@pytest.mark.released
+@pytest.mark.acceptance
 def test_bench_and_sample_name_each_origin_and_what_was_overridden(models, cli, monkeypatch, capsys):
     monkeypatch.chdir(models)
     for case, phrases in ORIGINS.items():

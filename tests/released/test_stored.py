@@ -19,9 +19,6 @@ import pytest
 from safetensors.numpy import load_file
 
 import pdmd
-from pdmd.benchmark.compare import compare
-from pdmd.benchmark.result import load
-from pdmd.benchmark.run import run_suite
 from pdmd.benchmark.running.first_frames import attach
 from pdmd.benchmark.suites import SUITES, load_prompts
 from pdmd.config import Config, make_config
@@ -165,18 +162,9 @@ def test_first_frames_are_used(stored):
 def test_what_is_no_longer_needed_is_accepted(stored, cli, capsys):
     gates = stored / "gates.toml"
     gates.write_text("without_fidelity = true\n" + gates.read_text())
-    words = ("baseline/sprites", "result/sprites", "--gates", "gates.toml", "--without-fidelity")
+    words = ("baseline/sprites", "result/sprites", "--gates", "gates.toml")
     assert cli("compare", *words) == 1  # a verdict, and no refusal
-    assert capsys.readouterr().err.count("is no longer needed") == 2
-
-
-def test_python_takes_the_older_forms(stored):
-    """Here with media without a manifest, and a file of prompts."""
-    media, own = stored / "result/sprites/media", {"domain": "sprites", "prompts": stored / "suite.jsonl"}
-    (path,) = run_suite(SUITES["motion"], [], stored / "again", media=[media], quiet=True, reports=False, **own)
-    assert load(path).expected == 4
-    assert_same_numbers(path.parent, stored / "result/sprites")
-    assert not compare(stored / "baseline/sprites", stored / "result/sprites", without_fidelity=True).failed
+    assert capsys.readouterr().err.count("is no longer needed") == 1
 
 
 @pytest.mark.parametrize("stored", WITH_A_UNET, indirect=True, ids=lambda path: path.name.removesuffix(".tar.gz"))

@@ -5,12 +5,12 @@ import json
 import re
 from pathlib import Path
 
+from pdmd.benchmark.metrics.table import DIS, METRICS
 from pdmd.benchmark.results.compat import has_unescaped_cells
 from pdmd.version import __version__, version_numbers
 from tests.released import record
-from tests.support.added_metrics import added_since
 
-ADVICE = f"""pdmd offers or stores something else than version {__version__} did. Raise the version in pdmd/version.py,
+ADVICE = f"""pdmd stores something else than version {__version__} did. Raise the version in pdmd/version.py,
 and end it in .dev0 until it is released (CONTRIBUTING.md)."""
 
 
@@ -22,7 +22,7 @@ def differences(then: set[str], now: set[str], added_metrics: set[str]) -> list[
         if place.endswith(".csv") and keys:
             columns = [column for column in keys.strip().split(",") if column not in added_metrics]
             compared.add(f"{place}: {','.join(columns)}")
-        elif added_metrics.isdisjoint(re.findall(r"(?:\.|METRICS\[)(\w+)", keys)):
+        elif added_metrics.isdisjoint(re.findall(r"\.(\w+)", keys)):
             compared.add(line)
     return [f"new: {line}" for line in sorted(compared - then)] + [f"gone: {line}" for line in sorted(then - compared)]
 
@@ -45,7 +45,7 @@ def check_that_nothing_stored_is_gone(folder: Path) -> None:
     assert sorted(by_column(stored) - by_column(record.today(folder))) == []
 
 
-def test_this_version_offers_and_stores_what_its_release_did(tmp_path):
+def test_this_version_stores_what_its_release_did(tmp_path):
     """It is not marked `long`, because every change has to pass it."""
     if record.IN_DEVELOPMENT:
         check_that_nothing_stored_is_gone(tmp_path)
@@ -53,18 +53,20 @@ def test_this_version_offers_and_stores_what_its_release_did(tmp_path):
     assert record.RECORD.is_file(), f"run: {record.COMMAND}"
     assert record.ARCHIVE.is_file(), f"run: {record.COMMAND}"
     then, now = set(record.RECORD.read_text(encoding="utf-8").splitlines()), record.today(tmp_path)
-    changed = differences(then, now, added_since(__version__))
+    recorded_words = set(re.findall(r"\w+", " ".join(then)))
+    added_metrics = {*METRICS, *(name + DIS for name in METRICS)} - recorded_words
+    changed = differences(then, now, added_metrics)
     assert not changed, "\n".join([ADVICE, *changed])
 
 
 def test_an_added_metric_needs_no_new_version_and_hides_no_other_change():
-    row, key, header = "offers table:METRICS[lpips]", "stores result.json: .judging.lpips", "stores items.csv: id,lpips"
-    then = {row, key, header}
-    now = {row, key, f"{header},glow", "offers table:METRICS[glow]", "stores result.json: .judging.glow.scale"}
+    key, header = "stores result.json: .judging.lpips", "stores items.csv: id,lpips"
+    then = {key, header}
+    now = {key, f"{header},glow", "stores result.json: .judging.glow.scale"}
     assert differences(then, now, {"glow"}) == []
-    for line in row, key, f"{header},glow":
+    for line in key, f"{header},glow":
         assert differences(then, now - {line}, {"glow"})
-    for line in "stores items.csv: id,glow", f"{header},glow,other", f"{key}.other", "offers pdmd:glow()":
+    for line in "stores items.csv: id,glow", f"{header},glow,other", f"{key}.other":
         assert differences(then, now | {line}, {"glow"})
 
 

@@ -1,22 +1,19 @@
 """Lets tests ignore the metrics that were added after them, so that a new metric needs no change to any test."""
 
-import re
 from collections.abc import Iterable
-from pathlib import Path
 
 from pdmd.benchmark.metrics.table import DIS, METRICS
 
-RECORDS = Path(__file__).parents[1] / "released"
-
-
-def added_since(version: str) -> set[str]:
-    """The metrics that a version's record lacks, with and without the suffix DIS."""
-    record = (RECORDS / f"{version}.txt").read_text(encoding="utf-8")
-    added = METRICS.keys() - re.findall(r":METRICS\[(\w+)\]", record)
-    return added | {name + DIS for name in added}
+#: The metrics that the tests' lists know.
+LISTED = """
+camera_followed content coverage dinov3_likeness dinov3_similarity dynamic_degree factor_diversity fidelity
+frechet_distance frechet_sprites imaging_quality kernel_distance lpips mode_spread mode_weights optical_flow
+pictures_alike precision prompt_match prompts_alike seeds_alike sharpness sprites_distance sprites_similarity steadiness
+words_right
+""".split()
 
 
 def without_added(names: Iterable[str]) -> list[str]:
     """The names without the metrics that are newer than the tests' lists of metrics."""
-    added = added_since("0.8.0")
-    return [name for name in names if name not in added]
+    added = METRICS.keys() - LISTED
+    return [name for name in names if name.removesuffix(DIS) not in added]

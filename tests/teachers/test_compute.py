@@ -10,6 +10,7 @@ from diffusers.models import attention_dispatch
 
 from pdmd import step
 from pdmd.config import Config, make_config
+from pdmd.draw import Batch, draw, random_stream
 from pdmd.errors import UserError
 from pdmd.run import Run
 from pdmd.sample import noise
@@ -114,7 +115,7 @@ def test_another_attention_gets_queries_keys_and_values_of_one_dtype(wan_folder,
 def test_micro_batches_partition_the_batch():
     for n, count in ((3, 2), (4, 4), (5, 9), (1, 1), (16, 5)):
         rows = torch.arange(n)
-        made = list(step.Batch(rows, rows, 1, rows, rows).parts(count))
+        made = list(Batch(rows, rows, 1, rows, rows).parts(count))
         assert len(made) <= count
         assert max(len(part) for part, _ in made) == Config(batch=n, accumulate=count).rows_at_once(1)
         assert [int(i) for part, _ in made for i in part.start] == list(range(n))
@@ -164,7 +165,7 @@ def test_offloading_the_teachers_experts_keeps_the_gradients(tmp_path, monkeypat
 
             patch.setattr(runner.Runner, "hold", counted)
             phase, x = plan.phases[0], noise(teacher, range(4), 5)
-            batch = step.draw(plan, phase, x, cond, step.random_stream(0), expert_range(teacher.bounds, level))
+            batch = draw(plan, phase, x, cond, random_stream(0), expert_range(teacher.bounds, level))
             assert len({bool(one < teacher.bounds[0]) for one in batch.t}) == (1 if level else 2)
             patch.setattr(trainer, "_level", lambda phase: level)
             nets = trainer._nets(phase)

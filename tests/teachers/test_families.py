@@ -26,8 +26,8 @@ from pdmd.media import read_video
 from pdmd.run import Run
 from pdmd.sample import Guided, load_model, noise
 from pdmd.teachers import Compute
+from pdmd.teachers.families import FAMILIES
 from pdmd.teachers.load import load_teacher, save_student
-from pdmd.teachers.load_pipeline import FAMILIES
 from pdmd.teachers.sources.model_files import StudentFile
 from pdmd.train.loop import train
 from pdmd.train.preparation import prepare

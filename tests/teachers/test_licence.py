@@ -7,7 +7,7 @@ import pytest
 import yaml
 from safetensors import safe_open
 
-from pdmd.teachers.load_pipeline import FAMILIES
+from pdmd.teachers.families import FAMILIES
 from tests.support import tiny_pipelines
 from tests.support.new_families import documented_ltx
 from tests.support.random_students import write_student

@@ -9,6 +9,7 @@ from torch import Tensor, nn
 from pdmd import step
 from pdmd.benchmark.suites import get_suite, load_prompts
 from pdmd.config import make_config
+from pdmd.draw import draw
 from pdmd.errors import UserError
 from pdmd.run import Run
 from pdmd.sample import load_model
@@ -21,6 +22,7 @@ from pdmd.teachers.runtime.lora import adapt, copy_without_adapters
 from pdmd.train.loop import train
 from pdmd.train.preparation import prepare
 from pdmd.train.reporter import Reporter
+from pdmd.trainees import Nets, Trainee
 from tests.support import tiny_pipelines
 from tests.support.trainers import trainer_at
 
@@ -45,9 +47,12 @@ def gradients(teacher, expert: nn.Module, fake: nn.Module) -> dict[str, dict[str
     x, cond = torch.randn(2, *teacher.shape(teacher.frames), generator=g), teacher.encode(["a red circle", "a cross"])
     made = {}
     for role, net in (("fake", fake), ("expert", expert)):
-        trainees = (step.Trainee(one, torch.optim.SGD(one.parameters(), lr=0.0)) for one in (expert, fake))
-        nets, batch = step.Networks(teacher, *trainees), step.draw(plan, plan.phases[0], x, cond, g)
-        (step.fit_fake if role == "fake" else step.update_student)(nets, plan, plan.phases[0], batch)
+        trainees = (Trainee(one, torch.optim.SGD(one.parameters(), lr=0.0)) for one in (expert, fake))
+        nets, batch = Nets(teacher, *trainees), draw(plan, plan.phases[0], x, cond, g)
+        if role == "fake":
+            step.update_critic(nets, plan, plan.phases[0], step.fresh_samples(nets, plan, plan.phases[0], batch))
+        else:
+            step.update_student(nets, plan, plan.phases[0], batch)
         made[role] = {name: p.grad for name, p in net.named_parameters() if p.grad is not None}
     return made
 

@@ -10,12 +10,11 @@ from diffusers import DiffusionPipeline, FlowMatchEulerDiscreteScheduler
 from pdmd.config import make_config
 from pdmd.errors import UserError
 from pdmd.sample import noise
+from pdmd.teachers.families import FAMILIES, wan_i2v
 from pdmd.teachers.families import pipeline as pipeline_family
-from pdmd.teachers.families import wan_i2v
 from pdmd.teachers.families.flux2_klein import Flux2Klein
 from pdmd.teachers.input_images import aspect_ratio, shape_warning
 from pdmd.teachers.load import load_teacher
-from pdmd.teachers.load_pipeline import FAMILIES
 from pdmd.teachers.sources.model_source import find_model
 from pdmd.teachers.sources.published import PUBLISHED, SHIFT_480P, SHIFT_720P, shift_for_size
 from pdmd.train.data.batches import Batches

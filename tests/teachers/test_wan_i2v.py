@@ -14,9 +14,9 @@ from pdmd.errors import UserError
 from pdmd.media import read_video, write_png
 from pdmd.memory import sizes
 from pdmd.run import Run
-from pdmd.sample import load_model, noise
+from pdmd.sample import noise
 from pdmd.sprites import grammar, reader, world
-from pdmd.teachers import Pictured, load_teacher
+from pdmd.teachers import load_teacher
 from pdmd.train.data.batches import Batches
 from pdmd.train.data.sizes import Bucket
 from pdmd.train.data.training_prompts import checksum, prompts_of
@@ -67,12 +67,6 @@ def test_clips_continue_from_their_own_first_frame(folder):
     size = sizes.find_size(str(folder))
     assert size is not None
     assert size.prompt == sizes.PROMPT_TOKENS * 16 + picked.frame_latents[0].numel()
-
-
-def test_a_prompt_can_carry_its_first_frame(folder):
-    model = load_model(str(folder), steps=1)
-    pictured = [Pictured(prompt, image) for prompt, image in zip(PROMPTS, IMAGES, strict=True)]
-    torch.testing.assert_close(model.latents(pictured, [0, 1]), model.latents(PROMPTS, [0, 1], images=IMAGES))
 
 
 def test_what_a_teacher_of_first_frames_does_not_take(folder, tmp_path):

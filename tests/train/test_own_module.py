@@ -367,11 +367,10 @@ def test_a_diverged_run_goes_on_with_the_printed_call(tmp_path):
 
 
 @pytest.mark.integration
-def test_bench_measures_clips_of_a_teacher_and_its_student(tmp_path, capsys):
+def test_bench_measures_clips_of_a_teacher_and_its_student(tmp_path):
     teacher = own_modules.clips()
     student = distill(teacher, tmp_path / "student")
     base, result = pdmd.bench("motion", [teacher, student], tmp_path / "bench", prompts=CLASSES, codec=LOSSLESS)
-    assert "2 times fewer calls" in " ".join(capsys.readouterr().out.split())
     table = pdmd.results(result)
     assert list(table.prompt) == CLASSES
     in_memory = pdmd.optical_flow_dis(student.generate(CLASSES[:1], [0])[0])

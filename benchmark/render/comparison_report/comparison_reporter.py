@@ -32,7 +32,7 @@ from ..formats.reporter import Medium, Reporter
 from ..verdict import sentences, table_notes, tables, words
 from ..verdict.answers import all_answers, answers_since_first, metric_answers, sampling_answers, vote_answers
 from ..verdict.causes import repeated_caveats, without_repeats
-from ..verdict.headline import Headline, failed_gates, headline_of
+from ..verdict.headline import Headline, headline_of
 from ..verdict.next_step import next_step
 from ..verdict.suite_answer import gained_and_kept
 from ..verdict.unchecked import unchecked_line
@@ -128,11 +128,6 @@ class ComparisonReporter(Reporter[Comparison]):
             legend=tables.legend(comparison, rows, has_means=False),
         )
         return replace(full, narrow=narrow)
-
-    def script_lines(self) -> list[str]:
-        """Return the line with the failed gates that scripts look for in piped output, if any gate failed."""
-        gates = failed_gates(self.comparison)
-        return [f"FAILED: {', '.join(map(words.with_gate, gates))}"] if gates else []
 
     def cases(self) -> list[Statement]:
         return _junit_cases(self.comparison)

@@ -37,7 +37,7 @@ from ..result_report.summary import EARLY_STOP
 from ..verdict import sentences, words
 from ..verdict.answers import other_sampling
 from ..verdict.causes import artefacts_in_brief, repeated_caveats
-from ..verdict.headline import failed_gates, headline_of
+from ..verdict.headline import headline_of
 from ..verdict.key_numbers import by_noun, share_kept
 from ..verdict.more_seeds import command_for_both
 from ..verdict.next_step import advised_seeds, next_step
@@ -81,7 +81,6 @@ def overview_with_sentences(
 
     students = [row for row in rows if row.is_student]
     answers = [_answer(row, base_label, comparisons[row.label]) for row in students]
-    script_lines = _script_lines(students, base_label, comparisons)
     notes = against_undistilled(rows)
     if any(saved.result.stopped_early for saved in results):
         notes.append(f"{EARLY_STOP[0].upper()}{EARLY_STOP[1:]}.")
@@ -96,7 +95,6 @@ def overview_with_sentences(
         advice=advice_for(judged, command),
         gates=next((verdict.gates_file for verdict in verdicts.values()), ""),  # all verdicts have the same gates
         compare_commands=[_compare_command(verdicts[row.label]) for row in students if row.status],
-        script_lines=script_lines,
         has_speed_gate=any(comparison.speed_gate for comparison in comparisons.values()),
         intervals=list(dict.fromkeys(map(about_intervals, judged.values()))),
     )
@@ -257,19 +255,6 @@ def _answer(row: ModelRow, base_label: str, comparison: Comparison) -> Answer:
     headline = headline_of(comparison)
     remarks = [remark.text for remark in headline.remarks]
     return Answer(headline.about(row.label), remarks)
-
-
-def _script_lines(students: Sequence[ModelRow], base_label: str, comparisons: Mapping[str, Comparison]) -> list[str]:
-    """Return the lines that users' scripts search the output for: the failed gates, and a single student's NFE."""
-    lines = []
-    for row in students:
-        comparison = comparisons[row.label]
-        if gates := failed_gates(comparison):
-            lines.append(f"{row.label}: {row.verdict}: {', '.join(map(words.with_gate, gates))}")
-        if row.status and len(students) == 1:
-            calls = comparison.speedup.nfe_in_words("calls") if comparison.speedup else ""
-            lines.append(f"{row.label} against {base_label}: {calls or row.verdict}")
-    return lines
 
 
 # The lines below the table: advice, notes on undistilled teachers, and a warning.

@@ -74,18 +74,11 @@ class Reporter(ABC, Generic[Result]):
         """Return the test cases of the checks against the first baseline, if there are any."""
         return []
 
-    def script_lines(self) -> list[str]:
-        """Return further lines with the words that users' scripts search for. They are not printed to a terminal."""
-        return []
-
     def show(self, console: Console | None = None) -> None:
-        """Print the findings. In a pipe or a file, sentences are not wrapped, and the `script_lines` follow."""
+        """Print the findings. In a pipe or a file, sentences are not wrapped."""
         console = console or Console()
         medium = Medium.TERMINAL if console.is_terminal else Medium.PIPE
         print_for_people(findings.terminal(self.findings(medium), width_for_tables(console)), console)
-        if not console.is_terminal:
-            for line in self.script_lines():
-                print(visible(line), file=console.file)
 
     def markdown(self) -> str:
         """Return the findings as Markdown, for a pull-request comment or a job summary."""

@@ -60,7 +60,6 @@ class Overview:
     unchecked     one line on what the passes do not cover; empty if there is nothing to say
     advice        what to do next, below the notes
     gates         the user's file of gates; empty if the verdicts come from the default gates
-    script_lines  lines with fixed words that users' scripts search the output for; a terminal does not show them
     intervals     sentences for the legend, on the confidence level of the intervals
     """
 
@@ -71,7 +70,6 @@ class Overview:
     notes: Sequence[str] = ()
     advice: Sequence[str] = ()
     gates: str = ""
-    script_lines: Sequence[str] = ()
     intervals: Sequence[str] = ()
     compare_commands: Sequence[str] = ()  # for each student, the `pdmd compare` that gives its verdict
     has_speed_gate: bool = False

@@ -149,7 +149,6 @@ def show_overview(
         advice = list(overview.advice or hints[:1])
     else:
         advice = [*overview.advice, *hints]
-        notes += [Text(visible(line)) for line in overview.script_lines]  # the words that users' scripts search for
 
     def screen(dropped: int) -> Group:
         """Lay out the output with the remarks and notes that are left, after `dropped` of them were removed."""

@@ -24,7 +24,6 @@ from torch import Tensor, nn
 from pdmd.errors import UserError
 from pdmd.flow import velocity_from_x0
 from pdmd.io.console.progress import Update
-from pdmd.teachers.compat import Pictured
 from pdmd.teachers.families.wan import TIMESTEP_SCALE, Wan, settings_of
 from pdmd.teachers.input_images import Images, References, only_image
 from pdmd.teachers.runtime.embeddings import Embeddings, Rows
@@ -82,13 +81,8 @@ class WanI2V(Wan):
 
     @torch.no_grad()
     def encode(self, prompts: Sequence[str], images: Images = None) -> FirstFrames:
-        """Return the conditions of the prompts and their first frames. Raises UserError if a prompt has no image.
-
-        Users' code for pdmd 0.1.0 passes no `images`. Its prompts are of the class `Pictured`, and carry their image.
-        """
-        if images is None:
-            images = [prompt.image for prompt in prompts if isinstance(prompt, Pictured)]
-        if len(images) != len(prompts):
+        """Return the conditions of the prompts and their first frames. Raises UserError if a prompt has no image."""
+        if images is None or len(images) != len(prompts):
             raise UserError(f"teacher {self.name} needs a first frame with every prompt")
         if self.embeddings is None:  # the teacher has no cache
             rows = list(self._first_frames(images, range(len(images))))

@@ -26,7 +26,6 @@ from pdmd.distributed import processes, sharding
 from pdmd.errors import OptionError, UserError, first_line, warn
 from pdmd.io.modes import autocast_dtypes
 from pdmd.plan import expert_at
-from pdmd.teachers.earlier_members import GuidanceWeights, alias_guidance_weights
 from pdmd.teachers.interface import Compute, Lora, Teacher
 from pdmd.teachers.runtime.gradient_checkpointing import checkpoint_blocks
 from pdmd.teachers.runtime.lora import adapt, adapters_of, base_of, copy_without_adapters, remove
@@ -53,7 +52,6 @@ class Runner(Teacher):
     experts: list[nn.Module]
     bounds: list[float]
     guidance_by_expert: list[float]
-    weights = GuidanceWeights()  # the earlier name of `guidance_by_expert`
     #: A regular expression for the full names of the layers that get LoRA adapters.
     adapted_layers: ClassVar[str]
     #: Whether every call of the networks masks the padding of the prompts, which FlashAttention 3 cannot do.
@@ -65,10 +63,6 @@ class Runner(Teacher):
     #: True if the float32 weights have a merged LoRA whose changes are so small that a caller's bfloat16 autocast would
     #: round much of them away. `call` then warns once if it runs under such an autocast.
     warns_of_autocast = False
-
-    def __init_subclass__(cls) -> None:
-        super().__init_subclass__()
-        alias_guidance_weights(cls)
 
     def set_experts(self, experts: Sequence[nn.Module], bounds: Sequence[float]) -> None:
         """Set the experts and the boundaries between them, and give each expert its guidance scale.

@@ -107,6 +107,7 @@ def has_own_code(source: ModelSource) -> bool:
     """Return whether a model belongs to a family for which pdmd has dedicated code, such as Wan."""
     if source.kind != PIPELINE or source.pipeline.folder.is_file():  # a single file is always Stable Diffusion
         return False
-    from pdmd.teachers.load_pipeline import FAMILIES, family_of  # loads diffusers
+    from pdmd.teachers.families import FAMILIES
+    from pdmd.teachers.load_pipeline import family_of  # loads diffusers
 
     return family_of(source.pipeline, {}) in FAMILIES.values()

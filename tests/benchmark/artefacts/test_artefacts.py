@@ -13,11 +13,11 @@ import numpy as np
 import pytest
 
 import pdmd
+from pdmd import compare
 from pdmd.benchmark.artefacts.clip_statistics import ClipStatistics
 from pdmd.benchmark.artefacts.detectors import Samples
 from pdmd.benchmark.artefacts.faults import detectors, find_artefacts
 from pdmd.benchmark.artefacts.sliding_stills import only_camera_moves, uncounted_sliding_stills
-from pdmd.benchmark.compare import compare
 from pdmd.benchmark.judge import judge
 from pdmd.benchmark.judging.align.comparable import with_same_ids
 from pdmd.benchmark.judging.align.values import align

@@ -145,7 +145,6 @@ def test_the_teacher_is_the_one_of_the_training_and_every_report_begins_with_the
     assert faster.network_calls == 3
     assert faster.in_words(nfe="calls").startswith(faster.nfe_in_words("calls"))
     assert printed.startswith("run passed")
-    assert "\n" + wording.FEWER_CALLS.format(model="run", base="base", factor=3) in printed
     assert "add --with-teacher" not in printed
     assert (home / "bench/motion/report.md").read_text().startswith("# motion\n\n**run passed")
     page = re.sub("<[^>]+>", "", (home / "bench/motion/report.html").read_text().partition("</h1>")[2])

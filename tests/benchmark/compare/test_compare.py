@@ -16,9 +16,8 @@ from rich.console import Console
 from typer.testing import CliRunner
 
 import pdmd
-from pdmd import cli
+from pdmd import cli, compare
 from pdmd.benchmark.commands.report import report_on
-from pdmd.benchmark.compare import compare
 from pdmd.benchmark.compare.accept import accept
 from pdmd.benchmark.judge import judge_all
 from pdmd.benchmark.judging.base import with_base_first

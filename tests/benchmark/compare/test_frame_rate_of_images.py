@@ -2,7 +2,7 @@
 
 import numpy as np
 
-from pdmd.benchmark.compare import compare
+from pdmd import compare
 from pdmd.benchmark.run import run_suite
 from pdmd.benchmark.running.request import Request
 from pdmd.benchmark.suites import DIVERSITY

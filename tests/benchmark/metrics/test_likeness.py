@@ -12,7 +12,7 @@ import pytest
 from PIL import Image
 
 import pdmd
-from pdmd.benchmark.compare import compare
+from pdmd import compare
 from pdmd.benchmark.compare.accept import accept
 from pdmd.benchmark.features.sprites import SpritesEncoder
 from pdmd.benchmark.generate import generate

@@ -12,7 +12,7 @@ import pandas as pd
 import pytest
 
 import pdmd
-from pdmd.benchmark.compare import compare
+from pdmd import compare
 from pdmd.benchmark.judging.comparison import Comparison
 from pdmd.benchmark.metrics import table
 from pdmd.benchmark.metrics.common.inputs import ClipView, PairFlow, SeedsView

@@ -14,7 +14,7 @@ import pandas as pd
 import pytest
 import torch
 
-from pdmd.benchmark.compare import compare
+from pdmd import compare
 from pdmd.benchmark.features import qwen_vl, weights
 from pdmd.benchmark.features.dis import Dis
 from pdmd.benchmark.features.qwen_vl import QwenVL

@@ -12,7 +12,7 @@ import pytest
 import scipy.linalg
 import torch
 
-from pdmd.benchmark.compare import compare
+from pdmd import compare
 from pdmd.benchmark.features.sprites import SpritesEncoder
 from pdmd.benchmark.metrics.sets.frechet_distance import frechet_distance
 from pdmd.benchmark.metrics.world.frechet_sprites import jackknife

@@ -10,7 +10,7 @@ import pytest
 from matplotlib import cbook
 from PIL import Image
 
-from pdmd.benchmark.compare import compare
+from pdmd import compare
 from pdmd.benchmark.metrics.motion.camera_followed import MOVES, CameraPath, stated_move
 from pdmd.benchmark.metrics.motion.steadiness import PointTracks
 from pdmd.benchmark.results.saved import read_saved

@@ -173,7 +173,10 @@ def test_a_baseline_without_the_metric_or_with_other_code_is_named() -> None:
     [
         ("raise ValueError('no face')", r"failed on \S+ \(ValueError in line \d+: no face\)"),
         ("import pdmd; pdmd.lpips([])", r"failed on \S+ \(UserError in line"),
-        ("raise RuntimeError('no kernel')", r"failed on \S+ \(RuntimeError in line \d+: no kernel\)"),
+        (
+            "raise RuntimeError('no kernel')",
+            r"failed on \S+ \(RuntimeError .*: no kernel\).* torch.enable_grad",
+        ),
         ("raise SystemExit(0)", "failed on"),
         ("return float('inf')", "returned inf for"),
         ("import os; os.chdir('..'); open('weights.txt')", "failed on .* open files by absolute paths"),
@@ -378,22 +381,6 @@ def test_a_gate_for_the_other_suite_gets_a_caveat() -> None:
     assert "variety was not judged (it is for another suite)" in compared(f"{FILE}:variety").caveats
 
 
-def test_a_metric_that_needs_gradients_gets_them_with_fresh_frames() -> None:
-    def slope(sample):
-        assert sample.frames.any()
-        sample.frames[:] = 0
-        x = torch.ones(1, requires_grad=True)
-        return torch.autograd.grad(3 * x, x)[0]
-
-    def counted(sample):
-        seen.append(sample.path)
-        return 1
-
-    seen = []
-    assert student_value(compared(counted, slope), "slope") == 3
-    assert len(seen) == len(set(seen)) == 12  # only the failed metric runs again
-
-
 def test_objects_and_partials_are_metrics_and_run_without_gradients() -> None:
     class Aesthetic(torch.nn.Linear):
         def forward(self, sample):
@@ -418,30 +405,6 @@ def test_a_file_may_change_the_directory_and_import_from_its_package() -> None:
     Path("loose.py").write_text("from .units import WHITE")
     with pytest.raises(UserError, match=r"for relative imports, put an __init__\.py"):
         compared("loose.py:WHITE")
-
-
-@pytest.mark.parametrize(("scorer", "weight"), [("../scorer", 7), ("../scorer", 3), ("scorer", 3)])
-def test_a_scorer_runs_in_the_directory_that_it_has_chosen_if_it_fails_in_the_job(scorer, weight, monkeypatch) -> None:
-    """Only the job's folder can give the weight 3. The job's paths are relative, so no other thread may open a
-    sample during a call."""
-    monkeypatch.setattr("pdmd.benchmark.score.cores", lambda: 4)
-    job = Path("job").absolute()
-    shutil.copytree("base", job / "clips")
-    monkeypatch.chdir(job)
-    Path(scorer).mkdir()
-    Path(scorer, "weight.txt").write_text("7")
-    if weight == 3:
-        Path("weight.txt").write_text("3")
-    lines = [
-        f"import os, pathlib, time; os.chdir('{scorer}')",
-        "def weighted(sample):",
-        "    time.sleep(0.02)",
-        "    return int(pathlib.Path('weight.txt').read_text()) * sample.path.is_file()",
-    ]
-    Path(scorer, "run.py").write_text("\n".join(lines))
-    values = pdmd.results("clips", metrics=[f"{scorer}/run.py:weighted"], out="out", quiet=True)["weighted"]
-    assert list(values) == [weight] * 6
-    assert Path.cwd() == job
 
 
 def test_new_weights_are_not_hidden_by_the_cache() -> None:

@@ -9,7 +9,7 @@ import pytest
 from matplotlib import get_data_path
 from PIL import Image, ImageDraw, ImageFont
 
-from pdmd.benchmark.compare import compare
+from pdmd import compare
 from pdmd.benchmark.metrics.quality.words_right import asked_words, word_accuracy, words_right
 from pdmd.benchmark.results import schema
 from pdmd.benchmark.results.saved import read_saved

@@ -12,7 +12,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from pdmd.benchmark.compare import compare
+from pdmd import compare
 from pdmd.benchmark.features.dis import Dis
 from pdmd.benchmark.render.comparison_report.comparison_reporter import ComparisonReporter
 from pdmd.benchmark.samples.sample_folder import read_media

@@ -13,9 +13,9 @@ import numpy as np
 import pytest
 from rich.console import Console
 
+from pdmd import compare
 from pdmd.benchmark.artefacts.faults import FAULTS
 from pdmd.benchmark.commands.report import report_on
-from pdmd.benchmark.compare import compare
 from pdmd.benchmark.features.dis import Dis
 from pdmd.benchmark.judging.evidence import Basis
 from pdmd.benchmark.metrics.table import spec

@@ -87,8 +87,7 @@ def test_the_teacher_is_the_base_and_each_verdict_is_that_of_a_comparison(result
 
 def test_the_answer_says_what_training_gains_over_fewer_steps(results) -> None:
     overview = overview_of(*results.values())
-    (against_teacher,), (against_untrained,) = overview.script_lines, overview.notes
-    assert against_teacher.startswith(wording.FEWER_CALLS.format(model="student", base="sprites", factor=20))
+    (against_untrained,) = overview.notes
     assert says(against_untrained, wording.CHEAPEST_BASELINE, model="student", baseline="sprites-euler-16-calls")
     assert against_untrained.endswith(str(Speedup(network_calls=4, denoising=4, end_to_end=4)))
     none_as_good = overview_of(results["teacher"], results["euler-4"], results["student"]).notes[0]
@@ -164,7 +163,6 @@ def test_the_command_prints_the_table_that_its_reports_open_with(results, cli, c
     assert cli("report", results["student"], results["teacher"], "--out", tmp_path / "both") == 0
     printed = capfd.readouterr().out
     assert printed.startswith("student passed: " + wording.KEEPS.format(percent=96, topic="motion"))
-    assert "\n" + wording.FEWER_CALLS.format(model="student", base="sprites", factor=20) in printed
     assert "\n\n\n" not in printed
     assert printed.splitlines()[-1] == str(tmp_path / "both" / "report.html")
     markdown, page = ((tmp_path / "both" / name).read_text() for name in ("report.md", "report.html"))
@@ -193,7 +191,6 @@ def test_a_time_from_a_busy_machine_is_called_unreliable(results, tmp_path) -> N
     overview = overview_of(results["teacher"], result(tmp_path / "busy", 4, waiting=0.5))
     assert overview.cost_head == ["NFE", "seconds"]  # the only speed-up is unreliable
     assert [overview.cells(row)[2] for row in overview.rows] == ["8", UNRELIABLE]
-    assert overview.script_lines == [wording.FEWER_CALLS.format(model="busy", base="sprites", factor=20)]
     assert tradeoff_plot.plots(overview_of(results["teacher"], result(tmp_path / "slow", 4, 0.5, waiting=0.5))) == []
     assert says(overview.legend[-1], wording.UNRELIABLE_TIME, doubt=overview.rows[1].speed.doubt)
     assert wording.UNEVEN_BATCHES in str(speedup(replace(TEACHER, batch_spread=0.5), TEACHER))

@@ -103,17 +103,6 @@ def test_models_start_from_rendered_first_frames(make_renderer, make_heir, tmp_p
             (tmp_path / "heir" / "manifest.jsonl").unlink()
 
 
-def test_a_model_written_for_the_first_release_gets_the_frame_with_its_prompt(make_heir, tmp_path) -> None:
-    class Older(make_heir):
-        def generate(self, prompts, seeds, frames):
-            return super().generate(prompts, seeds, frames, [prompt.image for prompt in prompts])
-
-    paths = run_suite(
-        Request(SUITE, [make_heir("heir"), Older("older")], tmp_path, limit=1, batch_size=1, quiet=True, reports=False)
-    )
-    assert len({schema.load(path).metric("fidelity").value for path in paths}) == 1
-
-
 def test_another_first_frame_is_another_sample(make_heir, tmp_path) -> None:
     run_suite(Request(SUITE, [make_heir()], tmp_path, limit=3, quiet=True, reports=False))
     before = read_manifest(tmp_path / "renderer" / "manifest.jsonl")
