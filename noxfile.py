@@ -396,7 +396,7 @@ def site(session: nox.Session) -> None:
     """The website of the documentation with the live page, site/live/. It needs npm, for onnxruntime-web.
 
     The first time it trains a student with each of three methods, which takes 20 minutes. Then
-    `python -m http.server --directory site` shows it.
+    `python -m http.server --bind 127.0.0.1 --directory site` shows it.
     """
     install(session)
     session.install("-c", "constraints.txt", "mkdocs", "mkdocstrings-python", "ruff")  # ruff breaks long signatures

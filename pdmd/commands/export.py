@@ -13,10 +13,11 @@ from pdmd.errors import MissingModuleError, UserError, visible
 
 
 def export(
+    context: typer.Context,
     model: Annotated[
         str,
         typer.Argument(
-            metavar="RUN", help="The student to export: the folder of a run, of a checkpoint or of a student."
+            metavar="RUN", help="The student to export: the folder of a finished run, a checkpoint or a student."
         ),
     ],
     to: Annotated[Path, typer.Argument(metavar="DIR", help="The new folder to write.")],
@@ -92,4 +93,6 @@ def export(
         identities = [measured.made.model.stored for measured in results]
         index = find_measured(source, path, identities)
         tables.append(table([results[index]]))
-    print(visible(export_student(source, to, format, tables, compute)))
+    origin_of_format = context.get_parameter_source("format")
+    format_is_stated = origin_of_format is not None and origin_of_format.name != "DEFAULT"
+    print(visible(export_student(source, to, format, tables, compute, format_is_stated)))

@@ -20,14 +20,14 @@ from typing import TYPE_CHECKING, Any
 
 from pdmd.errors import UserError, check_known
 from pdmd.io.checksums import write_sums
-from pdmd.io.files import check_place, whole_folder
+from pdmd.io.files import check_place, remove_abandoned_parts, whole_folder
 from pdmd.memory.machine import GB, disk_room
 from pdmd.teachers import PIPELINE, UNCONDITIONAL, Compute
 from pdmd.teachers.sources.model_files import CARD
 from pdmd.teachers.sources.model_source import ModelSource, find_model
 from pdmd.teachers.sources.name_checks import check_name
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder
-from pdmd.teachers.sources.run_layout import STUDENT
+from pdmd.teachers.sources.run_layout import CHECKPOINT_NAME, CHECKPOINTS, STUDENT, names_checkpoint
 from pdmd.teachers.sources.sampling import EULER
 from pdmd.train.students.trained import find_trained
 
@@ -43,6 +43,7 @@ def export(
     form: str = "diffusers",
     tables: Sequence[str] = (),
     compute: Compute | None = None,
+    format_is_stated: bool = True,
 ) -> Path:
     """Write a run's student into the new folder `to`, in one of the FORMATS, and return that folder.
 
@@ -51,24 +52,27 @@ def export(
     the memory and disk space that the export needs are logged.
 
     Raises UserError if `model` is not a student that can be exported, if LoRA files are requested for a fully
-    fine-tuned student, or if the disk is too small.
+    fine-tuned student, or if the disk is too small. Unless the format is stated, it also refuses a pipeline of which
+    diffusers would load only some experts.
     """
     compute = compute or Compute()
+    check(model if isinstance(model, str) else model.name, to, form)
     source = find_trained(model, compute.device, find_model) if isinstance(model, str) else model
-    check(source.name, to, form)
+    remove_abandoned_parts(to)
     if form == "onnx":
         _export_onnx(source, to, compute)
     else:
-        _export_weights(source, to, form, tables, compute)
+        _write(_prepare(source, form, compute, format_is_stated), to, tables)
     return to
 
 
 def check(spec: str, to: Path, form: str) -> None:
     """Check a request to export the model named `spec` in the format `form`, without loading torch.
 
-    Raises UserError for an unknown model or format, and if the folder `to` exists already.
+    Raises UserError for an unknown model or format, for an unfinished run, and if the folder `to` exists already.
     """
     check_name(spec)
+    _check_is_finished(spec)
     check_known(f"--format {form}", form, FORMATS)
     if form == "onnx" and not find_spec("onnxscript"):
         raise UserError("--format onnx needs onnxscript: pip install onnxscript")
@@ -77,13 +81,30 @@ def check(spec: str, to: Path, form: str) -> None:
     check_place("DIR", to, folder=True)
 
 
-def _export_weights(source: ModelSource, to: Path, form: str, tables: Sequence[str], compute: Compute) -> None:
-    """Write a student as a diffusers pipeline or as LoRA files, with `tables` in its model card and with checksums."""
+def _check_is_finished(name: str) -> None:
+    """Raise UserError for a run that has only checkpoints. Its later experts may not have been trained at all."""
+    path = Path(name)
+    if not names_checkpoint(name) or CHECKPOINT_NAME.fullmatch(path.name):
+        return
+    folder = path if path.absolute().name == CHECKPOINTS else path / CHECKPOINTS
+    newest = max(entry for entry in folder.glob("step-*") if CHECKPOINT_NAME.fullmatch(entry.name))
+    raise UserError(
+        f"{name} is not a finished student; finish the run with pdmd train --resume, or name the checkpoint to export, "
+        f"such as {newest}"
+    )
+
+
+def _prepare(source: ModelSource, form: str, compute: Compute, format_is_stated: bool) -> Export:
+    """Prepare the export of a student as a diffusers pipeline or as LoRA files."""
     if not source.student:
         raise UserError(f"{source.name} is a teacher; export takes a run, a checkpoint or a student's folder")
     if source.kind not in EXPORTS:
         raise not_a_pipeline(source.name)
-    job = EXPORTS[source.kind](source, form, compute)
+    return EXPORTS[source.kind](source, form, compute, format_is_stated)
+
+
+def _write(job: Export, to: Path, tables: Sequence[str]) -> None:
+    """Write a prepared export, with `tables` in its model card and with checksums."""
     _check_needs(job, to)
     try:
         with whole_folder(to) as folder:
@@ -113,7 +134,7 @@ def _export_onnx(source: ModelSource, to: Path, compute: Compute) -> None:
         write_sums(folder)
 
 
-def _prepare_unet(source: ModelSource, form: str, compute: Compute) -> Export:
+def _prepare_unet(source: ModelSource, form: str, compute: Compute, format_is_stated: bool) -> Export:
     """Prepare the export of an unconditional U-Net's student, which can only be copied as it is."""
     if form == "lora" or compute.dtype != "float32":
         raise UserError(
@@ -121,10 +142,10 @@ def _prepare_unet(source: ModelSource, form: str, compute: Compute) -> Export:
         )
     from pdmd.export.pipeline import as_copy
 
-    return as_copy(source.downloaded())
+    return as_copy(source.downloaded(), format_is_stated)
 
 
-def _prepare_pipeline(source: ModelSource, form: str, compute: Compute) -> Export:
+def _prepare_pipeline(source: ModelSource, form: str, compute: Compute, format_is_stated: bool) -> Export:
     """Prepare the export of a student that takes prompts, as LoRA files or as a whole pipeline."""
     if form == "lora" and not (source.student and source.student.lora):
         raise UserError(
@@ -134,7 +155,7 @@ def _prepare_pipeline(source: ModelSource, form: str, compute: Compute) -> Expor
     from pdmd.export.lora import as_lora
     from pdmd.export.pipeline import as_pipeline
 
-    return as_lora(source) if form == "lora" else as_pipeline(source, compute)
+    return as_lora(source) if form == "lora" else as_pipeline(source, compute, format_is_stated)
 
 
 #: The function that prepares the export, for each kind of student.

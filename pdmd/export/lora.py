@@ -11,6 +11,8 @@ from pdmd.export.caveats import announce_lora
 from pdmd.export.stored import Export, base_of, read_changes
 from pdmd.teachers.sources.model_files import read_student
 from pdmd.teachers.sources.model_source import ModelSource
+from pdmd.teachers.sources.moved_files import remember_teacher
+from pdmd.teachers.students.model_card import public_name
 from pdmd.teachers.students.pipeline_students import save_lora
 
 #: Each LoRA file is written up to this many times, with the layer names of different programs.
@@ -18,7 +20,7 @@ COPIES = 4
 
 
 def as_lora(source: ModelSource) -> Export:
-    """Prepare the export of a student's LoRA files, and warn about programs that will not be able to use them.
+    """Prepare the export of a student's LoRA files, and name the programs that will not be able to use them.
 
     Usually only the base model's configuration files are needed. If the base has moved and the user has said where to,
     its weights are checked too, to verify that it is the same model. Raises UserError if the base is gone.
@@ -33,7 +35,8 @@ def as_lora(source: ModelSource) -> Export:
     announce_lora(base, student)
 
     def write(to: Path) -> None:
-        save_lora(base, changes, base_indices, student, to)
+        save_lora(base, public_name(base.spec), changes, base_indices, student, to)
+        remember_teacher(student.teacher, base.spec)
         _write_for_peft(to)
 
     file_bytes = sum(file.stat().st_size for file in files)

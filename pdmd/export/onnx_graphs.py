@@ -93,6 +93,8 @@ def write_shared(model: Sampler, folder: Path) -> None:
 
 def save(module: nn.Module, inputs: Mapping[str, Tensor], path: Path) -> None:
     """Write a module as an ONNX graph. `inputs` has an example of each input by name, which fixes its shape."""
+    from onnxscript.ir.passes.common import ClearMetadataAndDocStringPass
+
     logging.getLogger("onnxscript").setLevel(logging.ERROR)  # it warns about every operation that it cannot optimise
     with torch.no_grad(), warnings.catch_warnings():
         warnings.simplefilter("ignore")  # torch warns about its own code
@@ -101,6 +103,7 @@ def save(module: nn.Module, inputs: Mapping[str, Tensor], path: Path) -> None:
             output_names=["out"],
         )  # fmt: skip
     assert program
+    ClearMetadataAndDocStringPass()(program.model)  # each node has a stack trace, with the paths of this machine
     program.save(path)
 
 

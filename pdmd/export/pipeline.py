@@ -24,7 +24,7 @@ from safetensors.torch import save_file
 from torch import Tensor
 
 from pdmd.errors import UserError, first_line, out_of_memory
-from pdmd.export.caveats import announce_pipeline, announce_unet
+from pdmd.export.caveats import check_pipeline, check_unet
 from pdmd.export.stored import READ_ERRORS, Export, base_of, read_change, read_changes, without_weights
 from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.interface import Compute
@@ -32,22 +32,24 @@ from pdmd.teachers.load_pipeline import empty_network
 from pdmd.teachers.runtime.lora import in_dtype, round_merged_weight, with_change
 from pdmd.teachers.runtime.reading import load_network
 from pdmd.teachers.sources.headers import scales_in, tensor_files
-from pdmd.teachers.sources.model_files import CARD, MERGED, STUDENT_FILE
+from pdmd.teachers.sources.model_files import CARD, MERGED
 from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.pipeline_folder import chosen_weights
 from pdmd.teachers.sources.quantised import read_weight
 from pdmd.teachers.students.pipeline_students import save_pipeline
+from pdmd.teachers.students.publishing import clean_configurations, without_teachers_path
 
 #: diffusers' file name pattern for the shards of a network, and the largest size of a shard in bytes.
 SHARD_PATTERN = SAFETENSORS_WEIGHTS_NAME.replace(".", "{suffix}.")
 MAX_SHARD_BYTES = 5 * 10**9
 
 
-def as_pipeline(source: ModelSource, compute: Compute) -> Export:
+def as_pipeline(source: ModelSource, compute: Compute, format_is_stated: bool = True) -> Export:
     """Prepare the export of a student as a pipeline folder.
 
     `compute` gives the dtype of the weights, and the device on which adapters are merged. Raises UserError if the
-    student's base model is gone or has changed.
+    student's base model is gone or has changed, and if diffusers would not load all experts of a format that the user
+    has not stated.
     """
     student = source.student
     assert student
@@ -72,7 +74,7 @@ def as_pipeline(source: ModelSource, compute: Compute) -> Export:
     if student.lora:
         read_changes(source, teacher)  # they decide whether LoRA files would work where a pipeline does not
         student = replace(student, teacher=student.teacher | {MERGED: True})  # the new weights have a LoRA merged in
-    announce_pipeline(teacher, student, compute.dtype)
+    check_pipeline(teacher, student, format_is_stated)
 
     def save_expert(k: int, to: Path) -> None:
         experts[k].save(compute, to)
@@ -87,19 +89,22 @@ def _folder_bytes(folder: Path) -> int:
     return sum(file.stat().st_size for file in folder.glob("*"))
 
 
-def as_copy(source: ModelSource) -> Export:
+def as_copy(source: ModelSource, format_is_stated: bool) -> Export:
     """Prepare the export of an unconditional U-Net's student. Its folder is a pipeline already, so it is copied."""
-    assert source.student
-    announce_unet(source.student)
+    student = source.student
+    assert student
+    check_unet(student, format_is_stated)
     folder = source.folder
     files_of_parts = folder.glob("[!.]*/[!.]*")  # whatever is in a subfolder, unless it is hidden
-    files = [folder / "model_index.json", folder / STUDENT_FILE, *folder.glob(CARD), *files_of_parts]
+    files = [folder / "model_index.json", *folder.glob(CARD), *files_of_parts]
 
     def write(to: Path) -> None:
         for file in files:
             copy = to / file.relative_to(folder)
             copy.parent.mkdir(exist_ok=True)
             shutil.copyfile(file, copy)
+        clean_configurations(to)
+        without_teachers_path(student).write(to)
 
     return Export(write, 0, sum(file.stat().st_size for file in files))
 

@@ -9,6 +9,7 @@ folder, atomic writes, and reading of text, JSON and TOML.
 
 from __future__ import annotations
 
+import atexit
 import contextlib
 import errno
 import hashlib
@@ -312,7 +313,8 @@ def whole_folder(path: Path) -> Iterator[Path]:
     shutil.rmtree(part, ignore_errors=True)
     try:
         part.mkdir(parents=True)
-        yield part
+        with _in_use(part):
+            yield part
         for file in part.rglob("*"):
             if file.is_file() and not file.is_symlink():
                 _set_mode(file, part.stat().st_mode)
@@ -321,6 +323,36 @@ def whole_folder(path: Path) -> Iterator[Path]:
         part.rename(path)
     finally:
         shutil.rmtree(part, ignore_errors=True)
+
+
+def remove_abandoned_parts(path: Path) -> None:
+    """Delete the half-written folders that killed processes have left in place of `path`."""
+    prefix, _, _ = temporary_path(path).name.partition(".part")
+    for part in path.parent.glob(f"{prefix}.part[0-9]*"):
+        if part.is_dir() and not is_locked(part):
+            shutil.rmtree(part, ignore_errors=True)
+
+
+def folder_until_exit(prefix: str) -> Path:
+    """Return a new temporary folder, which is deleted when the process exits. Also deletes the folders with this prefix
+    that killed processes have left."""
+    for lock_file in Path(tempfile.gettempdir()).glob(f"{prefix}*/{LOCK}"):
+        has_content = len(list(lock_file.parent.glob("*"))) > 1  # a new folder may not be locked yet
+        if has_content and not is_locked(lock_file.parent):
+            shutil.rmtree(lock_file.parent, ignore_errors=True)
+    folder = Path(tempfile.mkdtemp(prefix=prefix))
+    atexit.register(shutil.rmtree, folder, ignore_errors=True)
+    atexit.register(lock_folder(folder).close)
+    return folder
+
+
+@contextlib.contextmanager
+def _in_use(folder: Path) -> Iterator[None]:
+    """Hold a folder's lock in this block, and leave no lock file."""
+    with (folder / LOCK).open("ab") as lock:
+        _try_lock(lock)
+        yield
+    (folder / LOCK).unlink()
 
 
 def is_pointer(path: Path) -> bool:

@@ -25,7 +25,7 @@ NOT_RUN = {
     "pip install nox && nox -s tests": "it runs these tests",
     "python examples/phased_dmd.py": "tests/docs/test_examples.py runs it at full length",
     "pip install nox && nox -s site": "it needs npm, and trains for 20 minutes; the workflow docs.yml runs it",
-    "python -m http.server --directory site": "it only serves the site; tests/docs/test_live.py tests the page",
+    "python -m http.server --bind 127.0.0.1 --directory site": "tests/docs/test_live.py tests the page that it serves",
     "pdmd train --resume --processes 8 --teacher wan2.1-1.3b --device cuda --out runs/job &": (
         "tests/train/test_scheduler.py runs its whole script"
     ),

@@ -27,6 +27,7 @@ from pdmd.export.formats import export
 from pdmd.export.lora import as_lora
 from pdmd.export.pipeline import as_pipeline
 from pdmd.flow import shift_time, time_grid
+from pdmd.io.files import lock_folder, temporary_path
 from pdmd.sample import load_model, noise
 from pdmd.teachers import Compute
 from pdmd.teachers.load import load_teacher
@@ -452,3 +453,21 @@ def test_only_text_to_video_wan_becomes_graphs(tmp_path):
     with pytest.raises(UserError, match="text-to-video Wan"):
         export("sprites-i2v", tmp_path / "graphs", "onnx")
     assert not list(tmp_path.iterdir())
+
+
+def test_an_export_removes_what_a_killed_one_has_left_but_not_the_work_of_a_living_one(student, tmp_path):
+    ours = temporary_path(tmp_path / "out")
+    abandoned, in_use = (ours.with_suffix(f".part{process}") for process in (10**8, 10**8 + 1))
+    shutil.copytree(student("wan2.1", 1), abandoned)
+    with lock_folder(in_use):
+        export(str(student("wan2.1", 1)), tmp_path / "out", "lora")
+    assert set(tmp_path.iterdir()) == {in_use, tmp_path / "out"}
+    assert not list(tmp_path.glob("out/.*"))
+
+
+def test_a_pipeline_that_would_lose_experts_needs_its_format_stated(student, cli, capfd):
+    folder = student("wan2.1", 3)
+    assert cli("export", folder, "out") == 2
+    assert "add --format lora for files that work in diffusers, or --format diffusers" in capfd.readouterr().err
+    assert cli("export", folder, "out", "--format=diffusers") == 0
+    assert "warning" not in capfd.readouterr().err

@@ -38,6 +38,7 @@ class Hub(ThreadingHTTPServer):
         self.commits: dict[str, dict[str, bytes]] = {}
         self.main: dict[str, str] = {}
         self.requests: list[str] = []
+        self.authorisations: set[str | None] = set()
         self.faults: dict[str, int | str | list[int | str]] = {}
         self.refusal_headers: dict[str, str] = {}
         self.mirror = False
@@ -59,6 +60,7 @@ class Handler(BaseHTTPRequestHandler):
         hub, path = self.server, unquote(self.path.partition("?")[0])
         request = f"{self.command} {path}"
         hub.requests.append(request)
+        hub.authorisations.add(self.headers.get("Authorization"))
         self.fault = next((fault for pattern, fault in hub.faults.items() if re.search(pattern, request)), None)
         if isinstance(self.fault, list):
             self.fault = self.fault.pop(0) if self.fault else None

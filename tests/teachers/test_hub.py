@@ -285,3 +285,17 @@ def test_half_of_a_metrics_network_does_not_count_as_fetched(hub, tmp_path) -> N
     assert weights.find("qwen_vl", {}) is None
     hub.faults = {}
     assert weights.fetch_missing(["qwen_vl"], {}) == {"qwen_vl": weights.find("qwen_vl", {})}
+
+
+@pytest.mark.parametrize(("setting", "expected"), [(None, None), ("0", "Bearer hf_secret")])
+@pytest.mark.parametrize("lists_files", [True, False])
+def test_a_mirror_gets_the_token_only_on_request(hub, wan_folder, monkeypatch, lists_files, setting, expected) -> None:
+    monkeypatch.setenv("HF_TOKEN", "hf_secret")
+    monkeypatch.setattr(constants, "HF_HUB_DISABLE_IMPLICIT_TOKEN", False)
+    monkeypatch.delenv("HF_HUB_DISABLE_IMPLICIT_TOKEN", raising=False)
+    if setting:
+        monkeypatch.setenv("HF_HUB_DISABLE_IMPLICIT_TOKEN", setting)
+    hub.publish(MODEL, wan_folder)
+    hub.faults = {} if lists_files else {"/api/": 404}
+    small_files(MODEL)
+    assert hub.authorisations == {expected}

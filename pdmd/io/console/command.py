@@ -5,7 +5,7 @@ streams. A command that raises an error or is stopped exits with these codes:
 
     2    the user can do something about the error: bad input, an error of the operating system, or too little memory
     3    a defect in pdmd, for which the traceback is printed too
-    130  Ctrl-C or SIGTERM
+    130  Ctrl-C, SIGTERM or a closed terminal
 """
 
 from __future__ import annotations
@@ -29,6 +29,7 @@ from pdmd.io.console.once import one_command
 from pdmd.io.files import with_home
 from pdmd.io.libraries.installed import is_before
 from pdmd.io.libraries.requirements import missing_module
+from pdmd.io.network.mirror import HUB, NO_TOKEN, is_mirror
 from pdmd.version import __version__
 
 if TYPE_CHECKING:
@@ -64,6 +65,9 @@ def run_command(command: Callable[[], object]) -> None:
     if not is_under_torchrun:
         for number in signal.SIGINT, signal.SIGTERM:
             previous_handlers[number] = signal.signal(number, stop)
+        hangup = getattr(signal, "SIGHUP", None)  # Windows has none, and nohup ignores it
+        if hangup and signal.getsignal(hangup) == signal.SIG_DFL:
+            previous_handlers[hangup] = signal.signal(hangup, stop)
     try:
         with one_command():
             command()
@@ -132,6 +136,8 @@ def _set_library_variables() -> None:
     # From 5.25 on, transformers installs the package `kernels`, which runs code from the hub without asking.
     if not is_before("transformers", "5.25"):
         os.environ.setdefault("USE_HUB_KERNELS", "NO")
+    if is_mirror(os.environ.get("HF_ENDPOINT", HUB)):  # for what libraries download themselves, such as kernels
+        os.environ.setdefault(NO_TOKEN, "1")
     if not sys.stderr.isatty():
         os.environ.setdefault("HF_HUB_DISABLE_PROGRESS_BARS", "1")  # they write control characters into a log
 

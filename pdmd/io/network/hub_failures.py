@@ -17,10 +17,11 @@ from urllib.parse import urlsplit
 from pdmd.errors import causes, first_line
 from pdmd.io.libraries.differences import has_answer, hub_uses_requests, server_message
 from pdmd.io.network.file_formats import FILTER_ADVICE
+from pdmd.io.network.mirror import NO_TOKEN, token_argument
 from pdmd.io.network.proxies import HTTPX, REQUESTS, Client, proxy_fault, setup_fault
 from pdmd.io.network.retries import is_transient
 
-NOT_FOUND = 404
+UNAUTHORISED, NOT_FOUND = 401, 404
 #: An address in an error's text. The group leaves out the path and the query, which may have a signature.
 URL_IN_TEXT = re.compile(r"(https?://[^/\s)\"']+)[^\s)\"']*")
 
@@ -83,16 +84,20 @@ def _reason_in_answer(repository: str, error: Any) -> tuple[str, int | None]:
     """Return the reason and the status for an HTTP error that holds the hub's response."""
     from huggingface_hub import constants, errors
 
+    log_in = "log in: hf auth login"
+    if token_argument() is False:
+        log_in = f"set {NO_TOKEN}=0 so that the mirror gets your token, and {log_in}"
     if isinstance(error, errors.GatedRepoError):
-        return f"it is gated; accept its terms at {constants.ENDPOINT}/{repository}, then log in: hf auth login", None
+        return f"it is gated; accept its terms at {constants.ENDPOINT}/{repository}, then {log_in}", None
     if isinstance(error, errors.RepositoryNotFoundError):
-        return "there is no such folder, and no public model on the hub; for a private one, log in: hf auth login", None
+        return f"there is no such folder, and no public model on the hub; for a private one, {log_in}", None
     if isinstance(error, errors.RevisionNotFoundError):
         return "the hub has no such branch, tag or commit", NOT_FOUND
     status = error.response.status_code
     url = _failed_url(error)
     fault = proxy_fault(error, url, _client())
-    return fault or f"{_server_at(url)} answered {status} ({server_message(error)[:200]})", status
+    advice = f"; {log_in}" if status == UNAUTHORISED else ""
+    return fault or f"{_server_at(url)} answered {status} ({server_message(error)[:200]}){advice}", status
 
 
 def _reason_without_answer(error: Exception, cache_variable: str) -> str:

@@ -60,7 +60,7 @@ from pdmd.teachers.sources.model_files import (
     read_student,
     recorded_overrides,
 )
-from pdmd.teachers.sources.moved_files import relocated, teacher_places_in_run
+from pdmd.teachers.sources.moved_files import relocated, teacher_places_in_run, teacher_places_of_export
 from pdmd.teachers.sources.name_checks import check_name, check_sampled, full_name
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder, read_table
 from pdmd.teachers.sources.public_students import lora_by_hub_id, needs_few_steps
@@ -318,25 +318,32 @@ class ModelSource:
         assert self.student.lora
         if self.spec in self.needed_by:
             raise UserError(f"{self.folder / STUDENT_FILE} is damaged: the student is its own base")
-        name = self._place_of_base(relocated(self.student.lora.base, self.folder))
-        base = find_teacher(name, self.student.teacher, self.name, self.moved_teacher)
+        base = find_teacher(self.place_of_base, self.student.teacher, self.name, self.moved_teacher)
         return replace(base, needed_by=(*self.needed_by, self.spec))
 
-    def _place_of_base(self, recorded: str) -> str:
-        """Return the name of a LoRA student's base, which is usually the name `recorded` in its student.json.
+    @property
+    def place_of_base(self) -> str:
+        """The name that finds a LoRA student's base, which is usually the name in its student.json.
 
-        A student.json can be out of date. Say that the base has moved from /old to /new, and the user has resumed the
-        run with `--teacher /new`. The run, which is the folder above the student, then records /new, while the student
-        may still record /old. So both places are tried, the student's first, and the one with the right weights wins.
+        An export has only the name of a local base's folder. And a student.json can be out of date: if the base has
+        moved from /old to /new and the run was resumed with `--teacher /new`, only the run records /new. So each likely
+        place is tried, and the first with the right weights wins.
         """
         assert self.student
-        places_in_run = teacher_places_in_run(self.folder.parent)
-        # A place is a hub id or a path.
-        run_agrees = all(recorded in (hub.split(place)[0], os.path.realpath(place)) for place in places_in_run)
-        if run_agrees:
-            return recorded
-        for name in recorded, *places_in_run:
-            if model := _local_model_with_weights(self.student.teacher, name):
+        assert self.student.lora
+        teacher = self.student.teacher
+        recorded = relocated(self.student.lora.base, self.folder)
+        other_places = []
+        for place in teacher_places_in_run(self.folder.parent):  # a hub id or a path
+            if recorded not in (hub.split(place)[0], os.path.realpath(place)):
+                other_places.append(place)
+        is_only_a_name = not (os.path.isabs(recorded) or recorded in SHIPPED or teacher.get(PIN))
+        if is_only_a_name:
+            places = [*teacher_places_of_export(recorded, teacher, self.folder), recorded, *other_places]
+        else:
+            places = [recorded, *other_places] if other_places else []
+        for name in places:
+            if model := _local_model_with_weights(teacher, name):
                 return model.name
         return recorded
 

@@ -2,18 +2,23 @@
 
 A run's config.json and a LoRA student's student.json hold paths, such as that of the teacher. Those paths may no longer
 work when the run is resumed or the student is loaded: from another directory, or on another machine.
+
+An export gets published, so it has only its teacher's name and checksum. pdmd's cache remembers where that teacher is.
 """
 
 from __future__ import annotations
 
 import os
 from collections.abc import Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from pdmd.io.files import parse_json
+from pdmd.errors import UserError
+from pdmd.io.checksums import json_sha256
+from pdmd.io.files import cache_folder, parse_json, read_cached, write_cached
 from pdmd.io.network.hub import HUB_ID
-from pdmd.teachers.interface import EMBEDDED
+from pdmd.teachers.interface import CONFIGURATION, EMBEDDED
 
 #: The key of a run's config.json that lists where its teacher was before (run_record/recorded_teacher.py).
 EARLIER_PLACES = "earlier_places"
@@ -73,3 +78,22 @@ def teacher_places_in_run(run: Path) -> list[str]:
         return [path_from_here(place, Path(content.get("started_in", "")), run) for place in places]
     except (OSError, ValueError, KeyError, TypeError, AttributeError):
         return []
+
+
+def remember_teacher(recorded: Mapping[str, Any], place: str) -> None:
+    """Note in the cache where the teacher is that a student has `recorded`, if its `place` is a path."""
+    if os.path.isabs(place):
+        with suppress(UserError, OSError):  # without the note, the user is asked for --teacher
+            write_cached(_note_of(recorded), os.fsencode(place))
+
+
+def teacher_places_of_export(name: str, recorded: Mapping[str, Any], export: Path) -> list[str]:
+    """Return where the teacher of an export may be: where it was at the export, or beside the export's folder."""
+    places = []
+    with suppress(UserError, OSError):
+        places.append(os.fsdecode(read_cached(_note_of(recorded))))
+    return [*places, str(export.absolute().parent / name)]
+
+
+def _note_of(recorded: Mapping[str, Any]) -> Path:
+    return cache_folder("teachers") / json_sha256([recorded.get("sha256"), recorded.get(CONFIGURATION)])

@@ -5,6 +5,7 @@ pipeline_start.py     initialises a new student of a pipeline from another model
 ddpm_students.py      saves, loads and initialises students of unconditional U-Nets
 module_students.py    does the same for the students of a user's own nn.Module
 model_card.py         writes the folder's README.md
+publishing.py         keeps the user's paths and tokens out of the folder
 other_programs.py     the files and instructions with which diffusers, ComfyUI and LightX2V run a LoRA student
 comfyui.py            builds ComfyUI's workflow, and names the files from which it loads the student's base
 """

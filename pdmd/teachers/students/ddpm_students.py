@@ -31,7 +31,8 @@ from pdmd.teachers.interface import Compute, Teacher
 from pdmd.teachers.sources.licence import licence_in
 from pdmd.teachers.sources.model_files import CARD, StudentFile, pin_record
 from pdmd.teachers.sources.model_source import ModelSource
-from pdmd.teachers.students.model_card import public_name, remove_private_path, unconditional_card
+from pdmd.teachers.students.model_card import public_name, unconditional_card
+from pdmd.teachers.students.publishing import clean_configurations
 
 
 def save(
@@ -53,7 +54,7 @@ def save(
         retime(unet, trained_at, scheduler.timesteps.float())
         if with_weights:
             unet.save_pretrained(to / name)
-            remove_private_path(to / name / "config.json")
+    clean_configurations(to)
     _write_index(to)
 
     # student.json gets the noise levels at which the saved scheduler samples.

@@ -3,8 +3,6 @@
 `card` joins two of the templates below, HEAD and the instructions for the way in which the student is stored, and fills
 in their fields. "Experts" are the student's networks, and the "stock pipeline" is diffusers' unmodified class. The
 student's "base" is the model that it was distilled from, which the argument `teacher` describes.
-
-Students get published, so this file also has the functions that keep the user's private paths out of their files.
 """
 
 from __future__ import annotations
@@ -19,7 +17,6 @@ import numpy as np
 
 from pdmd.errors import visible
 from pdmd.flow import shift_of, time_grid
-from pdmd.io.files import parse_json
 from pdmd.io.network.hub import HUB_ID
 from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.optional_inputs import empty_inputs
@@ -33,8 +30,6 @@ from pdmd.teachers.sources.run_layout import STUDENT
 #: The version of diffusers that the card's code needs. It is the first whose pipelines take the argument `dtype`.
 #: Versions before 0.39 also sample Z-Image at other noise levels.
 DIFFUSERS = "0.40"
-#: The keys under which diffusers and transformers record the folder that a part was loaded from.
-PATHS = {"_name_or_path", "name_or_path"}
 
 #: The beginning of the card for a pipeline's student. PIPELINE, MANY_EXPERTS or LORA follows it. `card` fills in the
 #: fields in braces. Words in capitals, such as FOLDER, stay for the reader to replace, and {words} explains them.
@@ -75,8 +70,8 @@ In pdmd, add `--lora FILE`. In diffusers, run these lines before you call the pi
 {code}
 """
 ROUNDING = """
-These weights are float32. Loading them in bfloat16 can round away much of the student's small changes. So either load
-them in float32, or use the folder that `pdmd export FOLDER DIR --dtype bfloat16` writes, which preserves the changes.
+The code loads float32, because a cast to bfloat16 can round away much of the student's small changes. To run it in
+bfloat16, use the folder that `pdmd export FOLDER DIR --dtype bfloat16` writes, which preserves the changes.
 """
 MANY_EXPERTS = """## Load it
 
@@ -147,7 +142,7 @@ SHIPPED_BASE = (
     "These LoRA files fit `{}`, which ships with pdmd, and no other model. BASE is the folder `pdmd/sprites/{}`."
 )
 ELSEWHERE = """**These LoRA files need the model that they were trained on**, called `{}`, here BASE.
-Publish it too, or say where it is. If it has moved since the training, name its folder with `--teacher` in pdmd's
+Publish it too, or say where it is. Unless it lies beside this folder, name its folder with `--teacher` in pdmd's
 commands, or with `pdmd.load_student(FOLDER, teacher=BASE)` in Python."""
 
 
@@ -160,6 +155,7 @@ def card(teacher: PipelineTeacher, student: StudentFile, kind: str, programs: st
     - "beside": as such a folder, but with more experts than the stock pipeline can load, so that only pdmd runs it;
     - "lora": as LoRA files. `programs` is then Markdown on how to load them in other software, such as ComfyUI.
     """
+    needs_float32 = dtype == "float32" and bool(student.teacher.get(MERGED))
     fields = {
         **_base_fields(student),
         **_schedule_fields(student),
@@ -172,7 +168,8 @@ def card(teacher: PipelineTeacher, student: StudentFile, kind: str, programs: st
         "diffsynth": DIFFSYNTH if teacher.lora_formats else "",
         "programs": programs,
         "further_lora": further_lora_section(teacher, student.expert_count) if kind == "pipeline" else "",
-        "rounding": ROUNDING if loses_lora_in_bfloat16(student, dtype) else "",
+        "dtype": "torch.float32" if needs_float32 else teacher.stock_dtype,
+        "rounding": ROUNDING if needs_float32 else "",
     }
     usage = {"pipeline": PIPELINE, "beside": MANY_EXPERTS, "lora": LORA}[kind]
     return (HEAD + usage).format(**fields)
@@ -251,7 +248,6 @@ def _code_fields(teacher: PipelineTeacher, student: StudentFile) -> dict[str, st
         "images": ", images=[IMAGE]" if teacher.first_frames else "",
         "saved": "\n    ".join(saving_code(teacher, f"{inputs}, {arguments}")),
         "pipeline": teacher.pipeline_class.__name__,
-        "dtype": teacher.stock_dtype,
         "diffusers": DIFFUSERS,
         "install": pip_command(teacher),
     }
@@ -319,14 +315,6 @@ def stated_name(teacher: Mapping[str, Any]) -> str:
     return visible(teacher.get("name") or public_name(f"/{teacher.get('path')}"))
 
 
-def remove_private_path(config: Path) -> None:
-    """Rewrite a part's configuration file without the path that the part was loaded from."""
-    content = parse_json(config.read_bytes(), allow_infinity=True)
-    if PATHS & content.keys():
-        public = {key: value for key, value in content.items() if key not in PATHS}
-        config.write_text(json.dumps(public, indent=2) + "\n")
-
-
 # Pieces of the card's instructions, which other_programs.py uses too
 
 
@@ -334,11 +322,6 @@ def holds_all_experts(teacher: PipelineTeacher, student: StudentFile) -> bool:
     """Return whether the stock pipeline has a place for each of the student's experts."""
     parts = teacher.student_parts([teacher.experts[0]] * student.expert_count, student.bounds)
     return all(parts.get(name) is not None for name in teacher.expert_names(student.expert_count))
-
-
-def loses_lora_in_bfloat16(student: StudentFile, dtype: str) -> bool:
-    """Return whether weights stored in `dtype` hold a LoRA, much of which rounding to the nearest bfloat16 can undo."""
-    return dtype == "float32" and bool(student.teacher.get(MERGED))
 
 
 def saving_code(teacher: PipelineTeacher, arguments: str) -> list[str]:

@@ -30,7 +30,6 @@ from torch import Tensor, nn
 
 from pdmd.errors import UserError, explained, warn_once
 from pdmd.flow import shift_of
-from pdmd.io.files import identity_without_path
 from pdmd.teachers.adapters.fine_tune import merge_file
 from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.interface import CONFIGURATION, Lora
@@ -47,8 +46,9 @@ from pdmd.teachers.sources.model_files import (
     pin_record,
 )
 from pdmd.teachers.sources.pipeline_folder import SMALL_SUFFIXES, PipelineFolder, variant_of
-from pdmd.teachers.students.model_card import card, holds_all_experts, public_name, remove_private_path, stated_name
+from pdmd.teachers.students.model_card import card, holds_all_experts, public_name, stated_name
 from pdmd.teachers.students.other_programs import SCALED, other_programs
+from pdmd.teachers.students.publishing import clean_configurations, copy_weights_file, without_teachers_path
 
 #: Splits a key of a LoRA file for diffusers into the pipeline's part, and the tensor's name in that part.
 DIFFUSERS_KEY = re.compile(r"(?:(transformer|unet|text_encoder(?:_\d)?)\.)?(.*)", re.DOTALL)
@@ -75,7 +75,7 @@ def save(
             _change_of_base(teacher, net, transformer)
             for net, transformer in zip(experts, transformer_of_expert, strict=True)
         ]
-        save_lora(teacher, changes, transformer_of_expert, student, to, with_weights)
+        save_lora(teacher, teacher.spec, changes, transformer_of_expert, student, to, with_weights)
     else:
 
         def save_expert(k: int, folder: Path) -> None:
@@ -116,12 +116,6 @@ def _has_scaled_weights(teacher: PipelineTeacher) -> bool:
     return has_scales(file for file in files if file.is_file())
 
 
-def _without_private_path(student: StudentFile) -> StudentFile:
-    """Return the student's description with its teacher's name in place of the teacher's path."""
-    teacher = identity_without_path(student.teacher) | {"name": stated_name(student.teacher)}
-    return StudentFile(student.grid, student.experts, teacher, changes=student.changes)
-
-
 def save_pipeline(
     teacher: PipelineTeacher,
     experts: Sequence[Any],
@@ -137,7 +131,7 @@ def save_pipeline(
     diffusers' pipeline ignores the experts that it has no slot for. A text encoder that a LoRA has changed is written
     in `dtype`. All other parts are copied from the teacher's folder, in their original precision.
     """
-    student = _without_private_path(student)
+    student = without_teachers_path(student)
     expert_names = teacher.expert_names(len(experts))
     # The entries of model_index.json in which the student differs from its teacher. A value is a part, None for an
     # empty slot, or a plain option such as `boundary_ratio`.
@@ -152,8 +146,7 @@ def save_pipeline(
         _write_teachers_parts(teacher, replaced, dtype, to)
         for k, name in enumerate(expert_names):
             save_expert(k, to / name)
-    for file in to.glob("*/*config.json"):
-        remove_private_path(file)
+    clean_configurations(to)
 
     # pdmd's files.
     settings = teacher.student_settings(student.grid).stated
@@ -216,7 +209,7 @@ def _copy_part(source: PipelineFolder, part: str, to: Path) -> None:
         if file.endswith(".json"):  # the index of a sharded model, in which the shards' names change too
             copy.write_text((source.path / file).read_text().replace(variant_suffix, ""))
         else:
-            shutil.copyfile(source.path / file, copy)
+            copy_weights_file(source.path / file, copy)
 
 
 def _save_changed_encoder(teacher: PipelineTeacher, name: str, dtype: torch.dtype, to: Path) -> None:
@@ -230,6 +223,7 @@ def _save_changed_encoder(teacher: PipelineTeacher, name: str, dtype: torch.dtyp
 
 def save_lora(
     teacher: PipelineTeacher,
+    base_name: str,
     changes: Iterable[FineTune],
     transformer_of_expert: list[int],
     student: StudentFile,
@@ -238,17 +232,19 @@ def save_lora(
 ) -> None:
     """Write a LoRA student's folder: its LoRA files, student.json, the files for other programs, and the model card.
 
-    `changes` has each expert's change to the published base. The LoRA factor B is already multiplied by alpha / rank,
-    so loaders use a strength of 1.
+    `base_name` is what student.json calls the base: a run records its path, and an export only its name. `changes` has
+    each expert's change to the base. The LoRA factor B is already multiplied by alpha / rank, so loaders use a strength
+    of 1.
     """
-    student = _without_private_path(student)
+    student = without_teachers_path(student)
     teacher.save_scheduler(student.grid, to)
+    clean_configurations(to)
     for k, (change, transformer) in enumerate(zip(changes, transformer_of_expert, strict=True)):
         header = _header(teacher, student, k, transformer)
         if with_weights:
             _save_expert_files(teacher, change, header, to, f"expert_{k + 1}")
     files = [f"expert_{k + 1}.safetensors" for k in range(len(transformer_of_expert))]
-    student = replace(student, lora=LoraFiles(teacher.spec, files, transformer_of_expert))
+    student = replace(student, lora=LoraFiles(base_name, files, transformer_of_expert))
     student.write(to)
     program_files, instructions = other_programs(teacher, student, transformer_of_expert)
     for file, content in program_files.items():

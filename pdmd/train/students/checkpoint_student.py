@@ -9,10 +9,7 @@ called "experts". `content` is the run's parsed config.json, whose key "made_of"
 
 from __future__ import annotations
 
-import atexit
 import gc
-import shutil
-import tempfile
 from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
@@ -23,6 +20,7 @@ import torch
 from pdmd.config import Config
 from pdmd.errors import UserError
 from pdmd.flow_model import FlowModel
+from pdmd.io.files import folder_until_exit
 from pdmd.plan import WARM_START
 from pdmd.prompt_files.prompt_file import Log
 from pdmd.recipes.compat import teacher_as_begun
@@ -66,8 +64,7 @@ def student_of(
     Raises UserError if the checkpoint is damaged or is removed meanwhile, or if the run's teacher has changed.
     """
     checkpoint = checkpoints.find_checkpoint(path, warn)
-    folder = Path(tempfile.mkdtemp(prefix="pdmd-"), STUDENT)
-    atexit.register(shutil.rmtree, folder.parent, ignore_errors=True)
+    folder = folder_until_exit("pdmd-student-") / STUDENT
     _write_student(checkpoint, folder, device, warn, module, moved)
     gc.collect()  # pipelines have reference cycles, and the teacher is about to be loaded again
     student = find_model(str(folder), module=module)

@@ -35,7 +35,6 @@ from pdmd.teachers.sources.kinds import LENGTH_ARGUMENTS
 from pdmd.teachers.sources.lora_files import Strength
 from pdmd.teachers.sources.model_files import STUDENT_FILE, StudentFile, recorded_overrides
 from pdmd.teachers.sources.model_source import SIZE_KEYS, ModelSource, find_planned, find_teacher, of_module
-from pdmd.teachers.sources.moved_files import relocated
 from pdmd.teachers.sources.public_students import recognise_public_student
 from pdmd.teachers.sources.recorded_loras import RecordedLoras
 from pdmd.teachers.sources.run_layout import names_checkpoint, run_of_checkpoint
@@ -153,7 +152,7 @@ def _name_of_teacher(source: ModelSource, student: StudentFile) -> str:
     from pdmd.teachers.students.model_card import stated_name  # loads diffusers
 
     if student.lora:
-        return relocated(student.lora.base, source.folder)
+        return source.place_of_base
     name = stated_name(student.teacher)
     if name in EMBEDDED or HUB_ID.fullmatch(name):
         return name

@@ -1,0 +1,97 @@
+"""Nothing that is made to be published holds a path of the machine, a user's name or a token.
+
+Each test works in the home folder of USER, and then searches the bytes of all files that it would publish.
+"""
+
+from __future__ import annotations
+
+import json
+import shutil
+import sys
+from pathlib import Path
+
+import pytest
+import torch
+from safetensors.torch import load_file, save_file
+
+import pdmd
+from pdmd.export import onnx_graphs
+from tests.support import tiny_pipelines
+from tests.support.random_students import write_fine_tune, write_student
+from tests.support.short_settings import TINY_OPTIONS
+
+USER, TOKEN = "jane.doe", "hf_telltale"
+
+
+@pytest.fixture
+def tmp_path(tmp_path: Path, monkeypatch) -> Path:
+    """The user's home, in which `cli` runs its commands."""
+    home = tmp_path / USER
+    home.mkdir()
+    monkeypatch.setenv("HF_TOKEN", TOKEN)
+    monkeypatch.setenv("PDMD_CACHE", str(home / "cache"))
+    return home
+
+
+def private_files(*published: Path) -> list[str]:
+    """Return the files, in these folders or among these files, that name the user, the token or the installation."""
+    files = [file for path in published for file in (path, *path.rglob("*")) if file.is_file()]
+    assert files
+    telltales = [text.encode() for text in (USER, TOKEN, sys.prefix + "/lib", str(Path(pdmd.__file__).parent))]
+    return [str(file) for file in files if any(telltale in file.read_bytes() for telltale in telltales)]
+
+
+def with_private_notes(teacher: Path) -> Path:
+    """Add to a teacher's files what trainers and older versions of transformers record in them."""
+    notes = {"_name_or_path": str(teacher), "special_tokens_map_file": str(teacher), "token": TOKEN}
+    for file in teacher.glob("tokenizer/*config.json"):
+        file.write_text(json.dumps(json.loads(file.read_text()) | notes))
+    for file in teacher.glob("[vus]*/*config.json"):
+        file.write_text(json.dumps(json.loads(file.read_text()) | {"_name_or_path": str(teacher)}))
+    for file in teacher.glob("vae/*.safetensors"):
+        tensors = {name: x.clone() for name, x in load_file(file).items()}
+        save_file(tensors, file, {"format": "pt", "dataset": str(teacher.parent)})
+    return teacher
+
+
+def test_the_exports_of_a_run_and_of_its_checkpoint(cli, tmp_path, wan_folder) -> None:
+    teacher = with_private_notes(shutil.copytree(wan_folder, tmp_path / "models/wan"))
+    (style,) = write_fine_tune(teacher, tmp_path / "style")
+    train = "train", "--teacher", teacher, "--method=trajectory", f"--set=teacher_lora={style}", *TINY_OPTIONS
+    assert cli(*train, "--out", tmp_path / "run") == 0
+    assert cli("bench", "--limit=1", "--model", tmp_path / "run", "--out", tmp_path / "bench") == 0
+    (result,) = tmp_path.glob("bench/**/result.json")
+    checkpoint = max(tmp_path.glob("run/checkpoints/step-*"))
+    for form in "lora", "diffusers":
+        assert cli("export", tmp_path / "run", f"public/{form}", "--format", form, "--result", result) == 0
+    assert cli("export", checkpoint, "public/checkpoint", "--format=lora") == 0
+    assert private_files(tmp_path / "public") == []
+    vae = "vae/diffusion_pytorch_model.safetensors"
+    torch.testing.assert_close(load_file(tmp_path / "public/diffusers" / vae), load_file(teacher / vae))
+
+
+def test_the_export_of_an_unconditional_student(cli, tmp_path) -> None:
+    teacher = with_private_notes(tiny_pipelines.unconditional(tmp_path / "unet"))
+    settings = [f"--set={setting}" for setting in ("batch=1", "generator_steps=1", "probe_every=0")]
+    assert cli("train", "--teacher", teacher, *settings, "--out=run") == 0
+    assert cli("export", "run", "public") == 0
+    assert private_files(tmp_path / "public") == []
+
+
+def test_an_onnx_graph(tmp_path) -> None:
+    """torch gives each node the stack trace of the code that made it."""
+    onnx_graphs.save(torch.nn.Sequential(torch.nn.Linear(2, 2)), {"x": torch.zeros(1, 2)}, tmp_path / "graph.onnx")
+    assert private_files(tmp_path / "graph.onnx") == []
+
+
+def test_an_export_finds_its_teacher_or_says_how_to_name_it(cli, refused, tmp_path, wan_folder) -> None:
+    teacher = shutil.copytree(wan_folder, tmp_path / "models/wan")
+    assert cli("export", write_student(teacher, 1, tmp_path / "student"), "shared/fast", "--format=lora") == 0
+    sample = "sample", "shared/fast", "--prompt=a red circle", "--frames=1"
+    assert cli(*sample) == 0  # the cache knows the place
+
+    shutil.rmtree(tmp_path / "cache")
+    assert "there is no wan; if the teacher is somewhere else now, add --teacher FOLDER" in refused(*sample)
+    assert cli(*sample, "--teacher=models/wan") == 0
+    teacher.rename(tmp_path / "shared/wan")
+    assert cli(*sample) == 0
