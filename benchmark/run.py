@@ -15,7 +15,8 @@ Locks, ranks and rounds are in running/, which also loads the metrics' networks,
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from pdmd.errors import UserError
@@ -26,12 +27,14 @@ from pdmd.io.modes import ordinary_modes, restoring_bars
 from .judge import judge_all
 from .judging.align.earlier_marks import NetworkOptions
 from .judging.base import with_base_first
+from .judging.comparison import Comparison
 from .judging.gate_files import Gates, read_gates
 from .render.result_report.overview import Overview
 from .report import overview_of, write_joint_report, write_report
 from .result import make_result, write_result
 from .results.judging import with_recorded_gates
 from .results.old_reports import delete_reports, dropped_rows_note, users_tables
+from .results.schema import is_undistilled
 from .running.networks import same_seed_rule
 from .running.request import Request
 from .running.session import started
@@ -39,10 +42,28 @@ from .running.until_decided import rounds_until_decided
 from .samples.sample_folder import SampleFolder
 from .score import score
 
+#: Stands for the verdict of a student that could not be judged.
+NO_VERDICT = "no verdict"
 
-def run_benchmark(request: Request) -> tuple[list[Path], Overview | None]:
-    """Measure all models of a request, and judge them against the base. Return the path of each result.json, and the
-    table of all models. The table is None unless there are several results that can be compared."""
+
+@dataclass(frozen=True)
+class SuiteRun:
+    """What `run_benchmark` has found. A student is any row but the base and the undistilled teachers.
+
+    files        the path of each result.json; empty on all ranks but rank 0
+    overview     the table of all models; None unless there are several results that can be compared
+    verdicts     each student's verdict, or NO_VERDICT, by its label in the table
+    comparisons  the comparison of each student that has a verdict, by the same label
+    """
+
+    files: list[Path]
+    overview: Overview | None = None
+    verdicts: Mapping[str, str] = field(default_factory=dict)
+    comparisons: Mapping[str, Comparison] = field(default_factory=dict)
+
+
+def run_benchmark(request: Request) -> SuiteRun:
+    """Measure all models of a request, and judge them against the base."""
     same_seed = same_seed_rule(request)  # how --same-seed compares pairs of samples; None without that option
     gates = read_gates(request.gates) if request.gates else None
     folders = request.match_media()
@@ -50,7 +71,7 @@ def run_benchmark(request: Request) -> tuple[list[Path], Overview | None]:
     files = make_results(request, folders, gates)
     files_to_compare = request.table_rows(files)
     if len(files_to_compare) < 2:
-        return files, None
+        return SuiteRun(files)
 
     if note := dropped_rows_note(request.out, files_to_compare):
         log_once_per_command(note)
@@ -65,8 +86,12 @@ def run_benchmark(request: Request) -> tuple[list[Path], Overview | None]:
             write_joint_report(results, overview, request.out, own_tables)
     except UserError as error:
         log(f"no joint report: {error}")
-        return files, None
-    return files, overview
+        return SuiteRun(files, verdicts={name: NO_VERDICT for name in request.names if name != request.base})
+
+    students = {label: verdict for label, verdict in verdicts.items() if not is_undistilled(results[label].result)}
+    statuses = {label: verdict.status or NO_VERDICT for label, verdict in students.items()}
+    comparisons = {label: verdict.comparison for label, verdict in students.items() if verdict.status}
+    return SuiteRun(files, overview, statuses, comparisons)
 
 
 def make_results(request: Request, folders: Sequence[SampleFolder], gates: Gates | None = None) -> list[Path]:
@@ -106,5 +131,4 @@ def run_suite(request: Request) -> list[Path]:
     Raises UserError for bad input, before any sample is generated, and if another process works in one of the folders.
     """
     with restoring_bars():
-        files, _ = run_benchmark(request)
-    return files
+        return run_benchmark(request).files

@@ -28,7 +28,7 @@ from pdmd.errors import UserError, visible
 from pdmd.flow_model import FlowModel
 from pdmd.io.checksums import json_sha256
 from pdmd.io.console.once import one_command
-from pdmd.io.files import as_json, named_files, parse_json, write_text
+from pdmd.io.files import as_json, named_files, write_text
 from pdmd.io.outputs import json_output
 from pdmd.io.user_code.function_name import FUNCTION_NAME
 from pdmd.teachers.sources.model_source import ModelSource
@@ -46,15 +46,18 @@ from ..suites import (
     load_prompts,
     suites_for,
 )
+from .benching import comparison_files
 from .benching.checks import check_models_exist, checked_suites
-from .benching.find_models import chosen_compute, find_models, models_to_measure, newest_model, table_name
+from .benching.find_models import chosen_compute, find_models, models_to_measure, table_name, with_newest_model
 from .benching.ignored import warn_for_requests
 from .benching.options import Call, Options
 from .benching.without_prompts import WITHOUT_PROMPTS, Measured
+from .verdict_options import exit_unless_passed
 
 if TYPE_CHECKING:
     from pdmd.sample import Model
 
+    from ..run import SuiteRun
     from ..running.request import Request
     from ..running.unloaded import LazyModel
 
@@ -62,8 +65,9 @@ if TYPE_CHECKING:
 def bench(**arguments: Any) -> None:
     """Measure the motion, diversity and quality of models or samples.
 
-    pdmd samples each --model, or reads the files in --media, and writes a table and a report. A failed verdict does not
-    change the exit code, so use pdmd compare in CI. The suites are:
+    pdmd samples each --model, or reads the files in --media, and writes a table and a report. Each student is judged
+    against the base. The exit code is 0 if all students pass, and 1 if one fails, is undecided or cannot be judged. The
+    suites are:
 
     \b
       motion      how much do the clips move? 220 prompts, one clip each
@@ -75,27 +79,29 @@ def bench(**arguments: Any) -> None:
     If a benchmark is interrupted, repeat the command to continue. To share the work among N GPUs, start it with
     torchrun (torchrun --nproc-per-node N -m pdmd bench ...). docs/commands.md has the details of the options.
     """
-    run_bench(Options(**arguments))
+    options = Options(**arguments)
+    exit_unless_passed(run_bench(options).verdicts, options.allow_undecided, options.report_only)
 
 
 # typer takes the command line from a function's signature; this one has a parameter for each field.
 bench.__signature__ = inspect.signature(Options, eval_str=True)  # type: ignore[attr-defined]
 
 
-def run_bench(options: Options, call: Call | None = None) -> list[Path]:
-    """Run the benchmark, and return the path of each result.json. `call` is None for the command line.
+def run_bench(options: Options, call: Call | None = None) -> Measured:
+    """Run the benchmark, and return its results and verdicts. `call` is None for the command line.
 
     If a model fails, its result from an earlier run is marked as stale, so that nobody takes it for the new result.
     """
     from ..results.stale import marking_stale
 
     with one_command(options.quiet), json_output(options.json) as write:
+        comparison_files.clear_files(options)
         suites = checked_suites(options)
         with marking_stale(_result_folders(options, suites), options.json, options.has_several_rows):
             measured = _bench(options, suites, call)
         if measured.numbers:
             write(as_json(measured.numbers))
-    return measured.results
+    return measured
 
 
 def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Measured:
@@ -119,10 +125,12 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Meas
 
     # 2. Find the models.
     command = provenance.command()
+    adds_teacher = False
     if not options.model and not options.media:
-        default_model = newest_model(teacher_function)
-        options = replace(options, model=[default_model])
-        command = provenance.command("--model", default_model)
+        chosen = with_newest_model(options, teacher_function)
+        adds_teacher = chosen.with_teacher != options.with_teacher
+        command = provenance.command("--model", *chosen.model or (), *(["--with-teacher"] if adds_teacher else []))
+        options = chosen
     names_to_load = [name for name in options.model or [] if name not in call.in_memory]
     if options.model:  # the name RUN/checkpoints stands for each checkpoint in that folder
         options = replace(options, model=with_each_checkpoint(options.model))
@@ -143,6 +151,8 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Meas
 
     requests = _requests(options, suites, command, call)  # refuses bad input before a model is loaded
     if sources and requests[0].shard.rank == 0:
+        if adds_teacher and not options.dry_run:
+            _say_cost(options, requests, sources, call)
         advise_on_bench_device(options, sources, chosen_compute(options).dtype, is_from_python)
     if names_to_load and not (options.quiet or options.dry_run):
         show(f"loading {', '.join(names_to_load)}")  # it can take minutes
@@ -160,6 +170,7 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Meas
     if teacher_module and teacher_module.condition and not options.prompts:
         requests = [_with_module_prompts(teacher_module, request) for request in requests]
     requests = [_with_base(request, sources, options.dry_run) for request in requests]
+    comparison_files.check_one_student(options, requests)
     requests = _with_folders(requests)
     warn_for_requests(options, call.request, requests, sources)
     warn_of_single_images(requests, sources)
@@ -173,20 +184,35 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Meas
         requests = [replace(request, prompts=file) for request in requests]
 
     # 5. Run the suites one by one.
-    paths = _run_suites(requests, sources, call.shows_results)
-    return Measured({str(path): parse_json(path.read_bytes()) for path in paths}, paths)
+    measured = Measured({}, [])
+    for request, run in zip(requests, _run_suites(requests, sources, call.shows_results), strict=True):
+        comparison_files.write_files(options, run)
+        measured.numbers.update(comparison_files.numbers_of(options, run))
+        measured.results.extend(run.files)
+        for student, verdict in run.verdicts.items():
+            measured.verdicts[f"{student} ({request.suite.name})" if len(requests) > 1 else student] = verdict
+    return measured
 
 
-def _run_suites(requests: Sequence[Request], sources: Sequence[ModelSource], shows_results: bool) -> list[Path]:
-    """Run one request after the other, and return the paths of all results."""
+def _say_cost(options: Options, requests: list[Request], sources: Sequence[ModelSource], call: Call) -> None:
+    """Say what the models will cost, as a dry run finds it out, before any weights are loaded."""
+    from .benching.advice import say_cost
+
+    models = models_to_measure(replace(options, dry_run=True, quiet=True), sources, call, is_from_python=False)
+    planned: list[Any] = [model.load() for model in models]  # stand-ins without weights
+    say_cost(_with_models(requests, options, models), planned, options.dtype or "bfloat16")
+
+
+def _run_suites(requests: Sequence[Request], sources: Sequence[ModelSource], shows_results: bool) -> list[SuiteRun]:
+    """Run one request after the other."""
     from ..features.weights import FetchError
     from ..run import run_benchmark
     from ..running.networks import finish_downloads
 
-    paths = []
+    runs = []
     for index, request in enumerate(requests):
         try:
-            paths += _run(request, sources) if shows_results else run_benchmark(request)[0]
+            runs.append(_run(request, sources) if shows_results else run_benchmark(request))
             continue
         except FetchError as error:  # the weights of a metric's network could not be downloaded
             failure = error
@@ -194,21 +220,21 @@ def _run_suites(requests: Sequence[Request], sources: Sequence[ModelSource], sho
         # the kind of an error from its whole chain, so it would take the new error for the same kind of failure.
         finish_downloads(requests[index:], failure)
         raise failure
-    return paths
+    return runs
 
 
-def _run(request: Request, sources: Sequence[ModelSource]) -> list[Path]:
-    """Run one suite, and return the paths of its results. Print the answer, the numbers, what is missing, and where the
-    reports are."""
+def _run(request: Request, sources: Sequence[ModelSource]) -> SuiteRun:
+    """Run one suite. Print the answer, the numbers, what is missing, and where the reports are."""
     from ..render.result_report.terminal import show_results
     from ..results.schema import load
     from ..run import run_benchmark
     from .benching.advice import how_to_compare
 
-    paths, overview = run_benchmark(request)
-    if paths:  # only rank 0 has results
-        show_results(paths, overview, request.out, how_to_compare(request, sources, [load(path) for path in paths]))
-    return paths
+    run = run_benchmark(request)
+    if run.files:  # only rank 0 has results
+        advice = how_to_compare(request, sources, [load(path) for path in run.files])
+        show_results(run.files, run.overview, request.out, advice)
+    return run
 
 
 def _requests(options: Options, suites: Sequence[Suite], command: str, call: Call) -> list[Request]:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import os
 import tempfile
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import fields, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -27,6 +27,19 @@ if TYPE_CHECKING:  # `import pdmd` needs no torch
 REQUEST_SETTINGS = ("codec", "command", "gated", "media_first", "name_patterns", "needed", "reports", "shard")
 
 
+class BenchResults(list[Path]):
+    """The path of each result.json, with the `verdicts` of the students by name. Like a comparison, it is true only if
+    the command would exit with code 0."""
+
+    def __init__(self, paths: Sequence[Path], verdicts: Mapping[str, str], exit_code: int) -> None:
+        super().__init__(paths)
+        self.verdicts = dict(verdicts)
+        self.exit_code = exit_code
+
+    def __bool__(self) -> bool:
+        return len(self) > 0 and self.exit_code == 0
+
+
 def bench(
     suite: str | None,
     models: Sequence[Any],
@@ -35,7 +48,7 @@ def bench(
     prompts: str | Path | Sequence[str] | None = None,
     clips: bool = False,
     **settings: Any,
-) -> list[Path]:
+) -> BenchResults:
     """Generate a suite's samples with each model, measure them, and return the path of each model's result.json.
 
     This is `pdmd bench` as a function, and it also takes models that are in memory. It prints the table, and writes the
@@ -43,6 +56,9 @@ def bench(
 
         base, new = pdmd.bench("motion", ["pans", student])
         print(pdmd.compare(base, new))
+
+    The list also has each student's verdict in `verdicts`, and is true only if all students have passed. So a test can
+    be `assert pdmd.bench("motion", [student], base="baseline")`.
 
     Args:
         suite: The set of prompts and metrics, such as "motion", "diversity" or "all". Give None for models that take no
@@ -59,6 +75,7 @@ def bench(
     Raises UserError for bad input.
     """
     from ..generating.shard import ALONE
+    from ..judging.checks import exit_code
     from .bench import prompt_file, run_bench
     from .benching.options import Call, Options
 
@@ -89,7 +106,9 @@ def bench(
     call = Call(in_memory, teacher_in_memory, texts, request, shows_results=not options.quiet)
     with restoring_bars(), tempfile.TemporaryDirectory() as scratch:
         file = prompt_file(texts, Path(scratch)) if is_list else optional(as_path, "prompts", prompts)
-        return run_bench(replace(options, prompts=file), call)
+        measured = run_bench(replace(options, prompts=file), call)
+    code = exit_code(measured.verdicts.values(), options.allow_undecided, options.report_only)
+    return BenchResults(measured.results, measured.verdicts, code)
 
 
 def _names_and_sources(models: Any) -> tuple[list[str], dict[str, ModelSource]]:

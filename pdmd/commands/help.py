@@ -69,7 +69,10 @@ LAYOUTS = {
             "See whether a student has kept its teacher's motion": (
                 "pdmd bench --suite motion --model runs/pans-phased --with-teacher"
             ),
-            "Do the same with your LoRA on both the student and its teacher": (
+            "Fail a CI job unless the student is as good as a stored baseline": (
+                "pdmd bench --model runs/pans-phased --base baseline --junit gates.xml"
+            ),
+            "Judge a student against its teacher, with your LoRA on both": (
                 "pdmd bench --model runs/wan --lora my.safetensors --with-teacher --device cuda"
             ),
             "Measure the diversity of a folder of images that another tool made": (
@@ -83,12 +86,12 @@ LAYOUTS = {
             "Common options": "--suite --model --with-teacher --lora --media --device --fetch --without --dry-run "
             "--out",
             "Prompts and samples": "--prompts --limit --seeds --clips --images --first-frames --names --domain",
-            "Judging against a base": "--base --gates --until-decided --with-untrained --untrained-calls "
-            "--untrained-solver",
+            "Judging against a base": "--base --gates --allow-undecided --report-only --until-decided "
+            "--with-untrained --untrained-calls --untrained-solver",
             "Sampling": "--steps --guidance --lora-strength --height --width --batch-size --dtype --negative-prompt "
             "--scheduler --shift --timesteps --teacher",
             "Metrics": "--metric --same-seed --weights --flow --dynamic-degree",
-            "Output": "--json --lossless --quiet",
+            "Output": "--html --markdown --junit --json --lossless --quiet",
         },
     ),
     "compare": Layout(

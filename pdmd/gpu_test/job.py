@@ -34,7 +34,7 @@ TINY_SETTINGS = SETTINGS | {"frames": 5, "height": 32, "width": 32, "steps": 2}
 SHORT_TRAINING = "generator_steps=2", "batch=2", "accumulate=2", "pool=2", "prompt_count=4", "ema=0"
 #: The rule for passing `pdmd compare`. Any speed-up passes it, but times that cannot be compared fail it.
 GATES = "min_speedup = 1e-6\n"
-BENCH = "bench --suite motion --limit 4 --with-teacher --quiet"
+BENCH = "bench --suite motion --limit 4 --with-teacher --report-only --quiet"
 
 
 def whole_job(device: str, tiny: bool, **_: object) -> Iterator[Measurement]:

@@ -1,5 +1,6 @@
-"""The three pieces of advice that `pdmd bench` may give on its models. None of them stops the command.
+"""The four pieces of advice that `pdmd bench` may give on its models. None of them stops the command.
 
+    say_cost                before loading: what the models cost, if pdmd has chosen them
     advise_on_bench_device  before loading: a GPU is idle, or the precision is slow on this device
     warn_of_single_images   before sampling: a student that has learnt only clips is about to be judged on images
     how_to_compare          after the results: a student was measured without its teacher
@@ -12,22 +13,52 @@ from __future__ import annotations
 import shlex
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from pdmd.domains import domain_of
 from pdmd.errors import UserError, warn
-from pdmd.memory.machine import duration
+from pdmd.io.console.terminal import show
+from pdmd.memory.machine import HOUR, duration, read_gpus, typical_gpu
 from pdmd.teachers.device_advice import advise_on_device
 from pdmd.teachers.sources.model_source import ModelSource
 
 from ...results.schema import Result, is_teacher, is_undistilled, load
 from ...results.stale import why_stale
 from ...running.request import Request
-from ...suites import DIVERSITY
+from ...suites import DIVERSITY, load_prompts
 from .options import Options
+
+if TYPE_CHECKING:
+    from .dry_run.planned import PlannedModel
 
 #: The network calls of a teacher's sample if its student does not record them: 40 steps with guidance.
 DEFAULT_TEACHER_CALLS = 80
+
+
+def say_cost(requests: Sequence[Request], models: Sequence[PlannedModel], dtype: str) -> None:
+    """Say in one line how many samples each model makes, and at what NFE. If the models are large enough to keep a GPU
+    busy, add their time and price."""
+    from pdmd.memory.sampling import sample_flops  # imports torch
+
+    counts, flops = [], 0.0
+    for model in models:
+        total = 0
+        for request in requests:
+            prompts = load_prompts(request.suite, model.domain, request.prompts, request.limit).prompts
+            samples = len(prompts) * len(request.suite.seeds)
+            total += samples
+            if model.architecture and model.network_calls and not model.is_small:
+                flops += samples * sample_flops(model.architecture, model.network_calls, request.suite.frames)
+        counts.append(
+            f"{total:,} samples at {model.network_calls} NFE" if model.network_calls else f"{total:,} samples"
+        )
+    line = f"cost: {' and '.join(counts)}"
+    if flops:
+        gpu = typical_gpu(read_gpus())
+        seconds = flops / gpu.speed(dtype)
+        line += f"; denoising takes about {duration(seconds)} on one {gpu.name}"
+        line += f", or {gpu.price * seconds / HOUR:,.0f} dollars" if gpu.price else ""
+    show(line)
 
 
 def advise_on_bench_device(options: Options, sources: Sequence[ModelSource], dtype: str, is_from_python: bool) -> None:

@@ -16,6 +16,7 @@ All this is checked before the first sample is made, so that no run ends with re
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
@@ -29,14 +30,25 @@ from ...judging.align.availability import option_for
 from ...judging.align.comparable import check_planned
 from ...judging.gate_files import default_gates, extended, read_gates, required_metrics
 from ...metrics.table import parse_name
+from ...render.verdict.more_seeds import BENCH_COMMAND
 from ...results.saved import SavedResult, is_result, locate, read_saved
 from ...results.stored_user_metrics import advice_to_measure_again, code_difference, user_metrics_of
 from ...running.request import Request, suite_in
+from ...samples.folder import Folder
 from ...samples.frame_format import format_of
-from ...suites import load_prompts
+from ...suites import FIRST_FRAMES, MOTION, load_prompts
 
 if TYPE_CHECKING:
     from pdmd.sample import Model
+
+#: A baseline of motion gets this many seeds, because a benchmark can add seeds only as far as its base has them.
+BASELINE_SEEDS = 4
+#: The options that the command for a missing baseline leaves out, each with its number of values.
+JUDGING_OPTIONS = {
+    **dict.fromkeys(("--base", "--gates", "--seeds", "--markdown", "--junit", "--html", "--json"), 1),
+    **dict.fromkeys(("--until-decided", "--allow-undecided", "--fail-if-undecided", "--report-only"), 0),
+    **dict.fromkeys(("--same-seed", "--dry-run"), 0),
+}
 
 
 def with_base(request: Request, model_names: Mapping[Path, str], is_dry_run: bool) -> Request:
@@ -51,6 +63,11 @@ def with_base(request: Request, model_names: Mapping[Path, str], is_dry_run: boo
         request = replace(request, base=_default_base(request))
     if request.until_decided:
         _check_has_students(request)
+    if request.names == [request.base]:
+        raise UserError(
+            f"--base {request.base} is the only result that this command makes, so nothing would be judged; add a "
+            "second --model or --media, or give another --out"
+        )
 
     base_is_measured_now = request.base in request.names
     earlier_file = None if base_is_measured_now else request.base_file
@@ -114,14 +131,43 @@ def _with_named_base(request: Request, base: str, model_names: Mapping[Path, str
 
     # The path of a result. If a row of this run is about to overwrite that result, this row becomes the base.
     if not is_result(Path(base)):
-        raise UserError(
-            f"--base {base}: name a model or a folder of this run, or a stored result; {suggest(base, request.names)}"
-        )
+        raise UserError(f"--base {base}: {_advice_for_missing_base(request, base)}")
     file = locate(Path(base))
     for name in request.names:
         if (request.out / name).resolve() == file.parent.resolve():
             return replace(request, base=name)
     return replace(request, base=None, stored_base=file)
+
+
+def _advice_for_missing_base(request: Request, base: str) -> str:
+    """Return what to do about a --base that is neither a row nor a result. For a single row, it must be a baseline."""
+    if Path(base).is_dir() and (Folder(Path(base)).has_clips or Folder(Path(base)).has_images):
+        return f"these samples are not measured yet; add --media {shlex.quote(base)}"
+    if len(request.names) > 1:
+        return f"name a model or a folder of this run, or a stored result; {suggest(base, request.names)}"
+    result = request.out / request.names[0]
+    accept = shlex.join(["pdmd", "compare", base, str(result), "--accept", "--reason", "first baseline"])
+    return f"there is no such baseline; to make it from {result.name}, {_how_to_measure_baseline(request)} {accept}"
+
+
+def _how_to_measure_baseline(request: Request) -> str:
+    """Return the words before the command that accepts a first baseline: this command, without its judging."""
+    seeds = len(request.suite.seeds)
+    if request.suite.name in (MOTION.name, FIRST_FRAMES):
+        seeds = max(seeds, BASELINE_SEEDS)
+    if not BENCH_COMMAND.match(request.command):  # a call from Python
+        return f"measure it without a base{f' and with seeds={seeds}' if request.models else ''}, and run"
+    words = []
+    remaining = iter(shlex.split(request.command))
+    for word in remaining:
+        option, has_value, _ = word.partition("=")
+        if option not in JUDGING_OPTIONS:
+            words.append(word)
+        elif JUDGING_OPTIONS[option] and not has_value:
+            next(remaining, None)
+    if request.models:
+        words += ["--seeds", str(seeds)]
+    return f"run: {shlex.join(words)} &&"
 
 
 def _default_base(request: Request) -> str:

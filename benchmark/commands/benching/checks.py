@@ -57,6 +57,8 @@ def _check_action_and_dry_run(options: Options) -> None:
         )
     if options.action and (options.until_decided or options.gates):
         raise UserError("pdmd bench prepare-i2v judges nothing: leave out --until-decided and --gates")
+    if options.action and options.comparison_files:
+        raise UserError(f"pdmd bench prepare-i2v judges nothing: leave out {', '.join(options.comparison_files)}")
     if options.action and options.metric:
         raise UserError("pdmd bench prepare-i2v measures nothing: leave out --metric")
 

@@ -143,19 +143,20 @@ def table_name(source: ModelSource) -> str:
     return f"{source.folder.stem}-{source.spec}" if source.kind == FUNCTION else source.short_name
 
 
-def newest_model(teacher_function: str | None) -> str:
-    """Return the model to measure if the user names none, and print its name.
+def with_newest_model(options: Options, teacher_function: str | None) -> Options:
+    """Return the options with the model to measure if the user names none, and print its name.
 
-    That is the newest finished run. Without a finished run it is the FILE.py:FUNCTION that --teacher names, or else the
-    built-in teacher `sprites`.
+    That is the newest finished run, together with its teacher unless --base names something else to judge it against.
+    Without a finished run it is the FILE.py:FUNCTION that --teacher names, or else the built-in teacher `sprites`.
     """
     from pdmd.run import newest_finished
 
     from ...generating.shard import own_shard
 
     newest = newest_finished()
-    fallback = teacher_function or "sprites"
+    model = str(newest or teacher_function or "sprites")
+    adds_teacher = bool(newest) and not (options.base or options.action)
     if own_shard().rank == 0:
         origin = "the newest finished run" if newest else "no finished run in runs/"
-        print(f"benchmarking {visible(newest or fallback)} ({origin})")
-    return str(newest or fallback)
+        print(f"benchmarking {visible(model)} ({origin}){' and its teacher' if adds_teacher else ''}")
+    return replace(options, model=[model], with_teacher=options.with_teacher or adds_teacher)

@@ -36,7 +36,6 @@ NO_MEDIA = Case("there is no folder of --media")
 ONLY_IMAGES = Case("this suite stores images, which are always lossless")
 ONE_AT_A_TIME = Case("these models make one sample at a time")
 ALREADY_LOADED = Case("these models are loaded already")
-NO_BASE = Case("there is no other model", "add a second --model or --media")
 PREPARE = Case("prepare-i2v only makes input images")
 UNCONDITIONAL = Case("models without prompts have a benchmark of their own")
 MIXTURE = Case("models of the teacher mixture have a benchmark of their own")
@@ -66,7 +65,7 @@ IGNORED: Table = {
     # How they are measured and judged
     **dict.fromkeys(("weights", "fetch", "without"), (PREPARE, MIXTURE)),
     **dict.fromkeys(("flow", "dynamic_degree"), (PREPARE, NO_FLOW, *_NO_PROMPTS)),
-    "base": (PREPARE, NO_BASE, *_NO_PROMPTS),
+    "base": (PREPARE, *_NO_PROMPTS),
     "same_seed": (PREPARE, *_NO_PROMPTS),  # without a base, `same_seed_rule` warns
     "json": (PREPARE,),
     **dict.fromkeys(("needed", "gated", "command"), (PREPARE,)),
@@ -74,7 +73,7 @@ IGNORED: Table = {
     **dict.fromkeys(("action", "model", "media", "prompts", "seeds", "with_teacher"), ()),
     **dict.fromkeys(("lora", "lora_strength", "scheduler", "shift", "timesteps", "steps", "height", "width"), ()),
     **dict.fromkeys(("metric", "gates", "until_decided", "out", "dry_run", "quiet", "reports"), ()),
-    **dict.fromkeys(("media_first", "shard"), ()),
+    **dict.fromkeys(("allow_undecided", "report_only", "markdown", "junit", "html", "media_first", "shard"), ()),
 }
 
 
@@ -108,7 +107,6 @@ def _cases_of(requests: Sequence[Request], sources: Sequence[ModelSource]) -> li
     from ...running.unloaded import takes_no_batches
 
     first = requests[0]
-    has_one_row = len(first.names) == 1 and not first.stored_base and first.base in (None, *first.names)
     applies = {
         ONLY_MEDIA: not first.models,
         ONLY_IMAGES: all(request.suite.frames == 1 for request in requests),
@@ -117,7 +115,6 @@ def _cases_of(requests: Sequence[Request], sources: Sequence[ModelSource]) -> li
         NO_FLOW: not any(measures_flow(request.suite) for request in requests),
         MANIFESTS: all(folder.has_manifest for folder in first.folders.values()),
         NO_MEDIA: not first.media,
-        NO_BASE: has_one_row,
     }
     return [case for case, is_true in applies.items() if is_true]
 

@@ -19,6 +19,7 @@ import typer
 from pdmd.commands import shared_options as shared
 
 from ...suites import ALL
+from ..verdict_options import AllowUndecided, ReportOnly
 
 if TYPE_CHECKING:
     from pdmd.flow_model import FlowModel
@@ -46,7 +47,7 @@ class Options:
         typer.Option(
             metavar="MODEL",
             help="A model to measure: a run, a checkpoint, a student, a pipeline's folder or hub id, or a built-in "
-            "teacher. Repeatable.  [the newest finished run]",
+            "teacher. Repeatable.  [the newest finished run, with its teacher]",
         ),
     ] = None
     teacher: Annotated[
@@ -83,6 +84,8 @@ class Options:
         ),
     ] = False
     gates: shared.Gates = None
+    allow_undecided: AllowUndecided = False
+    report_only: ReportOnly = False
     with_teacher: Annotated[
         bool,
         typer.Option(
@@ -235,6 +238,24 @@ class Options:
     ] = False
     quiet: Annotated[bool, typer.Option("--quiet", help="Hide the progress bars and the notes on sampling.")] = False
     json: shared.Json = None
+    markdown: Annotated[
+        Path | None,
+        typer.Option(metavar="FILE", help="Also write the student's comparison as Markdown, for a pull request."),
+    ] = None
+    html: Annotated[
+        Path | None,
+        typer.Option(metavar="FILE", help="Also write the student's comparison as a page, with the samples embedded."),
+    ] = None
+    junit: Annotated[
+        Path | None,
+        typer.Option(metavar="FILE", help="Also write the student's comparison as JUnit XML, for CI."),
+    ] = None
+
+    @property
+    def comparison_files(self) -> dict[str, Path]:
+        """Return the files that the user wants the student's comparison in, by option."""
+        files = {"--markdown": self.markdown, "--junit": self.junit, "--html": self.html}
+        return {option: path for option, path in files.items() if path}
 
     @property
     def wants_untrained(self) -> bool:
@@ -247,9 +268,9 @@ class Options:
 
     @property
     def has_several_rows(self) -> bool:
-        """Return whether the result table has more than one row, in which case the benchmark writes a joint report."""
+        """Return whether the result table may have more than one row, which gives a joint report."""
         named = len(self.model or ()) + len(self.media or ())
-        return named > 1 or bool(self.base) or self.with_teacher or self.wants_untrained or self.has_sweep
+        return named != 1 or bool(self.base) or self.with_teacher or self.wants_untrained or self.has_sweep
 
     @property
     def lacks_gpu(self) -> bool:

@@ -8,9 +8,9 @@ each mode.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import asdict
+from dataclasses import asdict, dataclass, field
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any
 
 from pdmd import teachers
 from pdmd.errors import UserError, check_number, print_message, visible
@@ -28,16 +28,22 @@ from .options import Options
 #: The options that only make sense for models with prompts.
 PROMPT_OPTIONS = (
     *("action", "suite", "media", "names", "prompts", "seeds", "dry_run", "until_decided", "gates", "metric"),
-    *("lora", "lora_strength", "scheduler", "shift", "timesteps", "height", "width"),
+    *("lora", "lora_strength", "scheduler", "shift", "timesteps", "height", "width", "markdown", "junit", "html"),
 )
 
 
-class Measured(NamedTuple):
-    """What a benchmark returns: the `numbers` that --json writes, and in `results` the path of each result.json. In a
-    distributed run, both are empty on all ranks but rank 0."""
+@dataclass(frozen=True)
+class Measured:
+    """What a benchmark returns. In a distributed run, it is empty on all ranks but rank 0.
+
+    numbers   what --json writes
+    results   the path of each result.json
+    verdicts  each student's verdict. Models without prompts are only measured, and so get none
+    """
 
     numbers: dict[str, Any]
     results: list[Path]
+    verdicts: dict[str, str] = field(default_factory=dict)
 
 
 @ordinary_modes()

@@ -22,7 +22,7 @@ from pdmd.errors import warn
 
 from ...artefacts.faults import TOTAL_FAILURES
 from ...judge import Verdict
-from ...judging.base import compare_command, nfe_of
+from ...judging.base import nfe_of
 from ...judging.checks import FAILED, word
 from ...judging.comparison import Comparison, ShareOfBase
 from ...judging.evidence import Basis
@@ -94,7 +94,6 @@ def overview_with_sentences(
         unchecked=unchecked_line(list(judged.values()), command),
         advice=advice_for(judged, command),
         gates=next((verdict.gates_file for verdict in verdicts.values()), ""),  # all verdicts have the same gates
-        compare_commands=[_compare_command(verdicts[row.label]) for row in students if row.status],
         has_speed_gate=any(comparison.speed_gate for comparison in comparisons.values()),
         intervals=list(dict.fromkeys(map(about_intervals, judged.values()))),
     )
@@ -240,12 +239,6 @@ def _remarks_on_frozen_clips(comparison: Comparison) -> list[str]:
 
 
 # The lines above the table, and those for scripts.
-
-
-def _compare_command(verdict: Verdict) -> str:
-    """Return the `pdmd compare` command that gives the same verdict, and with it an exit code."""
-    results = verdict.comparison.results
-    return compare_command(results.base, results.student, verdict.gates_file, bool(results.other_noise))
 
 
 def _answer(row: ModelRow, base_label: str, comparison: Comparison) -> Answer:

@@ -71,7 +71,6 @@ class Overview:
     advice: Sequence[str] = ()
     gates: str = ""
     intervals: Sequence[str] = ()
-    compare_commands: Sequence[str] = ()  # for each student, the `pdmd compare` that gives its verdict
     has_speed_gate: bool = False
     unchecked: str = ""
 

@@ -43,7 +43,6 @@ MAX_NAMED_SAMPLES = 3  # how many of the samples without a value are listed by n
 MAX_LINES = 18  # the height of the overview of a base and one student, at 80 columns
 MAX_WRAPPED_REMARKS = 2  # below the table; if there are more, each is cut to one line to save height
 TIMES_LEFT_OUT = "Unreliable times are left out; the report says why."
-ONLY_REPORTS = "This command only reports. To fail a CI job, run:"
 
 
 def show_results(paths: Sequence[Path], overview: Overview | None, out: Path, advice: str = "") -> None:
@@ -137,7 +136,6 @@ def show_overview(
     pipe or a file:
 
     - `hints` are advice of less importance. Only the first is shown, and only if the overview has no advice of its own.
-    - The commands that fail a CI job are only shown to a user who has given --gates.
     - The output for one student is cut to MAX_LINES by dropping notes and remarks, which the report has too.
     """
     console = console or Console()
@@ -155,9 +153,6 @@ def show_overview(
         parts = _verdicts(overview, verdict_remarks)
         parts += [*_with_caption(table, overview), *notes]
         parts += [with_commands(line) for line in (overview.unchecked, *advice) if line]
-        if overview.compare_commands and (overview.gates or not console.is_terminal):
-            parts.append(Text(ONLY_REPORTS))
-            parts += [Text(f"  {visible(line)}", no_wrap=True, overflow="ignore") for line in overview.compare_commands]
         if dropped:
             parts.append(Text(f"The report has {counted(dropped, 'more remarks')} than this screen.", "dim"))
         if report:  # otherwise the caller prints the paths

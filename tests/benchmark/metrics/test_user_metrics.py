@@ -476,7 +476,8 @@ def test_a_gate_of_the_user_stops_a_run_early_and_has_a_column(make_renderer) ->
     FILE.write_text(FILE.read_text().replace("margin=0.1", "margin=0.001"))
     models = [make_renderer("one"), Darker("two")]
     request = Request(MOTION, models, Path("out"), limit=40, base="one", until_decided=True, metrics=[EXPOSURE])
-    files, overview = run_benchmark(request)
+    run = run_benchmark(request)
+    files, overview = run.files, run.overview
     assert "exposure" in load(files[1]).provenance["stopped"]["failed"]
     assert load(files[1]).expected == 16
     assert "exposure" in overview.head
