@@ -120,7 +120,7 @@ def one_pass(
         scores[index] = score_group(folder, scorer, metrics, groups[index], task)
         cache.store(cache_files[index], scores[index])
 
-    in_parallel(uncached, measure, progress, _worker_count(scorer, metrics), already_done=len(scores))
+    in_parallel(uncached, measure, progress, _worker_count(scorer), already_done=len(scores))
     return [scores[index] for index in range(len(groups))]
 
 
@@ -223,11 +223,7 @@ def score_flow(clip: Item, video: Clip, frames: Iterable[np.ndarray], flow: Flow
 # --- Helpers of the passes
 
 
-def _worker_count(scorer: Scorer, metrics: Sequence[ActiveMetric]) -> int:
-    if any(metric.user and metric.user.directory for metric in metrics):
-        # This metric's file chose its own working directory, and the metric may be called there. All threads share the
-        # working directory, so no other thread may open a sample meanwhile.
-        return 1
+def _worker_count(scorer: Scorer) -> int:
     if not scorer.scores_clips:
         return WORKERS_OF_IMAGES
     on_gpu = getattr(scorer.flow, "device", "cpu") != "cpu"
