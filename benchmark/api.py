@@ -56,7 +56,10 @@ INTERNAL_SETTINGS = (
     *("flow_chooser", "prefers_earlier_batch_size", "folders"),
 )
 #: The further settings that only a comparison has.
-COMPARISON_SETTINGS = ("as_sets", "downscale", "needs_pairs", "ballots", "same_seed", "tolerance", "allow")
+COMPARISON_SETTINGS = (
+    *("as_sets", "downscale", "needs_pairs", "ballots", "allow_swapped"),
+    *("same_seed", "tolerance", "allow"),
+)
 
 
 @ordinary_modes()

@@ -17,17 +17,16 @@ from .judging.align.values import Aligned, align_saved, with_first_baseline
 from .judging.camera import camera_change, caveats_on_subjects, doubt_about_subjects, without_blame_for_camera
 from .judging.caveats import (
     caveats_of,
-    failures_by_default,
     other_gates_than_benchmark,
+    replaced_margins,
     turned_off_gates,
-    unapplied_gates,
 )
 from .judging.changes import changes_of, tone_of
 from .judging.checks import FAILED, UNDECIDED, WORST_FIRST, Caveat
 from .judging.comparison import SCHEMA_VERSION, Comparison, origin_of
-from .judging.counts.artefact_counts import check_missing
 from .judging.counts.damaged_pairs import judge_pairs, with_repeats_marked
 from .judging.counts.decaying_clips import check_artefacts
+from .judging.counts.missing_samples import check_missing
 from .judging.distributions import coverage_of, distance_to_base
 from .judging.evidence import Check, MeasuredGate, TooEarly, UnmeasuredGate, gate_check
 from .judging.first_baseline import gates_for_first_baseline, with_first, without_first
@@ -35,6 +34,7 @@ from .judging.gate_files import Gates, for_small_frames
 from .judging.gate_fit import check_gates, gates_for, newer_than_base, unjudged_gates, without_idle_subject_gates
 from .judging.gates import decide, decide_speed
 from .judging.inflated_values import mark_inflated
+from .judging.not_judged import checks_of_gaps
 from .judging.thumbnails import NEEDS_NETWORK, needs_network
 from .judging.votes import Ballots, count_votes
 from .results.saved import SavedResult
@@ -54,7 +54,7 @@ def judge(aligned: Aligned, gates: Gates | None = None, ballots: Ballots | None 
     if gates is not NO_GATES:
         gates = gates_for(aligned.results, gates)
         comparison = _judge_by(aligned, gates)
-        comparison = comparison.with_caveats(*_caveats_on_gates(comparison, aligned, gates))
+        comparison = comparison.with_caveats(*_caveats_on_gates(comparison, gates))
     else:  # only describe the changes, and count the faults
         comparison = _judge_by(aligned, gates)
     if ballots:
@@ -129,6 +129,8 @@ def _judge_by(aligned: Aligned, gates: Gates) -> Comparison:
         comparison = replace(comparison, level=overall_level)
     if round and comparison.passed and not round.may_pass:  # too few prompts so far, so the pass becomes undecided
         comparison = replace(comparison, checks=(*comparison.checks, TOO_EARLY))
+    gaps = checks_of_gaps(aligned.results, gates, comparison.outcomes)
+    comparison = replace(comparison, checks=(*comparison.checks, *gaps))
     if needs_network(aligned.results, gates, comparison.outcomes):  # only thumbnails have judged the diversity
         comparison = replace(comparison, checks=(*comparison.checks, NEEDS_NETWORK))
     return comparison
@@ -152,18 +154,10 @@ def for_round(gates: Gates, round: Round) -> Gates:
     return replace(gates, level=1 - round.error_share * (1 - gates.level), is_early=round.is_early)
 
 
-def _caveats_on_gates(comparison: Comparison, aligned: Aligned, gates: Gates) -> Iterator[Caveat]:
-    """Yield the caveats on the choice of gates. If they replace the default gates, the student is judged by both."""
+def _caveats_on_gates(comparison: Comparison, gates: Gates) -> Iterator[Caveat]:
     yield from turned_off_gates(comparison, gates)
-    yield from other_gates_than_benchmark(aligned.results.student.result, gates)
-    yield from unapplied_gates(comparison, gates)
-    if gates.is_default or comparison.verdict == FAILED:
-        return
-    try:
-        by_default = _judge_by(aligned, gates_for(aligned.results, None))
-    except UserError:  # the suite has no default gates, or the results have none of their metrics
-        return
-    yield from failures_by_default(by_default, gates)
+    yield from other_gates_than_benchmark(comparison.results.student.result, gates)
+    yield from replaced_margins(comparison, gates)
 
 
 def _judged_both_ways(

@@ -40,6 +40,7 @@ class Suite:
     seed_stride    how far the seeds of consecutive prompts lie apart; 0 for the number of `seeds`
     shares_seeds   whether all prompts get the `seeds` as they are, as with pdmd sample --seed
     only_samples   whether nothing is measured yet, so that any suite of such clips or images may measure the samples
+    is_fallback    whether pdmd compare has chosen the suite, since the user named none
     """
 
     name: str
@@ -52,6 +53,7 @@ class Suite:
     seed_stride: int = 0
     shares_seeds: bool = False
     only_samples: bool = False
+    is_fallback: bool = False
 
     @property
     def compares_seeds(self) -> bool:

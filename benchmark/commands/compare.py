@@ -179,6 +179,10 @@ def compare(
         bool,
         typer.Option("--other-noise", help="Compare the two sides even though they were sampled with different seeds."),
     ] = False,
+    allow_swapped: Annotated[
+        bool,
+        typer.Option("--allow-swapped", help="Take a teacher or an accepted baseline as STUDENT, which is refused."),
+    ] = False,
     allow_undecided: AllowUndecided = False,
     report_only: ReportOnly = False,
     accept: Annotated[
@@ -281,6 +285,7 @@ def compare(
             ballots=ballots,
             needs_pairs=bool(blind) or as_ == "pairs",
             as_sets=as_ == "sets",
+            allow_swapped=allow_swapped,
             **settings,
         )
 

@@ -24,6 +24,7 @@ from ..judge import judge
 from ..judging.align.earlier_marks import NetworkOptions
 from ..judging.align.estimators import flow_of
 from ..judging.align.values import align
+from ..judging.base import why_swapped
 from ..judging.checks import Caveat
 from ..judging.comparison import Comparison
 from ..judging.gate_files import Gates
@@ -48,13 +49,15 @@ def compare_sides(
     same_noise: bool = True,
     ballots: Ballots | None = None,
     folders: Mapping[Path, Folder] | None = None,
+    allow_swapped: bool = False,
     **settings: Any,
 ) -> Comparison:
     """Compare two folders of media or saved results, and return the comparison with its summary in words.
 
     Without `gates`, the suite's default gates are used. `same_noise` demands that paired samples have the same seeds,
     and `ballots` are the votes of people. `folders` are the two sides, if the caller has read them already. `settings`
-    say how folders are measured: `suite`, `out`, `clips`, and the fields of a benchmark Request.
+    say how folders are measured: `suite`, `out`, `clips`, and the fields of a benchmark Request. A teacher or a
+    baseline is only taken as the student with `allow_swapped`.
 
     Raises NoPairsError if no prompt or name is on both sides, and UserError for other bad input.
     """
@@ -71,6 +74,9 @@ def compare_sides(
     base_result, student_result = results_of(sides)
     options = NetworkOptions(settings.get("weights") or {}, settings.get("device") or "cpu")
     aligned = align(base_result, student_result, same_noise, options)
+    reason = why_swapped(aligned.results.base, aligned.results.student)
+    if reason and not allow_swapped:
+        raise UserError(f"the sides are swapped, since {reason}; name the base first, or add --allow-swapped")
     comparison = judge(aligned, gates, ballots)
 
     measured = {parse_name(name).quantity for name in user_metrics_of(aligned.results.student.result)}
@@ -78,8 +84,6 @@ def compare_sides(
         # A margin means that the user wants a gate on this metric, so say if it was not even measured.
         if metric.spec.margin and metric.name not in measured:
             comparison = comparison.with_caveats(Caveat(f"{metric.name} was not judged", "it is for another suite"))
-    # The student's benchmark stopped before its last prompts, and those so far do not decide. Returning would give exit
-    # code 0, and so let through a student that might fail on the remaining prompts.
     if comparison.is_unfinished:
         raise UserError(
             f"{student} stopped after {comparison.round}, which do not decide this comparison; continue it with "

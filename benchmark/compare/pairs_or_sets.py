@@ -66,15 +66,17 @@ def choose_kind_and_compare(
     same_seed: bool = False,
     tolerance: float | None = None,
     allow: Sequence[str] = (),
+    allow_swapped: bool = False,
     **settings: Any,
 ) -> Comparison | SetComparison | SameSeedComparison:
     """Compare the two sides in the way that they and the options call for.
 
-    gates_file        the user's limits on each metric's loss, in place of the default gates
+    gates_file        the user's limits on each metric's loss, which change the default gates
     same_noise        demand that the two samples of a pair have the same seed. This does not choose the kind
     ballots           people's votes on the pairs
     needs_pairs       never fall back to sets. Gates, ballots and the settings in NEED_PAIRS imply this
     tolerance, allow  for the same seed: a factor on the limits, and the names of the differences that may pass
+    allow_swapped     judge a teacher against its student, or a baseline against another result
 
     Raises UserError if the two sides cannot be compared, and if a comparison of sets lacks the weights of DINOv2.
     """
@@ -97,6 +99,7 @@ def choose_kind_and_compare(
         if needs_pairs:
             raise UserError(_sets_have_no_pairs(has_archive, as_sets))
         return _as_sets(sides, read_folders(sides, (), bool(settings.get("images"))), None, same_noise, settings)
+    settings["allow_swapped"] = allow_swapped
     return _as_pairs_or_else_sets(sides, gates, same_noise, ballots, needs_pairs, settings)
 
 

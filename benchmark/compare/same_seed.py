@@ -33,7 +33,6 @@ from ..same_seed.pairs import (
     pairs_of_results,
     pairs_of_table,
     require_samples,
-    stale_caveats,
     with_metrics,
 )
 from ..same_seed.result import SameSeedComparison
@@ -167,7 +166,6 @@ def pairs_in(paths: Sequence[Path], out: Path, suite: str | None = None, clips: 
 
     # Pair them. `announce` tells the user which files were found, and which are left out.
     pairs, matched = _pair_by_name(paths, saved, request)
-    pairs.caveats += stale_caveats(list(saved.values()))
     kind_is_settled = suite or saved  # a named suite or a saved result says whether clips or images are meant
     checks_images_too = not kind_is_settled and _images_beside_clips(folders[paths[0]], pairs)
     if not checks_images_too:

@@ -1,7 +1,7 @@
 """Chooses which of several results is the base, against which the others are judged.
 
 The natural base of a student is its teacher. So `pdmd report student/ teacher/` takes the teacher for the base,
-although it is named second. `is_teacher_of` also lets a comparison warn that base and student seem swapped.
+although it is named second. `why_swapped` lets `pdmd compare` refuse two sides in the wrong order.
 
 A teacher is recognised by what the results record: the checksum of its weights, the LoRAs that were merged into it or
 added to it, and its network calls for a sample (NFE). An undistilled teacher's record says `untrained`.
@@ -96,6 +96,18 @@ def _has_recorded_weights(result: Result, recorded: Mapping[str, Any]) -> bool:
     return (has_same_checksum or has_same_name) and _lora_checksums(model) == _lora_checksums(recorded)
 
 
+def why_swapped(base: SavedResult, student: SavedResult) -> str:
+    """Say how the records show that the sides are swapped, so that a loss would count as a gain. Returns "" if they do
+    not. An accepted baseline is always meant as a base."""
+    if base.result.is_baseline:
+        return ""
+    if student.result.is_baseline:
+        return f"{student.path.parent} is an accepted baseline"
+    if is_teacher_of(student.result, base.result):
+        return f"{student.result.model} is the teacher of {base.result.model}"
+    return ""
+
+
 def is_teacher_of(teacher: Result, student: Result) -> bool:
     """Return whether the two results' records show that `student` is a fast version of `teacher`.
 
@@ -125,6 +137,8 @@ def compare_command(base: SavedResult, student: SavedResult, gates_file: str = "
         command += ["--gates", gates_file]
     if other_noise:
         command.append("--other-noise")
+    if why_swapped(base, student):
+        command.append("--allow-swapped")
     return shlex.join(command)
 
 

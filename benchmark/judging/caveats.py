@@ -7,38 +7,35 @@ is no such gap. In these functions, `judged` names the metrics whose gates were 
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from pdmd.errors import UserError, listed, suggest
+from pdmd.errors import listed, suggest
 
 from ..artefacts.decay import COLOUR
 from ..artefacts.detectors import PURE_NOISE, judged_by_thumbnail, still
 from ..artefacts.faults import names_of_counts
 from ..artefacts.sliding_stills import uncounted_sliding_stills
-from ..metrics.table import BACKS_UP, SHARPNESS, TOPICS, UNKNOWN_METRIC, for_each_estimator, plain_title, spec, title
+from ..metrics.table import BACKS_UP, SHARPNESS, UNKNOWN_METRIC, plain_title, spec, title
 from ..results import versions
-from ..results.judging import Judging, custom_names, is_custom, recorded_gates, recorded_judging
+from ..results.judging import Judging, is_custom, recorded_gates, recorded_judging
 from ..results.schema import Result
-from ..results.stale import why_stale
 from ..results.stored_user_metrics import STATE_A_VERSION, is_edited, user_metrics_of
 from ..suites import SUITES
 from .align.aligned_results import AlignedResults
 from .align.estimators import alternative_in, networks_behind
 from .align.paired_values import CONTRAST
 from .align.values import Aligned
-from .base import compare_command, is_teacher_of
 from .checks import NOT_MEASURED, PASSED, UNDECIDED, Caveat
 from .comparison import Comparison
 from .corrections import Rule
 from .evidence import Outcome
-from .gate_files import EXTENDS, SMALL_FRAMES, Gate, Gates, default_gates
+from .gate_files import SMALL_FRAMES, Gate, Gates
 from .paired_tests import PairedValues
 from .thumbnails import only_thumbnails_judged
 
 #: The cause of a caveat about a user's metric that was edited but still states the same version.
 SAME_VERSION = "the checksums of its code or weights differ; raise its version if that changes its values"
-UNREADABLE_PAIRS = "no pair of their samples can be read"
 
 
 def caveats_of(aligned: Aligned, gates: Gates, outcomes: Sequence[Outcome]) -> tuple[Caveat, ...]:
@@ -46,55 +43,22 @@ def caveats_of(aligned: Aligned, gates: Gates, outcomes: Sequence[Outcome]) -> t
     results = aligned.results
     judged = [outcome.metric for outcome in outcomes if outcome.status != NOT_MEASURED]
     return (
-        *_swapped_sides(results, gates),
-        *_stale_results(results),
         *_stray_bars(results),
         *_uncorrected_flow(results),
         *_reworded_prompts(results),
-        *_missing_frames(results),
         *_unmeasured_decay(results),
         *_roughly_judged_noise(results),
         *_uncounted_sliding_stills(results, gates),
-        *_unjudged_topic(results, gates, judged),
+        *_prompts_with_one_seed(results),
         *_skipped_gates(results, [gate for gate in gates.gates if gate.metric not in judged]),
         *_gates_on_less_evidence(aligned, judged),
         *_lenient_lpips(results, outcomes),
-        *_skipped_prompts(results),
+        *_prompts_without_base(results),
         *_prompts_without_values(aligned, judged),
         *_changed_definitions(aligned, judged),
         *_edited_without_new_version(aligned),
         *_one_sided_user_metrics(results, gates),
     )
-
-
-def missing_parts(results: AlignedResults) -> list[Caveat]:
-    """Return only the caveats about prompts and frames that no number of the comparison includes."""
-    return [*_skipped_prompts(results), *_missing_frames(results)]
-
-
-def about_unreadable_samples(results: AlignedResults) -> list[Caveat]:
-    """Return the caveat on prompts without a readable pair, if only the student's unreadable samples cause it."""
-    base_rows, _ = results.rows
-    if any(row["frames"] == "0" for row in base_rows.values()):
-        return []
-    return [caveat for caveat in _skipped_prompts(results) if caveat.cause == UNREADABLE_PAIRS]
-
-
-def _swapped_sides(results: AlignedResults, gates: Gates) -> Iterator[Caveat]:
-    """Yield a caveat if a teacher is judged against its own student. The student's losses then count as gains."""
-    student, teacher = results.base, results.student
-    if is_teacher_of(teacher.result, student.result):
-        gates_file = gates.source if gates.content else ""
-        meant = compare_command(teacher, student, gates_file, bool(results.other_noise))
-        cause = f"{teacher.result.model} is the teacher of {student.result.model}"
-        yield Caveat("base and student seem swapped", cause, command=meant)
-
-
-def _stale_results(results: AlignedResults) -> Iterator[Caveat]:
-    """Yield a caveat for each result that is out of date, because a later benchmark of its model has failed."""
-    for side, saved in ("base", results.base), ("student", results.student):
-        if error := why_stale(saved.path):
-            yield Caveat(f"the {side}'s result is from an earlier run", f"its last benchmark ended with: {error}")
 
 
 def _stray_bars(results: AlignedResults) -> Iterator[Caveat]:
@@ -115,17 +79,6 @@ def _uncorrected_flow(results: AlignedResults) -> Iterator[Caveat]:
 def _reworded_prompts(results: AlignedResults) -> Iterator[Caveat]:
     if results.student.result.made.model.reworded_prompts:
         yield Caveat("the student's prompts are worded otherwise than the base's", "the files are paired by name alone")
-
-
-def _missing_frames(results: AlignedResults) -> Iterator[Caveat]:
-    student = results.student_samples
-    lengths, base_lengths = student.column("frames"), student.partner_column("frames")
-    is_short = lengths < base_lengths
-    if is_short.any():
-        shortest, in_base = min(zip(lengths[is_short], base_lengths[is_short], strict=True))
-        example = f"{shortest:.0f} instead of {in_base:.0f}"
-        share = float((base_lengths - lengths)[is_short].sum() / base_lengths.sum())
-        yield Caveat(f"{is_short.sum()} of {len(lengths)} clips lack frames", example, share)
 
 
 def _unmeasured_decay(results: AlignedResults) -> Iterator[Caveat]:
@@ -164,29 +117,11 @@ def _uncounted_sliding_stills(results: AlignedResults, gates: Gates) -> Iterator
         yield Caveat(f"sliding stills in {count} of {len(student.rows)} clips were not counted", cause)
 
 
-def _unjudged_topic(results: AlignedResults, gates: Gates, judged: Sequence[str]) -> Iterator[Caveat]:
-    """Yield a caveat if what the suite is meant to measure, such as diversity or motion, was not judged.
-
-    A suite of diversity needs several seeds for each prompt. Any other suite needs a gate on one of the metrics that
-    TOPICS lists for it, such as optical flow for `motion`. A user's file may drop the default gate on the topic on
-    purpose, so that gets no caveat here.
-    """
-    suite = SUITES.get(results.base.result.suite)
-    if suite is None:
-        return
-    if suite.compares_seeds:
-        yield from _prompts_with_one_seed(results)
-    elif suite.name in TOPICS and not any(metric in judged for metric in TOPICS[suite.name]):
-        main_metric = TOPICS[suite.name][0]
-        has_default_gate = any(gate.metric == main_metric for gate in default_gates(suite.name).gates)
-        is_turned_off = any(map(gates.is_off, TOPICS[suite.name]))  # `turned_off_gates` says so
-        if (gates.is_default or not has_default_gate) and not is_turned_off:
-            cause = f"it has no default gate; give {main_metric} a margin in a file for --gates"
-            yield Caveat(f"{title(main_metric)} was not judged", cause)
-
-
 def _prompts_with_one_seed(results: AlignedResults) -> Iterator[Caveat]:
     """Yield a caveat if some or all prompts have a single pair of samples, which cannot show any diversity."""
+    suite = SUITES.get(results.base.result.suite)
+    if not (suite and suite.compares_seeds):
+        return
     _, student_by_prompt = results.readable
     seed_counts = [len(rows) for rows in student_by_prompt.values()]
     with_one_seed = seed_counts.count(1)
@@ -248,19 +183,13 @@ def _lenient_lpips(results: AlignedResults, outcomes: Sequence[Outcome]) -> Iter
         yield Caveat("LPIPS used the more lenient VGG-16", cause)
 
 
-def _skipped_prompts(results: AlignedResults) -> Iterator[Caveat]:
-    """Yield caveats for the prompts that the student has, but that no gate saw."""
-    base, student = results.base.by_prompt.keys(), results.student.by_prompt.keys()
-    _, readable = results.readable
-    prompts_by_cause = {
-        "the base lacks them": student - base,
-        UNREADABLE_PAIRS: (student & base) - readable.keys(),
-        "their size or frame rate differs from the base's": set(results.other_format),
-    }
-    for cause, prompts in prompts_by_cause.items():
-        if prompts:
-            claim = f"{len(prompts)} of {len(student)} {results.base.result.units} were not judged"
-            yield Caveat(claim, cause, len(prompts) / len(student))
+def _prompts_without_base(results: AlignedResults) -> Iterator[Caveat]:
+    """Yield a caveat for the student's prompts of which the base has no readable sample."""
+    base, student = results.base.by_prompt, results.student.by_prompt
+    unpaired = [prompt for prompt in student if all(row["frames"] == "0" for row in base.get(prompt, ()))]
+    if unpaired:
+        units = results.base.result.units
+        yield Caveat(f"{len(unpaired)} of {len(student)} {units} were not judged", "the base lacks them")
 
 
 def _prompts_without_values(aligned: Aligned, judged: Sequence[str]) -> Iterator[Caveat]:
@@ -359,7 +288,7 @@ def _one_sided_user_metrics(results: AlignedResults, gates: Gates) -> Iterator[C
 
 
 # Caveats on the user's gates file, which may not do what the user meant. judge.py asks for them once the comparison is
-# finished. A common mistake is to name a metric of the estimator that did not run, such as "optical_flow" under DIS.
+# finished.
 
 
 def turned_off_gates(comparison: Comparison, gates: Gates) -> Iterator[Caveat]:
@@ -376,19 +305,11 @@ def turned_off_gates(comparison: Comparison, gates: Gates) -> Iterator[Caveat]:
         yield Caveat(f"there is no gate on {metric} to turn off", advice)
     for secondary, main in BACKS_UP.items():  # a secondary gate goes off with its main gate
         is_built_in = secondary in comparison.scales and not is_custom(results.base.result, secondary)
-        if is_built_in and gates.extends_default and gates.is_off(main) and not gates.mentions(secondary):
+        if is_built_in and gates.is_default and gates.is_off(main) and not gates.mentions(secondary):
             titles.append(plain_title(secondary))
     if titles:
         claim = "the gate on {} was turned off" if len(titles) == 1 else "the gates on {} were turned off"
         yield Caveat(claim.format(", ".join(titles)), f"enabled = false in {gates.source}")
-
-
-def failures_by_default(by_default: Comparison, gates: Gates) -> Iterator[Caveat]:
-    """Yield a caveat if `by_default`, the comparison under the default gates that `gates` replace, has failed."""
-    titles = [check.title for check in by_default.failed_checks if not check.is_repeat]
-    if titles:
-        claim = f"the default gates would fail it on {listed(list(dict.fromkeys(titles)))}"
-        yield Caveat(claim, f"{gates.source} replaces them; with {EXTENDS}, it changes only what it names")
 
 
 def other_gates_than_benchmark(student: Result, gates: Gates) -> Iterator[Caveat]:
@@ -406,79 +327,21 @@ def other_gates_than_benchmark(student: Result, gates: Gates) -> Iterator[Caveat
     yield Caveat("its benchmark had other gates", cause)
 
 
-def unapplied_gates(comparison: Comparison, gates: Gates) -> Iterator[Caveat]:
-    """Yield a caveat for each gate that the user has set, if it was not judged, or was judged with another margin."""
-    defaults = _default_gates_by_metric(comparison)
-    with_users_margin = _with_chosen_margin(gates, defaults)
-    judged = {outcome.metric: outcome for outcome in comparison.outcomes if outcome.status != NOT_MEASURED}
+def replaced_margins(comparison: Comparison, gates: Gates) -> Iterator[Caveat]:
+    """Yield a caveat for each gate that has not passed under a stricter margin than the one in the user's file.
+
+    A default gate's `relative_margin` or `small_frames_margin` still applies if the file sets only `margin`.
+    """
     for gate in gates.gates:
-        if gate.metric not in gates.user_settings:  # the user's file does not mention it
+        settings = gates.settings_for(gate.metric)
+        applied = comparison.metric_gates.get(gate.metric)
+        if "margin" not in settings or applied is None or applied.status == PASSED or applied.margin >= gate.margin:
             continue
-        # The outcome of this gate, or of the same gate for the other estimator of optical flow.
-        applied = next((judged[name] for name in for_each_estimator(gate.metric) if name in judged), None)
-        if applied is None:
-            yield from _skipped_optional_gate(gate, defaults.get(gate.metric), comparison, gates)
-        elif gate.metric in with_users_margin:
-            user_set_both = applied.metric != gate.metric and applied.metric in with_users_margin
-            if not user_set_both:
-                yield from _other_margin(gate, defaults.get(gate.metric), applied)
-
-
-def _default_gates_by_metric(comparison: Comparison) -> dict[str, Gate]:
-    try:
-        gates = default_gates(comparison.suite).gates
-    except UserError:  # a suite of the user's own has no default gates
-        return {}
-    user_metrics = custom_names(comparison.results.base.result, comparison.results.student.result)
-    return {gate.metric: gate for gate in gates if gate.quantity not in user_metrics}
-
-
-def _with_chosen_margin(gates: Gates, defaults: Mapping[str, Gate]) -> set[str]:
-    """Return the metrics whose margin the user has chosen, and has not merely copied from the default file."""
-    metrics = set()
-    for metric, settings in gates.user_settings.items():
-        is_copied = not gates.extends_default and metric in defaults and settings["margin"] == defaults[metric].margin
-        if "margin" in settings and not is_copied:
-            metrics.add(metric)
-    return metrics
-
-
-def _skipped_optional_gate(gate: Gate, default: Gate | None, comparison: Comparison, gates: Gates) -> Iterator[Caveat]:
-    """Yield a caveat for an optional gate that was skipped, if its author probably relies on it.
-
-    An optional gate is usually skipped in silence if the results lack its metric. That would mislead if the results
-    have it by the other estimator, if the user has tightened its margin, or never wrote that it is optional.
-    """
-    names = for_each_estimator(gate.metric) if gates.extends_default else (gate.metric,)  # what the user's table sets
-    if any(_why_skipped(other, comparison.results) for other in gates.gates if other.metric in names):
-        return  # `_skipped_gates` has said so
-    claim = f"the gate on {gate.metric} was not judged"
-    with_other_estimator = [name for name in for_each_estimator(gate.metric) if name in comparison.scales]
-    is_tightened = default is not None and gate.margin < default.margin
-    is_only_optional_by_default = "optional" not in gates.user_settings[gate.metric] and gate.optional
-    if with_other_estimator:
-        yield Caveat(claim, f"the results have {with_other_estimator[0]}; with {EXTENDS}, a gate holds for both")
-    elif is_tightened or is_only_optional_by_default:
-        yield Caveat(claim, f"{gates.source} sets it, but neither result has that metric")
-
-
-def _other_margin(gate: Gate, default: Gate | None, applied: Outcome) -> Iterator[Caveat]:
-    """Yield a caveat if the `applied` margin is looser than the gate's, or is stricter and has blocked a pass.
-
-    Three things can replace the user's margin: the other estimator's gate, a `relative_margin`, which caps the margin
-    at a share of the base's value, or a `small_frames_margin`, which applies to tiny pictures.
-    """
-    is_looser = applied.margin > gate.margin
-    made_no_difference = applied.margin == gate.margin or applied.status == PASSED
-    if not is_looser and made_no_difference:
-        return
-    if applied.metric != gate.metric:
-        cause = f"[gate.{gate.metric}] is for the other estimator; with {EXTENDS}, it holds for both"
-    elif applied.margin != gate.small_frames_margin:
-        cause = "relative_margin limits it to a share of the base's value; widen that too"
-    elif default and applied.margin == default.small_frames_margin:
-        cause = f"small_frames_margin applies below {SMALL_FRAMES} pixels; set that too"
-    else:  # the user has chosen the margin for small frames too
-        return
-    kind = "looser" if is_looser else "stricter"
-    yield Caveat(f"{title(applied.metric)} had the {kind} margin {applied.margin:.3g}, not your {gate.margin:g}", cause)
+        if applied.margin != gate.small_frames_margin:
+            cause = "relative_margin limits it to a share of the base's value; widen that too"
+        elif "small_frames_margin" not in settings:
+            cause = f"small_frames_margin applies below {SMALL_FRAMES} pixels; set that too"
+        else:
+            continue
+        claim = f"{title(gate.metric)} had the stricter margin {applied.margin:.3g}, not your {gate.margin:g}"
+        yield Caveat(claim, cause)

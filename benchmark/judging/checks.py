@@ -77,20 +77,15 @@ AnyCheck = TypeVar("AnyCheck", bound=Statement)
 class Caveat:
     """Something that a verdict does not cover.
 
-    claim    words that can follow "passed, but"
-    cause    the reason, or what to do about it
-    share    for a caveat about missing frames or prompts, their share of all frames or prompts; otherwise 0
-    command  the command that the user probably meant. It comes last, so that it can be copied
+    claim  words that can follow "passed, but"
+    cause  the reason, or what to do about it
     """
 
     claim: str
     cause: str
-    share: float = 0.0
-    command: str = ""
 
     def __str__(self) -> str:
-        text = f"{self.claim} ({self.cause})"
-        return f"{text}; you probably meant: {self.command}" if self.command else text
+        return f"{self.claim} ({self.cause})"
 
 
 @dataclass(frozen=True, repr=False, kw_only=True)

@@ -25,7 +25,7 @@ from ..stats import Interval, PValue
 from .align.aligned_results import AlignedResults
 from .checks import FAILED, NOT_MEASURED, UNDECIDED, Caveat, CheckedResult, worst
 from .distributions import Coverage
-from .evidence import ArtefactCount, Basis, Check, Count, OnlyThumbnails, Outcome, SpeedGate
+from .evidence import ArtefactCount, Basis, Check, Count, NotJudged, OnlyThumbnails, Outcome, SpeedGate
 from .votes import Preference
 
 SCHEMA_VERSION = 1
@@ -146,6 +146,11 @@ class Comparison(CheckedResult[Check]):
     def needs_network(self) -> bool:
         """Whether the student cannot pass because only thumbnails have judged its diversity."""
         return any(check.evidence == OnlyThumbnails() for check in self.checks)
+
+    @property
+    def not_judged(self) -> list[Check]:
+        """The checks that keep the student from passing because something was not judged."""
+        return [check for check in self.checks if isinstance(check.evidence, NotJudged)]
 
     @property
     def has_prompts(self) -> bool:

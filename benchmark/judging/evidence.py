@@ -44,7 +44,7 @@ class Check(Statement):
         match self.evidence:
             case Outcome():
                 return self.evidence
-            case Count() | TooEarly() | OnlyThumbnails():
+            case Count() | TooEarly() | NotJudged():
                 return None
             case _:
                 assert_never(self.evidence)
@@ -55,7 +55,7 @@ class Check(Statement):
         match self.evidence:
             case Count():
                 return self.evidence
-            case Outcome() | TooEarly() | OnlyThumbnails():
+            case Outcome() | TooEarly() | NotJudged():
                 return None
             case _:
                 assert_never(self.evidence)
@@ -66,7 +66,7 @@ class Check(Statement):
         match self.evidence:
             case Outcome() | Count() | TooEarly():
                 return True
-            case OnlyThumbnails():  # it lacks a network
+            case NotJudged():
                 return False
             case _:
                 assert_never(self.evidence)
@@ -239,7 +239,7 @@ class ArtefactCount(Count):
 
 
 class MissingSamples(Count):
-    """The samples that the student lacks, or that cannot be read."""
+    """The samples that the student lacks in whole or in part, or that cannot be compared."""
 
     @property
     def prompts_to_look_at(self) -> tuple[str, ...]:
@@ -266,17 +266,17 @@ class TooEarly:
 
 
 @dataclass(frozen=True)
-class OnlyThumbnails:
+class NotJudged:
+    """Something that the verdict needs was not judged, and more samples would not help. `advice` says what to do."""
+
+    advice: str = ""
+
+
+@dataclass(frozen=True)
+class OnlyThumbnails(NotJudged):
     """Nothing but thumbnails has judged the diversity between seeds, and they cannot rule out a collapse."""
 
 
 Evidence = (
-    MeasuredGate
-    | UnmeasuredGate
-    | SpeedGate
-    | ArtefactCount
-    | MissingSamples
-    | InflatedValues
-    | TooEarly
-    | OnlyThumbnails
+    MeasuredGate | UnmeasuredGate | SpeedGate | ArtefactCount | MissingSamples | InflatedValues | TooEarly | NotJudged
 )

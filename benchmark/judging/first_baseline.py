@@ -15,7 +15,7 @@ from .align.aligned_results import AlignedResults
 from .caveats import SAME_VERSION
 from .checks import FAILED, UNDECIDED, Caveat
 from .comparison import Comparison
-from .evidence import Check, Count, OnlyThumbnails, Outcome, TooEarly
+from .evidence import Check, Count, NotJudged, Outcome, TooEarly
 from .gate_files import NOT_WORSE, Gates
 from .gates import may_fail_later
 
@@ -46,10 +46,12 @@ def gates_for_first_baseline(gates: Gates, results: AlignedResults) -> Gates:
     """Return the gates to apply against the first baseline. Each fails only if a loss beyond its margin is shown.
 
     The gate on speed is dropped, because the first baseline may have been timed on another machine. A gate on a user's
-    metric is dropped if the first baseline was measured with other code.
+    metric is dropped if the first baseline was measured with other code. Any gate is skipped if the first
+    baseline lacks its metric.
     """
     comparable = [gate for gate in gates.gates if not results.availability(gate.metric).has_other_code]
-    return replace(gates, gates=tuple(replace(gate, require=NOT_WORSE) for gate in comparable), min_speedup=None)
+    lenient = [replace(gate, require=NOT_WORSE, optional=True) for gate in comparable]
+    return replace(gates, gates=tuple(lenient), min_speedup=None)
 
 
 def _decides(check: Check, against_first: Comparison, awaits_more_prompts: bool) -> bool:
@@ -62,7 +64,7 @@ def _decides(check: Check, against_first: Comparison, awaits_more_prompts: bool)
             return check.name in against_first.lost or (awaits_more_prompts and may_fail_later(check.evidence))
         case Count():
             return awaits_more_prompts
-        case TooEarly() | OnlyThumbnails():  # they are about the whole comparison
+        case TooEarly() | NotJudged():  # they are about the whole comparison
             return False
         case _:
             assert_never(check.evidence)

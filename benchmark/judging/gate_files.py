@@ -2,14 +2,14 @@
 
 Each suite has a default file in benchmark/gates/, and --gates names a user's file. For example:
 
-    extends = "default"   # change only what follows; without it, the file replaces the defaults
     allow = ["flicker"]   # this artefact may pass
     [gate.optical_flow]
     margin = 0.1          # the student may lose 10 % of the flow
     [gate.sharpness]
     enabled = false       # no gate on this metric
 
-`read_gates` checks such a file. Once the suite is known, `extended` merges it into the default gates.
+A file changes only what it names, unless it starts from no gates with extends = "none". `read_gates` checks such a
+file. Once the suite is known, `extended` merges it into the default gates.
 """
 
 from __future__ import annotations
@@ -40,15 +40,12 @@ from ..metrics.table import (
     spec,
 )
 
-#: The margin of the gates on fidelity to the prompt, unless a gates file sets it. These gates are added to every gates
-#: file, because a student could otherwise pass with artefacts, which also raise motion and diversity.
-COMPANION_MARGIN = 0.07
 #: Pixels on the short side. In smaller frames, a viewer sees every pixel.
 SMALL_FRAMES = 128
 #: The two kinds of gate; see `Gate.require`.
 NOT_WORSE: Final = "not-worse"
 NON_INFERIOR: Final = "non-inferior"
-EXTENDS = 'extends = "default"'
+DEFAULT_FILES = files("pdmd.benchmark").joinpath("gates")
 TO_TURN_OFF = "to turn the gate off, write enabled = false"
 
 
@@ -62,15 +59,18 @@ def read_gates(path: Path) -> Gates:
 
 def default_gates(suite: str) -> Gates:
     """Return a suite's gates that come with the package. Raises UserError for a suite without any."""
-    folder = files("pdmd.benchmark").joinpath("gates")
-    names = sorted(f.name.removesuffix(".toml") for f in folder.iterdir() if f.name.endswith(".toml"))
-    if suite not in names:
-        raise UserError(f"no default gates for the suite {suite!r} (only for {', '.join(names)}); use --gates FILE")
-    gates = parse_gates(folder.joinpath(f"{suite}.toml").read_bytes(), f"default ({suite}.toml)")
-    if gates.extends_default:  # a variant such as "motion-i2v" has the gates of "motion"
+    if suite not in _suites_with_gates():
+        names = ", ".join(_suites_with_gates())
+        raise UserError(f"no default gates for the suite {suite!r} (only for {names}); use --gates FILE")
+    gates = parse_gates(DEFAULT_FILES.joinpath(f"{suite}.toml").read_bytes(), f"default ({suite}.toml)")
+    if gates.is_default:  # a variant such as "motion-i2v" has the gates of "motion"
         parent = suite.partition("-")[0]
         gates = replace(extended(replace(gates, suite=parent), parent, ()), suite=suite)
     return replace(gates, is_default=True, content={})
+
+
+def _suites_with_gates() -> list[str]:
+    return sorted(file.name.removesuffix(".toml") for file in DEFAULT_FILES.iterdir() if file.name.endswith(".toml"))
 
 
 @dataclass(frozen=True)
@@ -139,7 +139,8 @@ class Gates:
 
     @property
     def extends_default(self) -> bool:
-        return "extends" in self.content
+        """Whether these come from a user's file that changes the default gates."""
+        return self.is_default and bool(self.content)
 
     @property
     def user_settings(self) -> Mapping[str, Mapping[str, Any]]:
@@ -147,31 +148,42 @@ class Gates:
         return _enabled_tables(self.content)
 
     @property
+    def asked_for(self) -> list[Gate]:
+        """The gates without the default ones on fidelity to the prompt, which most models cannot be measured for."""
+        return [gate for gate in self.gates if gate.metric not in PROMPT_FIDELITY_METRICS or self.mentions(gate.metric)]
+
+    @property
     def turned_off(self) -> list[str]:
         """The metrics whose table says `enabled = false`."""
         enabled = self.user_settings
         return [metric for metric in self.content.get("gate", {}) if metric not in enabled]
+
+    def settings_for(self, metric: str) -> dict[str, Any]:
+        """Return the keys that the file sets for a gate. A key holds for both estimators, unless each has its own."""
+        keys: dict[str, Any] = {}
+        for name in *for_each_estimator(metric), metric:  # the metric's own table comes last, and so wins
+            keys |= self.user_settings.get(name, {})
+        if "margin" in keys:
+            keys["margin"] = float(keys["margin"])  # TOML may have a whole number
+        return keys
 
     def mentions(self, metric: str) -> bool:
         """Return whether the file has a table for a metric, under the name of either estimator of the flow."""
         return any(name in self.content.get("gate", {}) for name in for_each_estimator(metric))
 
     def is_off(self, metric: str) -> bool:
-        """Return whether the file turns off a metric's gate. In a file that extends the default, a table holds for both
-        estimators of the flow, unless each has its own."""
-        names = for_each_estimator(metric) if self.extends_default else (metric,)
-        return metric not in self.user_settings and any(name in self.turned_off for name in names)
+        """Return whether the file turns off a metric's gate. A table holds for both estimators of the flow, unless each
+        has its own."""
+        return metric not in self.user_settings and any(name in self.turned_off for name in for_each_estimator(metric))
 
     def allows(self, count: str) -> bool:
         """Return whether the count of faulty samples with this name, such as "flicker", passes whatever it finds.
 
-        The first of these rules that applies gives the answer. Rules 2 and 3 keep older gates files working.
+        The first of these rules that applies gives the answer:
 
         1. A count that `forbid` names is not allowed.
-        2. A count that is marked `opt_in` in FAULTS is allowed. It was added to pdmd later, and must not change the
-           verdicts of older files.
-        3. A file without `allow` is older than all counts. It allows every artefact that a detector finds in the
-           samples, but not missing samples, which have no detector.
+        2. A count that is marked `opt_in` in FAULTS is allowed.
+        3. Without `allow`, as after extends = "none", every artefact is allowed, but missing samples are not.
         4. Otherwise a count is allowed if `allow` names it.
         """
         fault = FAULTS[count]
@@ -192,11 +204,12 @@ class Gates:
         return [FAULTS[name].cause for name in self.allow or () if FAULTS[name].has_synonym and self.allows(name)]
 
 
-# A file that extends the default gates
+# Merging a user's file into the default gates
 
 
 def extended(gates: Gates, suite: str, measured: Collection[str], user_metrics: Collection[str] = ()) -> Gates:
-    """Return the suite's default gates with the changes of a file that extends them. Other files stay as they are.
+    """Return the suite's default gates with the changes of a user's file. With extends = "none", or for a suite without
+    default gates, there are only the file's gates.
 
     `measured` names the metrics that the base has, or is going to have. `user_metrics` names the user's own metrics. If
     one has the name of a built-in metric, it gets neither that metric's default gate nor its limit for margins.
@@ -209,14 +222,15 @@ def extended(gates: Gates, suite: str, measured: Collection[str], user_metrics: 
         is_built_in = spec(name) is not UNKNOWN_METRIC and parse_name(name).quantity not in user_metrics
         if is_built_in and "margin" in table:
             check_margin(gates.source, name, table["margin"], spec(name).max_margin)
-    if not gates.is_default:
-        return gates
-    default = default_gates(suite) if gates.extends_default else gates
-    by_metric = {gate.metric: gate for gate in default.gates if gate.quantity not in user_metrics}
+    default = default_gates(suite) if gates.extends_default and suite in _suites_with_gates() else gates
+    by_metric = {gate.metric: gate for gate in default.gates}
+    if gates.is_default:
+        by_metric = {metric: gate for metric, gate in by_metric.items() if gate.quantity not in user_metrics}
     for name in gates.user_settings:
         names = for_each_estimator(name)  # two names for a metric of the flow, and otherwise just `name`
         for metric in names:
-            gate = _changed(by_metric.get(metric), metric, _keys_for(metric, gates), gates.source)
+            keys = {"optional": False} | gates.settings_for(metric)  # a gate that the user names is required
+            gate = _changed(by_metric.get(metric), metric, keys, gates.source)
             # Only one estimator of the flow runs, so its two gates cannot both be required. If the base has neither
             # metric, the gate that the file names stays required.
             is_of_flow = len(names) > 1
@@ -249,16 +263,6 @@ def _no_stricter(secondary: Gate, main: Gate) -> Gate:
     return replace(secondary, margin=widened(main.margin), small_frames_margin=for_small_frames)
 
 
-def _keys_for(metric: str, gates: Gates) -> dict[str, Any]:
-    """Return the keys that a file sets for a gate. A key holds for both estimators, unless each has its own."""
-    keys: dict[str, Any] = {}
-    for name in *for_each_estimator(metric), metric:  # the metric's own table comes last, and so wins
-        keys |= gates.user_settings.get(name, {})
-    if "margin" in keys:
-        keys["margin"] = float(keys["margin"])  # TOML may have a whole number
-    return keys
-
-
 def _changed(default: Gate | None, metric: str, table: Mapping[str, Any], where: str) -> Gate:
     """Return a `default` gate with the keys of a file's table, or a new gate if the metric has no default gate."""
     if default is None:
@@ -276,7 +280,7 @@ def _changed(default: Gate | None, metric: str, table: Mapping[str, Any], where:
 
 @dataclass(frozen=True)
 class _GateTable:
-    """The schema of a table [gate.METRIC]. An enabled gate needs a `margin`, unless the file extends the default."""
+    """The schema of a table [gate.METRIC]. An enabled gate needs a `margin`, unless a default gate has one."""
 
     enabled: bool = True
     margin: float | None = None
@@ -290,7 +294,7 @@ class _GateTable:
 class _GatesFile:
     """The schema of a gates file. The last three keys are the limits for --same-seed."""
 
-    extends: Literal["default"] | None = None
+    extends: Literal["default", "none"] = "default"
     gate: Mapping[str, _GateTable] = field(default_factory=dict)
     level: Annotated[float, Range(0.5, 1, without=(0.5, 1))] = stats.LEVEL
     suite: str | None = None
@@ -306,8 +310,7 @@ class _GatesFile:
 def parse_gates(text: str | bytes, where: str) -> Gates:
     """Parse the text of a gates file, which messages call `where`. Raises UserError if the text is invalid.
 
-    The default gates on fidelity to the prompt are added, unless the text has its own. A text that extends the default
-    has no gates yet, since these depend on the suite. `extended` adds them.
+    A text that extends the default has no gates yet, since these depend on the suite. `extended` adds them.
     """
     try:
         content = parse_toml(text)
@@ -318,24 +321,23 @@ def parse_gates(text: str | bytes, where: str) -> Gates:
     if file.without_fidelity is not None:
         print(f"gates {visible(where)}: without_fidelity is no longer needed; remove it", file=sys.stderr)
     pair_limits = _pair_limits(file)
-    if not (file.extends or file.gate or file.min_speedup or pair_limits):
+    extends_default = file.extends == "default"
+    has_a_gate = _enabled_tables(content) or file.min_speedup or pair_limits
+    if not content or not (extends_default or has_a_gate):
         advice = "write [gate.METRIC] and a margin, or for two files and --same-seed a limit such as min_psnr = 25"
         raise UserError(f"gates {where}: there is no gate; {advice}")
-    only_turns_off = file.gate and not (file.extends or file.min_speedup or _enabled_tables(content))
-    if only_turns_off:
-        raise UserError(f"gates {where}: no gate is left; to keep the other default gates, add {EXTENDS} as line 1")
     _check_gate_tables(file, where)
     count_names = names_of_counts()  # maps synonyms, such as "blur", to the name of their count
     _check_count_names(file, count_names, where)
 
     return Gates(
         where,
-        () if file.extends else _gates_in(file),
+        () if extends_default else _gates_in(file),
         file.level,
         file.suite,
         allow=None if file.allow is None else tuple(count_names[name] for name in file.allow),
         min_speedup=file.min_speedup,
-        is_default=file.extends is not None,
+        is_default=extends_default,
         forbid=tuple(count_names[name] for name in file.forbid),
         pair_limits=pair_limits,
         has_suite_gates=bool(file.gate or file.min_speedup or file.allow or file.forbid),
@@ -373,11 +375,7 @@ def _enabled_tables(content: Mapping[str, Any]) -> dict[str, dict[str, Any]]:
 
 
 def _gates_in(file: _GatesFile) -> tuple[Gate, ...]:
-    """Return the gates of a file that replaces the default gates, after those on fidelity to the prompt."""
     gates = []
-    for metric in PROMPT_FIDELITY_METRICS:
-        if metric not in file.gate:
-            gates.append(Gate(metric, COMPANION_MARGIN, optional=metric != "fidelity"))
     for metric, table in file.gate.items():
         keys = asdict(table)
         if keys.pop("enabled"):
@@ -399,7 +397,7 @@ def _check_gate_tables(file: _GatesFile, where: str) -> None:
         if not spec(name).by_prompt:
             raise UserError(f"gates {where}: {name} is not a mean over prompts, and a gate can only judge such means")
         if table.margin is None:
-            if file.extends:
+            if file.extends == "default":
                 continue
             raise UserError(f"gates {where}, gate.{name}: margin is missing")
         # Any other name may be that of a user's metric, so only a margin of 0 or less is sure to be wrong.
@@ -446,12 +444,11 @@ def check_suite(gates: Gates, suite: str) -> None:
 def required_metrics(gates: Gates) -> list[str]:
     """Return the metrics that a result must have so that these gates can be judged.
 
-    Nothing is required for optional gates, for the gates on fidelity to the prompt, or for those on what the samples
-    show (CONTENT).
+    Nothing is required for optional gates, for the default gate on `fidelity`, which only the built-in worlds have, or
+    for the gates on what the samples show (CONTENT).
 
     No single result has a value for a metric such as "dinov3_likeness", which compares the embeddings of two results.
     So the list has the metric whose measurement stores these embeddings instead, here "dinov3_similarity".
     """
-    exempt = *PROMPT_FIDELITY_METRICS, *CONTENT
-    names = [gate.metric for gate in gates.gates if not gate.optional and gate.metric not in exempt]
+    names = [gate.metric for gate in gates.asked_for if not gate.optional and gate.metric not in CONTENT]
     return [MISSING_REASON_FROM.get(name, name) for name in names]

@@ -5,7 +5,8 @@ happens:
 
 - Neither result has the metric, as after a typing error. `check_gates` refuses the gates with an error.
 - Only one result has it, or the two were measured with different code. `unjudged_gates` makes the gate fail.
-- The gate is optional, as most default gates are, and the base lacks the metric. The gate is skipped.
+- The gate is optional, as most default gates are unless the user's file names them, and the base lacks the metric.
+  The gate is skipped.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from dataclasses import replace
 from pdmd.domains import domain_of
 from pdmd.errors import UserError, suggest
 
-from ..metrics.table import MISSING_REASON_FROM, PROMPT_FIDELITY_METRICS, SUBJECT_MOTION, for_each_estimator, spec
+from ..metrics.table import MISSING_REASON_FROM, SUBJECT_MOTION, for_each_estimator, spec
 from ..results.judging import custom_names, judging_of
 from ..results.saved import SavedResult
 from ..results.stored_user_metrics import user_metrics_of
@@ -54,8 +55,7 @@ def check_gates(gates: Gates, results: AlignedResults) -> None:
     base, student = results.base.result, results.student.result
     available = {metric.name for metric in (*base.metrics, *student.metrics)}
     available |= {name for name in MISSING_REASON_FROM if results.availability(name).in_base}  # from embeddings
-    # pdmd adds the gates on fidelity to the prompt to every gates file, so nobody has asked for them.
-    asked_for = [gate for gate in gates.gates if gate.metric not in PROMPT_FIDELITY_METRICS]
+    asked_for = gates.asked_for
 
     for gate in gates.gates:
         if gate.optional or gate.metric in available:
@@ -121,4 +121,6 @@ def unjudged_gates(gates: Gates, aligned: Aligned) -> dict[str, str]:
         elif student_dropped_it or (is_one_sided and not gate.optional):
             cause = f" ({availability.why_lacking})" if availability.why_lacking else ""
             reasons[gate.metric] = availability.why_one_sided() + cause
+        elif not gate.optional and gates.mentions(gate.metric) and gate.metric not in compared:
+            reasons[gate.metric] = availability.why_unpaired or "no pair of samples has a value for it"
     return reasons

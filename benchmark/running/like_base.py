@@ -280,8 +280,6 @@ def check_keeps_gates_of(base: SavedResult, request: Request, gates: Gates | Non
 
 def _all_gates(request: Request, gates: Gates) -> Gates:
     """Return a file's gates, together with the suite's default gates if the file extends these."""
-    if not gates.extends_default:
-        return gates
     return extended(gates, request.suite.name, request.suite.metrics, [metric.name for metric in request.metrics])
 
 

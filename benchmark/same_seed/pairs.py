@@ -9,7 +9,7 @@ files have been matched. `check_all` then gives each pair its verdict, by a `Rul
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
@@ -53,7 +53,6 @@ def pairs_of_results(base: SavedResult, student: SavedResult) -> Pairs:
         base = base.with_prompts(student.by_prompt)
     table = with_same_ids(require_samples(base), require_samples(student)).pairs
     pairs = pairs_of_table(table, [base.path, student.path], [files_of(base), files_of(student)])
-    pairs.caveats += stale_caveats([base, student])
     if student.result.stopped_early:
         pairs.caveats.append(f"only {student.result.round} were checked (--until-decided left out the others)")
     return pairs
@@ -92,7 +91,9 @@ def pairs_of_table(table: JointTable, paths: Sequence[Path], files: Sequence[Fil
 
 
 def require_samples(saved: SavedResult) -> SavedResult:
-    """Return the result unchanged. Raises UserError unless it has prompts, and some of its sample files still exist."""
+    """Return the result unchanged. Raises UserError if it is stale, has no prompts, or has lost its samples."""
+    if error := why_stale(saved.path):
+        raise UserError(f"{saved.path} is stale, so run its benchmark again; the last one ended with: {error}")
     if not saved.result.has_prompts:
         raise UserError(f"{saved.path} has no prompts, and so no pairs; {KEEP_SAMPLES}")
     if not any((saved.home / row["file"]).exists() for row in saved.items):
@@ -104,13 +105,6 @@ def files_of(saved: SavedResult) -> FileOf:
     """Return the function that finds the file of each sample of a saved result."""
     rows = {row["file"]: row for row in saved.items}
     return lambda sample: saved.file_of(rows[sample.file])
-
-
-def stale_caveats(results: Sequence[SavedResult]) -> Iterator[str]:
-    """Yield a caveat for each result that is left from an earlier run, because its latest benchmark broke off."""
-    for saved in results:
-        if error := why_stale(saved.path):
-            yield f"{saved.name} is from an earlier run (its last benchmark ended with: {error})"
 
 
 # Checking the pairs.

@@ -32,7 +32,7 @@ class Mean:
 
 @dataclass(frozen=True, repr=False)
 class SameSeedComparison(CheckedResult[PairCheck]):
-    """The outcomes of all pairs, the worst first. As a boolean, the comparison is true if it has passed.
+    """The outcomes of all pairs, the worst first.
 
     `base` and `student` are the names of the two sides, and `rule` has the settings by which the pairs were checked.
     `of_files` is true if the sides are two single files. Each pair has a check, whose evidence is its CheckedPair.
@@ -47,9 +47,6 @@ class SameSeedComparison(CheckedResult[PairCheck]):
         return "\n".join(self.summary)
 
     __repr__ = __str__
-
-    def __bool__(self) -> bool:
-        return self.passed
 
     @cached_property
     def pairs(self) -> list[CheckedPair]:

@@ -116,7 +116,7 @@ LAYOUTS = {
             "Storing a baseline": "--accept --reason",
             "Checking samples from the same seed": "--same-seed --tolerance --allow",
             "Pairing and measuring": "--names --prompts --clips --images --as --other-noise --downscale --metric "
-            "--weights --flow",
+            "--allow-swapped --weights --flow",
             "Letting people vote": "--blind --question --votes",
         },
     ),

@@ -42,10 +42,7 @@ WEIGHTS = (
     "Load a metric's network from this path, as in raft=raft.pth (docs/weights.md). Repeat it for any of raft, dinov3, "
     "lpips_trunk, dinov2, musiq and qwen_vl."
 )
-GATES = (
-    'Judge by the gates in this TOML file. Begin it with extends = "default" to change only the gates that it names '
-    "(docs/gates.md)."
-)
+GATES = "Change the default gates as this TOML file says (docs/gates.md)."
 FETCH = (
     "Download the networks that the metrics need. They take 1.5 GB, and a large GPU also gets 17 GB unless you add "
     "--without prompt_match."

@@ -32,7 +32,7 @@ from ...judge import NO_GATES
 from ...judging.align.estimators import flow_of, networks_behind, networks_to_match, weights_of
 from ...judging.align.values import first_of
 from ...judging.gate_files import Gates, extended, required_metrics
-from ...metrics.table import MISSING_REASON_FROM, PROMPT_FIDELITY_METRICS, parse_name
+from ...metrics.table import MISSING_REASON_FROM, parse_name
 from ...results import schema
 from ...results.judging import custom_names
 from ...results.saved import SavedResult, is_result, locate, read_saved, saved_in
@@ -370,7 +370,7 @@ def _choose_suite(
         suite = suite_for_folders(suite, new_folders)
     if not requested and suite.frames == 1 and any(folder.frame_folders for folder in new_folders):
         log("numbered images count as single ones; if each folder has the frames of a clip, add --suite motion")
-    return suite
+    return replace(suite, is_fallback=not requested)
 
 
 def _results_folder(out: Path | None, suite: Suite, inputs: _Inputs) -> Path:
@@ -401,7 +401,7 @@ def _metrics_that_must_all_be_measured(gates: Gates | None, saved: Mapping[Path,
 
 
 def _metrics_of_which_one_must_be_measured(gates: Gates | None, saved: Mapping[Path, SavedResult]) -> list[str]:
-    """Return the metrics of the user's gates, optional or not, apart from the metrics of prompt fidelity.
+    """Return the metrics of the user's gates, optional or not.
 
     If every gate were skipped, the comparison would judge nothing. So the run stops at its start if it can measure none
     of these metrics. That check is turned off, by returning an empty list, in two cases:
@@ -411,7 +411,7 @@ def _metrics_of_which_one_must_be_measured(gates: Gates | None, saved: Mapping[P
     """
     if not gates:
         return []
-    names = [gate.metric for gate in gates.gates if gate.metric not in PROMPT_FIDELITY_METRICS]
+    names = [gate.metric for gate in gates.asked_for]
     for name in names:
         compares_embeddings = name in MISSING_REASON_FROM
         if compares_embeddings or _is_in_any(name, saved):

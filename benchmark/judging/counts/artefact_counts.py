@@ -2,23 +2,21 @@
 
 "5 of 20 clips stand still" is a finding, however wide the confidence interval of a mean is. `count_artefacts` runs the
 detector of each artefact on the stored statistics of both sides' samples, and count_rules.py gives each count its
-status. `check_missing` counts the samples that the student lacks.
+status.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from dataclasses import replace
 
 import numpy as np
 
 from ...artefacts.detectors import Detector, Samples
-from ...artefacts.faults import BRIGHT, DRIFTING, FAULTS, MISSING, TITLES, detectors, find_artefacts
-from ...samples.manifest import MAX_DAMAGED_SHARE
+from ...artefacts.faults import BRIGHT, DRIFTING, FAULTS, TITLES, detectors, find_artefacts
 from ...stats import ROUNDING, sign_test
 from ..align.aligned_results import AlignedResults
-from ..checks import FAILED, PASSED
-from ..evidence import ArtefactCount, Check, MissingSamples, count_check
+from ..checks import PASSED
+from ..evidence import ArtefactCount
 from ..gate_files import Gates
 from .count_rules import ALLOWED_GROWTH, ALLOWED_RISE, PairedCounts, decide_artefacts, decide_with_groups
 
@@ -185,54 +183,3 @@ def count_of(
 def _prompts_of(samples: Samples, selection: np.ndarray) -> tuple[str, ...]:
     """Return the ids of the selected samples' prompts, each once. `selection` is a mask or an array of indices."""
     return tuple(dict.fromkeys(samples.prompts[selection].tolist()))
-
-
-def check_missing(results: AlignedResults) -> tuple[Check, ...]:
-    """Return one failed check that counts the student's absent prompts and unreadable samples, or no check at all.
-
-    The missing samples may be the hard ones, so skipping them could flatter the student.
-
-    There is no check if nothing is missing. If another tool made the samples, up to MAX_DAMAGED_SHARE of them may be
-    unreadable. A prompt that merely has fewer seeds than in the base does not count as missing.
-    """
-    base, student = results.base.by_prompt, results.student.by_prompt
-    absent, unreadable = [], []  # prompt ids; `unreadable` has one for each sample
-    present_samples = 0
-    for prompt, base_rows in base.items():
-        if all(_is_unreadable(row) for row in base_rows):
-            continue
-        if prompt in student:
-            present_samples += len(student[prompt])
-            unreadable += [prompt for row in student[prompt] if _is_unreadable(row)]
-        elif any(row["file"] not in results.student.not_samples for row in base_rows):
-            # The student lacks a real sample. The condition excuses files that are no samples, such as a grid of
-            # samples: an older base may list them, whereas the student rightly left them out.
-            absent.append(prompt)
-    total = len(absent) + present_samples
-    tolerated = MAX_DAMAGED_SHARE * total if results.student.is_from_another_tool else 0
-    if not absent and len(unreadable) <= tolerated:
-        return ()
-
-    phrases = []
-    if absent:
-        phrases.append(FAULTS[MISSING].description)
-    if unreadable:
-        phrases.append("cannot be read")
-    missing = len(absent) + len(unreadable)
-    count = MissingSamples(
-        name=MISSING,
-        noun=results.sample_noun,
-        description=" or ".join(phrases),
-        total=total,
-        base=0,
-        student=missing,
-        prompts=tuple(dict.fromkeys([*absent, *unreadable])),
-        p=sign_test(missing, 0),
-        notable=True,
-        status=FAILED,
-    )
-    return (count_check(count),)
-
-
-def _is_unreadable(row: Mapping[str, str]) -> bool:
-    return row["frames"] == "0"

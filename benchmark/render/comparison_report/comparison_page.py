@@ -27,7 +27,7 @@ from ...artefacts.faults import DRIFTING, MOTION_ARTEFACTS, find_artefacts
 from ...judging.checks import UNDECIDED
 from ...judging.comparison import Change, Comparison
 from ...judging.counts.decaying_clips import decaying, duration_of, has_decay_curves
-from ...judging.evidence import Check, Count, MeasuredGate, OnlyThumbnails, SpeedGate, TooEarly, UnmeasuredGate
+from ...judging.evidence import Check, Count, MeasuredGate, NotJudged, SpeedGate, TooEarly, UnmeasuredGate
 from ...judging.paired_tests import Ratio
 from ...metrics.table import SUBJECT_MOTION, TOPICS, for_each_estimator, title
 from ...results.stored_user_metrics import gate_spec_in, spec_in
@@ -144,7 +144,7 @@ def _prompt_of_failure(check: Check, comparison: Comparison) -> TellingPrompt | 
             return TellingPrompt(_gained_in(count, comparison), reason)
         case MeasuredGate() | UnmeasuredGate():
             return _prompt_of_loss(check.name, comparison)
-        case Count() | SpeedGate() | TooEarly() | OnlyThumbnails():
+        case Count() | SpeedGate() | TooEarly() | NotJudged():
             return None
         case _:
             assert_never(check.evidence)

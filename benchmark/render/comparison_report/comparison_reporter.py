@@ -20,7 +20,7 @@ from ...judging.evidence import (
     Count,
     MeasuredGate,
     MissingSamples,
-    OnlyThumbnails,
+    NotJudged,
     Outcome,
     TooEarly,
     UnmeasuredGate,
@@ -31,7 +31,7 @@ from ..formats.markdown_text import escape
 from ..formats.reporter import Medium, Reporter
 from ..verdict import sentences, table_notes, tables, words
 from ..verdict.answers import all_answers, answers_since_first, metric_answers, sampling_answers, vote_answers
-from ..verdict.causes import repeated_caveats, without_repeats
+from ..verdict.causes import without_repeats
 from ..verdict.headline import Headline, headline_of
 from ..verdict.next_step import next_step
 from ..verdict.suite_answer import gained_and_kept
@@ -170,8 +170,7 @@ def _answers_beside_the_table(
     """
     remarks = [remark.text for remark in headline.remarks if not remark.is_shown_below]
     is_screen = medium in (Medium.TERMINAL, Medium.PIPE)
-    said_by_a_count = repeated_caveats(comparison) if is_screen else []
-    lines = {remark: False for remark in remarks if remark not in said_by_a_count}
+    lines = dict.fromkeys(remarks, False)
 
     about_base = _lines_about_base(comparison, headline, is_screen, is_brief)
     hides_undecided = medium == Medium.TERMINAL and comparison.verdict == FAILED
@@ -204,7 +203,7 @@ def _may_get_a_line(check: Check) -> bool:
     match check.evidence:
         case Count() as count:
             return count.student > count.base
-        case Outcome() | TooEarly() | OnlyThumbnails():  # the table and the headline have these
+        case Outcome() | TooEarly() | NotJudged():  # the table and the headline have these
             return False
         case _:
             assert_never(check.evidence)
@@ -292,7 +291,7 @@ def _text_and_details(check: Check, comparison: Comparison) -> tuple[str, str]:
             return text, tables.gate_in_words(gate, comparison.scales.get(gate.metric, ""))
         case Count():
             return check.text, sentences.WOULD_FAIL if check.would_fail else ""
-        case Outcome() | TooEarly() | OnlyThumbnails():
+        case Outcome() | TooEarly() | NotJudged():
             return check.text, ""
         case _:
             assert_never(check.evidence)

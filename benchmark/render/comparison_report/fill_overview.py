@@ -36,7 +36,7 @@ from ..result_report.overview import ABSENT, BASE, Answer, ModelRow, Overview
 from ..result_report.summary import EARLY_STOP
 from ..verdict import sentences, words
 from ..verdict.answers import other_sampling
-from ..verdict.causes import artefacts_in_brief, repeated_caveats
+from ..verdict.causes import artefacts_in_brief
 from ..verdict.headline import headline_of
 from ..verdict.key_numbers import by_noun, share_kept
 from ..verdict.more_seeds import command_for_both
@@ -115,7 +115,7 @@ def _row(label: str, base: SavedResult, model: SavedResult, verdict: Verdict, is
         word(verdict.status) or ABSENT,
         speedup=comparison.speedup,
         details=details,
-        repeats=[*repeated_caveats(comparison), *_remarks_on_frozen_clips(comparison)],
+        repeats=_remarks_on_frozen_clips(comparison),
         changes=differences(comparison),
         distance=comparison.distance,
         fails_on_quality=comparison.fails_on_quality,

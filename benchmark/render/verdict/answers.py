@@ -14,7 +14,7 @@ from typing import assert_never
 
 from ...judging.checks import FAILED, PASSED, Statement
 from ...judging.comparison import Change, Comparison
-from ...judging.evidence import Check, Count, OnlyThumbnails, Outcome, TooEarly
+from ...judging.evidence import Check, Count, NotJudged, Outcome, TooEarly
 from ...results.schema import Result
 from ...samples.speed import SPEED
 from ..result_report.summary import counted
@@ -37,7 +37,7 @@ def _answers_about_base(comparison: Comparison, is_shown: CountFilter) -> list[S
             case Count() as count:
                 if count.student > count.base and is_shown(check, count):
                     answers.append(replace(check, status="") if check.status == PASSED else check)  # a rise is no pass
-            case Outcome() | TooEarly() | OnlyThumbnails():  # a gate has its own answer, and the headline has the rest
+            case Outcome() | TooEarly() | NotJudged():  # a gate has its own answer, and the headline has the rest
                 pass
             case _:
                 assert_never(check.evidence)

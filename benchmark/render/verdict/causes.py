@@ -15,13 +15,12 @@ from collections.abc import Iterable
 from enum import IntEnum, auto
 from typing import assert_never
 
-from ...artefacts.faults import MISSING, TOTAL_FAILURES
+from ...artefacts.faults import TOTAL_FAILURES
 from ...judging.align.paired_values import contrast_gain
-from ...judging.caveats import about_unreadable_samples
 from ...judging.checks import FAILED
 from ...judging.comparison import Change, Comparison
 from ...judging.counts.artefact_counts import HEADLINE_RISE
-from ...judging.evidence import Basis, Check, Count, MeasuredGate, OnlyThumbnails, Outcome, TooEarly
+from ...judging.evidence import Basis, Check, Count, MeasuredGate, NotJudged, Outcome, TooEarly
 from ...metrics.table import FLOW, SHARPNESS, SIMILARITY, SUBJECT_MOTION, TOPICS, compares_seeds, parse_name
 from ...suites import DIVERSITY, FIRST_FRAMES, MOTION
 from ..result_report.visible_artefacts import is_read_exactly
@@ -65,7 +64,7 @@ def _rank(check: Check, comparison: Comparison) -> _Rank:
             if is_main_metric(gate.metric, comparison.suite):
                 return _Rank.MAIN_METRIC
             return _Rank.SHARPNESS if gate.metric == SHARPNESS else _Rank.OTHER_METRIC
-        case TooEarly() | OnlyThumbnails():
+        case TooEarly() | NotJudged():
             return _Rank.OTHER_METRIC
         case _:
             assert_never(check.evidence)
@@ -151,11 +150,6 @@ def without_repeats(checks: Iterable[Check]) -> list[Check]:
         remaining.append(check)
         seen.add((joint, check.since_first))
     return remaining
-
-
-def repeated_caveats(comparison: Comparison) -> list[str]:
-    """Return the caveats that a screen leaves out, because the failed count of missing samples says the same."""
-    return list(map(str, about_unreadable_samples(comparison.results))) if MISSING in comparison.failed else []
 
 
 # The prompts that show the finding.

@@ -15,10 +15,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import assert_never
 
-from ...judging.caveats import missing_parts
 from ...judging.checks import FAILED, PASSED, UNDECIDED, word
 from ...judging.comparison import Change, Comparison
-from ...judging.evidence import Check, Count, MeasuredGate, OnlyThumbnails, SpeedGate, TooEarly, UnmeasuredGate
+from ...judging.evidence import Check, Count, MeasuredGate, NotJudged, SpeedGate, TooEarly, UnmeasuredGate
 from ...metrics.table import plain_title
 from ..formats.markup import COMMAND
 from ..result_report.summary import counted
@@ -51,7 +50,6 @@ from .words import check_title, with_and, with_since
 MAX_WORDS = 35
 OPENING = "motion: student against base: FAILED"  # stands for what precedes any reason, when its words are counted
 NAMED_COUNTS = 3  # so many further failed counts get a remark each; the rest are listed by their titles alone
-LARGE_GAP = 0.1  # if more than this share of the student's frames or prompts is missing, the headline says so
 
 
 def headline_of(comparison: Comparison) -> Headline:
@@ -143,8 +141,6 @@ def _failed(comparison: Comparison) -> Headline:
     failure = with_since(_describe_failure(cause, comparison), cause.since_first)
     if cause.count:
         additions = [_second_artefact(others[0]) if others else ""]
-    elif missing := _missing_clause(comparison, "and"):  # it puts the gate's number into perspective
-        additions = [missing]
     else:  # say whether the camera or the subjects have lost the motion
         source = comparison_of(cause, comparison)
         camera = camera_clause(source, cause.name)
@@ -167,7 +163,7 @@ def _describe_failure(check: Check, comparison: Comparison) -> str:
         case SpeedGate():
             was_timed = comparison.speedup and comparison.speedup.denoising is not None
             return sentences.NOT_FAST_ENOUGH if was_timed else cannot_be_judged
-        case UnmeasuredGate() | TooEarly() | OnlyThumbnails():
+        case UnmeasuredGate() | TooEarly() | NotJudged():
             return cannot_be_judged
         case _:
             assert_never(check.evidence)
@@ -274,9 +270,9 @@ def _undecided(comparison: Comparison) -> Headline:
     """Say what was seen, and why that decides nothing. Visible artefacts come before the estimate of a loss."""
     estimates = ranked_estimates(comparison)
     leading = leading_count(comparison)
-    # If all that is missing is a network's weights, a count's "too few prompts" would name the wrong reason.
-    only_lacks_network = comparison.needs_network and len(open_checks(comparison)) == 1
-    if leading and not only_lacks_network:
+    if len(comparison.not_judged) == len(open_checks(comparison)):  # then "too few prompts" would be the wrong reason
+        leading = None
+    if leading:
         check, count = leading
         return _undecided_with_count(check, count, estimates, comparison)
     if estimates:
@@ -294,22 +290,20 @@ def _undecided_with_estimate(estimates: Sequence[LossEstimate], comparison: Comp
     worst = estimates[0]
     answer = suite_answer(comparison, worst.change.metric)
     other_estimates = _also_undecided(estimates[1:], in_headline=[worst])
-    missing = _missing_clause(comparison, "and" if answer.words else "but")
 
     # An estimate that `is_from_contrast` mentions the change of tone already.
     tone_changes = [] if worst.is_from_contrast else words.tone_changes(comparison)
     if tone_changes:  # such as "its sharpness is uncertain (94 % kept), with 32 % more colour"
         first_tone, *other_tones = tone_changes
         finding = answer.before(f"{worst.neutral_words}, with {first_tone}")
-        reason = _with_fullest_ending(finding + missing, _too_few(worst.n, comparison))
+        reason = _with_fullest_ending(finding, _too_few(worst.n, comparison))
         if _fits(reason):
             return Headline(UNDECIDED, reason, [*_remarks(comparison, other_tones), *other_estimates])
 
     finding = answer.before(worst.neutral_words if answer.words else worst.words)
     is_worrying = worst.concern >= Concern.POSSIBLE and not worst.since_first
-    addition = missing or (camera_clause(comparison, worst.change.metric) if is_worrying else "")
-    has_a_but_already = bool(missing or answer.words)
-    endings = _too_few(worst.n, comparison, with_but=not has_a_but_already)
+    addition = camera_clause(comparison, worst.change.metric) if is_worrying else ""
+    endings = _too_few(worst.n, comparison, with_but=not answer.words)
     reason = _fullest(_with_fullest_ending(finding + addition, [*endings, ""]), f": {finding}")
     return Headline(UNDECIDED, reason, [*_remarks(comparison), *other_estimates])
 
@@ -324,7 +318,7 @@ def _undecided_with_count(
     The count may be merely notable, while a gate is what leaves the verdict undecided. If that gate's estimated loss
     exceeds its margin (Concern.POSSIBLE or more), the headline quotes both the count and the loss.
     """
-    counted_artefact = with_since(count.brief, check.since_first) + _missing_clause(comparison, "and")
+    counted_artefact = with_since(count.brief, check.since_first)
     remarks = [remark for remark in _remarks(comparison) if remark.text != count.brief]
 
     has_worrying_loss = bool(estimates) and estimates[0].concern >= Concern.POSSIBLE
@@ -430,12 +424,6 @@ def _after_round(comparison: Comparison) -> str:
     return f" after {comparison.round}" if comparison.round else ""
 
 
-def _missing_clause(comparison: Comparison, conjunction: str) -> str:
-    """Return a clause on missing frames or prompts, or "" if too few are missing to explain the numbers."""
-    claims = [caveat.claim for caveat in missing_parts(comparison.results) if caveat.share > LARGE_GAP]
-    return f", {conjunction} {claims[0]}" if claims else ""
-
-
 def _remarks(comparison: Comparison, tone: Sequence[str] | None = None) -> list[Remark]:
     """Return the remarks on what has not failed but has to be said. A remark on tone comes last.
 
@@ -452,6 +440,8 @@ def _remarks(comparison: Comparison, tone: Sequence[str] | None = None) -> list[
     allowed = dict.fromkeys(f'"{check.name}"' for check in comparison.checks if check.would_fail)
     if allowed:
         remarks.append(Remark(sentences.GATES_ALLOW.format(names=with_and(list(allowed)))))
+    if len(open_checks(comparison)) > 1:  # otherwise the headline itself says what was not judged
+        remarks += [Remark(check.text) for check in comparison.not_judged]
     for caveat, claim in zip(comparison.caveats, comparison.short_caveats, strict=True):
         remarks.append(Remark(caveat, claim))
     if tone is None:

@@ -21,10 +21,19 @@ from typing import assert_never
 from pdmd.errors import listed
 
 from ...artefacts.faults import DAMAGED, ENGINE_ADVICE
-from ...judging.base import is_teacher_of
 from ...judging.checks import FAILED, UNDECIDED
 from ...judging.comparison import Comparison
-from ...judging.evidence import Check, Count, MeasuredGate, OnlyThumbnails, Outcome, SpeedGate, TooEarly, UnmeasuredGate
+from ...judging.evidence import (
+    Check,
+    Count,
+    MeasuredGate,
+    NotJudged,
+    OnlyThumbnails,
+    Outcome,
+    SpeedGate,
+    TooEarly,
+    UnmeasuredGate,
+)
 from ...results.schema import is_undistilled
 from ...suites import FIRST_FRAMES, SUITES, load_prompts
 from . import sentences
@@ -55,9 +64,6 @@ def next_step(comparison: Comparison, command: str = "", max_remedies: int | Non
     """
     if comparison.is_unfinished:
         return sentences.CONTINUE_BENCHMARK
-    base, student = comparison.results.base.result, comparison.results.student.result
-    if not comparison.passed and is_teacher_of(student, base):  # advice on training or seeds would lead astray
-        return sentences.SWAP_SIDES.format(teacher=student.model, student=base.model)
     if comparison.verdict == FAILED:
         return _after_failure(comparison, max_remedies)
     if comparison.verdict == UNDECIDED:
@@ -100,7 +106,7 @@ def _after_failure(comparison: Comparison, max_remedies: int | None) -> str:
             return sentences.MEASURE_ALIKE.format(metric=check_title(cause))
         case SpeedGate():
             return sentences.TIME_BOTH
-        case TooEarly() | OnlyThumbnails():  # they never fail
+        case TooEarly() | NotJudged():  # they never fail
             return ""
         case _:
             assert_never(cause.evidence)
@@ -167,7 +173,7 @@ def _look_and_decide(comparison: Comparison, command: str) -> str:
     how_to_decide = _advice_to_try_first(comparison, command) or _advice_on_more_samples(comparison, command)
     prompts, reason = doubtful_prompts(comparison)
     artefact = leading_count(comparison)
-    if not prompts or (advised_seeds(comparison) and not artefact):
+    if not prompts or comparison.not_judged or (advised_seeds(comparison) and not artefact):
         return how_to_decide
     look = sentences.LOOK_AT_PROMPTS.format(ids=listed(prompts), reason=reason)
     if artefact:
@@ -186,6 +192,8 @@ def _advice_to_try_first(comparison: Comparison, command: str = "") -> str:
         match check.evidence:
             case OnlyThumbnails():
                 return _add_fetch(comparison, command)
+            case NotJudged(advice=advice):
+                return advice
             case Outcome() | Count() | TooEarly():  # more samples decide these
                 pass
             case _:

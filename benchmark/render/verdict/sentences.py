@@ -180,7 +180,6 @@ ENOUGH_FOR_CONTENT = "without a GPU, this is enough for content (88 MB): {comman
 # What to do next
 
 CONTINUE_BENCHMARK = "continue its benchmark with --until-decided, against this base and with these gates"
-SWAP_SIDES = "make the teacher {teacher} the base, and judge {student} against it"
 TIME_BOTH = "time both in one benchmark on an idle device (--with-teacher); or lower min_speedup"
 MEASURE_ALIKE = "measure {metric} in the same way for both models, or take out its gate"
 LOOK_AT_WORST = "look at the samples whose {metric} changed most for the worse: {ids}"

@@ -21,7 +21,7 @@ from ...judging.evidence import (
     Check,
     Count,
     MeasuredGate,
-    OnlyThumbnails,
+    NotJudged,
     Outcome,
     SpeedGate,
     TooEarly,
@@ -204,7 +204,7 @@ def check_rows(comparison: Comparison) -> list[TableRow]:
             case MeasuredGate() | UnmeasuredGate():
                 if check.since_first or check.name not in comparison.compared:
                     rows.append(row)
-            case SpeedGate() | TooEarly() | OnlyThumbnails():
+            case SpeedGate() | TooEarly() | NotJudged():
                 rows.append(row)
             case _:
                 assert_never(check.evidence)

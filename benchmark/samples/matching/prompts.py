@@ -447,6 +447,8 @@ def _record(folder: Path, suite: Suite, matched: Match) -> dict[str, Any]:
             record["suite"] = {**matched.made.suite.stored, "name": suite.name, "version": suite.version}
         return record
     record = {"suite": {"name": suite.name, "version": suite.version}, "model": model, "prompts": {}}
+    if suite.compares_seeds and not suite.is_fallback:
+        record["suite"]["named"] = True
     if matched.prompts:
         record |= {"prompts": prompts_record(matched.prompts)} | first_frames_record(matched.prompts)
     return record

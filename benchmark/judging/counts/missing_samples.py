@@ -1,0 +1,104 @@
+"""Counts the base's samples that the student lacks, in whole or in part.
+
+The missing samples may be the hard ones, and the missing frames may be those in which a clip falls apart. So a verdict
+on the rest could flatter the student.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import StrEnum
+
+from ...artefacts.detectors import ItemRow
+from ...artefacts.faults import MISSING
+from ...results.saved import key_of
+from ...samples.manifest import MAX_DAMAGED_SHARE
+from ...stats import ROUNDING, sign_test
+from ..align.aligned_results import AlignedResults
+from ..checks import FAILED
+from ..evidence import Check, MissingSamples, count_check
+
+
+class Lack(StrEnum):
+    """Why a sample was not judged. Each value ends a sentence such as "3 of 10 clips ..."."""
+
+    ABSENT = "are missing"
+    UNREADABLE = "cannot be read"
+    OTHER_FORMAT = "have another size or frame rate"
+    SHORT = "lack frames"
+
+
+@dataclass(frozen=True)
+class Gap:
+    """A sample of this `prompt` that was not judged. `share` is below 1 for a clip that lacks only some frames."""
+
+    prompt: str
+    lack: Lack
+    share: float = 1.0
+
+
+def check_missing(results: AlignedResults) -> tuple[Check, ...]:
+    """Return one failed check that counts what the student lacks, or no check if it lacks little or nothing.
+
+    A student may lack up to MAX_DAMAGED_SHARE of the base's material. But it must have every prompt, and if pdmd has
+    made its samples, all of them must be readable.
+    """
+    student = results.student
+    gaps: list[Gap] = []
+    total = 0
+    for prompt, base_rows in results.base.by_prompt.items():
+        expected = _expected_samples(base_rows, results)
+        total += len(expected)
+        gaps += _gaps_in(prompt, expected, results)
+
+    lacks_prompt = any(gap.prompt not in student.by_prompt for gap in gaps)
+    has_own_unreadable = not student.is_from_another_tool and any(gap.lack is Lack.UNREADABLE for gap in gaps)
+    lacks_too_much = sum(gap.share for gap in gaps) > MAX_DAMAGED_SHARE * total + ROUNDING
+    if not (lacks_prompt or has_own_unreadable or lacks_too_much):
+        return ()
+    lacks = {gap.lack for gap in gaps}
+    count = MissingSamples(
+        name=MISSING,
+        noun=results.sample_noun,
+        description=" or ".join(lack for lack in Lack if lack in lacks),
+        total=total,
+        base=0,
+        student=len(gaps),
+        prompts=tuple(dict.fromkeys(gap.prompt for gap in gaps)),
+        p=sign_test(len(gaps), 0),
+        notable=True,
+        status=FAILED,
+    )
+    return (count_check(count),)
+
+
+def _expected_samples(base_rows: list[ItemRow], results: AlignedResults) -> list[ItemRow]:
+    """Return the base's samples of one prompt that the student should have too."""
+    student = results.student
+    if student.result.round:  # pdmd's own rounds have decided how many seeds the student gets
+        base_rows = base_rows[: len(student.result.made.suite.seeds)]
+    # An older base may list a file that is no sample, such as a grid, which the student has rightly left out.
+    return [row for row in base_rows if row["frames"] != "0" and row["file"] not in student.not_samples]
+
+
+def _gaps_in(prompt: str, expected: list[ItemRow], results: AlignedResults) -> list[Gap]:
+    """Return a gap for each of a prompt's `expected` samples that has no whole partner in the student."""
+    student_rows = results.student.by_prompt.get(prompt, [])
+    if prompt in results.other_noise:  # the seeds differ on purpose, so the samples are paired in their order
+        partners = dict(zip(map(key_of, expected), student_rows, strict=False))
+    else:
+        partners = {key_of(row): row for row in student_rows}
+    gaps = []
+    for base_row in expected:
+        partner = partners.get(key_of(base_row))
+        if partner is None:
+            gaps.append(Gap(prompt, Lack.ABSENT))
+            continue
+        frames, base_frames = int(partner["frames"]), int(base_row["frames"])
+        if frames == 0:
+            gaps.append(Gap(prompt, Lack.UNREADABLE))
+        elif prompt in results.other_format:
+            gaps.append(Gap(prompt, Lack.OTHER_FORMAT))
+        elif frames < base_frames - 1:  # tools that convert clips often lose one frame
+            gaps.append(Gap(prompt, Lack.SHORT, 1 - frames / base_frames))
+    return gaps

@@ -1,0 +1,68 @@
+"""Keeps a student from passing on something that was not judged: a stale result, or the main metric of its suite.
+
+Each rule yields an undecided check, whose evidence says what to do. The samples that a student lacks are a count
+(counts/missing_samples.py), and a gate that the user has named is required (gate_fit.py).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from ..metrics.table import TOPICS, plain_title
+from ..results.causes import causes_of
+from ..results.stale import why_stale
+from ..suites import DIVERSITY, FIRST_FRAMES, MOTION
+from .align.aligned_results import AlignedResults
+from .checks import NOT_MEASURED, UNDECIDED
+from .evidence import Check, NotJudged, Outcome
+from .gate_files import Gates
+
+BETWEEN_SEEDS = "diversity between seeds"
+
+
+def checks_of_gaps(results: AlignedResults, gates: Gates, outcomes: Sequence[Outcome]) -> list[Check]:
+    """Return a check for each gap that rules out a pass. `outcomes` are what the `gates` have decided."""
+    checks = list(_stale_results(results))
+    if gates.is_default:  # with extends = "none", the user has chosen what is judged
+        checks += _diversity_without_seeds(results, gates)
+        checks += _unjudged_main_metric(results, gates, outcomes)
+    return checks
+
+
+def _stale_results(results: AlignedResults) -> Iterator[Check]:
+    """Yield a check for each result that a later benchmark of its model has failed to replace."""
+    for side, saved in ("base", results.base), ("student", results.student):
+        if error := why_stale(saved.path):
+            advice = f"benchmark the {side} again; its last benchmark ended with: {error}"
+            yield Check(f"stale {side}", UNDECIDED, f"the {side}'s result is stale", evidence=NotJudged(advice))
+
+
+def _diversity_without_seeds(results: AlignedResults, gates: Gates) -> Iterator[Check]:
+    """Yield a check if somebody has asked for the suite diversity, but no prompt has two samples to compare.
+
+    `pdmd compare` also falls back to that suite for any two folders of images, whose quality it can still judge.
+    """
+    student = results.student
+    if student.result.suite != DIVERSITY.name or results.has_seeds or results.same_files:
+        return
+    was_asked_for = student.result.made.suite.named or not student.is_from_another_tool
+    if was_asked_for and not any(map(gates.is_off, TOPICS[DIVERSITY.name])):
+        advice = "sample several seeds for each prompt, or show with --names which files share a prompt"
+        yield Check(BETWEEN_SEEDS, UNDECIDED, "no prompt has two samples to show diversity", evidence=NotJudged(advice))
+
+
+def _unjudged_main_metric(results: AlignedResults, gates: Gates, outcomes: Sequence[Outcome]) -> Iterator[Check]:
+    """Yield a check if no gate has judged what the suite is about, such as the flow for `motion`, and the user has not
+    waived it. thumbnails.py does the same for diversity."""
+    suite = results.base.result.suite
+    metrics = TOPICS.get(MOTION.name if suite == FIRST_FRAMES else suite)
+    if not metrics or suite == DIVERSITY.name:
+        return
+    is_judged = any(outcome.metric in metrics and outcome.status != NOT_MEASURED for outcome in outcomes)
+    left_out = causes_of(results.student.result).without
+    is_waived = any(gates.is_off(metric) or metric in left_out for metric in metrics)
+    if is_judged or is_waived:
+        return
+    title = plain_title(metrics[0])
+    advice = f"measure {title} for both models, or choose a --suite that fits the samples"
+    yield Check(title, UNDECIDED, f"its {title} was not judged", evidence=NotJudged(advice))
