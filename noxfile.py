@@ -442,7 +442,7 @@ def motion_kept(comparison: dict[str, Any]) -> dict[str, float] | None:
 def verdict_lines(student: str, comparison: dict[str, Any]) -> list[str]:
     """A student's exit code, and the headline that the report's page opens with."""
     headline = textwrap.wrap(comparison["summary"][0], 80, initial_indent=" " * 4, subsequent_indent=" " * 4)
-    return [f"  {student} gets exit code {int(comparison['verdict'] == 'failed')} in CI:", *headline]
+    return [f"  {student} gets exit code {int(not comparison['passed'])} in CI:", *headline]
 
 
 def claim_line(phased_against_sgts: dict[str, Any]) -> str:
@@ -500,7 +500,7 @@ def quickstart(session: nox.Session) -> None:
     has_seeds = any(argument.startswith("--seeds") for argument in for_bench)
     if not (has_seeds or wants_raft):  # RAFT would take hours for that many clips
         options.append(f"--seeds={QUICKSTART_SEEDS}")
-    options += ["--batch-size=55", *for_bench]  # large batches are faster for the built-in model
+    options += ["--batch-size=55", "--report-only", *for_bench]  # large batches are faster for the built-in model
     # Only the progress is shown. The table is in the report.
     session.run("pdmd", "bench", *options, env={} if wants_raft else ENV, stdout=subprocess.DEVNULL, stderr=sys.stderr)
     print_quickstart(session, out)
@@ -517,7 +517,7 @@ def measure_demo(session: nox.Session, suite: str, runs: list[Path], arguments: 
     folder, batch_size = DEMO_SUITES[suite]
     # At 4 NFE, four steps without CFG follow the prompts better than two steps with it.
     rows = [*(f"--model={run}" for run in runs), "--untrained-calls=4", "--untrained-solver=unguided"]
-    options = [f"--suite={suite}", *rows, f"--out={folder}", f"--batch-size={batch_size}"]
+    options = [f"--suite={suite}", *rows, f"--out={folder}", f"--batch-size={batch_size}", "--report-only"]
     session.run("pdmd", "bench", *options, *arguments, env={} if "--fetch" in arguments else ENV)
     files = [f"--{kind}={folder / 'regression'}.{end}" for kind, end in REPORTS.items()]
     sides = str(folder / "sprites"), str(folder / "demo")
@@ -583,7 +583,9 @@ def compare(session: nox.Session, base: Path, student: Path, report: Path, *opti
 
 
 def compare_with_baseline(session: nox.Session, name: str, result: Path, report: Path) -> Comparisons:
-    return compare(session, BASELINES / name, result, report, f"--gates={BASELINES / name / 'gates.toml'}")
+    """These gates are so narrow that a sound student from another processor may be undecided (reports/gates)."""
+    gates = f"--gates={BASELINES / name / 'gates.toml'}"
+    return compare(session, BASELINES / name, result, report, gates, "--allow-undecided")
 
 
 def regress_pans(session: nox.Session, run: Path, out: Path, settings: list[str]) -> Comparisons:
@@ -609,7 +611,7 @@ def regress_sprites(session: nox.Session, runs: Path, out: Path) -> Comparisons:
 def regress_control(session: nox.Session, run: Path, out: Path) -> Comparisons:
     """Train a student that really loses its motion, SGTS on `pans`, and compare it with its teacher by DIS."""
     session.run("pdmd", "train", "--teacher=pans", "--method=sgts", f"--out={run}", "--resume", env=ENV)
-    options = [f"--model={run}", f"--out={out}", "--with-teacher", "--flow=dis-2", "--quiet"]
+    options = [f"--model={run}", f"--out={out}", "--with-teacher", "--flow=dis-2", "--report-only", "--quiet"]
     session.run("pdmd", "bench", "--suite=motion", *options, env=ENV)
     return compare(session, out / "pans", out / run.name, out / "comparison")
 
@@ -617,7 +619,7 @@ def regress_control(session: nox.Session, run: Path, out: Path) -> Comparisons:
 def compare_by_paper_metrics(session: nox.Session, teacher: str, run: Path, suite: str, out: Path) -> Comparisons:
     """Measure a student and its teacher with the cached weights, and compare them by the default gates."""
     options = [f"--suite={suite}", f"--model={run}", f"--limit={RAFT_PROMPTS[teacher]}", f"--out={out}"]
-    session.run("pdmd", "bench", *options, "--with-teacher", "--quiet", env=ENV)
+    session.run("pdmd", "bench", *options, "--with-teacher", "--report-only", "--quiet", env=ENV)
     base = f"{teacher}-teacher" if run.name == teacher else teacher  # as `pdmd bench` names it
     return compare(session, out / base, out / run.name, out)
 

@@ -58,8 +58,7 @@ REPLACED = {
     "--processes 8": "--processes 2",
     "--nproc-per-node 8": "--standalone --nproc-per-node 2",
     "pip install nox && nox": "nox --no-venv --no-install",
-    "--seeds 6 --base baseline --gates": "--base baseline --gates",  # docs/ci.md, for the new model
-    "Diffusers --seeds 6": "Diffusers",  # and for its baseline
+    "--seeds 4 --out bench": "--out bench",  # the baselines of docs/ci.md
     "generator_steps=1200": "generator_steps=6",
     "--out runs/paper-": "--set 'sizes=[32x32]' --set frames=5 --out runs/paper-",
     "frames=49 --set generator_steps=720": "frames=5",

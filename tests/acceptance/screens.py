@@ -30,7 +30,7 @@ def run(terminal: Terminal, line: str) -> Shown:
     else:
         shown = terminal.type(line)
         assert not shown.had_row(CRASH), shown
-        assert shown.code == 0 or kind == "compare", shown
+        assert shown.code == 0 or (shown.code == 1 and kind in ("bench", "compare")), shown
     CHECKS[kind](shown, terminal.folder)
     return shown
 
@@ -99,6 +99,12 @@ def bench(shown: Shown, folder: Path) -> None:
         assert shown.had_row(r"^\S.*" + BAR), shown
     if "--with-teacher" in shown.command:
         assert re.search(r"against \S+: .*calls|model NFE|as good as|worse than", shown.prose), shown
+    not_passed = re.search(r"  (FAILED|undecided)$", shown.text, re.MULTILINE)  # in the table's last column
+    if "--report-only" not in shown.command and "untrained" not in shown.command:
+        assert shown.code == bool(not_passed), shown
+    for name in "--junit", "--markdown", "--html":
+        if file := option(shown, name):
+            assert (folder / file).stat().st_size, shown
     reports = re.findall(r"(bench[\w-]*/.*?\.(?:md|html|png))\b", shown.text)
     assert reports, shown
     assert all((folder / report).is_file() for report in reports), shown
@@ -109,7 +115,7 @@ def compare(shown: Shown, folder: Path) -> None:
         if file := option(shown, name):
             assert (folder / file).stat().st_size, shown
     if "--accept" in shown.command:
-        assert shown.code == 0, shown
+        assert shown.code == ("the baseline stays" in shown.prose), shown
         assert (folder / "baseline" / "result.json").is_file(), shown
     elif "--blind" in shown.command:
         assert shown.code == 0, shown
@@ -152,7 +158,7 @@ def quickstart(shown: Shown, folder: Path) -> None:
     assert "by OpenCV's DIS" in result, shown
     for student, title in ("sgts", "SGTS"), ("phased", "Phased DMD"):
         comparison = json.loads((folder / f"bench/quickstart/{student}.json").read_text(encoding="utf-8"))
-        assert f"  {title} gets exit code {int(comparison['verdict'] == 'failed')} in CI" in result, shown
+        assert f"  {title} gets exit code {int(not comparison['passed'])} in CI" in result, shown
         figure = re.findall(r"\d+ %", comparison["summary"][0])[:1]  # the terminal and the page lead with the same
         for text in " ".join(result.split()), (folder / "bench/quickstart/report.md").read_text(encoding="utf-8"):
             assert all(percent in text for percent in figure), shown

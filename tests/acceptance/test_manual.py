@@ -176,7 +176,7 @@ def check_tutorial(shown: list[Shown], folder: Path) -> None:
     assert len(lines_with_paths) >= 4
     assert [line for line in lines_with_paths if line not in printed] == []
     assert '<section class="opening">' in (folder / "bench/motion/report.html").read_text(encoding="utf-8")
-    (in_ci,) = [screen for screen in shown if "compare baseline bench/ci/pans-phased" in screen.command]
+    (in_ci,) = [screen for screen in shown if "--base baseline" in screen.command]
     assert in_ci.code == 0, in_ci
     assert "it is unchanged" in in_ci.prose, in_ci
 
@@ -208,31 +208,23 @@ def test_the_commands_of_a_page(page: str, terminal, stand_in) -> None:
 @pytest.mark.acceptance
 def test_the_jobs_for_github_and_gitlab_tell_a_broken_commit_from_a_sound_one(terminal) -> None:
     """The commits change only the engine that the function imports, and the broken one spares the first sample."""
-    job = github_job() | yaml.safe_load(documented_code("docs/ci.md", "steps:"))
-    assert job["if"] == "github.event.pull_request.head.repo.full_name == github.repository"
-    checkout, bench, action = job["steps"]
-    assert checkout["uses"].startswith("actions/checkout@")
-    base, student = action["with"]["base"], action["with"]["student"]
-    gitlab_bench, gitlab_compare = yaml.safe_load(documented_code("docs/ci.md", "script:"))["motion"]["script"]
-    assert gitlab_bench == bench["run"]
-    gates = action["with"]["options"]
-    assert gitlab_compare.startswith(f"pdmd compare {base} {student} {gates} ")
-    measure = f"{shortened(bench['run'])} --limit 8"
+    assert github_job()["if"] == "github.event.pull_request.head.repo.full_name == github.repository"
+    (script,) = yaml.safe_load(documented_code("docs/ci.md", "script:"))["motion"]["script"]
+    job = f"{shortened(script)} --limit 8"
     commit = "git -c user.name=Jo -c user.email=jo@example.com commit -m change"
 
     (terminal.folder / "mine.py").write_text("from engine import make\n\nmake.fps = 8\n")
     (terminal.folder / "engine.py").write_text(ENGINE.format(speed="2"))
     (terminal.folder / "gates.toml").write_text(documented_code("docs/ci.md", "[gate.optical_flow]"))
-    assert terminal.type(measure.replace(f"--base {base} {gates} --until-decided ", "")).code == 0
-    assert terminal.type(f"pdmd compare {base} {student} {gates} --accept --reason first").code == 0
-    assert terminal.type(f"git init && git add {base} gates.toml mine.py engine.py && {commit}").code == 0
+    missing = terminal.type(job)
+    assert missing.code == 2, missing
+    assert terminal.type(missing.prose.rpartition("run: ")[2].strip()).code == 0  # it makes the baseline
+    assert terminal.type(f"git init && git add baseline gates.toml mine.py engine.py && {commit}").code == 0
 
     def job_after_commit(speed: str) -> Shown:
         (terminal.folder / "engine.py").write_text(ENGINE.format(speed=speed))
         assert terminal.type(f"{commit} --all && git clean -ffdx").code == 0  # actions/checkout cleans like this
-        measured = terminal.type(measure)
-        assert measured.code == 0, measured
-        return screens.run(terminal, gitlab_compare)
+        return screens.run(terminal, job)
 
     sound = job_after_commit("1 + 1")
     assert sound.code == 0, sound

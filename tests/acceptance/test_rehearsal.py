@@ -113,7 +113,7 @@ class Machine:
 
     def bench_and_gate(self, bench: str, student: str, metrics: Sequence[str] = ("prompt_match",)) -> dict[str, Any]:
         """Benchmark a student and its base, and compare them as README does. Returns the base's identity."""
-        assert self.run(bench) == 0
+        assert self.run(f"{bench} --report-only") == 0  # the weights are random
         suite = Path("bench", re.findall(r"--suite (\S+)", bench)[0])
         (base,) = {path.parent.name for path in (self.folder / suite).glob("*/result.json")} - {student}
         for name in base, student:
@@ -195,10 +195,10 @@ def test_a_student_of_two_experts_against_its_teacher(machine) -> None:
 
 @pytest.mark.long
 def test_the_recipe_for_ci_judges_the_speed(machine) -> None:
-    """Two commands time the base and the student, and each model takes another sampler."""
+    """Separate commands time the base and the student, and each model takes another sampler."""
     machine.train_sample_and_export(WAN)
     (machine.folder / "gates.toml").write_text(documented_code("docs/ci.md", "[gate.optical_flow]"))
-    headings = "Store a baseline", "Judge each pull request", "Watch the metrics over time"
+    headings = "Store a baseline", "Judge each model", "Watch the metrics over time"
     for line in [command.line for command in commands_of("docs/ci.md") if command.heading in headings]:
         if "--junit" in line:
             machine.check_gate(line)
@@ -236,7 +236,7 @@ def test_readmes_commands_with_every_network_in_its_published_layout(cli, model_
 def test_two_processes_benchmark_two_experts(hub, tmp_path) -> None:
     """Only rank 0 warms up and measures, so the ranks hang if sampling has any collective. Each has its own card."""
     line = documented("docs/models.md", "torchrun", "bench").replace(" --fetch", "")
-    line = shortened(line, {"runs/wan": WAN_LIGHTNING}, on_card=True)
+    line = shortened(f"{line} --report-only", {"runs/wan": WAN_LIGHTNING}, on_card=True)
     words = shlex.split(line.replace("-m pdmd", f"-m tests.support.simulation {CARD}"))
     environment = {"PYTHONPATH": str(ROOT), "HF_ENDPOINT": hub.address, "HF_HUB_OFFLINE": "0"}
     environment |= {"HF_HUB_CACHE": str(tmp_path / "hub"), "HF_HUB_DISABLE_IMPLICIT_TOKEN": "1"}

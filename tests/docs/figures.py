@@ -36,7 +36,7 @@ COMMANDS = {
     "motion": "bench --suite motion --model student --with-teacher",
     "diversity": "bench --suite diversity --clips --model student --with-teacher",
     "teacher_motion": f"bench --suite motion --model {WAN}",
-    "teacher_6_seeds": f"bench --suite motion --model {WAN} --seeds 6",
+    "teacher_4_seeds": f"bench --suite motion --model {WAN} --seeds 4",
     "a14b_motion": f"bench --suite motion --model {WAN_A14B}",
     "qwen_diversity": "bench --suite diversity --model Qwen/Qwen-Image",
 }
@@ -49,7 +49,7 @@ ESTIMATES = {
         "take {motion.hours:.1f} and {diversity.hours:.1f} hours and cost {motion.dollars:.0f} and "
         "{diversity.dollars:.0f} dollars",
     ],
-    "docs/ci.md": ["takes an estimated {teacher_6_seeds.hours:.0f} hours on an H100"],
+    "docs/ci.md": ["takes an estimated {teacher_4_seeds.hours:.0f} hours on an H100"],
     "docs/environment.md": [
         "{teacher_motion.samples:.0f} GB for each model and seed of `motion`",
         "most of the run's {wan.run_folder:.0f} GB",

@@ -208,6 +208,7 @@ def test_a_benchmark_measures_the_papers_metrics_on_several_gpus(arguments: str,
     write_student(stand_in(WAN), 2, Path("runs/wan"))
     words = [word for word in shlex.split(arguments) if word != "--fetch"]
     suite = words[words.index("--suite") + 1]
+    words.append("--report-only")
     for network, write in NETWORKS[suite].items():
         words.append(f"--weights={network}={write(Path(network))}")
     succeeded(Machine(MOST_REAL_PROCESSES).run(*words, "--limit=2", "--seeds=2", "--batch-size=1", "--debug"))

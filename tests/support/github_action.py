@@ -8,6 +8,7 @@ import re
 import subprocess
 import sys
 import threading
+from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from http.server import BaseHTTPRequestHandler, HTTPServer
@@ -118,7 +119,7 @@ def act(api: Api, tmp_path: Path) -> Callable[..., Done]:
             log, code = log + done.stdout + done.stderr, done.returncode
             if code:
                 break
-        named = {key: filled(row["value"], values) for key, row in action["outputs"].items()}
+        named = {key: filled(row["value"], defaultdict(str, values)) for key, row in action["outputs"].items()}
         return Done(code, named, summary.read_text(), log, upload)
 
     return run

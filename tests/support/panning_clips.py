@@ -6,6 +6,19 @@ import cv2
 import numpy as np
 import torch
 
+#: The source of a model whose camera pans over a wall of colours. Each seed has another wall.
+PANNING_MODEL = """
+import cv2
+import numpy as np
+
+def make(prompt, seed):
+    tiles = np.random.default_rng(seed).integers(50, 205, (16, 24, 3), np.uint8)
+    wall = cv2.resize(tiles, (192, 128), interpolation=cv2.INTER_CUBIC)
+    return np.stack([wall[:, {speed} * frame :][:, :128] for frame in range(5)])
+
+make.fps = 8
+"""
+
 
 def picture(seed: int) -> np.ndarray:
     coarse = np.random.default_rng(seed).integers(0, 256, (8, 9, 3), np.uint8)

@@ -2,13 +2,16 @@ name: Compare with pdmd
 description: Did a student lose motion or diversity? Answers in the job's summary, a comment, annotations and a page.
 inputs:
   base:
-    description: A video or image, a folder of them, or a result
+    description: A baseline or another result. With `student`, it can also be a video, an image or a folder of them
     required: true
+  model:
+    description: The model under test, which `pdmd bench` samples and judges
+    default: ""
   student:
-    description: The same kind of file, folder or result for the model under test
-    required: true
+    description: In place of `model`, its file, folder or result, which `pdmd compare` judges
+    default: ""
   options:
-    description: More options of `pdmd compare`, such as `--same-seed`, `--gates gates.toml` or `--fail-if-undecided`
+    description: More options of that command, such as `--gates gates.toml`. Only a pass succeeds, unless `--allow-undecided` or `--report-only` is among them
     default: ""
   name:
     description: Names the comment and the page; a second comparison of a pull request needs another name
@@ -33,6 +36,7 @@ runs:
       shell: bash
       env:
         BASE: ${{ inputs.base }}
+        MODEL: ${{ inputs.model }}
         STUDENT: ${{ inputs.student }}
         OPTIONS: ${{ inputs.options }}
         NAME: ${{ inputs.name }}

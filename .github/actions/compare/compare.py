@@ -1,6 +1,6 @@
-"""Run `pdmd compare` and save its output in a folder, for the upload step and for report.py.
+"""Run `pdmd bench` or `pdmd compare`, and save its output in a folder, for the upload step and for report.py.
 
-This step succeeds even if a gate failed; report.py is the step that fails the job.
+This step succeeds whatever the verdict; report.py is the step that fails the job.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ def main() -> None:
     user_paths, options = split_options(os.environ["OPTIONS"], list(reports))
     # pdmd writes each report once. If the user names a file, pdmd checks and writes that file, and we take a copy.
     user_files = {kind: path for kind, path in user_paths.items() if not is_stream(path)}
-    command = ["pdmd", "compare", os.environ["BASE"], os.environ["STUDENT"], *options]
+    command = [*start_of_command(), *options]
     for kind, report in reports.items():
         command += [f"--{kind}", str(user_files.get(kind, report))]
 
@@ -38,9 +38,16 @@ def main() -> None:
         outputs.write(f"folder={folder}\npage={page}\ncode={code}\n")
 
 
+def start_of_command() -> list[str]:
+    base, model, student = os.environ["BASE"], os.environ["MODEL"], os.environ["STUDENT"]
+    if bool(model) == bool(student):
+        sys.exit("::error::pdmd's action needs either the input `model` or the input `student`")
+    return ["pdmd", "bench", "--model", model, "--base", base] if model else ["pdmd", "compare", base, student]
+
+
 def split_options(text: str, kinds: list[str]) -> tuple[dict[str, Path], list[str]]:
     """Return the paths that the user's options name for these kinds of reports, and all other options."""
-    parser = argparse.ArgumentParser("pdmd compare", allow_abbrev=False, add_help=False)
+    parser = argparse.ArgumentParser("pdmd", allow_abbrev=False, add_help=False)
     for kind in kinds:
         parser.add_argument(f"--{kind}", type=os.path.expanduser)
     named, others = parser.parse_known_args(shlex.split(text))

@@ -1,6 +1,6 @@
-"""Report the result of `pdmd compare` to GitHub: outputs, annotations, the job summary and a pull-request comment.
+"""Report pdmd's verdict to GitHub: outputs, annotations, the job summary and a pull-request comment.
 
-Exits with the exit code of `pdmd compare`. It needs only the standard library.
+Exits with pdmd's exit code. It needs only the standard library.
 """
 
 from __future__ import annotations
@@ -25,16 +25,14 @@ REQUEST_ERRORS = OSError, http.client.HTTPException, ValueError
 
 def main() -> int:
     folder, code, name = Path(os.environ["FOLDER"]), int(os.environ["CODE"]), os.environ["NAME"]
-    comparison = {"verdict": "failed"}
-    if code in (0, 1) and (folder / "compare.json").is_file():
-        comparison = json.loads((folder / "compare.json").read_text("utf-8"))
+    comparison = read_comparison(folder / "compare.json") if code in (0, 1) else {}
+    if comparison:
         lines = comparison["summary"]
-        failed_lines = [line for line in lines[1:] if line.endswith(": FAILED")]  # version 0.2.0 does not list failures
-        failed = [titled(line, comparison.get("titles", {})) for line in comparison.get("failures", failed_lines)]
+        failed = [titled(line, comparison.get("titles", {})) for line in comparison["failures"]]
         text = (folder / "comment.md").read_text("utf-8")
     else:  # the two could not be compared
         errors = (folder / "errors.txt").read_text("utf-8").strip().splitlines()
-        lines = failed = errors[-1:] or ["pdmd compare ended without an answer; see the job's log"]
+        lines = failed = errors[-1:] or ["pdmd ended without an answer; see the job's log"]
         text = f"## {name}: no comparison\n\n    {lines[0]}\n"
     if page := os.environ.get("PAGE"):
         has_prompts = comparison.get("paired", True) and comparison.get("suite") not in WITHOUT_PROMPTS
@@ -42,7 +40,7 @@ def main() -> int:
         text += f"\n[{title}]({page})\n"
     commit = pull_request().get("head", {}).get("sha")  # a cancelled job leaves the comment of an earlier commit
     footer = f"\nFor commit {commit}.\n" if commit else ""
-    verdict = comparison.get("verdict", "failed" if code else "passed")  # version 0.2.0 does not state it
+    verdict = comparison.get("verdict", "failed")
     passed = str(verdict == "passed").lower()
     write("GITHUB_OUTPUT", f"passed={passed}\nverdict={verdict}\nsummary={' '.join(lines[0].split())}\n")
     write("GITHUB_STEP_SUMMARY", text + footer)
@@ -53,6 +51,17 @@ def main() -> int:
         print(f"::{'error' if code else 'warning'} title={escaped(name, ':,')}::{escaped(lines[0])}")
     comment(f"<!-- pdmd compare: {name} -->\n{shortened(text)}{footer}")
     return code
+
+
+def read_comparison(file: Path) -> dict[str, Any]:
+    """Return the comparison in the JSON of either command. It is empty if the student has no verdict."""
+    content = json.loads(file.read_text("utf-8")) if file.is_file() else {}
+    if "verdict" in content:
+        return dict(content)
+    for result in content.values():  # `pdmd bench` writes each result, and the student's has the comparison
+        if "comparison" in result:
+            return dict(result["comparison"])
+    return {}
 
 
 def pull_request() -> dict[str, Any]:

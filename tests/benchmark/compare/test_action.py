@@ -12,6 +12,7 @@ import pytest
 from tests.acceptance.manual import github_job
 from tests.support.github_action import ACTION, COMMIT, Api
 from tests.support.moving_squares import NAMES, clips
+from tests.support.panning_clips import PANNING_MODEL
 
 FROZEN = "a_rabbit_skips_with_a_rope.mp4"
 
@@ -115,8 +116,30 @@ def test_a_comment_names_its_commit(act, api) -> None:
     assert COMMIT in api.comments[-1]["body"]
 
 
-def test_the_manuals_workflow_comments_after_a_crash_and_has_a_time_limit() -> None:
-    """GitHub skips a step after a failure unless its condition says otherwise, and ends a job after six hours."""
-    job = github_job()
-    assert job["steps"][-1]["if"] == "${{ !cancelled() }}"
-    assert job["timeout-minutes"] > 6 * 60
+@pytest.mark.integration
+def test_a_model_is_sampled_and_judged_by_one_command(act, api, cli, tmp_path) -> None:
+    """Two prompts cannot decide, which is only green if the options say so."""
+    (tmp_path / "base.py").write_text(PANNING_MODEL.format(speed=11))
+    (tmp_path / "mine.py").write_text(PANNING_MODEL.format(speed=10))
+    few = "--limit 2 --seeds 1 --flow dis-2 --without content"
+    assert cli("bench", "--model=base.py:make", *few.split()) == 0
+    done = act(base="bench/motion/base-make", model="mine.py:make", options=few)
+    assert (done.code, done.outputs["verdict"], done.outputs["passed"]) == (1, "undecided", "false"), done.log
+    assert "::error title=pdmd::motion: mine-make against base-make: undecided" in done.log
+    assert "mine-make against base-make: undecided" in api.comments[-1]["body"]
+    assert Path(done.upload["path"]).is_file()
+    done = act(base="bench/motion/base-make", model="mine.py:make", options=f"{few} --allow-undecided")
+    assert (done.code, done.outputs["passed"]) == (0, "false"), done.log
+    assert "::warning title=pdmd::" in done.log
+
+
+@pytest.mark.parametrize("inputs", [{}, {"model": "mine.py:make", "student": "clips"}])
+def test_the_action_needs_a_model_or_a_student(act, inputs: dict[str, str]) -> None:
+    done = act(base="baseline", **inputs)
+    assert done.code == 1
+    assert "either the input `model` or the input `student`" in done.log
+
+
+def test_the_manuals_workflow_has_a_time_limit() -> None:
+    """GitHub would end the job after six hours."""
+    assert github_job()["timeout-minutes"] > 6 * 60
