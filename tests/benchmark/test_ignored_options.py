@@ -74,7 +74,6 @@ COMMANDS = {
     "bench --suite diversity --media a": "",
     "bench --suite diversity --media a --batch-size 2 --lossless": "--batch-size, --lossless",
     "bench --suite diversity --media a --flow dis-2": "--flow",
-    "bench --suite diversity --media a --base a": "--base",
     "bench --suite diversity --media a --weights raft=a/cat_seed0.png": "--weights raft",
 }
 

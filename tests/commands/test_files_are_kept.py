@@ -57,8 +57,11 @@ def rival(prompt, seed):
     return make(prompt, seed) + 1
 """
 MIXTURE = "train --teacher mixture --method sgts --set generator_steps=4 --set batch=8 --set fits=1 --set ema=0"
-OF_FOLDERS = "bench --suite diversity --media base --media student"
-OF_MODELS = "bench --suite diversity --model models.py:make --model models.py:rival --limit 2 --seeds 2 --out sampled"
+OF_FOLDERS = "bench --suite diversity --media base --media student --report-only"
+OF_MODELS = (
+    "bench --suite diversity --model models.py:make --model models.py:rival --limit 2 --seeds 2 --out sampled "
+    "--report-only"
+)
 QUICKLY = {"seeds": 2, "steps": 1, "batch_size": 2}
 ANSWERS = "--junit ci.xml --markdown ci.md --json ci.json"
 

@@ -648,7 +648,7 @@ def test_samples_that_exist_cost_nothing(cli, dry_run, tmp_path, monkeypatch) ->
 def test_only_samples_that_the_run_would_reuse_count_as_existing(cli, dry_run, tmp_path) -> None:
     write_student(tiny_wan(tmp_path / "wan", steps=3), 1, tmp_path / "student")
     command = "bench", "--model=student", "--with-teacher", "--limit=2", "--batch-size=2"
-    assert cli(*command) == 0
+    assert cli(*command, "--report-only") == 0
 
     def existing(*options: str) -> list[str]:
         screen = dry_run(*command, *options)

@@ -192,7 +192,7 @@ def compare_by_gates(encoding: str, _: Path) -> dict[str, Any]:
 def bench_by_gates(encoding: str, _: Path) -> tuple[Any, ...]:
     write_two_folders()
     gates = write_text(Path("gates.toml"), GATES, encoding)
-    pdmd("bench", "--suite=motion", "--media=base", "--media=student", "--gates", gates, "--out=out")
+    pdmd("bench", "--suite=motion", "--media=base", "--media=student", "--gates", gates, "--report-only", "--out=out")
     recorded = json.loads(Path("out/student/result.json").read_text(encoding="utf-8"))["provenance"]["gates"]
     return recorded, Path("out/table.csv").read_text(encoding="utf-8")
 

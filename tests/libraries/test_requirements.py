@@ -170,7 +170,7 @@ def test_the_doctor_reads_the_same_table(pretend, cli, capsys, monkeypatch) -> N
 def test_a_comparison_names_the_libraries_that_differ(tmp_path, cli, capsys) -> None:
     """Only those that can change its values: folders of clips were not sampled here."""
     write_clips(tmp_path)
-    assert cli("bench", "--media", "base", "--media", "student", "--out", "out", "--quiet") == 0
+    assert cli("bench", "--media", "base", "--media", "student", "--out", "out", "--report-only", "--quiet") == 0
     sides = tmp_path / "out/base", tmp_path / "out/student"
     assert not any("libraries" in note for note in pdmd.compare(*sides).notes)
     result = json.loads((sides[0] / "result.json").read_text())

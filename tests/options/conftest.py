@@ -219,5 +219,5 @@ def in_clips(clip_folders: Path, tmp_path) -> None:
 @pytest.fixture
 def results(cli, in_clips) -> tuple[str, str]:
     """The stored results of `base` and `slow`."""
-    assert cli("bench", "--media=base", "--media=slow", "--out=results") == 0
+    assert cli("bench", "--media=base", "--media=slow", "--out=results") == 1
     return "results/base", "results/slow"

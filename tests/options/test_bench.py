@@ -79,11 +79,11 @@ def own_files(in_own_folder) -> None:
 
 @pytest.fixture
 def bench(cli, capfd) -> Callable[..., str]:
-    """A function that runs a benchmark into the folder `out`, and returns all that it prints."""
+    """A function that runs a benchmark into the folder `out`, whatever its verdict, and returns all that it prints."""
 
     def run(*options: str) -> str:
         capfd.readouterr()
-        code = cli("bench", "--out=out", *options)
+        code = cli("bench", "--out=out", "--report-only", *options)
         printed = "".join(capfd.readouterr())
         assert code == 0, printed
         return printed
@@ -467,9 +467,9 @@ def test_base(in_clips, bench, cli) -> None:
     """It is one of the rows, or a result that is stored elsewhere."""
     bench("--media=slow", "--media=base", "--base=base")
     assert verdicts_in("out") == {"base": "base", "slow": "failed"}
-    assert cli("bench", SLOW, FAST, "--base=my.py:fast", "--limit=1", "--out=models") == 0
+    assert cli("bench", SLOW, FAST, "--base=my.py:fast", "--limit=1", "--out=models") == 1
     assert verdicts_in("models")["my-fast"] == "base"
-    assert cli("bench", "--media=slow", "--base=out/base", "--out=later") == 0
+    assert cli("bench", "--media=slow", "--base=out/base", "--out=later") == 1
     assert verdicts_in("later") == {"base": "base", "slow": "failed"}
 
 
@@ -478,6 +478,21 @@ def test_gates(in_clips, bench) -> None:
     assert verdicts_in("out") == {"base": "base", "slow": "passed"}
     recorded = read_json("out/slow/result.json")["provenance"]["gates"]
     assert recorded["content"] == {"gate": {"optical_flow_dis": {"margin": 0.9}}}
+
+
+def test_allow_undecided(cli, capfd) -> None:
+    """One prompt cannot decide."""
+    undecided = "bench", FAST, SLOW, "--limit=1", "--seeds=1"
+    assert cli(*undecided) == cli(*undecided, "--fail-if-undecided") == 1
+    assert capfd.readouterr().err.splitlines()[-1].endswith("my-slow: undecided")
+    assert cli(*undecided, "--allow-undecided") == 0
+
+
+def test_report_only(in_clips, cli, capfd) -> None:
+    failing = "bench", "--media=base", "--media=copy", "--media=slow"
+    assert cli(*failing) == cli(*failing, "--allow-undecided") == 1
+    assert capfd.readouterr().err.splitlines()[-1].endswith(": slow: FAILED")
+    assert cli(*failing, "--report-only") == 0
 
 
 def test_until_decided(bench) -> None:
@@ -512,9 +527,35 @@ def test_out(cli) -> None:
 def test_json(bench, cli, capfd) -> None:
     bench(FAST, SLOW, "--limit=1", "--json=all.json")
     files = [str(Path("out", name, "result.json")) for name in ("my-fast", "my-slow")]
-    assert read_json("all.json") == {file: read_json(file) for file in files}
+    numbers = read_json("all.json")
+    assert numbers[files[1]].pop("comparison")["verdict"] == verdicts_in("out")["my-slow"]
+    assert numbers == {file: read_json(file) for file in files}
     assert cli("bench", FAST, "--limit=1", "--out=out", "--json=-") == 0
     assert json.loads(capfd.readouterr().out) == {files[0]: read_json(files[0])}
+
+
+@pytest.fixture
+def is_as_in_compare(in_clips, cli) -> Callable[[str], bool]:
+    """A function that says whether an option writes the file that it writes in `pdmd compare`."""
+
+    def check(option: str) -> bool:
+        assert cli("bench", "--media=base", "--media=slow", "--out=out", option, "by-bench") == 1
+        assert cli("compare", "out/base", "out/slow", option, "by-compare") == 1
+        return Path("by-bench").read_bytes() == Path("by-compare").read_bytes()
+
+    return check
+
+
+def test_markdown(is_as_in_compare) -> None:
+    assert is_as_in_compare("--markdown")
+
+
+def test_junit(is_as_in_compare) -> None:
+    assert is_as_in_compare("--junit")
+
+
+def test_html(is_as_in_compare) -> None:
+    assert is_as_in_compare("--html")
 
 
 def test_dry_run(bench, calls) -> None:

@@ -53,7 +53,12 @@ def test_format(cli, refused) -> None:
 
 def test_result(cli, refused) -> None:
     assert cli("bench", "--limit=1", "--model=student") == 0
-    assert cli("bench", "--limit=1", "--model=student", "--suite=diversity", "--seeds=2", "--with-teacher") == 0
+    assert (
+        cli(
+            "bench", "--limit=1", "--model=student", "--suite=diversity", "--seeds=2", "--with-teacher", "--report-only"
+        )
+        == 0
+    )
     results = "--result=bench/motion/student", "--result=bench/diversity/student/result.json"
     assert cli("export", "student", "out", *results) == 0
     tables = Path("out/README.md").read_text(encoding="utf-8").partition("Measured with pdmd bench")[2]

@@ -125,7 +125,7 @@ def test_sgts_loses_its_motion_and_both_validation_and_the_gates_notice(cli, tmp
     assert phased["speed"] > 0.85 * base["speed"]
     assert phased["blur"] < min(sgts["blur"], 0.09)
 
-    assert cli("bench", "--suite", "motion", "--model", names[1], "--model", names[2], "--with-teacher") == 0
+    assert cli("bench", "--report-only", "--model", names[1], "--model", names[2], "--with-teacher") == 0
     assert cli("compare", "bench/motion/pans", "bench/motion/pans-sgts", "--json", "sgts.json") == 1
     assert any(
         "optical_flow_dis" in failure for failure in json.loads((tmp_path / "sgts.json").read_text())["failures"]

@@ -38,7 +38,18 @@ def test_a_run_is_resumed_sampled_measured_and_compared_by_its_folder_alone(cli,
     assert cli("train", "--teacher", "pans", "--set", f"start_from={checkpoint}", "--set", "probe_every=0", *SHORT) == 0
     models = "--model", "runs/pans-sgts", "--model", "runs/pans-phased"
     assert (
-        cli("bench", "--suite", "all", *models, "--with-teacher", "--with-untrained", "--limit", 4, "--out", "b") == 0
+        cli(
+            "bench",
+            "--suite",
+            "all",
+            *models,
+            "--with-teacher",
+            "--with-untrained",
+            "--report-only",
+            "--limit=4",
+            "--out=b",
+        )
+        == 0
     )
     result = json.loads((tmp_path / "b/motion/pans/result.json").read_text())
     assert result["generation"]["prompts"]["file"] == "pans/motion.jsonl"

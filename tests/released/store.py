@@ -128,7 +128,7 @@ def store_pans() -> None:
     write_png(Path("pans-run.png"), student.generate(["dunes"], [3])[0, 0])
     Path("metric.py").write_text(METRIC)
     models = "--model=pans-run", "--with-teacher", "--metric=metric.py:level"
-    assert pdmd("bench", "--suite=motion", *models, "--limit=20", "--until-decided", "--out=early", "--quiet") == 0
+    assert pdmd("bench", "--suite=motion", *models, "--limit=20", "--until-decided", "--out=early", "--quiet") == 1
 
 
 def counting_trainer() -> type:

@@ -65,7 +65,7 @@ def identities_of(route: str, monkeypatch) -> dict[str, object]:
 
     monkeypatch.setattr("pdmd.benchmark.commands.bench._run", stop)
     with pytest.raises(Planned) as planned:
-        pdmd("bench", "--suite=diversity", "--quiet", *ROUTES[route].split())
+        pdmd("bench", "--suite=diversity", "--report-only", "--quiet", *ROUTES[route].split())
     text = json.dumps(planned.value.args[0])
     masked = text if route == "built-in" else re.sub(r"[0-9a-f]{64}", "SHA256", text)
     return json.loads(masked, parse_float=lambda number: round(float(number), 4))

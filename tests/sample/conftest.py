@@ -55,7 +55,8 @@ def bench(cli, tmp_path) -> Callable[..., Path]:
 
     def run(suite: str, *words: object) -> Path:
         (tmp_path / "prompts.txt").write_text("\n".join(PROMPTS[:1] if suite == "diversity" else PROMPTS))
-        assert cli("bench", f"--suite={suite}", "--prompts=prompts.txt", "--lossless", "--out=out", *words) == 0
+        options = "--prompts=prompts.txt", "--lossless", "--report-only", "--out=out"
+        assert cli("bench", f"--suite={suite}", *options, *words) == 0
         return tmp_path / "out"
 
     return run

@@ -234,7 +234,7 @@ def test_a_run_its_checkpoint_and_its_teacher_get_the_lora(tmp_path, cli, refuse
     torch.testing.assert_close(change, 0.7 * change_by(tune) + 0.5 * change_by(style))
 
     bench = ("bench", "--suite=motion", "--limit=1", "--model=run", f"--lora={style}", "--with-teacher", "--out=out")
-    assert cli(*bench, "--lora-strength=0.5") == 0
+    assert cli(*bench, "--lora-strength=0.5", "--report-only") == 0
     student, teacher = (result_of(tmp_path / f"out/{name}-ink")["generation"]["model"] for name in ("run", "wan"))
     assert student["added_lora"] == teacher["added_lora"]
     capfd.readouterr()

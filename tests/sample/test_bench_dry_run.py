@@ -16,6 +16,7 @@ from safetensors.torch import save_file
 import pdmd
 from pdmd.benchmark.generate import generate
 from pdmd.benchmark.generating.generation import Generation
+from pdmd.benchmark.run import SuiteRun
 from pdmd.benchmark.running.request import Request
 from pdmd.benchmark.suites import load_prompts
 from pdmd.config import make_config
@@ -79,7 +80,7 @@ def sampled(cli) -> Callable[[str], dict[str, int]]:
                 prompts = load_prompts(request.suite, model.domain, limit=request.limit)
                 generate(Generation(request.suite, prompts, model, request.batch_size), request.out / model.name)
                 calls[model.name] = model.network_calls
-            return []
+            return SuiteRun([])
 
         with patch("pdmd.benchmark.commands.bench._run", only_sample):
             assert cli("bench", *words.split()) == 0

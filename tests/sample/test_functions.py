@@ -96,7 +96,7 @@ def test_it_shares_a_table_with_its_base(cli, tmp_path, capfd):
         code + "make = lambda prompt, seed: model.generate([prompt], [seed])\nmake.fps = 8"
     )
     base = write_settings(tmp_path / "base", base="sprites", steps=2)
-    assert cli("bench", "--model", base, "--model=mine.py:make", "--limit=2", "--out=out") == 0
+    assert cli("bench", "--model", base, "--model=mine.py:make", "--limit=2", "--report-only", "--out=out") == 0
     rows = [line.split() for line in capfd.readouterr().out.splitlines()]
     assert next(row for row in rows if row[:2] == ["base", "4"])[-1] == "base"
     assert ["mine-make", "–"] in [row[:2] for row in rows]  # a function has no NFE

@@ -119,7 +119,7 @@ def test_teacher_lora_may_be_on_the_hub_as_lora_may(wan, cli, tmp_path) -> None:
         hub.publish("someone/style", file.parent)
         lora = "--set=teacher_lora=someone/style/look.safetensors"
         assert cli("train", "--teacher", wan, "--method=dmd", lora, *ONE_UPDATE, "--out=run") == 0
-        assert cli("bench", "--suite=motion", "--limit=1", "--model=run", "--with-teacher", "--out=out") == 0
+        assert cli("bench", "--limit=1", "--model=run", "--with-teacher", "--report-only", "--out=out") == 0
     recorded = result_of(tmp_path / "out/wan")["generation"]["model"]["fine_tune"]
     assert recorded == load_teacher(str(wan), lora=[str(file)]).identity()["fine_tune"]
 
@@ -371,7 +371,10 @@ def test_a_base_that_edits_takes_the_shape_of_its_student(cli, tmp_path) -> None
     (tmp_path / "edits.csv").write_text("prompt,image\nmake it rain,photo.png\nmake it night,photo.png\n")
     assert cli("train", "--teacher=base", "--set=prompts=edits.csv", *ONE_UPDATE, "--out=run") == 0
     models = "--model=base", "--model=run"
-    assert cli("bench", "--suite=diversity", "--limit=1", "--prompts=edits.csv", *models, "--out=out") == 0
+    assert (
+        cli("bench", "--suite=diversity", "--limit=1", "--prompts=edits.csv", *models, "--report-only", "--out=out")
+        == 0
+    )
     ((height, width),) = {read_video(file).frames.shape[1:3] for file in tmp_path.glob("out/*/media/*")}
     assert width > height
 

@@ -32,6 +32,7 @@ def same(prompt, seed):
 make.fps = same.fps = 8
 """
 BENCH = "bench --suite=motion --model=my.py:make --model=my.py:same --limit=4 --flow=dis-2 --fetch --out=out".split()
+BENCH.append("--report-only")
 
 
 def stand_ins_that_fail(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> dict[tuple[str, str], Exception]:

@@ -190,7 +190,19 @@ def test_later_commands_use_the_commit_of_the_run(hub, wan_folder, tmp_path, cli
     shutil.rmtree(tmp_path / "cache")
     assert cli("train", "--resume", "--out", "run", "--set", "generator_steps=2") == 0
     assert find_model("run").base.pin == find_model(pin).pin == pin != find_model(MODEL).pin
-    assert cli("bench", "--model=run", "--with-teacher", "--limit=1", "--steps=1", "--batch-size=1", "--quiet") == 0
+    assert (
+        cli(
+            "bench",
+            "--model=run",
+            "--with-teacher",
+            "--report-only",
+            "--limit=1",
+            "--steps=1",
+            "--batch-size=1",
+            "--quiet",
+        )
+        == 0
+    )
     result = json.loads((tmp_path / "bench/motion/model/result.json").read_text())
     assert result["generation"]["model"]["hub"] == pin
     assert cli("export", "run", "lora", "--format=lora") == 0

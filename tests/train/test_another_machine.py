@@ -20,7 +20,7 @@ pytestmark = pytest.mark.integration
 SHORT = dict(batch=1, fits=1, pool=1, prompt_count=2, probe_every=0, ema=0, student_rank=2, generator_steps=2, lr=1e-2)
 RUN, TEACHER, CHECKPOINT = "home/fast", "disk/My-Wan", "home/fast/checkpoints/step-000002"
 PROMPT = "a red circle"
-BENCH = "bench", "--suite=motion", "--limit=2", "--steps=2", "--with-teacher", "--quiet"
+BENCH = "bench", "--suite=motion", "--limit=2", "--steps=2", "--with-teacher", "--report-only", "--quiet"
 
 
 def latents_of(model) -> torch.Tensor:

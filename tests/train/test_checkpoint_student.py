@@ -90,7 +90,7 @@ def test_commands_take_a_run_that_is_in_use_and_leave_it_untouched(stopped, cli,
 
 @pytest.mark.integration
 def test_one_benchmark_takes_all_checkpoints(stopped, cli, tmp_path):
-    assert cli("bench", "--model=run/checkpoints", "--json=all.json") == 0
+    assert cli("bench", "--model=run/checkpoints", "--report-only", "--json=all.json") == 0
     assert list(json.loads((tmp_path / "all.json").read_text())) == [f"run-step-00000{step}" for step in (1, 2, 3)]
 
 

@@ -100,7 +100,20 @@ def test_a_recipe_trains_its_stand_in_and_is_benchmarked(cli, tmp_path, recipe, 
     student = json.loads((tmp_path / "run/student/student.json").read_text())
     if "boundary" in options:
         assert (student["experts"], student["lora"]["on"]) == ([0, 0, 1, 1], [0, 1])
-    assert cli("bench", "--suite", suite, "--model=run", "--with-teacher", "--limit=1", "--out=bench", *prompts) == 0
+    assert (
+        cli(
+            "bench",
+            "--suite",
+            suite,
+            "--model=run",
+            "--with-teacher",
+            "--report-only",
+            "--limit=1",
+            "--out=bench",
+            *prompts,
+        )
+        == 0
+    )
     assert len(list(tmp_path.glob("bench/**/result.json"))) == 2
 
 

@@ -27,7 +27,7 @@ def test_the_student_fails_no_motion_gate_and_the_undistilled_baseline_does(cli,
     motion and 95 % of the prompt accuracy (reports/speed)."""
     assert cli("train", "--method=phased", "--recipe=sprites-short", "--set=probe_every=0", "--out=demo") == 0
     baseline = "--untrained-calls=4", "--untrained-solver=unguided"
-    assert cli("bench", "--model=demo", *baseline, "--flow=dis-1", "--batch-size=20", "--out=out") == 0
+    assert cli("bench", "--model=demo", *baseline, "--flow=dis-1", "--batch-size=20", "--report-only", "--out=out") == 0
     results = [tmp_path / "out" / name for name in ("sprites", "sprites-unguided-4-calls", "demo")]
     _, overview = report_on(results, tmp_path / "report")
     _, undistilled, student = overview.rows

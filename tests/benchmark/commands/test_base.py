@@ -6,18 +6,18 @@ from tests.support import wording
 from tests.support.two_folders import write_clips
 from tests.support.wording import says
 
-BOTH = "bench", "--media", "student", "--media", "base", "--quiet"
+BOTH = "bench", "--media", "student", "--media", "base", "--report-only", "--quiet"
 
 
 @pytest.mark.integration
 def test_the_base_is_named_as_in_the_table_or_as_on_the_command_line(cli, capfd, tmp_path) -> None:
     write_clips(tmp_path)
-    for option, answer in [([], "base against student"), (["--base=base"], "student against base")]:
+    for option, answer in [([], "base passed"), (["--base=base"], "student passed")]:
         assert cli(*BOTH, *option) == 0
-        assert f"\n{answer}" in capfd.readouterr().out
+        assert capfd.readouterr().out.startswith(answer)
     assert cli(*BOTH, "--base=./base/") == 0
     assert capfd.readouterr().out.startswith("student passed")
-    assert cli("bench", "--media=student", "--base=base") == 0  # it was measured before
+    assert cli("bench", "--media=student", "--base=base", "--report-only") == 0  # it was measured before
     assert capfd.readouterr().out.startswith("student passed")
 
 

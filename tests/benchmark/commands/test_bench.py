@@ -137,7 +137,7 @@ def test_the_teacher_is_the_one_of_the_training_and_every_report_begins_with_the
     assert float(says(alone, wording.TEACHER_TIME)["seconds"]) >= 0
     assert says(alone, wording.STAND_IN, reason="--fetch gets the weights")
 
-    assert cli("bench", "--model", "run", "--with-teacher", "--steps", 6, "--limit", 4, "--quiet") == 0
+    assert cli("bench", "--model", "run", "--with-teacher", "--report-only", "--steps=6", "--limit=4", "--quiet") == 0
     printed = capfd.readouterr().out
     teacher = result_of(home, "base").generation["model"]
     assert (teacher["guidance"], teacher["negative_prompt"], teacher["fine_tune"]["strength"]) == (2.5, "blurred", 0.5)
@@ -155,7 +155,7 @@ def test_the_teacher_is_the_one_of_the_training_and_every_report_begins_with_the
 def test_a_student_that_has_left_its_run_finds_its_teacher_or_says_what_is_missing(run, cli, refused) -> None:
     home = run.parent
     assert cli("export", "run", "shared") == 0
-    command = "bench", "--model", "shared", "--with-teacher", "--steps", 2, "--limit", 2, "--quiet"
+    command = "bench", "--model", "shared", "--with-teacher", "--report-only", "--steps", 2, "--limit", 2, "--quiet"
     assert "cannot find expert_1.safetensors, the fine-tune" in refused(*command)
     shutil.copy(home / "mine" / "expert_1.safetensors", home)
     (home / "base").rename(home / "moved")
@@ -183,7 +183,7 @@ def test_a_teacher_that_has_changed_is_refused(run, refused) -> None:
 @pytest.mark.long
 def test_time_is_a_gate_only_if_a_gates_file_asks(run, cli, capfd) -> None:
     home = run.parent
-    assert cli("bench", "--model", "run", "--with-teacher", "--steps", 2, "--limit", 2, "--quiet") == 0
+    assert cli("bench", "--model", "run", "--with-teacher", "--report-only", "--steps=2", "--limit=2", "--quiet") == 0
 
     def verdict(student: Speed | None, gates: str) -> tuple[int, dict]:
         for name, speed in ("base", TEACHER), ("run", student):

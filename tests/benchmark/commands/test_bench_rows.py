@@ -60,7 +60,7 @@ def test_the_predictor_corrector_converges_faster_than_euler() -> None:
 @pytest.mark.integration
 def test_a_sweep_and_an_untrained_row_are_measured_against_the_first_steps(wan_folder, cli, capfd, tmp_path) -> None:
     """Of repeated --steps only the last was measured."""
-    rows = "--steps=4", "--steps=3", "--untrained-calls=4", "--untrained-solver=euler"
+    rows = "--steps=4", "--steps=3", "--untrained-calls=4", "--untrained-solver=euler", "--report-only"
     assert cli("bench", "--model", wan_folder, *rows, "--limit=2", "--batch-size=2", "--out=out", "--quiet") == 0
     calls = {path.parent.name: load(path).speed.network_calls for path in tmp_path.glob("out/*/result.json")}
     name = wan_folder.name

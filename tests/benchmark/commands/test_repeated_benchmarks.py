@@ -80,9 +80,7 @@ def test_a_teacher_is_sampled_once_although_its_run_takes_its_name(cli, tmp_path
     sampled, clips = [], []
     monkeypatch.setattr(writer, "note_finished", partial(note_folder, sampled))
     for folder in sorted(models, reverse=finished_first):
-        assert (
-            cli("bench", "--suite=motion", f"--model={models[folder]}", "--with-teacher", "--limit=2", "--out=o") == 0
-        )
+        assert cli("bench", f"--model={models[folder]}", "--with-teacher", "--report-only", "--limit=2", "--out=o") == 0
         result = load(Path("o", folder, "result.json"))
         assert (result.model, is_teacher(result)) == (folder, True)
         clips.append({file.name: file.read_bytes() for file in Path("o", folder, "media").iterdir()})

@@ -223,7 +223,7 @@ def test_an_error_removes_the_default_pages_of_the_same_comparison_only(cli) -> 
 
 def test_a_failed_benchmark_keeps_its_results_but_not_their_verdicts(cli) -> None:
     command = "bench", "--suite=diversity", "--media=base", "--media=student", "--out=out", "--json=out/report.json"
-    assert cli(*command) == 0
+    assert cli(*command, "--report-only") == 0
     assert len(list(Path("out").glob("report.*"))) == 3
     shutil.rmtree("student")
     assert cli(*command) == 2

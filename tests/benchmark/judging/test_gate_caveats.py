@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import shlex
 from pathlib import Path
 
 import numpy as np
@@ -103,18 +102,16 @@ def test_a_pass_by_vgg_is_called_lenient(trunk: str) -> None:
 
 
 @pytest.mark.integration
-def test_a_result_remembers_its_gates_and_the_printed_command_gives_its_verdict(cli, capsys) -> None:
+def test_a_result_remembers_its_gates(cli, capsys) -> None:
     for side, speed in ("base", 4), ("my student", 3):
         for seed, name in enumerate(("cat", "dog", "cow", "hen", "pig", "ant")):
             frames = [np.roll(picture(seed), speed * frame, axis=1) for frame in range(4)]
             write_video(Path(side, f"{name}.mp4"), np.stack(frames), 8)
     gates = Path("my gates.toml")
     gates.write_text(EXTENDS + "[gate.optical_flow]\nmargin = 0.1")
-    assert cli("bench", "--suite", "motion", "--media", "base", "--media", "my student", "--gates", gates) == 0
-    (line,) = [line for line in capsys.readouterr().out.splitlines() if "pdmd compare" in line]
-    _, _, base, student, *options = shlex.split(line)
-    assert options == ["--gates", str(gates)]
-    assert cli("compare", base, student, *options) == 1
+    assert cli("bench", "--suite", "motion", "--media", "base", "--media", "my student", "--gates", gates) == 1
+    base, student = "bench/motion/base", "bench/motion/my student"
+    assert cli("compare", base, student, "--gates", gates) == 1
     assert "other gates" not in capsys.readouterr().out
 
     assert caveats_with(pdmd.compare(base, student), "other gates", "--gates 'my gates.toml'")

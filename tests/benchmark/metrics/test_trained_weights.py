@@ -111,9 +111,7 @@ def test_the_motion_suite_from_the_command_to_the_report(cli, tmp_path, raft_fil
         pan = [window(meadow, 20 * number + 4 * frame, 60) for frame in range(3)]
         write_video(tmp_path / "base" / f"m{number:03}.mp4", np.stack(pan), 8)
         write_video(tmp_path / "grey" / f"m{number:03}.mp4", BLANK_CLIPS["grey"](3, SIDE, SIDE, number), 8)
-    assert (
-        cli("bench", "--suite", "motion", "--media", "base", "--media", "grey", "--weights", f"raft={raft_file}") == 0
-    )
+    assert cli("bench", "--report-only", "--media", "base", "--media", "grey", "--weights", f"raft={raft_file}") == 0
     printed = capsys.readouterr().out
     base, grey = (load(tmp_path / "bench/motion" / name / "result.json") for name in ("base", "grey"))
     assert base.metric("optical_flow").value == pytest.approx(4, abs=0.1)
@@ -150,7 +148,7 @@ def test_the_diversity_suite_from_the_command_to_the_report(cli, tmp_path, netwo
         write_png(tmp_path / "base" / f"d{prompt:02}_{seed}.png", window(clips[prompt + seed][0], 140, 50))
         write_png(tmp_path / "alike" / f"d{prompt:02}_{seed}.png", window(clips[prompt][0], 140 + seed, 50))
     folders = "--media", "base", "--media", "alike"
-    assert cli("bench", "--suite", "diversity", *folders, "--weights", f"{network}={weights}") == 0
+    assert cli("bench", "--suite", "diversity", *folders, "--report-only", "--weights", f"{network}={weights}") == 0
     base, alike = (
         load(tmp_path / "bench/diversity" / name / "result.json").metric(metric) for name in ("base", "alike")
     )

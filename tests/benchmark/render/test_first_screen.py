@@ -138,7 +138,7 @@ def test_partners_with_other_file_names_stand_side_by_side(results, tmp_path, cl
         (tmp_path / name).mkdir()
         for clip, animal in zip(sorted((results / name).glob("*.mp4")), ("cat", "dog", "fox", "owl"), strict=False):
             (tmp_path / name / f"{prefix}{animal}.mp4").write_bytes(clip.read_bytes())
-    assert cli("bench", "--suite", "motion", "--media", "teacher", "--media", "frozen", "--out", "out") == 0
+    assert cli("bench", "--suite", "motion", "--media", "teacher", "--media", "frozen", "--out", "out") == 1
     page = checked(tmp_path / "out" / "report.html").source
     assert re.findall(r'<video .*aria-label="(\w+)"', opening_of(page)) == ["teacher", "frozen"] * 2
     assert 'class="absent"' not in page

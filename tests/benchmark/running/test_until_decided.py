@@ -222,5 +222,5 @@ def test_a_model_stays_on_a_gpu_that_has_room_for_the_metrics(cli, monkeypatch, 
     with card(card_bytes):
         assert cli(*command, "--out", "whole") == 0
         loads_of_a_whole_run = len(loads)
-        assert cli(*command, "--base", "whole/sprites", "--until-decided") == 0
+        assert cli(*command, "--base", "whole/sprites", "--until-decided", "--report-only") == 0
     assert len(loads) == 2 * loads_of_a_whole_run + loads_in_rounds

@@ -235,7 +235,16 @@ def test_a_gross_colour_cast_fails_in_half_of_the_clips() -> None:
 def test_another_tool_s_clips_are_held_against_their_first_frames(cli) -> None:
     folder("images", images=True), folder("base"), folder("student", lambda x: np.roll(x, 14, axis=2))
     assert (
-        cli("bench", "--suite=motion-i2v", "--media=base", "--media=student", "--first-frames=images", "--out=o") == 0
+        cli(
+            "bench",
+            "--suite=motion-i2v",
+            "--media=base",
+            "--media=student",
+            "--first-frames=images",
+            "--out=o",
+            "--report-only",
+        )
+        == 0
     )
     assert "wrong_start" in pdmd.compare("o/base", "o/student").failed
 

@@ -154,7 +154,18 @@ def first_frames_of(result: Path) -> dict:
 def test_the_diversity_suite_takes_the_images_that_its_prompts_name(stock, tmp_path):
     run, prompts = train(stock("kontext"), tmp_path / "run"), write_prompts(tmp_path / "edits")
     out = tmp_path / "bench"
-    pdmd("bench", "--suite=diversity", "--model", run, "--with-teacher", "--prompts", prompts, "--out", out)
+    pdmd(
+        "bench",
+        "--suite=diversity",
+        "--model",
+        run,
+        "--with-teacher",
+        "--report-only",
+        "--prompts",
+        prompts,
+        "--out",
+        out,
+    )
     assert len(list((out / "run" / "media").glob("*.png"))) == 2 * 8
     assert first_frames_of(out / "run") == first_frames_of(out / "kontext")
     assert len({row["sha256"] for row in first_frames_of(out / "run")["of"].values()}) == 2
