@@ -47,6 +47,8 @@ MIN_TIMES, MIN_SECONDS_PER_FILE, MAX_SECONDS_PER_RUN = 3, 2, 90 * 24 * 3600
 COUNTED = re.compile(r"(?:.*[-_ ])?(?:\d{5,}_|0\d{4,})", re.DOTALL)
 #: A longer run of digits is not read as a number.
 MAX_DIGITS = 20
+#: Each pattern begins with its literal character, which lets `re` skip ahead. That counts for a long list of prompts.
+BETWEEN_NUMBERS, LEADING_ZEROS = re.compile(r" (?<=\d )(?=\d)"), re.compile(r"0(?<!\d0)0*(?=\d)")
 #: A key needs this many letters and digits to count as the beginning of a prompt that was cut.
 CUT_LENGTH = 20
 #: A TextIndex keeps at most this many items for a text, and a lookup tries at most this many texts. Callers only need
@@ -243,8 +245,8 @@ def compact(parts: Iterable[str]) -> str:
 
     Only neighbouring numbers keep a separator: ["red", "fox", "01", "02"] gives "redfox1_2".
     """
-    joined = re.sub(r"(?<=\d) (?=\d)", "_", " ".join(parts)).replace(" ", "")
-    return re.sub(r"(?<!\d)0+(?=\d)", "", joined)
+    joined = BETWEEN_NUMBERS.sub("_", " ".join(parts)).replace(" ", "")
+    return LEADING_ZEROS.sub("", joined)
 
 
 def is_number(text: str) -> bool:

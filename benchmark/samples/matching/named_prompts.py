@@ -84,27 +84,36 @@ def named_after(
 def _by_words(files: Sequence[str], prompts: Sequence[Prompt], other_files: Sequence[str]) -> dict[str, NameMatch]:
     """Look up the files by the words of their names. The attempts go from strict to lenient; the first fit counts."""
     names = dict(zip(files, names_of(files, other_files=other_files), strict=True))
-    name_words = [_split_off_seed(name).words for name in names.values()]
-    id_words = {prompt: words(prompt.id) for prompt in prompts}
-    text_words = {prompt: words(prompt.text) for prompt in prompts}
-    added_to_ids = shared_words(name_words, list(id_words.values()))
-    added_to_texts = shared_words(name_words, list(text_words.values()))
-    attempts = [  # what to compare the names with, the added words to leave out, and whether a name may be cut
-        ([id_words, text_words], set[str](), False),
-        ([id_words], added_to_ids, False),
-        ([text_words], added_to_texts, False),
-        ([text_words], added_to_texts, True),
-    ]
     matches: dict[str, NameMatch] = {}
-    for prompt_words, added, is_cut in attempts:
-        index = _index(prompt_words, added)
+    for index, added, is_cut in _attempts(list(names.values()), prompts):
         for file, name in names.items():
             if file in matches:
                 continue
             match = _look_up(name, index, added, is_cut)
             if match:
                 matches[file] = _by_punctuation(name, match)
+        if len(matches) == len(names):
+            break
     return matches
+
+
+def _attempts(names: Sequence[Name], prompts: Sequence[Prompt]) -> Iterator[tuple[TextIndex[Prompt], set[str], bool]]:
+    """Yield for each attempt its index of the prompts, the added words to leave out, and whether a name may be cut.
+
+    Indexing a long list takes seconds, so each index is built only when its attempt comes.
+    """
+    id_words = {prompt: words(prompt.id) for prompt in prompts}
+    text_words = {prompt: words(prompt.text) for prompt in prompts}
+    yield _index([id_words, text_words], set()), set(), False
+
+    name_words = [_split_off_seed(name).words for name in names]
+    added_to_ids = shared_words(name_words, list(id_words.values()))
+    yield _index([id_words], added_to_ids), added_to_ids, False
+
+    added_to_texts = shared_words(name_words, list(text_words.values()))
+    by_text = _index([text_words], added_to_texts)
+    yield by_text, added_to_texts, False
+    yield by_text, added_to_texts, True
 
 
 def _index(wordings: Sequence[Mapping[Prompt, Sequence[str]]], added: Set[str]) -> TextIndex[Prompt]:

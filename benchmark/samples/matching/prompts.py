@@ -106,6 +106,8 @@ def match(
     """
     inventory = folder.inventory("image" if suite.frames == 1 else "clip")
     domains = [domain] if domain else sorted(suite.prompt_files, key=lambda name: name != "open")  # "open" first
+    if file:  # the user's list is the same in every domain, so the first domain would win the tie
+        domains = domains[:1]
     prompt_sets = [load_prompts(suite, name, file) for name in domains if name != NO_PROMPTS]
     wanted = _Wanted(suite, file, limit, domain, prompt_sets)
 
@@ -325,7 +327,8 @@ def _with_seeds(matched: Match, suite: Suite) -> Iterator[Sample]:
     seeds, and are not refused as duplicates.
     """
     assert matched.prompts
-    next_seed = {prompt.id: suite.seeds_of(prompt)[0] for prompt in matched.prompts.prompts}
+    present = {sample.id for sample in matched.samples}
+    next_seed = {prompt.id: suite.seeds_of(prompt)[0] for prompt in matched.prompts.prompts if prompt.id in present}
     names = names_of([sample.file for sample in matched.samples])
     for sample, name in zip(matched.samples, names, strict=True):
         if sample.states_seed:

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import json
 from itertools import product
+from unittest.mock import patch
 
 import numpy as np
 import pytest
 
 import pdmd
+from pdmd.benchmark.samples.matching import named_prompts
 from pdmd.benchmark.samples.matching.name_pattern import parse_pattern, samples_by_pattern
 from pdmd.benchmark.samples.matching.pairing import joint_table
 from pdmd.benchmark.suites import MOTION
@@ -164,6 +166,15 @@ def test_a_list_of_captions_names_its_files(tmp_path, name, text):
     (tmp_path / name).write_text(text)
     media = match(tmp_path / "clips", MOTION, tmp_path / name)
     assert {sample.file: sample.prompt for sample in media.samples} == CAPTIONS
+
+
+def test_a_users_list_is_indexed_once_if_the_names_are_plain(tmp_path):
+    """Each index of 100,000 prompts takes a second."""
+    (tmp_path / "prompts.txt").write_text("a castle\na dog\na fox\n")
+    with patch.object(named_prompts, "TextIndex", wraps=named_prompts.TextIndex) as index:
+        media = match(clips(tmp_path / "clips", 1, ["a castle", "a fox"]), MOTION, tmp_path / "prompts.txt")
+    assert [sample.id for sample in media.samples] == ["p001", "p003"]
+    assert (media.domain, index.call_count) == ("open", 1)
 
 
 def test_a_prompt_may_stand_twice_in_a_list(tmp_path):
