@@ -28,9 +28,11 @@ from . import charts
 if TYPE_CHECKING:
     from jinja2 import Environment
 
-#: A command that a sentence suggests after a colon. It ends at the next semicolon, unless it is a shell loop of the
-#: form "(to=...; done)".
-COMMAND = re.compile(r": ((?:pdmd|python -m pdmd|hf) [^;]+|\(to=.+; done\))(?:; )?")
+#: A value in a command, as `shlex.quote` writes it: 'it'"'"'s' stands for it's. An apostrophe inside a word opens none.
+QUOTED = r"""(?<=[ =])'(?:[^']|'"'"')*'|(?<=[ =])"[^"]*\""""
+#: A command that a sentence suggests after a colon. It ends at the next semicolon outside of QUOTED values, unless it
+#: is a shell loop of the form "(to=...; done)".
+COMMAND = re.compile(rf": ((?:pdmd|python -m pdmd|hf) (?:{QUOTED}|[^;])+|\(to=.+; done\))(?:; )?")
 
 
 def render(template: str, linked: bool = False, style: str = "style.css.j2", script: str = "", **context: Any) -> str:
