@@ -137,9 +137,11 @@ def _parse_line(text: str, path: Path, number: int) -> dict[str, Any]:
         row = parse_json(text)
         if isinstance(row, dict):
             return row
-    except ValueError as error:
-        if isinstance(error, json.JSONDecodeError):
-            cause = f" ({error.msg}, column {error.colno})"
+    except json.JSONDecodeError as error:
+        cause = f" ({error.msg}, column {error.colno})"
+    except ValueError:  # the syntax is right, but a value is not
+        problem = "a value is NaN, infinite, too large or not valid text"
+        raise UserError(f"{path}, line {number}: {problem}; correct it, and give each seed as a whole number") from None
     advice = "write one JSON object on each line, without commas between them or brackets around them"
     raise UserError(f"{path}, line {number}: not a manifest line{cause}; {advice}")
 

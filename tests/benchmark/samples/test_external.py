@@ -312,6 +312,14 @@ def test_a_manifest_says_which_file_is_which(odd, tmp_path) -> None:
     assert made.problems["holiday.mp4"]["left out"] == "sprites/motion.jsonl has no prompt x"
 
 
+@pytest.mark.parametrize("seed", ["NaN", "-Infinity", "1e999"])
+def test_a_seed_that_is_no_number_is_not_blamed_on_the_syntax(seed, tmp_path) -> None:
+    """pandas has NaN for an empty cell, and Python's json writes it."""
+    (tmp_path / "manifest.jsonl").write_text(f'{{"id": "a", "seed": {seed}, "file": "0.mp4"}}\n')
+    with pytest.raises(UserError, match=r"line 1: a value is NaN, .* each seed as a whole number"):
+        read_manifest(tmp_path / "manifest.jsonl")
+
+
 @pytest.mark.parametrize(("seed", "read"), [(3, 3), (3.0, 3), ("3", 3), ("3.0", 3), (3.5, None), ("x", None)])
 def test_seeds_and_ids_of_a_manifest_as_programs_for_tables_write_them(seed, read, tmp_path) -> None:
     row = {"id": 7, "seed": seed, "prompt": "a cat", "file": "0.mp4"}
