@@ -157,10 +157,10 @@ def test_fetch_names_all_missing_packages_at_once(pretend) -> None:
 
 def test_the_doctor_reads_the_same_table(pretend, cli, capsys, monkeypatch) -> None:
     monkeypatch.setattr("pdmd.commands.doctor._video", str)  # it needs the true version of PyAV
-    pretend(timm="1.0.12", peft=None)
+    pretend(transformers="4.49.0", peft=None)
     assert cli("doctor") == 0
     said = capsys.readouterr().out
-    assert f"DINOv3 {problem_of('dinov3')}" in said
+    assert f"Qwen-VL {problem_of('qwen_vl')}" in said
     assert f"a diffusers model {problem_of('diffusers')}" in said
     pretend(diffusers="0.31.0")
     assert cli("doctor") == 1

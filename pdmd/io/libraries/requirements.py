@@ -24,7 +24,7 @@ FLOORS = {
     "ftfy": "6.3",
     "sentencepiece": "0.2",
     "torchvision": "0.25",
-    "timm": "1.0.12",
+    "timm": "1.0.21",  # the first with DINOv3
     "lpips": "0.1.4",
     "rapidocr": "3.10",
     "onnxruntime": "1.20",
@@ -83,7 +83,7 @@ FEATURES = {
     "raft": Feature("RAFT", (*TORCH, "torchvision")),
     "lpips_trunk": Feature("LPIPS", (*TORCH, "torchvision", "lpips")),
     "dinov2": Feature("DINOv2", (*TORCH, "torchvision", "transformers", "huggingface-hub")),
-    "dinov3": Feature("DINOv3", (*TORCH, "torchvision", "huggingface-hub"), newer={"timm": "1.0.21"}),
+    "dinov3": Feature("DINOv3", (*TORCH, "torchvision", "huggingface-hub", "timm")),
     "musiq": Feature("MUSIQ", TORCH),
     "qwen_vl": Feature("Qwen-VL", (*TORCH, "torchvision"), newer={"transformers": "5.16"}),
     "ocr": Feature("the suite text", ("torch", "rapidocr", "onnxruntime")),
