@@ -93,7 +93,7 @@ def test_missing_weights_are_named_before_any_training(monkeypatch, tmp_path):
 
 @pytest.mark.parametrize("pans", [PANS, HEADINGS])
 def test_the_page_comes_from_the_saved_results_of_all_students(pans):
-    """If a default changed, the study would train its students again, and Table 2 would lose its columns."""
+    """If a default changed, the study would train its students again, and the report would lose its columns."""
     section = pans_diversity.section(paper_tables.SAVED, pans)
     assert "| DINOv2 similarity |" in section
     assert section in (paper_tables.FOLDER / "diversity.md").read_text(encoding="utf-8")

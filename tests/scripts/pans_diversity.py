@@ -90,7 +90,7 @@ diversity than SGTS (stochastic gradient truncation), the usual way to train DMD
 from SGTS's loss of motion, because slow clips stay near their start.
 
 [The protocol](protocol-diversity.md) fixed these tests in advance, and defines the measures.
-[Table 2](README.md#table-2-diversity) says what follows from them.
+[The table of diversity](README.md#diversity) says what follows from them.
 
 A value is a mean over training seeds, with its 95 % interval. A student's percentage is of the teacher's value.
 Spreads are in cells, and speeds in cells a frame.

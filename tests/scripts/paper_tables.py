@@ -1,4 +1,4 @@
-"""The paper's Tables 2 and 3 on the built-in models, as reports/paper/README.md opens with them.
+"""The paper's tables of diversity and motion on the built-in models, as reports/paper/README.md opens with them.
 
     python -m tests.scripts.paper_tables
 
@@ -26,7 +26,7 @@ SAVED = ReproduceOptions(out=FOLDER)
 #: The results of `pdmd bench` for image to video. A student's folder has the name of its method.
 I2V_RESULTS, I2V_TEACHER = FOLDER / "results/i2v-raft", "sprites-i2v"
 ABSENT = "–"
-#: Each row of Table 2, with its name in our results and in the paper.
+#: Each row of the table of diversity, with its name in our results and in the paper.
 DIVERSITY_ROWS = {
     "base": (TEACHER, "base"),
     "DMD, four steps": ("few-step", "DMD"),
@@ -35,9 +35,9 @@ DIVERSITY_ROWS = {
     "the same, critic on finished rollouts": ("sgts-finished", ""),
     "Phased DMD": ("phased", PHASED),
 }
-#: The columns of `pans` in Table 2.
+#: The columns of `pans` in the table of diversity.
 PANS_COLUMNS = {"ours: `pans`": PANS, "ours: `pans` with headings": pans.HEADINGS}
-#: Each row of Table 3, with its method on `pans`, and its names in the paper.
+#: Each row of the table of motion, with its method on `pans`, and its names in the paper.
 MOTION_ROWS = {
     "base": (None, ["base"]),
     "DMD, four steps": (pans.FEW_STEP, []),

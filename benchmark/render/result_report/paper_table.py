@@ -2,7 +2,7 @@
 
 Both have a row for each model, the base first, and a column for each of the suite's main metrics. A column's title
 names the network or estimator that has measured it, such as "LPIPS (AlexNet)". The CSV file has unrounded numbers. The
-LaTeX table follows Tables 2 and 3 of the Phased DMD paper: arrows show the better direction, and the best student is
+LaTeX table follows the tables of the Phased DMD paper: arrows show the better direction, and the best student is
 bold. With --same-seed, both also get its columns, such as the PSNR to the base's samples.
 
 The functions share `results` and `judged`, which are both by the model's label. `judged` has each model's verdict
