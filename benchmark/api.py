@@ -214,10 +214,10 @@ def _settings(function: str, settings: dict[str, Any], further: Iterable[str]) -
 
 
 @ordinary_modes()
-def optical_flow(clip: Clip, device: str = "cpu", weights: Folder | None = None, fetch: bool = False) -> float:
+def optical_flow(clip: Clip, device: str = "cpu", weights: Folder | None = None, fetch: bool = True) -> float:
     """Return how much a clip moves, as the mean length of its optical flow in pixels a frame.
 
-    The network RAFT estimates the flow. For example: `pdmd.optical_flow("clip.mp4", fetch=True)`.
+    The network RAFT estimates the flow. For example: `pdmd.optical_flow("clip.mp4")`.
 
     Args:
         clip: A video file, a tensor or an array of frames, a list of frames, or a pipeline's output.
@@ -225,7 +225,7 @@ def optical_flow(clip: Clip, device: str = "cpu", weights: Folder | None = None,
         weights: The file of RAFT's weights. The default is the cached file.
         fetch: Whether to download the weights if they are missing.
 
-    Raises UserError if there are no weights, or if the clip has a single frame.
+    Raises UserError if the weights cannot be had, or if the clip has a single frame.
     """
     from .scoring.python_inputs import measure_clip
     from .scoring.single_metric import mean_flow
@@ -258,7 +258,7 @@ def optical_flow_dis(clip: Clip) -> float:
 
 @ordinary_modes()
 def dynamic_degree(
-    clip: Clip, fps: float | None = None, device: str = "cpu", weights: Folder | None = None, fetch: bool = False
+    clip: Clip, fps: float | None = None, device: str = "cpu", weights: Folder | None = None, fetch: bool = True
 ) -> bool:
     """Return whether a clip clearly moves, by VBench's rule on RAFT's optical flow.
 
@@ -271,7 +271,7 @@ def dynamic_degree(
         weights: The file of RAFT's weights. The default is the cached file.
         fetch: Whether to download the weights if they are missing.
 
-    Raises UserError if there are no weights, or if the frame rate is unknown.
+    Raises UserError if the weights cannot be had, or if the frame rate is unknown.
     """
     from pdmd.media import as_fraction
 
@@ -293,12 +293,12 @@ def dynamic_degree(
 
 @ordinary_modes()
 def dinov3_similarity(
-    images: Iterable[Clip], device: str = "cpu", weights: Folder | None = None, fetch: bool = False
+    images: Iterable[Clip], device: str = "cpu", weights: Folder | None = None, fetch: bool = True
 ) -> float:
     """Return how similar a prompt's samples are in content. A lower value means more diversity.
 
     The value is the mean cosine similarity of DINOv3's embeddings, over all pairs of images. For example:
-    `pdmd.dinov3_similarity(["cat_0.png", "cat_1.png", "cat_2.png"], fetch=True)`.
+    `pdmd.dinov3_similarity(["cat_0.png", "cat_1.png", "cat_2.png"])`.
 
     Args:
         images: Two or more samples of one prompt, as a list or a batch. Clips are compared by their middle frames.
@@ -306,7 +306,7 @@ def dinov3_similarity(
         weights: The file or folder of DINOv3's weights. The default is the cached weights.
         fetch: Whether to download the weights if they are missing.
 
-    Raises UserError if there are no weights, or if the images differ in size.
+    Raises UserError if the weights cannot be had, or if the images differ in size.
     """
     from .metrics.common.inputs import SeedsView
     from .metrics.dinov3_similarity import dinov3_similarity
@@ -320,11 +320,11 @@ def dinov3_similarity(
 
 
 @ordinary_modes()
-def lpips(images: Iterable[Clip], device: str = "cpu", weights: Folder | None = None, fetch: bool = False) -> float:
+def lpips(images: Iterable[Clip], device: str = "cpu", weights: Folder | None = None, fetch: bool = True) -> float:
     """Return how different a prompt's samples look. A higher value means more diversity.
 
     The value is the mean LPIPS distance over all pairs of images. For example:
-    `pdmd.lpips(["cat_0.png", "cat_1.png", "cat_2.png"], fetch=True)`.
+    `pdmd.lpips(["cat_0.png", "cat_1.png", "cat_2.png"])`.
 
     Args:
         images: Two or more samples of one prompt, as a list or a batch. Clips are compared by their middle frames.
@@ -332,7 +332,7 @@ def lpips(images: Iterable[Clip], device: str = "cpu", weights: Folder | None = 
         weights: The file of AlexNet or VGG-16, or the name "timm/vgg16.tv_in1k". The default is the cached AlexNet.
         fetch: Whether to download the weights if they are missing.
 
-    Raises UserError if there are no weights, or if the images differ in size.
+    Raises UserError if the weights cannot be had, or if the images differ in size.
     """
     from .metrics.common.inputs import SeedsView
     from .metrics.lpips import lpips
@@ -440,6 +440,9 @@ def _load(name: str, device: str, path: Path | None, fetch: bool) -> Any:
 
     require(name)
     check_device(device)
-    if network := load(name, {name: path} if path else {}, device, fetch):
+    paths = {name: path} if path else {}
+    if fetch:
+        weights.check_in_reach(name, paths)
+    if network := load(name, paths, device, fetch):
         return network
     raise UserError(f"{weights.missing_reason(name)}; give weights=FILE, or download them with fetch=True")

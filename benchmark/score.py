@@ -195,7 +195,7 @@ def score_flow(clip: Item, video: Clip, frames: Iterable[np.ndarray], flow: Flow
     """Compute the optical flow of `video` once, and store the value of each metric of flow in its Item, `clip`.
 
     Each metric has a meter, which is fed the flow of one pair of frames after another. `flow` is RAFT
-    (features/raft.py). Without RAFT's weights it is OpenCV's DIS, and the metrics' names end in _dis.
+    (features/raft.py). Or it is OpenCV's DIS, and the metrics' names end in _dis.
     """
     # VBench's dynamic degree needs the flow between frames that are this far apart, not only between neighbours.
     frame_gap = kept_interval(video.fps)

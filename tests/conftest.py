@@ -68,6 +68,25 @@ def no_weights_of_the_user(tmp_path_factory):
 
 
 @pytest.fixture(autouse=True, scope="session")
+def no_usual_networks():
+    """Samples that a test makes are judged without the networks that a real model gets unasked, also in the processes
+    that a test starts. So no such network is downloaded, and none is missed. Yields the real list."""
+    from pdmd.benchmark.features import weights
+
+    usual = weights.USUAL
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(weights, "USUAL", frozenset())
+        patch.setenv("PYTHONPATH", str(installation.AT_STARTUP), prepend=os.pathsep)
+        yield usual
+
+
+@pytest.fixture
+def usual_networks(no_usual_networks, monkeypatch) -> None:
+    """The commands in this process choose their networks as they do for users."""
+    monkeypatch.setattr("pdmd.benchmark.features.weights.USUAL", no_usual_networks)
+
+
+@pytest.fixture(autouse=True, scope="session")
 def shared_parser():
     """typer builds the parser of each command only once, and not again each time that a test runs the command."""
     build, parsers = typer.main.get_command, {}

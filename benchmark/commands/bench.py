@@ -184,8 +184,11 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Meas
         requests = [replace(request, prompts=file) for request in requests]
 
     # 5. Run the suites one by one.
+    from ..run import run_benchmark  # slow to import
+
     measured = Measured({}, [])
-    for request, run in zip(requests, _run_suites(requests, sources, call.shows_results), strict=True):
+    for request in requests:
+        run = _run(request, sources) if call.shows_results else run_benchmark(request)
         comparison_files.write_files(options, run)
         measured.numbers.update(comparison_files.numbers_of(options, run))
         measured.results.extend(run.files)
@@ -201,26 +204,6 @@ def _say_cost(options: Options, requests: list[Request], sources: Sequence[Model
     models = models_to_measure(replace(options, dry_run=True, quiet=True), sources, call, is_from_python=False)
     planned: list[Any] = [model.load() for model in models]  # stand-ins without weights
     say_cost(_with_models(requests, options, models), planned, options.dtype or "bfloat16")
-
-
-def _run_suites(requests: Sequence[Request], sources: Sequence[ModelSource], shows_results: bool) -> list[SuiteRun]:
-    """Run one request after the other."""
-    from ..features.weights import FetchError
-    from ..run import run_benchmark
-    from ..running.networks import finish_downloads
-
-    runs = []
-    for index, request in enumerate(requests):
-        try:
-            runs.append(_run(request, sources) if shows_results else run_benchmark(request))
-            continue
-        except FetchError as error:  # the weights of a metric's network could not be downloaded
-            failure = error
-        # This stands outside the `except` block, where Python would chain every new error to the failure. pdmd tells
-        # the kind of an error from its whole chain, so it would take the new error for the same kind of failure.
-        finish_downloads(requests[index:], failure)
-        raise failure
-    return runs
 
 
 def _run(request: Request, sources: Sequence[ModelSource]) -> SuiteRun:

@@ -26,10 +26,9 @@ from pdmd.io.checksums import sha256
 from pdmd.io.files import write_atomically
 from pdmd.io.outputs import EARLIER, free_place, move_aside
 
-from ..features.weights import alternative_option
 from ..features.weights_sources import SOURCES
 from ..judge import judge
-from ..judging.align.estimators import alternative_in, is_default, networks_behind, networks_to_match
+from ..judging.align.estimators import alternative_in, is_default, networks_behind
 from ..judging.align.values import align, first_of
 from ..judging.comparison import Comparison
 from ..judging.gate_files import Gates, read_gates
@@ -56,7 +55,7 @@ HAS_SAMPLES = (
     "{} has samples, but --accept replaces one result by another; compare without --accept or use pdmd bench --media, "
     "which write a result into bench/SUITE/NAME, and name that"
 )
-NEEDS = "to be judged against this baseline, a job needs {networks}; on a fresh runner, measure with {options}"
+NEEDS = "to be judged against this baseline, a job needs {networks}; measure with {options}"
 
 
 @dataclass(frozen=True)
@@ -68,7 +67,7 @@ class Accepted:
     comparison  of the new result with the old baseline; None if there was no baseline, or the two cannot be compared
     anew        if the first baseline was reset, words that say to which result and why; otherwise empty
     set_aside   the folders that were written in earlier/, by a description of what they hold
-    needs       a line on the networks that a job needs to be judged against the new baseline; empty if it needs none
+    needs       a line on the user's own weights that a job needs for the new baseline; empty if it needs none
     """
 
     path: Path
@@ -128,25 +127,13 @@ def accept(
 
 
 def _needs_of_a_job(baseline: SavedResult) -> str:
-    """Name the networks that have measured a baseline, and the options that get them. Returns "" if there are none.
-
-    A gate fails if only the baseline has its metric, so a runner without these networks would fail an unchanged model.
-    """
-    records, needed = networks_behind(baseline), networks_to_match(baseline, gates=None)
+    """Name the weights that have measured a baseline and that pdmd cannot download. Returns "" if there are none."""
     titles, options = [], []
-    for name, source in SOURCES.items():
-        if name not in needed:
-            continue
-        if alternative := alternative_in(records[name]):
-            titles.append(alternative.with_size)
-            options += ["--fetch", alternative_option(name, alternative)]
-        elif is_default(name, records[name]):
-            titles.append(source.with_size)
-            options.append("--fetch")
-        else:
-            titles.append(f"your {source.name} weights (sha256 {str(records[name]['sha256'])[:8]})")
+    for name, record in networks_behind(baseline).items():
+        if not (alternative_in(record) or is_default(name, record)):
+            titles.append(f"your {SOURCES[name].name} weights (sha256 {str(record['sha256'])[:8]})")
             options.append(f"--weights {name}=PATH")
-    return NEEDS.format(networks=with_and(titles), options=" ".join(dict.fromkeys(options))) if titles else ""
+    return NEEDS.format(networks=with_and(titles), options=" ".join(options)) if titles else ""
 
 
 # The checks before anything is written.

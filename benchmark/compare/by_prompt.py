@@ -20,6 +20,7 @@ from pdmd.io.files import write_text
 from pdmd.prompt_files.prompt_file import read_rows
 
 from ..features.dis import VERSIONS
+from ..features.without import networks_waived_by
 from ..judge import judge
 from ..judging.align.earlier_marks import NetworkOptions
 from ..judging.align.estimators import flow_of
@@ -64,15 +65,12 @@ def compare_sides(
     user_metrics = checked_metrics(settings["metrics"], student) if settings.get("metrics") else ()
     settings["metrics"] = user_metrics
     sides = pair([base, student], gates, same_noise, folders=folders, **settings)
-    if sides.request and is_result(base):  # if the base is measured again, it must not lose a metric either
-        from ..running.like_base import check_keeps_gates_of  # slow to import
-
-        check_keeps_gates_of(read_saved(base), sides.request, gates)
     warn_for_sides(sides, settings)
     if sides.request and sides.request.prompts:
         read_rows(sides.request.prompts, warn)  # warns of anything in the file that is left out
     base_result, student_result = results_of(sides)
-    options = NetworkOptions(settings.get("weights") or {}, settings.get("device") or "cpu")
+    waived = networks_waived_by(settings.get("without", ()), settings.get("flow"))
+    options = NetworkOptions(settings.get("weights") or {}, settings.get("device") or "cpu", waived)
     aligned = align(base_result, student_result, same_noise, options)
     reason = why_swapped(aligned.results.base, aligned.results.student)
     if reason and not allow_swapped:

@@ -20,6 +20,7 @@ from typing import Any
 
 from pdmd.errors import warn
 
+from ..features.dis import flow_named
 from ..features.weights_sources import SOURCES
 from ..judging.align.availability import can_compare
 from ..judging.align.estimators import flow_of
@@ -111,12 +112,13 @@ def without_satisfied(settings: Mapping[str, Any], results: Sequence[SavedResult
 
     For example, --suite motion needs no warning if both results are of that suite.
     """
+    flow = settings.get("flow") and flow_named(settings["flow"])
     is_satisfied = {
         "suite": all(saved.result.suite == settings.get("suite") for saved in results),
         "clips": all(saved.has_clips for saved in results),
         "images": not any(saved.has_clips for saved in results),
-        "flow": all(flow_of(saved) == settings.get("flow") for saved in results),
-        "without": not any(_has_any(saved, settings.get("without", ())) for saved in results),
+        "flow": all(flow_of(saved) == flow for saved in results),
+        "without": not any(_all_have(results, metric) for metric in settings.get("without", ())),
     }
     return {name: value for name, value in settings.items() if not is_satisfied.get(name)}
 
@@ -125,8 +127,8 @@ def _given(settings: Mapping[str, Any]) -> list[str]:
     return [name for name, value in settings.items() if value and value != DEFAULTS.get(name)]
 
 
-def _has_any(saved: SavedResult, metrics: Sequence[str]) -> bool:
-    return any(can_compare(saved, metric) for metric in metrics)
+def _all_have(results: Sequence[SavedResult], metric: str) -> bool:
+    return all(can_compare(saved, metric) for saved in results)
 
 
 def warn_for_sides(sides: Sides, settings: Mapping[str, Any]) -> None:

@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING, Any
 from pdmd.errors import UserError
 
 from ..features import load
+from ..features.weights import check_in_reach
 from ..features.without import check_keeps_dinov2, networks_left_out
 from ..judging.align.pair_checks import NoPairsError, OnlyCountersError, OtherFormatError
 from ..judging.comparison import Comparison
@@ -78,7 +79,7 @@ def choose_kind_and_compare(
     tolerance, allow  for the same seed: a factor on the limits, and the names of the differences that may pass
     allow_swapped     judge a teacher against its student, or a baseline against another result
 
-    Raises UserError if the two sides cannot be compared, and if a comparison of sets lacks the weights of DINOv2.
+    Raises UserError if the two sides cannot be compared, and if a comparison of sets cannot get DINOv2.
     """
     gates = read_gates(gates_file) if gates_file else None
     networks_left_out(settings.get("without", ()))  # refuses an unknown metric, even if nothing is measured
@@ -153,10 +154,14 @@ def _as_sets(
         if not is_archive(side) and (is_result(side) or not side.is_dir()):
             raise UserError(f"{side} is not a set of images; give a folder of images, an .npz or a .zip")
     check_keeps_dinov2(settings.get("without", ()))
-    encoder = load("dinov2", settings.get("weights", {}), settings.get("device", "cpu"), settings.get("fetch", False))
-    if encoder is None:
-        advice = "add --fetch to compare the folders as sets, with DINOv2 (88 MB)"
-        raise UserError(f"{refusal}, or {advice}" if refusal else advice)
+    try:
+        if not settings.get("fetch"):
+            check_in_reach("dinov2", settings.get("weights", {}))
+        encoder = load("dinov2", settings.get("weights", {}), settings.get("device", "cpu"), fetch=True)
+    except UserError as error:
+        if refusal is None:
+            raise
+        raise UserError(f"{refusal}; to compare them as sets instead, pdmd needs DINOv2: {error}") from error
     # Warn of the options that sets ignore. The suite DIVERSITY is not among them, since it only asks for images.
     other_suite = settings.get("suite") not in (None, DIVERSITY.name)
     warn_of_settings(settings | {"suite": other_suite, "other_noise": not same_noise}, SETS)

@@ -23,7 +23,17 @@ from pdmd.errors import check_known
 
 from ..metrics.common.arithmetic import magnitude
 from ..metrics.common.inputs import PairFlow
-from .estimators import MIN_SIDE, Estimator, FlowEstimator, upscale, upscale_factor, upscale_label, warp, with_size
+from .estimators import (
+    MIN_SIDE,
+    RAFT,
+    Estimator,
+    FlowEstimator,
+    upscale,
+    upscale_factor,
+    upscale_label,
+    warp,
+    with_size,
+)
 
 PATCH_SIZE, PATCH_STRIDE = 8, 5  # pixels
 
@@ -372,6 +382,14 @@ def has_evidence(flow: np.ndarray, luma0: np.ndarray, luma1: np.ndarray) -> np.n
 
 #: The versions of DIS by name.
 VERSIONS: dict[str, type[Dis | Dis1 | PlainDis]] = {"dis-1": Dis1, "dis-2": Dis, "dis-3": PlainDis}
+
+
+def flow_named(name: str) -> str:
+    """Return the estimator that --flow names: RAFT, or a name in VERSIONS. Raises UserError for an unknown name."""
+    if name.upper() == RAFT:
+        return RAFT
+    check_known(f"no flow {name!r}", name, [*VERSIONS, RAFT.lower()])
+    return name
 
 
 def dis_version(name: str) -> FlowEstimator:

@@ -22,6 +22,7 @@ from ..metrics.common.inputs import PairFlow
 
 #: A network holds this lock while it runs, since it uses all cores or the GPU. Other threads decode clips meanwhile.
 NETWORK_LOCK = Lock()
+RAFT = "RAFT"  # names that estimator of flow wherever a version of DIS could be named
 LACK_OF_MEMORY = "has too little memory"  # follows the name of a device in messages
 #: Frames with a shorter side, in pixels, are upscaled. Otherwise RAFT's correlation pyramid degenerates.
 MIN_SIDE = 128

@@ -13,12 +13,12 @@ from contextlib import contextmanager
 from pdmd.errors import UserError, causes, first_line, out_of_memory, warn
 
 from .estimators import LACK_OF_MEMORY, DeviceMemoryError
-from .weights import metrics_of
+from .weights import option_without
 from .weights_sources import SOURCES
 
 
 class NetworkError(ValueError):
-    """An optional network has failed. `lacks_memory` says whether it ran out of memory.
+    """A network cannot be had, or has failed. `lacks_memory` says whether it ran out of memory.
 
     This is a ValueError because scoring takes a ValueError as the reason why a sample has no value.
     """
@@ -74,5 +74,5 @@ def guarded(name: str | None, *unchanged: type[Exception]) -> Iterator[None]:
 
 
 def warn_of_failure(name: str, reason: str) -> None:
-    """Warn that a network has failed, and name the metrics that will be missing."""
-    warn(f"{reason}; continuing without {metrics_of(name)}")
+    """Warn that a network cannot be had or has failed, and name the option that waives it."""
+    warn(f"{reason}; no student can pass without {SOURCES[name].name}, unless you add {option_without(name)}")

@@ -1,13 +1,11 @@
 """Finds and downloads the weights of the networks that metrics need, such as RAFT for optical flow. Start at `find`.
 
 The user's own file or folder comes first (`--weights NAME=PATH`), and then the cache of torch hub or of the Hugging
-Face hub. Nothing is downloaded unless the user adds `--fetch`. Without its weights, a metric is missing from the
-result, which then names the command that gets them.
+Face hub. running/networks.py decides which networks a command needs, and `fetch_missing` downloads them.
 
 SOURCES is the table that says where each network's weights are published. In all functions, `name` is one of its keys,
-such as "raft", and `paths` holds the user's `--weights` options by that name. A failed download ends the run if the
-network is "required", and otherwise costs only that network's metrics. A network may have an "alternative", a second
-variant that is used only on request. "The hub" alone means Hugging Face's.
+such as "raft", and `paths` holds the user's `--weights` options by that name. A network may have an "alternative", a
+second variant that is used only on request. "The hub" alone means Hugging Face's.
 """
 
 from __future__ import annotations
@@ -15,16 +13,18 @@ from __future__ import annotations
 import os
 import re
 import sys
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from functools import cache
 from importlib.util import find_spec
 from pathlib import Path
+from urllib.parse import urljoin
 
-from pdmd.errors import UserError, first_line, print_message, suggest, warn, warn_once
+from pdmd.errors import UserError, first_line, print_message, suggest
 from pdmd.io.libraries.installed import version_of
-from pdmd.io.libraries.requirements import FEATURES, FLOORS, LibraryError, advice_on, problem_of, require, unmet
+from pdmd.io.libraries.requirements import FEATURES, FLOORS, LibraryError, advice_on, require, unmet
 from pdmd.io.network import hub
-from pdmd.io.network.download import DownloadError, download_file
+from pdmd.io.network.download import PATIENCE, DownloadError, download_file, is_silent
 from pdmd.io.network.file_formats import damage_in
 
 from ..metrics.table import METRICS
@@ -35,18 +35,8 @@ HUB_FILE = "model.safetensors"
 CONFIG = "config.json"  # in the folder of a whole model
 #: The end of a file's name that promises the start of its sha256, as torchvision names its files.
 HASH_IN_NAME = re.compile(r"-([0-9a-f]{8})\.(pth|safetensors)$")
-
-
-class FetchError(UserError):
-    """Weights could not be downloaded.
-
-    The command catches this error, and downloads the remaining networks before it ends (running/networks.py). `tried`
-    names the networks that it can skip then, because they have been downloaded or have failed already.
-    """
-
-    def __init__(self, message: str, tried: Collection[str] = ()) -> None:
-        super().__init__(message)
-        self.tried = tried
+#: The networks that a suite uses for a real model without being asked.
+USUAL = frozenset({"raft", "dinov3", "lpips_trunk", "dinov2"})
 
 
 @dataclass(frozen=True)
@@ -71,32 +61,23 @@ class WeightsChoice:
 
 
 def find(name: str, paths: Mapping[str, Path], fetch: bool = False) -> Path | None:
-    """Return the path of a network's weights, or None if the run has to do without that network.
+    """Return the path of a network's weights, or None if they are neither in `paths` nor in a cache.
 
-    If the user has not asked for the network by `paths` or `fetch`, it is only used if it is ready. The result is None
-    if the cache lacks its weights. It is also None, after a warning, if a library that it needs is missing or too old.
-
-    If the user has asked for it, the result is never None. A missing library raises LibraryError. Weights that cannot
-    be had raise UserError.
+    With `fetch`, missing weights are downloaded. So are those of a repository that `paths` names. Raises LibraryError
+    if the network lacks a library, and UserError if a download fails.
     """
-    user_asked_for_it = name in paths or fetch
-    if user_asked_for_it:
-        require(name)  # raises if a library is missing or too old
     choice = choose(name, paths)
-    source = choice.source
-    if fetch and choice.needs_download():
-        _announce(name, source)
-        return download(name, source)
-    path = choice.local_path()
-    if path is None:
-        if name in paths:  # it names the alternative's repository
-            problem = f"{paths[name]} is neither a folder here nor in the cache"
-            raise UserError(f"{source.name} weights: {problem}; add --fetch to download it ({source.size})")
-        return None
-    if library_problem := problem_of(name):
-        warn_once(f"continuing without {metrics_of(name)}, since {source.what} {library_problem}")
-        return None
-    return path
+    is_asked_for = fetch or name in paths
+    if is_asked_for or choice.local_path():
+        require(name)
+    if is_asked_for and choice.needs_download():
+        _announce([choice.source])
+        return download(name, choice.source)
+    return choice.local_path()
+
+
+def is_usual(name: str) -> bool:
+    return name in USUAL
 
 
 def choose(name: str, paths: Mapping[str, Path]) -> WeightsChoice:
@@ -150,34 +131,47 @@ def find_each(names: Iterable[str], paths: Mapping[str, Path], fetch: bool) -> I
         raise UserError("; ".join(map(str, errors))) from errors[0]
 
 
-def fetch_missing(names: Collection[str], paths: Mapping[str, Path]) -> dict[str, Path | UserError]:
-    """Download the networks whose weights are neither in `paths` nor cached, after printing their names and sizes.
+def fetch_missing(
+    names: Collection[str], paths: Mapping[str, Path], insists: bool = True
+) -> dict[str, Path | UserError]:
+    """Download the networks whose weights are neither in `paths` nor cached, after a line with their names and sizes.
 
-    Returns the path of each download by name. For an optional network that has failed, the value is its error.
+    Returns the path of each download by name, and the error of each network that cannot be had.
 
-    Raises LibraryError at once if a required network lacks a library. If a required network cannot be downloaded, the
-    others are still downloaded before FetchError is raised.
+    `insists` stands for --fetch. Without it, nothing is requested if HF_HUB_OFFLINE is set, and a silent server is not
+    waited for. With it, LibraryError is raised at once if one of the paper's networks lacks a library.
     """
-    fetched: dict[str, Path | UserError] = {**_library_errors(names)}
-    missing = [name for name in names if name not in fetched and choose(name, paths).needs_download()]
-    missing.sort(key=lambda name: not SOURCES[name].required)  # the paper's networks come before optional gigabytes
-    for name in missing:
-        _announce(name, source_of(name, paths))
-    if advice := how_to_leave_out(missing):
-        print_message(advice)
-    for name in missing:
+    outcomes: dict[str, Path | UserError] = {**_library_errors(names, insists)}
+    missing = {}
+    for name in sorted(names, key=lambda name: not SOURCES[name].required):  # the optional gigabytes come last
+        if name not in outcomes and choose(name, paths).needs_download():
+            missing[name] = source_of(name, paths)
+    if not insists:
+        outcomes |= _out_of_reach(missing)
+    to_download = {name: source for name, source in missing.items() if name not in outcomes}
+    if to_download:
+        _announce(list(to_download.values()), how_to_leave_out(to_download))
+    for name, source in to_download.items():
         try:
-            fetched[name] = download(name, source_of(name, paths))
+            outcomes[name] = download(name, source)
         except UserError as error:
-            fetched[name] = error
-    _raise_if_required_failed(fetched, paths)
-    return fetched
+            outcomes[name] = error
+    return outcomes
 
 
-def _library_errors(names: Iterable[str]) -> dict[str, LibraryError]:
-    """Return the errors of the optional networks that lack a library, by name.
+def check_in_reach(name: str, paths: Mapping[str, Path]) -> None:
+    """Raise UserError if a network has to be downloaded and this machine is offline, without waiting for time-outs."""
+    choice = choose(name, paths)
+    if choice.needs_download():
+        require(name)
+        for error in _out_of_reach({name: choice.source}).values():
+            raise error
 
-    If a required network lacks a library too, raise one LibraryError that names every network that lacks one.
+
+def _library_errors(names: Iterable[str], insists: bool) -> dict[str, LibraryError]:
+    """Return the errors of the networks that lack a library, by name.
+
+    If the user `insists` and one of them is a required network, raise one LibraryError that names them all.
     """
     errors = {}
     packages: dict[str, str] = {}
@@ -187,28 +181,27 @@ def _library_errors(names: Iterable[str]) -> dict[str, LibraryError]:
         except LibraryError as error:
             errors[name] = error
             packages |= unmet(name)
-    if any(SOURCES[name].required for name in errors):
+    if insists and any(SOURCES[name].required for name in errors):
         titles = ", ".join(FEATURES[name].title for name in errors)
         raise LibraryError(f"--fetch for {titles} {advice_on(packages)}")
     return errors
 
 
-def _raise_if_required_failed(fetched: Mapping[str, Path | UserError], paths: Mapping[str, Path]) -> None:
-    """Raise one FetchError for the required networks that have failed, after a warning for each optional failure."""
-    failures = {name: error for name, error in fetched.items() if isinstance(error, UserError)}
-    required = [name for name in failures if SOURCES[name].required]
-    if not required:
-        return
-    for name, error in failures.items():
-        if name not in required:
-            warn(str(error))
-    message = "; ".join(str(failures[name]) for name in required)
-    # Usually the user can leave out --fetch, and do without these metrics. That does not work if --weights names the
-    # repository of a failed network, because `find` would then raise an error.
-    user_named_one = any(name in paths for name in required)
-    if not user_named_one:
-        message += "; or leave out --fetch to measure without these weights"
-    raise FetchError(f"--fetch: {message}", tried=list(fetched)) from failures[required[0]]
+def _out_of_reach(sources: Mapping[str, WeightsSource]) -> dict[str, UserError]:
+    """Return an error for each of these networks that is not worth requesting, because this machine is offline."""
+    has_hub = version_of(HUB_PACKAGE) is not None
+    is_silent_server = cache(is_silent)
+    errors = {}
+    for name, source in sources.items():
+        if not (source.address or has_hub):  # `download` names the missing library
+            continue
+        server = urljoin(source.address, "/") if source.address else hub.address()
+        if has_hub and hub.is_offline():
+            errors[name] = UserError(_cannot_fetch(name, source, "HF_HUB_OFFLINE is set"))
+        elif is_silent_server(server):
+            reason = f"no answer within {PATIENCE} s, but {fetch_command(name)} waits longer"
+            errors[name] = UserError(_cannot_fetch(name, source, reason))
+    return errors
 
 
 def with_size(name: str) -> str:
@@ -216,10 +209,11 @@ def with_size(name: str) -> str:
     return SOURCES[name].with_size
 
 
-def _announce(name: str, source: WeightsSource) -> None:
-    print(f"downloading {source.with_size}, for {metrics_of(name)}", file=sys.stderr, flush=True)
-    if source.licence:
-        print(f"  by fetching it you accept {source.licence}", file=sys.stderr, flush=True)
+def _announce(sources: Sequence[WeightsSource], advice: str = "") -> None:
+    """Print one line with the names, sizes and licences of the downloads."""
+    clauses = [f"downloading {', '.join(source.with_size for source in sources)}"]
+    clauses += [f"by that you accept {source.licence}" for source in sources if source.licence]
+    print_message("; ".join(filter(None, [*clauses, advice])))
 
 
 def metrics_of(name: str) -> str:
@@ -229,15 +223,17 @@ def metrics_of(name: str) -> str:
 
 
 def option_without(name: str) -> str:
-    """Return the option that leaves out a network, such as "--without prompt_match" for qwen_vl."""
+    """Return the option that waives a network, such as "--without prompt_match" for qwen_vl."""
+    if name == "raft":  # clips always need their flow
+        return "--flow dis-2"
     metrics = [metric for metric, row in METRICS.items() if row.network == name]
     return f"--without {metrics[0]}"
 
 
 def how_to_leave_out(names: Collection[str]) -> str:
-    """Return the line below a list of downloads, with the option against each of these networks. RAFT has none."""
-    options = [f"{option_without(name)} for {SOURCES[name].what}" for name in names if name != "raft"]
-    return f"to leave out a network, add {', '.join(options)}" if options else ""
+    """Return the advice that follows a list of downloads, with the option against each of these networks."""
+    options = [f"{option_without(name)} for {SOURCES[name].name}" for name in names]
+    return f"to leave out a network, add {', '.join(options)}"
 
 
 def fetch_command(*names: str) -> str:
@@ -253,20 +249,23 @@ def alternative_option(name: str, alternative: WeightsSource) -> str:
 def download(name: str, source: WeightsSource | None = None) -> Path:
     """Download a network's weights into its library's cache, from `source` or else from the network's default source.
 
-    Raises FetchError if that fails.
+    Raises UserError if that fails.
     """
     source = source or SOURCES[name]
     try:
         return _download_by_address(source.address) if source.address else _download_from_hub(source)
     except Exception as error:  # no connection, a full disk, another hash, a broken library
         reason = first_line(error) if isinstance(error, UserError) else first_line(error)[:300]
-        message = f"cannot fetch the {source.what} weights ({reason})"
-        message += f"; use a copy of yours with --weights {name}=PATH"
+        message = _cannot_fetch(name, source, reason)
         if isinstance(error, DownloadError) and source.alternative:
             other = source.alternative
-            options = f"{alternative_option(name, other)} --fetch"
-            message += f", or measure with {other.what} from Hugging Face, which {other.drawback}: {options}"
-        raise FetchError(message, tried=[name]) from error
+            option = alternative_option(name, other)
+            message += f", or measure with {other.what} from Hugging Face, which {other.drawback}: {option}"
+        raise UserError(message) from error
+
+
+def _cannot_fetch(name: str, source: WeightsSource, reason: str) -> str:
+    return f"cannot fetch the {source.what} weights ({reason}); use a copy of yours with --weights {name}=PATH"
 
 
 def _download_by_address(url: str) -> Path:
@@ -296,7 +295,7 @@ def fetch_advice(name: str, file: Path) -> str | None:
     if not source.whole and file == _cached(source):
         return fetch_command(name)
     if source.alternative and file == _cached(source.alternative):
-        return f"{alternative_option(name, source.alternative)} --fetch"
+        return alternative_option(name, source.alternative)
     return None
 
 

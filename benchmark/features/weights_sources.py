@@ -19,7 +19,7 @@ class WeightsSource:
     what           the title of the variant that these weights are, such as "DINOv3 ViT-L/16"
     network        its class, as MODULE:CLASS in this folder
     size           the size of the download, in words
-    required       whether a failed download or load ends a run. Merely having no weights does not
+    required       whether it measures one of the paper's metrics, so that bad weights or an error in it end a run
     accepted       the files that can be used, in words
     torch_file     the name of the weights on torch's server and in torch hub's cache
     url            the address of weights that come from another server

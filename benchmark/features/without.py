@@ -8,13 +8,30 @@ from collections.abc import Iterable, Sequence
 from pdmd.errors import UserError, check_known
 
 from ..metrics.table import METRICS, spec
-from .weights import option_without
+from .dis import flow_named
+from .estimators import RAFT
+from .weights import can_run, option_without
 from .weights_sources import SOURCES
 
 
 def networks_left_out(metrics: Iterable[str]) -> set[str]:
     """Return the networks of the metrics that --without names. Raises UserError for a metric that has no download."""
     return {_network_of(metric) for metric in metrics}
+
+
+def waived_networks(without: Iterable[str]) -> set[str]:
+    """Return the networks that a command does without: those that --without names, and in an installation without
+    torch, all that measure none of the paper's metrics."""
+    waived = networks_left_out(without)
+    if not can_run():
+        waived |= {name for name, source in SOURCES.items() if not source.required}
+    return waived
+
+
+def networks_waived_by(without: Iterable[str], flow: str | None) -> frozenset[str]:
+    """Return the networks that the options --without and --flow waive."""
+    chooses_dis = flow and flow_named(flow) != RAFT
+    return frozenset(networks_left_out(without) | ({"raft"} if chooses_dis else set()))
 
 
 def _network_of(metric: str) -> str:

@@ -32,7 +32,6 @@ from .corrections import Rule
 from .evidence import Outcome
 from .gate_files import SMALL_FRAMES, Gate, Gates
 from .paired_tests import PairedValues
-from .thumbnails import only_thumbnails_judged
 
 #: The cause of a caveat about a user's metric that was edited but still states the same version.
 SAME_VERSION = "the checksums of its code or weights differ; raise its version if that changes its values"
@@ -150,11 +149,12 @@ def _skipped_gates(results: AlignedResults, skipped: Sequence[Gate]) -> Iterator
 def _why_skipped(gate: Gate, results: AlignedResults) -> str:
     """Return why a gate was not measured, or an empty string if that is to be expected and needs no caveat.
 
-    An optional gate needs no caveat if it compares seeds and each prompt has only one, or if neither side has tried to
-    measure its metric.
+    An optional gate needs no caveat if it compares seeds and each prompt has only one, if its network is lacking, or if
+    neither side has tried to measure its metric.
     """
     availability = results.availability(gate.metric)
-    if gate.optional and availability.needs_seeds and not results.has_seeds:
+    lacks_seeds = availability.needs_seeds and not results.has_seeds
+    if gate.optional and (lacks_seeds or availability.lacks_network):
         return ""
     if cause := availability.why_one_sided() or availability.error or availability.why_unpaired:
         return cause
@@ -166,8 +166,6 @@ def _why_skipped(gate: Gate, results: AlignedResults) -> str:
 def _gates_on_less_evidence(aligned: Aligned, judged: Sequence[str]) -> Iterator[Caveat]:
     """Yield caveats for gates that were judged on less evidence than usual."""
     results = aligned.results
-    if only_thumbnails_judged(results, judged):
-        yield Caveat("only thumbnails judged the diversity", "--fetch downloads LPIPS and DINOv3")
     if SHARPNESS in judged and not is_custom(results.base.result, SHARPNESS):
         for side, saved in ("base", results.base), ("student", results.student):
             if not any(CONTRAST in row for row in saved.items):

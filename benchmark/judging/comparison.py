@@ -25,7 +25,7 @@ from ..stats import Interval, PValue
 from .align.aligned_results import AlignedResults
 from .checks import FAILED, NOT_MEASURED, UNDECIDED, Caveat, CheckedResult, worst
 from .distributions import Coverage
-from .evidence import ArtefactCount, Basis, Check, Count, NotJudged, OnlyThumbnails, Outcome, SpeedGate
+from .evidence import ArtefactCount, Basis, Check, Count, NotJudged, Outcome, SpeedGate
 from .votes import Preference
 
 SCHEMA_VERSION = 1
@@ -141,11 +141,6 @@ class Comparison(CheckedResult[Check]):
         """Whether the student needs another round."""
         statuses = [check.status for check in self.checks if check.decides and check.gains_from_more_prompts]
         return worst(statuses) == UNDECIDED and self.results.student.result.stopped_early
-
-    @property
-    def needs_network(self) -> bool:
-        """Whether the student cannot pass because only thumbnails have judged its diversity."""
-        return any(check.evidence == OnlyThumbnails() for check in self.checks)
 
     @property
     def not_judged(self) -> list[Check]:

@@ -272,11 +272,6 @@ class NotJudged:
     advice: str = ""
 
 
-@dataclass(frozen=True)
-class OnlyThumbnails(NotJudged):
-    """Nothing but thumbnails has judged the diversity between seeds, and they cannot rule out a collapse."""
-
-
 Evidence = (
     MeasuredGate | UnmeasuredGate | SpeedGate | ArtefactCount | MissingSamples | InflatedValues | TooEarly | NotJudged
 )

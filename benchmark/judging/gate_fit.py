@@ -112,7 +112,8 @@ def unjudged_gates(gates: Gates, aligned: Aligned) -> dict[str, str]:
         lacks_subjects = availability.is_subject_motion and gate.metric not in compared
         is_one_sided = availability.in_base != availability.in_student
         # Dropping a metric must not get a student past its gate, even if the gate is optional.
-        student_dropped_it = availability.only_in_base and availability.student_could_have_it
+        could_have_it = availability.student_could_have_it and not availability.lacks_network
+        student_dropped_it = availability.only_in_base and could_have_it
         if lacks_subjects and not gate.optional:
             has_earlier_marks = bool(aligned.results.with_incomparable_subjects)
             reasons[gate.metric] = MARKED_AS_BLANK if has_earlier_marks else availability.why_unpaired

@@ -1,4 +1,4 @@
-"""Keeps a student from passing on something that was not judged: a stale result, or the main metric of its suite.
+"""Keeps a student from passing on something that was not judged: a stale result, its suite's main metric, a network.
 
 Each rule yields an undecided check, whose evidence says what to do. The samples that a student lacks are a count
 (counts/missing_samples.py), and a gate that the user has named is required (gate_fit.py).
@@ -16,13 +16,14 @@ from .align.aligned_results import AlignedResults
 from .checks import NOT_MEASURED, UNDECIDED
 from .evidence import Check, NotJudged, Outcome
 from .gate_files import Gates
+from .lacking_networks import check_networks
 
 BETWEEN_SEEDS = "diversity between seeds"
 
 
 def checks_of_gaps(results: AlignedResults, gates: Gates, outcomes: Sequence[Outcome]) -> list[Check]:
     """Return a check for each gap that rules out a pass. `outcomes` are what the `gates` have decided."""
-    checks = list(_stale_results(results))
+    checks = [*_stale_results(results), *check_networks(results, gates)]
     if gates.is_default:  # with extends = "none", the user has chosen what is judged
         checks += _diversity_without_seeds(results, gates)
         checks += _unjudged_main_metric(results, gates, outcomes)

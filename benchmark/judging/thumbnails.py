@@ -1,6 +1,6 @@
 """Keeps a student from passing if nothing but thumbnails has judged its diversity between seeds.
 
-Diversity is best measured by a network such as LPIPS or DINOv3, whose weights `--fetch` downloads. Without them, only
+Diversity is best measured by a network such as LPIPS or DINOv3. If these are waived or cannot be had, only
 the metric PICTURES_ALIKE is left, which compares tiny thumbnails. Thumbnails can prove that the diversity has
 collapsed, but cannot rule that out: one scene in several crops looks diverse to them. So the comparison gets the
 undecided check NEEDS_NETWORK.
@@ -21,11 +21,15 @@ from ..results.saved import key_of
 from ..samples.manifest import grouped
 from .align.aligned_results import AlignedResults
 from .checks import FAILED, NOT_MEASURED, UNDECIDED
-from .evidence import Check, OnlyThumbnails, Outcome
+from .evidence import Check, NotJudged, Outcome
 from .gate_files import Gates
 
+ADVICE = (
+    "measure both models with LPIPS or DINOv3 (docs/weights.md), or rely on thumbnails by giving "
+    f"{PICTURES_ALIKE} a gate in a file for --gates"
+)
 NEEDS_NETWORK = Check(
-    "diversity between seeds", UNDECIDED, "a collapse cannot be ruled out without --fetch", evidence=OnlyThumbnails()
+    "diversity between seeds", UNDECIDED, "thumbnails cannot rule out a collapse", evidence=NotJudged(ADVICE)
 )
 #: A sample nearly equals its partner if their distance is at most NEAR_SHARE of the distance from the partner to its
 #: nearest other seed, or if no cell differs by more than ROUNDING_LEVELS.
@@ -49,7 +53,7 @@ def needs_network(results: AlignedResults, gates: Gates, outcomes: Sequence[Outc
     judged = list(statuses)
     if gates.is_off(PICTURES_ALIKE):  # turning off even this gate must not let the student pass
         judged.append(PICTURES_ALIKE)
-    if not only_thumbnails_judged(results, judged):
+    if not _only_thumbnails_judged(results, judged):
         return False
     for metric in gates.turned_off:
         if _is_better_than_thumbnails(metric) and results.availability(metric).in_base:
@@ -57,7 +61,7 @@ def needs_network(results: AlignedResults, gates: Gates, outcomes: Sequence[Outc
     return not _repeats_the_base(results)
 
 
-def only_thumbnails_judged(results: AlignedResults, judged: Sequence[str]) -> bool:
+def _only_thumbnails_judged(results: AlignedResults, judged: Sequence[str]) -> bool:
     """Return whether PICTURES_ALIKE is the only one of the `judged` metrics that has compared a prompt's seeds."""
     return results.has_seeds and PICTURES_ALIKE in judged and not any(map(_is_better_than_thumbnails, judged))
 

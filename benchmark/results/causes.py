@@ -1,8 +1,8 @@
 """Records why a result lacks a metric or leaves out a file, in a form that code can test.
 
 result.json also explains these things in sentences, but the sentences are for people and may be reworded. So a result
-stores the causes as data in its provenance, which is its record of how it was measured. For example, advice suggests
---fetch if `causes_of(result).no_weights` is not empty.
+stores the causes as data in its provenance, which is its record of how it was measured. For example, a student
+cannot pass if `causes_of(result).unavailable` names a network that nobody has waived.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from typing import Any
 
 from pdmd.io.strict import read
 
+from ..metrics.table import spec
 from ..samples.manifest import NotASample
 from . import compat
 from .schema import FailedNetwork, LeftOut, Missing, NoWeights, Result, UnusableFiles
@@ -25,14 +26,16 @@ CAUSES = "causes"
 class Causes:
     """Why a result lacks some metrics and leaves out some files.
 
-    no_weights      the metrics whose network's weights have not been downloaded
-    failed_network  the metrics whose optional network has failed
+    no_weights      the metrics whose network was not used
+    failed_network  the metrics whose network could not be had, or has failed
     unusable_files  the metrics for which no sample could be scored
     not_samples     the files that were left out because they are grids of samples, or copies
     chose_flow      whether something chose the estimator of optical flow, instead of leaving it to the default
     flow_chosen_by  what chose it: "option" (--flow), "base" (the stored result to compare with) or "gates" (the limits
                     that a comparison applies). Results up to version 0.12.0 lack this field
-    without         the metrics that --without has left out. It is stored only if there are any
+    without         the metrics whose networks are waived. It is stored only if there are any
+    unavailable     the networks of `failed_network`, also stored only if there are any. Results up to version 0.17.0
+                    lack this field, so whatever they lack counts as waived
     """
 
     no_weights: tuple[str, ...]
@@ -42,6 +45,13 @@ class Causes:
     chose_flow: bool
     flow_chosen_by: str = ""
     without: tuple[str, ...] = ()
+    unavailable: tuple[str, ...] = ()
+
+    @property
+    def waived_networks(self) -> set[str]:
+        """The networks that the user has chosen to do without."""
+        networks = {str(spec(metric).network) for metric in self.without}
+        return networks | {"raft"} if self.flow_chosen_by == "option" else networks
 
 
 def causes_record(missing: Sequence[Missing], left_out: Mapping[str, str], flow_chosen_by: str) -> dict[str, Any]:
@@ -54,6 +64,7 @@ def causes_record(missing: Sequence[Missing], left_out: Mapping[str, str], flow_
     def metrics_with(cause: type[Missing]) -> tuple[str, ...]:
         return tuple(entry.metric for entry in missing if isinstance(entry, cause))
 
+    failed_networks = {spec(metric).network for metric in metrics_with(FailedNetwork)}
     causes = Causes(
         no_weights=metrics_with(NoWeights),
         failed_network=metrics_with(FailedNetwork),
@@ -62,10 +73,12 @@ def causes_record(missing: Sequence[Missing], left_out: Mapping[str, str], flow_
         chose_flow=bool(flow_chosen_by),
         flow_chosen_by=flow_chosen_by,
         without=metrics_with(LeftOut),
+        unavailable=tuple(sorted(filter(None, failed_networks))),
     )
     as_json = {key: list(value) if isinstance(value, tuple) else value for key, value in asdict(causes).items()}
-    if not causes.without:
-        del as_json["without"]
+    for key in "without", "unavailable":
+        if not as_json[key]:
+            del as_json[key]
     return {CAUSES: as_json}
 
 

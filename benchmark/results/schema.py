@@ -186,15 +186,15 @@ class Missing:
 
 
 class NoWeights(Missing):
-    """The weights of the metric's network have not been downloaded."""
+    """The command has not asked for the metric's network."""
 
 
 class FailedNetwork(Missing):
-    """The metric's optional network has failed."""
+    """The metric's network could not be had, or has failed."""
 
 
 class LeftOut(Missing):
-    """--without has left out the metric's network."""
+    """The metric's network is waived, usually by --without."""
 
 
 class UnusableFiles(Missing):

@@ -1,55 +1,57 @@
 """Makes sure that a run measures in the same way as the result that it will be compared with, its base.
 
 Values can be compared only if they come from the same estimator and the same weights. For example, a base that was
-measured on a laptop has its optical flow from OpenCV's DIS. A student must then be measured by DIS too, even on a
-machine that has RAFT's weights.
+measured on a laptop has its optical flow from OpenCV's DIS. A student must then be measured by DIS too, even on a GPU.
 
 So a run follows its "stored base", which is a result of an earlier run. Without a stored base, the run follows the
-gates, each of which names a metric and says how much of it may be lost. If the gates leave the choice open too, the run
-uses whatever weights the machine has.
+gates, each of which names a metric and says how much of it may be lost. networks.py decides what these leave open.
 
-There are four entry points, which do not depend on each other. The first three run before the first sample:
+The entry points do not depend on each other. All but the last run before the first sample:
 
-    with_chosen_flow     chooses the `flow`, which is the name of an estimator: RAFT, or a version of DIS
-    check_weights        refuses networks that are lacking, or whose weights differ from the base's
-    check_without        refuses a --without that leaves out a gated metric, so that it never turns a failure green
-    keeping_cached_flow  leaves out a metric that the base lacks, if that saves computing the flow again
+    with_chosen_flow      chooses the `flow`, which is the name of an estimator: RAFT, or a version of DIS
+    with_weights_of_base  chooses the variant of a network that has measured the base
+    check_weights         refuses networks that are lacking, or whose weights differ from the base's
+    check_without         refuses a --without that leaves out the metric of a required gate
+    keeping_cached_flow   leaves out a metric that the base lacks, if that saves computing the flow again
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 from pdmd.domains import domain_of
 from pdmd.errors import UserError, warn
-from pdmd.io.console.terminal import log, show
+from pdmd.io.console.terminal import log
 
-from ..features.weights import alternative_option, fetch_command, find, missing_reason, with_size
+from ..features.estimators import RAFT
+from ..features.optional import NetworkError, failures_in
+from ..features.weights import can_run, option_without, with_size
 from ..features.weights_sources import SOURCES
-from ..features.without import option_against
-from ..judging.align.availability import can_compare
-from ..judging.align.estimators import RAFT, alternative_in, flow_of, networks_behind, networks_to_match, weights_of
-from ..judging.gate_files import Gate, Gates, extended
+from ..features.without import option_against, waived_networks
+from ..judging.align.estimators import (
+    alternative_in,
+    flow_of,
+    networks_behind,
+    networks_to_match,
+    weights_of,
+)
+from ..judging.gate_files import Gate, Gates
 from ..metrics.table import (
-    CONTENT,
-    METRICS,
     SUBJECT_MOTION,
     for_each_estimator,
     name_by_dis,
     parse_name,
     spec,
-    title,
 )
-from ..render.result_report.paper import STAND_INS
-from ..results.saved import SavedResult, read_saved
+from ..results.saved import SavedResult
 from ..samples.sample_folder import SampleFolder
 from ..scoring.cache import read as read_score
-from ..scoring.scorer import Scorer
-from .networks import networks_of_metrics
-from .request import Request, suite_in
+from ..scoring.scorer import GPU_BYTES, Scorer
+from .networks import all_gates, networks_of_metrics, networks_of_required_gates
+from .request import Request
 
 # --- The estimator of optical flow
 
@@ -57,12 +59,12 @@ from .request import Request, suite_in
 def with_chosen_flow(request: Request, folders: Sequence[SampleFolder], gates: Gates | None) -> Request:
     """Return the request with the version of DIS that its stored base or its `gates` call for.
 
-    If they call for RAFT, the request stays as it is, and `check_weights` later insists on RAFT's weights. Raises
+    If they call for RAFT, the request stays as it is, and `check_weights` later insists on RAFT. Raises
     UserError if the options, the base and the gates call for different estimators.
     """
-    base = stored_base_of(request)
+    base = request.read_stored_base()
     # `asked_flow` is what the options ask for, and `base_flow` is what has measured the base. Either may be None.
-    asked_flow = RAFT if request.dynamic_degree == "vbench" else request.flow  # VBench's dynamic degree needs RAFT
+    asked_flow = RAFT if request.insists_on_raft else request.flow
     base_flow = flow_of(base) if base else None
     if base and asked_flow and base_flow and asked_flow != base_flow:
         _refuse_or_warn_of_conflict(request, base, asked_flow, base_flow)
@@ -79,28 +81,12 @@ def with_chosen_flow(request: Request, folders: Sequence[SampleFolder], gates: G
     if flow in (None, RAFT, asked_flow):  # no DIS is called for, or the request names it already
         return request
 
-    # A run that generates samples logs the choice, unless it is quiet. Any run logs a choice that may surprise: another
-    # DIS than the usual one, or any DIS although RAFT's weights would be fetched or are on the disk (`find`).
-    logs_generation = request.models and not request.quiet
-    is_unusual = flow != usual_dis
-    is_worth_saying = logs_generation or is_unusual or request.fetch or find("raft", request.weights)
-    if request.shard.rank == 0 and is_worth_saying:
+    # The choice is logged if it may surprise: it is another DIS than the usual one, or RAFT would have been used.
+    would_use_raft = request.fetch or request.device != "cpu" or "raft" in request.weights
+    if request.shard.rank == 0 and (flow != usual_dis or would_use_raft):
         reason = f"as in {base.path}" if base and base_flow else "which the gates name"
         log(f"flow is measured by {flow}, {reason}")
     return replace(request, flow=flow, flow_chooser="base" if base_flow else "gates")
-
-
-def stored_base_of(request: Request) -> SavedResult | None:
-    """Return the base's earlier result; None if there is no base, or if this run measures the base itself."""
-    file = request.base_file
-    if file is None:
-        return None
-    measures_base_itself = request.base in request.names
-    if measures_base_itself:
-        return None
-    if request.base and suite_in(file.parent) is None:  # the base's folder in `out` holds no readable result
-        return None
-    return read_saved(file)
 
 
 def _refuse_or_warn_of_conflict(request: Request, base: SavedResult, asked_flow: str, base_flow: str) -> None:
@@ -153,144 +139,82 @@ def _gates_call_for_dis(flow_gates: Sequence[Gate]) -> bool:
 # --- The weights of the metrics' networks
 
 
+def with_weights_of_base(request: Request) -> Request:
+    """Return the request with each alternative network that has measured its stored base, such as VGG-16 for LPIPS."""
+    base = request.read_stored_base()
+    alternatives = {}
+    for name, record in networks_behind(base).items() if base else ():
+        alternative = alternative_in(record)
+        if alternative and name not in request.weights:
+            alternatives[name] = Path(alternative.repositories[0])
+    return replace(request, weights={**request.weights, **alternatives}) if alternatives else request
+
+
 def check_weights(
     request: Request, folders: Sequence[SampleFolder], networks: Mapping[str, Any], gates: Gates | None
 ) -> None:
     """Check the loaded `networks` of the metrics against the stored base and the gates.
 
-    Raises UserError if a network that they call for is lacking, or has other weights than it had for the base. Also
-    prints which of the metrics from the Phased DMD paper a model will lack.
+    Raises UserError if a network that they call for is lacking, or has other weights than it had for the base.
     """
+    failures = failures_in(networks)
+    loaded = {name: network for name, network in networks.items() if name not in failures}
     wanted = networks_of_metrics(request, folders)
-    lacking = [name for name in SOURCES if name in wanted and name not in networks]
-    if base := stored_base_of(request):
-        _check_against_base(base, networks, lacking, gates)
+    lacking = [name for name in SOURCES if name in wanted and name not in loaded]
+    if base := request.read_stored_base():
+        to_match = networks_to_match(base, gates) - waived_networks(request.without)
+        for name in lacking:
+            if name in to_match:
+                problem = f"{base.path} was measured with {with_size(name)}, but {_why_lacking(name, failures)}"
+                waiver = "measure both with" if name == "raft" else "waive it with"
+                raise UserError(f"{problem}, or {waiver} {option_without(name)}")
+        _check_same_weights(base, loaded)
 
     user_specs = {user.name: user.spec for user in request.metrics}
-    for metric in request.needed:  # the metrics with gates that are not optional
-        name = user_specs.get(metric, spec(metric)).network
-        if name in lacking and _is_of_paper(name) and not parse_name(metric).is_by_dis:
-            raise UserError(f"there is a gate for {metric!r}, but {missing_reason(name)}; {_how_to_get([name])}")
-
-    paper_networks = [name for name in lacking if _is_of_paper(name)]
-    has_real_model = any(not domain_of(model.domain).is_world for model in request.models)  # not a built-in toy
-    if paper_networks and has_real_model and not request.quiet:
-        # The keys of STAND_INS are the paper's metrics.
-        metrics = " and ".join(title(metric) for metric in STAND_INS if spec(metric).network in paper_networks)
-        downloads = " and ".join(map(with_size, paper_networks))
-        show(f"the paper's {metrics} will not run; add --fetch to download {downloads}")
+    needed = [metric for metric in request.needed if not parse_name(metric).is_by_dis]
+    required = {user_specs.get(metric, spec(metric)).network for metric in needed}
+    required |= networks_of_required_gates(request, gates)
+    for name in lacking:
+        if name in required:
+            raise UserError(f"a gate needs {SOURCES[name].name}, but {_why_lacking(name, failures)}")
 
 
-def _check_against_base(
-    base: SavedResult, networks: Mapping[str, Any], lacking: Sequence[str], gates: Gates | None
-) -> None:
-    """Compare this run's networks with those that have measured the base. `lacking` names the networks that this run
-    wants but has not loaded.
+def _why_lacking(name: str, failures: Mapping[str, NetworkError]) -> str:
+    """Return why a run lacks a network that it needs, and how to get it."""
+    if name in failures:
+        return f"this run lacks it: {failures[name]}"
+    if not can_run():
+        return "torch is not installed; install pdmd with torch"
+    if name == "qwen_vl":
+        return f"it needs a GPU of {GPU_BYTES / 1e9:.0f} GB; on another device, give --weights {name}=FOLDER"
+    return "this command measures the flow with DIS; add --flow raft"
 
-    Raises UserError if a network of the paper's metrics has other weights, or if the comparison needs it and it is
-    lacking. If any other network is needed and lacking, there is only a warning that its gate will fail.
-    """
-    to_match = networks_to_match(base, gates)  # the base's networks that the comparison needs for the student too
-    _check_alternatives(base, networks, to_match.intersection(lacking))
-    paper_networks = [name for name in lacking if name in to_match and _is_of_paper(name)]
-    if paper_networks:
-        titles = " and ".join(map(with_size, paper_networks))
-        raise UserError(
-            f"{base.path} was measured with {titles}, which this machine lacks; {_how_to_get(paper_networks)}"
-        )
+
+def _check_same_weights(base: SavedResult, networks: Mapping[str, Any]) -> None:
+    """Raise UserError if one of the paper's networks has other weights than it had for the base."""
     for name, record in networks_behind(base).items():
-        source = SOURCES[name]
-        if name in lacking and name in to_match:
-            warn(f"a gate will fail, since {base.path} was measured with {source.what}, and this run is not")
-        elif _is_of_paper(name) and _has_other_weights(networks, name, record):
-            file = Path(str(record.get("weights") or record.get("trunk_weights"))).name
-            raise UserError(
-                f"not comparable: {base.path} was measured with other {source.name} weights than {networks[name].path}"
-                f"; name its {file} (sha256 {str(record['sha256'])[:8]}) with --weights {name}=PATH"
-            )
-
-
-def _is_of_paper(network: str) -> bool:
-    """Return whether a network measures one of the Phased DMD paper's metrics. The other networks are optional."""
-    return SOURCES[network].required
-
-
-def _has_other_weights(networks: Mapping[str, Any], name: str, record: Mapping[str, Any]) -> bool:
-    """Return whether this network is loaded, and has other weights than the base's `record` of it."""
-    return name in networks and weights_of(networks[name].provenance()) != weights_of(record)
-
-
-def _check_alternatives(base: SavedResult, networks: Mapping[str, Any], lacking: Collection[str]) -> None:
-    """Raise UserError if the base was measured with an alternative network, and this run would not be.
-
-    An alternative is a network that the user may choose in place of a metric's default, such as VGG-16. `lacking` are
-    the networks that this run needs and has not loaded.
-    """
-    for name, record in networks_behind(base).items():
-        alternative = alternative_in(record)
-        if alternative is None:
+        if name not in networks or not SOURCES[name].required:
             continue
-        has_other_weights = _has_other_weights(networks, name, record)
-        if name in lacking or has_other_weights:
-            options = f"{alternative_option(name, alternative)} --fetch"
-            raise UserError(f"not comparable: {base.path} was measured with {alternative.with_size}; use {options}")
-
-
-def _how_to_get(names: Sequence[str]) -> str:
-    own_files = " ".join(f"--weights {name}=PATH" for name in names)
-    return f"add --fetch or {own_files}, or run: {' && '.join(map(fetch_command, names))}"
+        if weights_of(networks[name].provenance()) != weights_of(record):
+            file = Path(str(record.get("weights") or record.get("trunk_weights"))).name
+            problem = f"{base.path} was measured with other {SOURCES[name].name} weights than {networks[name].path}"
+            advice = f"name its {file} (sha256 {str(record['sha256'])[:8]}) with --weights {name}=PATH"
+            raise UserError(f"not comparable: {problem}; {advice}")
 
 
 # --- Metrics that are left out
 
 
 def check_without(request: Request, gates: Gates | None) -> None:
-    """Raise UserError if --without leaves out a metric whose gate has to be judged. Also name the further metrics that
-    are left out with the same networks."""
+    """Raise UserError if --without leaves out a metric whose gate has to be judged."""
     if not request.without:
         return
     required = list(request.needed)
     if gates:
-        required += [gate.metric for gate in _all_gates(request, gates).gates if not gate.optional]
+        required += [gate.metric for gate in all_gates(request, gates).gates if not gate.optional]
     for metric in required:
         if option := option_against(metric, request.without):
             raise UserError(f"there is a gate for {metric!r}; leave out {option}, or make that gate optional")
-    if base := stored_base_of(request):
-        check_keeps_gates_of(base, request, gates)
-
-    further = _further_metrics(request.without)
-    if further and request.shard.rank == 0:
-        log(f"--without also leaves out the other metrics of the same networks: {', '.join(further)}")
-
-
-def check_keeps_gates_of(base: SavedResult, request: Request, gates: Gates | None) -> None:
-    """Raise UserError if --without leaves out a metric that the base has, and that has a gate. The default gates, which
-    None stands for, judge the metrics of every network."""
-    if not request.without:
-        return
-    gated = [gate.metric for gate in _all_gates(request, gates).gates] if gates else list(METRICS)
-    for metric in gated:
-        option = option_against(metric, request.without)
-        if option and can_compare(base, metric):
-            raise UserError(
-                f"{base.path} has {metric}, whose gate would fail with {option}; leave out that option, or measure "
-                "the base with it too"
-            )
-
-
-def _all_gates(request: Request, gates: Gates) -> Gates:
-    """Return a file's gates, together with the suite's default gates if the file extends these."""
-    return extended(gates, request.suite.name, request.suite.metrics, [metric.name for metric in request.metrics])
-
-
-def _further_metrics(without: Sequence[str]) -> list[str]:
-    """Return the other metrics that --without leaves out, because they share a network with a metric that it names."""
-    names = []
-    for name, row in METRICS.items():
-        is_only_for_sets = row.network == "dinov2" and name not in CONTENT
-        if name not in without and not is_only_for_sets and option_against(name, without):
-            names.append(name)
-    return names
 
 
 def keeping_cached_flow(request: Request, folder: SampleFolder, scorer: Scorer) -> Scorer:
@@ -300,7 +224,7 @@ def keeping_cached_flow(request: Request, folder: SampleFolder, scorer: Scorer) 
     Version 0.15.0 and earlier cached clips in that way. Their flow, which can take hours, should not be computed again
     for a comparison that cannot use the metric.
     """
-    base = stored_base_of(request)
+    base = request.read_stored_base()
     if base is None or any(map(base.result.metric, for_each_estimator(SUBJECT_MOTION))):
         return scorer
     names = tuple(name for name in scorer.suite.metrics if name != SUBJECT_MOTION)

@@ -6,7 +6,7 @@ a gate can be measured. A gate says how much of a metric a model may lose agains
 could not be judged. Finally it works out each model's Generation: its prompts, input images and batch size.
 
 `folders` are the folders of samples that other tools have made. `networks` maps a name such as "raft" to the loaded
-network, or to a NetworkError if an optional network has failed.
+network, or to a NetworkError if it cannot be had or has failed.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ import numpy as np
 
 from pdmd.domains import domain_of
 from pdmd.errors import UserError, first_line, out_of_memory, suggest, warn, without_logged_warnings
+from pdmd.io.console.terminal import log
 from pdmd.io.modes import ordinary_modes
 
 from ..features.optional import (
@@ -59,16 +60,16 @@ def prepare_run(
     try them out. If the models need the same GPU, the networks are then unloaded, and only their failures are returned.
     """
     suite, shard = request.suite, request.shard
-    networks = networks_for_trial(request, folders) if shard.rank == 0 else {}
+    networks = networks_for_trial(request, folders, gates) if shard.rank == 0 else {}
     generations = []
     for model in request.models:
         prompts = load_prompts(suite, model.domain, request.prompts, request.limit)
         generations.append(Generation(suite, prompts, model, request.batch_size, request.codec))
     if shard.rank == 0:
         check_sizes(request, networks)
-        check_weights(request, folders, networks, gates)
         if request.models:
             networks |= try_networks(request, networks)
+        check_weights(request, folders, networks, gates)
         check_gated_metrics(request, networks, folders)
         warn_of_single_samples(request, folders)
         _warn_of_unused_files(request)
@@ -80,7 +81,7 @@ def prepare_run(
     return [with_earlier_batch_size(generation, request) for generation in generations], networks
 
 
-def networks_for_trial(request: Request, folders: Sequence[SampleFolder]) -> dict[str, Any]:
+def networks_for_trial(request: Request, folders: Sequence[SampleFolder], gates: Gates | None) -> dict[str, Any]:
     """Load the metrics' networks, so that they can be checked before any sample is generated.
 
     The models leave the GPU meanwhile, if they can be loaded again. If there is still no room, the networks are loaded
@@ -89,18 +90,18 @@ def networks_for_trial(request: Request, folders: Sequence[SampleFolder]) -> dic
     if shares_gpu(request) and all(map(can_unload, request.models)):
         unload(request.models)
     try:
-        return load_networks(request, folders)
+        return load_networks(request, folders, gates)
     except Exception as error:
         if not (shares_gpu(request) and out_of_memory(error)):
             raise
-    return load_networks(request, folders, "cpu")
+    return load_networks(request, folders, gates, "cpu")
 
 
 @ordinary_modes()
 def try_networks(request: Request, networks: Mapping[str, Any]) -> dict[str, NetworkError]:
     """Run each network on two random frames of the models' largest size, and return the failures of optional networks.
 
-    Raises UserError if a required network fails. A lack of memory gets only a warning, since more memory may be free by
+    Raises UserError if a required network fails. A lack of memory is only logged, since more memory may be free by
     the time that the samples are scored.
     """
     sizes = [_size_of(model) for model in request.models]
@@ -117,7 +118,7 @@ def try_networks(request: Request, networks: Mapping[str, Any]) -> dict[str, Net
         except Exception as error:
             title = SOURCES[name].name if name in SOURCES else name
             if lacks_memory(error):
-                warn(f"there is too little memory for {title} now; it is tried again when the samples are made")
+                log(f"there is too little memory for {title} now; it is tried again when the samples are made")
             elif is_optional(name):
                 failures[name] = failure_of(name, error)
                 warn_of_failure(name, str(failures[name]))

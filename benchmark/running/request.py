@@ -24,11 +24,13 @@ from pdmd.media import CODEC, Codec
 from pdmd.teachers.interface import check_device
 
 from ..features import weights
-from ..features.dis import dis_version
+from ..features.dis import flow_named
+from ..features.estimators import RAFT
 from ..features.without import networks_left_out
 from ..generating.generation import BATCH_SIZE
 from ..generating.shard import ALONE, Shard
 from ..results import provenance, schema
+from ..results.saved import SavedResult, read_saved
 from ..results.stale import working_on
 from ..samples.folder import Folder, read_folders
 from ..samples.matching.name_pattern import parse_pattern
@@ -65,9 +67,9 @@ class Request:
     batch_size: int = BATCH_SIZE
     codec: Codec = CODEC
     weights: Mapping[str, Path] = field(default_factory=dict)  # files by network (features/weights.py)
-    fetch: bool = False  # download weights that are neither in `weights` nor cached
+    fetch: bool = False  # use every network of the metrics, and not only the usual ones
     dynamic_degree: str = DYNAMIC_DEGREE[0]
-    flow: str | None = None  # a version of DIS (features/dis.py), even if there are weights for RAFT
+    flow: str | None = None  # RAFT, or a version of DIS (features/dis.py); None: the base or the device decides
     device: str = "cpu"  # of the metrics' networks
     quiet: bool = False  # no progress bars
     base: str | None = None  # the base's folder in `out`: one of `names`, or a result that was measured before
@@ -97,6 +99,8 @@ class Request:
         for name, value in converted(vars(self)).items():  # a caller in Python may pass a str for a Path, for example
             object.__setattr__(self, name, value)
         object.__setattr__(self, "metrics", load_metrics(self.metrics))
+        if self.flow:
+            object.__setattr__(self, "flow", flow_named(self.flow))
         self._check_settings()
         self._check_inputs()
         self._check_result_folders()
@@ -106,10 +110,8 @@ class Request:
         weights.check_paths(self.weights)
         networks_left_out(self.without)  # raises for a metric that cannot be left out
         check_known(f"no dynamic degree {self.dynamic_degree!r}", self.dynamic_degree, DYNAMIC_DEGREE)
-        if self.flow:
-            dis_version(self.flow)  # raises for an unknown version
-            if self.dynamic_degree == "vbench":
-                raise UserError(f"--dynamic-degree vbench needs RAFT; leave out --flow {self.flow}")
+        if self.dis and self.dynamic_degree == "vbench":
+            raise UserError(f"--dynamic-degree vbench needs RAFT; leave out --flow {self.flow}")
         check_device(self.device)
         check_number("--limit", self.limit)
         check_number("--batch-size", self.batch_size)
@@ -165,6 +167,25 @@ class Request:
         if self.stored_base:
             return self.stored_base
         return self.out / self.base / "result.json" if self.base else None
+
+    @property
+    def dis(self) -> str | None:
+        """The version of DIS that was chosen in place of RAFT, if any."""
+        return None if self.flow == RAFT else self.flow
+
+    @property
+    def insists_on_raft(self) -> bool:
+        return self.flow == RAFT or self.dynamic_degree == "vbench"  # VBench's dynamic degree needs RAFT
+
+    def read_stored_base(self) -> SavedResult | None:
+        """Return the base's earlier result; None if there is no base, or if this run measures the base itself."""
+        file = self.base_file
+        measures_base_itself = self.base in self.names
+        if file is None or measures_base_itself:
+            return None
+        if self.base and suite_in(file.parent) is None:  # the base's folder in `out` holds no readable result
+            return None
+        return read_saved(file)
 
     def table_rows(self, files: Sequence[Path]) -> list[Path]:
         """Return the result.json of each row in the table of all results. `files` are this run's results, in the order

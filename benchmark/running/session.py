@@ -42,7 +42,7 @@ from ..samples.sample_folder import SampleFolder
 from ..scoring.for_comparisons import with_inputs
 from ..scoring.raft_time import flops_of_folder, raft_time
 from ..scoring.scorer import Scorer
-from .like_base import check_without, keeping_cached_flow, with_chosen_flow
+from .like_base import check_without, keeping_cached_flow, with_chosen_flow, with_weights_of_base
 from .models import Models, log_above_bars, rank_note
 from .networks import (
     has_free_room,
@@ -73,6 +73,7 @@ def started(request: Request, matched: Sequence[SampleFolder], gates: Gates | No
     if request.first_frames and request.suite.frames != 1:  # image to video: note the image that each clip starts from
         folders = [with_inputs(folder, request.first_frames) for folder in folders]
     request = with_chosen_flow(request, folders, gates)  # estimate optical flow as the base or the gates call for
+    request = with_weights_of_base(request)
     check_without(request, gates)
     generations, networks = prepare_run(request, folders, gates)
     models = Models(request, {generation.model.name: generation for generation in generations})
@@ -87,7 +88,7 @@ def started(request: Request, matched: Sequence[SampleFolder], gates: Gates | No
                 locks.enter_context(lock_folder(request.out / name))
             for name in request.names:
                 make_room_for_result(request.out / name)  # sets aside a baseline or a user's files
-        yield Session(request, models, folders, networks, locked_names)
+        yield Session(request, gates, models, folders, networks, locked_names)
 
 
 @dataclass(frozen=True)
@@ -121,6 +122,7 @@ class Session:
     """
 
     request: Request
+    gates: Gates | None
     models: Models
     folders: Sequence[SampleFolder]
     networks: dict[str, Any]
@@ -230,7 +232,7 @@ class Session:
         # Rank 0 has loaded the networks in `prepare_run`, and has kept them unless the models needed the GPU.
         is_still_loaded = shard.rank == 0 and not shares_gpu(request)
         if not is_still_loaded:
-            self.networks = load_networks(request, self.folders, earlier_failures=failures)
+            self.networks = load_networks(request, self.folders, self.gates, earlier_failures=failures)
         # All ranks keep only the networks of rank 0, although a rank with a larger GPU may have loaded more.
         names_on_rank_0 = shard.gather(list(self.networks))[0]
         self.networks = {name: network for name, network in self.networks.items() if name in names_on_rank_0}
@@ -251,7 +253,8 @@ class Session:
     def _log_raft_time(self, folders: Sequence[SampleFolder]) -> None:
         """Tell the user on rank 0 how long RAFT will take for these folders, if that is long."""
         flops = 0.0
-        if self.request.shard.rank == 0 and "raft" in self.networks:
+        has_raft = "raft" in self.networks and "raft" not in failures_in(self.networks)
+        if self.request.shard.rank == 0 and has_raft:
             flops = sum(map(flops_of_folder, folders))
         if sentence := raft_time(flops, self.request.device):
             log_above_bars(f"{sentence} Clips that it has measured before take no time.")

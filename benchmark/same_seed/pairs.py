@@ -142,10 +142,10 @@ def _decode_all(clip: Clip) -> None:
 def with_metrics(
     rule: Rule, weights: Mapping[str, Path], device: str, fetch: bool, without: Sequence[str] = ()
 ) -> Rule:
-    """Return a copy of the rule that also measures PSNR and SSIM, and LPIPS if that network's weights are available.
+    """Return a copy of the rule that also measures PSNR and SSIM, and LPIPS if the user asks for it.
 
-    `weights` has the user's paths of weights by network, and `fetch` allows a download. Raises UserError if the rule
-    has a limit on LPIPS but the weights are missing, or LPIPS is among the metrics of `without`.
+    The user asks by `fetch`, by a path in `weights`, or by a limit on LPIPS in the rule. Raises UserError if the
+    network cannot be had then, or if the rule has such a limit and LPIPS is among the metrics of `without`.
     """
     features.weights.check_paths(weights)
     if device != "cpu":
@@ -156,7 +156,8 @@ def with_metrics(
         if LPIPS_TO_BASE in rule.limits:
             raise UserError("the gates have a limit max_lpips_to_base; remove it, or leave out --without lpips")
         return replace(rule, has_metrics=True, lpips=None)
-    lpips = features.load(LPIPS_TRUNK, weights, device, fetch)
-    if lpips is None and LPIPS_TO_BASE in rule.limits:
-        raise UserError(f"max_lpips_to_base: {features.weights.missing_reason(LPIPS_TRUNK)}; add --fetch or --weights")
-    return replace(rule, has_metrics=True, lpips=lpips)
+    if not (fetch or LPIPS_TRUNK in weights or LPIPS_TO_BASE in rule.limits):
+        return replace(rule, has_metrics=True, lpips=None)
+    if not fetch:
+        features.weights.check_in_reach(LPIPS_TRUNK, weights)
+    return replace(rule, has_metrics=True, lpips=features.load(LPIPS_TRUNK, weights, device, fetch=True))

@@ -51,7 +51,7 @@ def _why_nothing(scored: Scored, tried: Sequence[str], scorer: Scorer, is_genera
             return f"{metric.reason}; correct the files, or leave them out"
     # Guards are left out: these metrics only check that a gain in motion or diversity does not come with worse samples.
     reasons = dict.fromkeys(metric.reason for metric in scored.missing if not scorer.table[metric.metric].is_guard)
-    advice = "add --fetch to download them" if can_run() else "install torch, which these networks need"
+    advice = "add --fetch to measure with every network" if can_run() else "install torch, which these networks need"
     return f"nothing could be measured: {', '.join(reasons)}; {advice}"
 
 

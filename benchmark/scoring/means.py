@@ -20,8 +20,8 @@ from typing import Any
 
 from pdmd.domains import domain_of
 
-from ..features import weights
-from ..features.without import option_against
+from ..features.weights_sources import SOURCES
+from ..features.without import option_against, waived_networks
 from ..metrics.common.arithmetic import mean
 from ..metrics.common.inputs import ClipsByPrompt, MeasuredClip
 from ..metrics.table import CONTENT
@@ -254,7 +254,7 @@ def _without_reader(metric: str, folder: SampleFolder) -> Missing:
 
 
 def _without_network(metric: str, network: str, folder: SampleFolder, scorer: Scorer) -> Missing:
-    """Explain the absence of a metric whose network is not loaded. Usually the network's weights are missing."""
+    """Explain the absence of a metric whose network is not loaded."""
     compares_seeds = bool(scorer.table[metric].of_seeds)
     if compares_seeds and not folder.has_seeds:
         return Missing(metric, "a single image has no pair", "none: make several images of each prompt, or see --names")
@@ -262,14 +262,11 @@ def _without_network(metric: str, network: str, folder: SampleFolder, scorer: Sc
         return LeftOut(metric, f"{option} left it out", f"none: repeat the command, and leave out {option}")
     if network in scorer.failures:
         return FailedNetwork(metric, provenance.without_folders(str(scorer.failures[network])), MEND_NETWORK)
-
-    reason = weights.missing_reason(network)
-    command = f"{weights.fetch_command(network)} && {scorer.command}"
-    if network == "qwen_vl":  # by default, the vision-language model runs only on a large GPU
-        if "--device cuda" not in scorer.command:
-            command += " --device cuda"
-        has_cached_weights = bool(weights.find(network, {}))
-        if has_cached_weights:
-            reason = f"it needs a GPU of {GPU_BYTES / 1e9:.0f} GB, or --weights {network}=FOLDER for another device"
-            return Missing(metric, reason, provenance.without_home(command))
-    return NoWeights(metric, reason, provenance.without_home(command))
+    if network in waived_networks(scorer.without):
+        return LeftOut(metric, "torch is not installed", "none: install pdmd with torch, and repeat the command")
+    if network == "qwen_vl":
+        reason = f"it runs with --fetch on a GPU of {GPU_BYTES / 1e9:.0f} GB, or with --weights {network}=FOLDER"
+        options = "--fetch" if "--device cuda" in scorer.command else "--fetch --device cuda"
+    else:
+        reason, options = f"this command did not ask for {SOURCES[network].what}", "--fetch"
+    return NoWeights(metric, reason, provenance.without_home(f"{scorer.command} {options}"))

@@ -1,7 +1,7 @@
 """Decides which metrics apply to a folder of samples, and which network or formula computes each.
 
 score.py asks `Scorer.metrics_for(folder)`, and measures the ActiveMetrics that it gets. For the suite `motion`, for
-example, one is `optical_flow` by RAFT. On a machine without RAFT's weights it is `optical_flow_dis`, by OpenCV's DIS.
+example, one is `optical_flow` by RAFT. On a CPU it is usually `optical_flow_dis`, by OpenCV's DIS.
 
 The list is built in steps:
 
@@ -97,7 +97,7 @@ class Scorer:
                   else from "dis". An entry may also have a metric's name; see `ActiveMetric.reference`
     command       the command that repeats the run, for reports
     gathered      the scores that the ranks of a distributed run have measured, as entries of the cache
-    failures      why optional networks cannot be used, by the network's name
+    failures      why networks cannot be used, by the network's name
     flow_chooser  what asked for DIS as the estimator of flow: "option", "base" or "gates"; empty if nothing did
     device        the device of the networks
     user_metrics  the metrics of --metric, by name

@@ -65,11 +65,8 @@ def doctor(
         warn("--without has no effect, since nothing is downloaded; add --fetch NAME, or leave it out")
     passed = check()
     if weights.can_run():  # torch is installed, which both the networks and the commands that fetch them need
-        print(
-            "\nWeights for metrics. Where there are none, the command below gets them, and so does pdmd bench --fetch:"
-        )
+        print("\nWeights for metrics. A benchmark downloads those that it needs, and so does the command below each:")
         print(*weights.overview(), sep="\n")
-        print("To keep pdmd bench --fetch from downloading a network, add --without METRIC.")
     if not passed:
         raise typer.Exit(1)
 

@@ -76,9 +76,9 @@ LAYOUTS = {
                 "pdmd bench --model runs/wan --lora my.safetensors --with-teacher --device cuda"
             ),
             "Measure the diversity of a folder of images that another tool made": (
-                "pdmd bench --suite diversity --media images/ --fetch"
+                "pdmd bench --suite diversity --media images/"
             ),
-            "Download the metrics' networks, but not the 17 GB for prompt accuracy": (
+            "Use every metric's network, but not the 17 GB for prompt accuracy": (
                 "pdmd bench --model runs/wan --device cuda --fetch --without prompt_match"
             ),
         },
@@ -102,8 +102,8 @@ LAYOUTS = {
             "Judge two results of pdmd bench, and write a test report for CI": (
                 "pdmd compare bench/motion/pans bench/motion/pans-phased --junit gates.xml"
             ),
-            "Download the metrics' networks, except the one for prompt accuracy": (
-                "pdmd compare base-clips/ student-clips/ --fetch --without prompt_match"
+            "Judge clips without any network, and so without a download": (
+                "pdmd compare base-clips/ student-clips/ --flow dis-2 --without content"
             ),
             "Check that a change to your code has not altered the samples": "pdmd compare references/ new/ --same-seed",
             "Store a result as the baseline for later comparisons": (

@@ -44,14 +44,14 @@ WEIGHTS = (
 )
 GATES = "Change the default gates as this TOML file says (docs/gates.md)."
 FETCH = (
-    "Download the networks that the metrics need. They take 1.5 GB, and a large GPU also gets 17 GB unless you add "
-    "--without prompt_match."
+    "Use every network, and not only the usual ones (docs/weights.md). With those, the downloads take 272 MB for "
+    "motion and 1.7 GB for diversity. A large GPU also gets 17 GB unless you add --without prompt_match."
 )
 WITHOUT = (
-    "Do not download or run this metric's network: prompt_match (17 GB), dinov3_similarity, lpips, content or "
-    "imaging_quality. Repeatable."
+    "Waive this metric, so that its network is neither downloaded nor run: dinov3_similarity, lpips, content, "
+    "imaging_quality or prompt_match. Repeatable."
 )
-FLOW = "Estimate optical flow with DIS instead of RAFT. Give dis-2, the usual version, or dis-1 or dis-3."
+FLOW = "Estimate optical flow with raft, dis-2, dis-1 or dis-3.  [the base's; or else raft on a GPU, and DIS on a CPU]"
 JSON = "Also write the outcome as JSON to this file, or to standard output if FILE is -."
 Names = Annotated[list[str] | None, Option(metavar="PATTERN", help=NAMES)]
 Metric = Annotated[list[str] | None, Option(metavar="FILE.py:NAME", help=METRIC)]

@@ -12,6 +12,7 @@ from threading import Thread
 import pytest
 
 from tests.support.hub import Hub
+from tests.support.installation import AT_STARTUP
 from tests.support.preloaded import preloaded_python, write_program
 from tests.support.trackers import LOCAL_TRACKERS
 
@@ -65,6 +66,7 @@ def environment(programs: Path, hub: Hub, tmp_path_factory) -> dict[str, str]:
     return {
         "HOME": str(tmp_path_factory.mktemp("home") / "Jo Doe"),
         "PATH": os.pathsep.join([str(programs), os.defpath]),
+        "PYTHONPATH": str(AT_STARTUP),
         "TERM": "xterm-256color",
         "LANG": "C.UTF-8",
         "HF_ENDPOINT": hub.address,

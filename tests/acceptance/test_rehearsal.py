@@ -27,6 +27,7 @@ from pdmd.benchmark.samples.manifest import read_manifest
 from pdmd.media import read_video
 from tests.support import published_networks
 from tests.support.hub import serving
+from tests.support.installation import AT_STARTUP
 from tests.support.simulation.card import card
 from tests.support.simulation.cuda import NAME
 from tests.support.tiny_judge import write_judge
@@ -145,7 +146,7 @@ def machine(tmp_path, monkeypatch, cli, model_folder, judge) -> Iterator[Machine
     """Its hub has the stand-ins. Of the metrics' networks, `--fetch` gets only the judge, because RAFT is slow here."""
     machine, fetched = Machine(tmp_path, cli, model_folder), {}
 
-    def fetch_missing(names: Collection[str], paths: Mapping[str, Path]) -> dict[str, Path]:
+    def fetch_missing(names: Collection[str], paths: Mapping[str, Path], insists: bool) -> dict[str, Path]:
         downloads = {"qwen_vl": judge} if "qwen_vl" in names else {}
         fetched.update({weights.SOURCES[name]: path for name, path in downloads.items()})
         return downloads
@@ -238,7 +239,7 @@ def test_two_processes_benchmark_two_experts(hub, tmp_path) -> None:
     line = documented("docs/models.md", "torchrun", "bench").replace(" --fetch", "")
     line = shortened(f"{line} --report-only", {"runs/wan": WAN_LIGHTNING}, on_card=True)
     words = shlex.split(line.replace("-m pdmd", f"-m tests.support.simulation {CARD}"))
-    environment = {"PYTHONPATH": str(ROOT), "HF_ENDPOINT": hub.address, "HF_HUB_OFFLINE": "0"}
+    environment = {"PYTHONPATH": f"{ROOT}:{AT_STARTUP}", "HF_ENDPOINT": hub.address, "HF_HUB_OFFLINE": "0"}
     environment |= {"HF_HUB_CACHE": str(tmp_path / "hub"), "HF_HUB_DISABLE_IMPLICIT_TOKEN": "1"}
     environment |= dict.fromkeys(("NO_PROXY", "no_proxy"), "127.0.0.1")
     command = [sys.executable, "-m", "torch.distributed.run", *words[1:]]

@@ -190,14 +190,6 @@ def test_damaged_weights_in_the_hubs_cache_are_replaced(cli, tmp_path):
     assert torch.equal(weights_file.read(file, "dinov2").tensors["a"], torch.arange(100.0))
 
 
-def test_only_a_command_with_fetch_is_told_to_leave_it_out():
-    """A benchmark without prompts downloads DINOv2 unasked, and measures nothing without it."""
-    with pytest.raises(UserError, match=r"with --weights dinov2=PATH$"):
-        weights.find("dinov2", {}, fetch=True)
-    with pytest.raises(UserError, match="or leave out --fetch"):
-        weights.fetch_missing(["dinov3"], {})
-
-
 def test_a_blind_vote_on_sets_is_told_to_leave_out_as_sets(cli, refused, tmp_path):
     write_clips(tmp_path)
     for file in (tmp_path / "student").iterdir():

@@ -159,7 +159,7 @@ def test_a_result_does_not_name_the_home(cli, tmp_path, monkeypatch) -> None:
     (images / "c.png").write_bytes((images / "c.png").read_bytes()[:99])
     assert cli("bench", "--suite", "diversity", "--media", images, f"--out={tmp_path}/o", "--quiet") == 0
     missing = json.loads((tmp_path / "o" / "images" / "result.json").read_bytes())["missing"]
-    assert any("pdmd doctor --fetch" in row["command"] and "--out=o " in row["command"] for row in missing)
+    assert any(row["command"].endswith(" --fetch") and "--out=o " in row["command"] for row in missing)
     for written in "result.json", "items.csv", "report.md", "report.html":
         assert str(tmp_path) not in (tmp_path / "o" / "images" / written).read_text()
 

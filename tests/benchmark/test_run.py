@@ -48,7 +48,7 @@ def test_every_file_is_there_and_the_numbers_agree(ran) -> None:
         assert not metric.comparable_with_paper
     assert {m.metric for m in made.missing} == {"optical_flow", "dynamic_degree", "steadiness", "frechet_sprites"}
     flow = [m for m in made.missing if m.metric != "frechet_sprites"]
-    assert all(m.command.startswith("pdmd doctor --fetch raft && ") for m in flow)
+    assert all(m.command.endswith(" --fetch") for m in flow)
     assert all(len(row.split()) == 4 for row in items["pair_scores"])  # 5 frames
     assert "upscaled x2" in made.metric("optical_flow_dis").estimator
     assert len(made.generation["prompts"]["sha256"]) == 64
@@ -120,24 +120,6 @@ def test_raft_takes_the_place_of_dis(renderer, tmp_path, random_weights) -> None
     assert made.metric("dynamic_degree").details["quirks"] == ["two frames: always dynamic (VBench's rule)"]
 
 
-def test_weights_that_are_nowhere_are_fetched_where_asked_for(renderer, tmp_path, monkeypatch) -> None:
-    asked = []
-
-    def download(name: str, source: object) -> None:
-        asked.append(name)
-        raise UserError("no connection")
-
-    monkeypatch.setattr("pdmd.benchmark.features.weights.download", download)
-    mine = tmp_path / "mine.pth"
-    mine.touch()
-    for suite, own in (("motion", {}), ("diversity", {}), ("diversity", {"lpips_trunk": mine})):
-        request = Request(get_suite(suite), [renderer], tmp_path / "out", weights=own, quiet=True, fetch=True)
-        with pytest.raises(UserError, match="no connection"):
-            run_suite(request)
-    assert [name for name in asked if name not in ("dinov2", "musiq")] == ["raft", "dinov3", "lpips_trunk", "dinov3"]
-    assert not (tmp_path / "out").exists()
-
-
 @pytest.mark.parametrize(
     ("suite", "domain", "seeds", "expected"),
     [
@@ -151,7 +133,7 @@ def test_weights_that_are_nowhere_are_fetched_where_asked_for(renderer, tmp_path
 def test_only_networks_that_a_metric_uses_are_fetched(suite, domain, seeds, expected, tmp_path, monkeypatch) -> None:
     fetched = set()
     monkeypatch.setattr(scorers, "has_room", lambda device: True)
-    monkeypatch.setattr(scorers, "fetch_missing", lambda names, paths: fetched.update(names) or {})
+    monkeypatch.setattr(scorers, "fetch_missing", lambda names, *_: fetched.update(names) or {})
     media = SampleFolder(tmp_path, suite, "m", domain, (), seeds=seeds)
     scorers.load_networks(
         Request(get_suite(suite), [], tmp_path / "out", media=[tmp_path / "clips"], fetch=True), [media]

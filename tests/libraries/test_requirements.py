@@ -133,12 +133,10 @@ def test_an_avif_file_is_not_called_damaged_if_pillow_is_too_old(pretend, tmp_pa
         read_video(tmp_path / "a.avif")
 
 
-def test_cached_weights_without_their_library_cost_only_their_metric(pretend, tmp_path, monkeypatch, capsys) -> None:
-    """Another program may have left them there."""
+def test_a_usual_network_without_its_library_costs_only_its_metric(pretend) -> None:
     pretend(lpips=None)
-    monkeypatch.setattr(weights, "_cached", lambda source: tmp_path / "alexnet.pth")
-    assert weights.find("lpips_trunk", {}) is None
-    assert "needs lpips, which is not installed; run: pip install 'lpips>=0.1.4'" in capsys.readouterr().err
+    error = weights.fetch_missing(["lpips_trunk"], {}, insists=False)["lpips_trunk"]
+    assert "needs lpips, which is not installed; run: pip install 'lpips>=0.1.4'" in str(error)
 
 
 def test_fetch_downloads_nothing_that_cannot_run(pretend, monkeypatch) -> None:

@@ -17,5 +17,5 @@ Services             hub, github_action, trackers, wandb_server
 Devices              simulation/ (GPUs), moves, without_float64
 Failures             interruptions, forks, hostile_inputs, hostile_formats, sandbox
 Messages             wording (the phrases that tests may pin), scrambled
-The environment      installation, preloaded, versions, systems, folder_contents
+The environment      installation, at_startup/, preloaded, versions, systems, folder_contents
 """

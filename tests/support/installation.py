@@ -10,6 +10,8 @@ import venv
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
+#: With this folder on PYTHONPATH, a process uses no network unasked.
+AT_STARTUP = Path(__file__).resolve().with_name("at_startup")
 #: Folder of the checkout -> where its files lie in the wheel.
 FOLDERS = {"pdmd": "pdmd", "benchmark": "pdmd/benchmark", "prompts": "pdmd/prompts", "docs": "pdmd/docs"}
 NO_SOURCE = shutil.ignore_patterns("__pycache__", "*.py[co]", ".*", "build", "*.egg-info")
@@ -17,7 +19,7 @@ NO_SOURCE = shutil.ignore_patterns("__pycache__", "*.py[co]", ".*", "build", "*.
 
 def run(*command: str | Path, cwd: Path, timeout: float = 900) -> str:
     """Run a command and return its output. If the command fails, the test fails and shows the output."""
-    env = {k: v for k, v in os.environ.items() if k not in {"PYTHONPATH", "PYTHONHOME"}}
+    env = {k: v for k, v in os.environ.items() if k != "PYTHONHOME"} | {"PYTHONPATH": str(AT_STARTUP)}
     # Both streams in one file, not a pipe: a child that outlives its parent could hold a pipe open for ever.
     log = cwd / "output.txt"
     with log.open("w") as out:

@@ -26,14 +26,16 @@ from pdmd.domains import domain_of
 from pdmd.errors import UserError, listed
 from pdmd.io.console.terminal import log
 
-from ...features.dis import dis_version
+from ...features.dis import flow_named
 from ...features.weights_sources import SOURCES
+from ...features.without import waived_networks
 from ...judge import NO_GATES
 from ...judging.align.estimators import flow_of, networks_behind, networks_to_match, weights_of
 from ...judging.align.values import first_of
 from ...judging.gate_files import Gates, extended, required_metrics
 from ...metrics.table import MISSING_REASON_FROM, parse_name
 from ...results import schema
+from ...results.causes import causes_of
 from ...results.judging import custom_names
 from ...results.saved import SavedResult, is_result, locate, read_saved, saved_in
 from ...results.stored_user_metrics import user_metrics_of
@@ -93,7 +95,7 @@ def pair(
     name_patterns   how the files are named, from --names
     most_must_pair  refuse pairs that may be accidents: a few among many files, or numbered files of different sizes
     downscale       measure the larger sample of a pair at its partner's size, even if it has a result already
-    flow            a version of DIS, OpenCV's estimator of flow. A result with another estimator is measured again
+    flow            RAFT, or a version of OpenCV's DIS. A result with another estimator is measured again
     folders         the two sides, if both are folders that the caller has read already
     settings        other fields of a benchmark Request
 
@@ -101,7 +103,8 @@ def pair(
     size and frame rate, if the `gates` do not fit, or, with `same_noise`, if the seeds differ.
     """
     # Find out what the paths are. Two usable results need no further work.
-    inputs = _read_inputs(paths, gates, flow, settings.get("metrics", ()))
+    flow = flow and flow_named(flow)
+    inputs = _read_inputs(paths, gates, flow, settings)
     if name_patterns and not inputs.folders:
         raise UserError("--names is for folders that are not measured yet; give it to pdmd bench --media instead")
     if not (inputs.unmeasured or downscale):
@@ -197,20 +200,18 @@ class _Inputs:
         return {self.saved[path].home.resolve(): self.saved[path] for path in self.outdated}
 
 
-def _read_inputs(paths: Sequence[Path], gates: Gates | None, flow: str | None, user_metrics: Any) -> _Inputs:
+def _read_inputs(paths: Sequence[Path], gates: Gates | None, flow: str | None, settings: Mapping[str, Any]) -> _Inputs:
     """Read the results among the paths, and find out which samples have to be measured."""
     folders = {path.resolve(): path for path in paths if not is_result(path)}  # a folder may be named twice
     for folder in folders.values():
         check_not_above_results(folder)
-    if flow:
-        dis_version(flow)  # refuses an unknown name
     saved = {path: read_saved(path) for path in paths if path.resolve() not in folders}
     if saved and not flow:
         first_result, *_ = saved.values()
         flow = flow_of(first_result)
-    outdated = _outdated_results(paths, saved, gates, flow)
+    outdated = _outdated_results(paths, saved, gates, flow, settings.get("without", ()))
     for path in outdated:
-        _check_keeps_metrics(saved[path], [metric.name for metric in user_metrics])
+        _check_keeps_metrics(saved[path], [metric.name for metric in settings.get("metrics", ())])
     unmeasured = {}
     for path in paths:
         if path not in saved:
@@ -239,7 +240,11 @@ def check_not_above_results(folder: Path) -> None:
 
 
 def _outdated_results(
-    paths: Sequence[Path], saved: Mapping[Path, SavedResult], gates: Gates | None, flow: str | None
+    paths: Sequence[Path],
+    saved: Mapping[Path, SavedResult],
+    gates: Gates | None,
+    flow: str | None,
+    without: Sequence[str],
 ) -> list[Path]:
     """Return the paths of the results that have to be measured again.
 
@@ -251,17 +256,21 @@ def _outdated_results(
         return []
     outdated = [path for path, side in saved.items() if flow and flow_of(side) not in (None, flow)]
     if base and student and not outdated:
-        is_unlike_base = _has_other_weights(base, student, gates) or _was_read_differently(base, student)
+        is_unlike_base = _has_other_weights(base, student, gates, without) or _was_read_differently(base, student)
         outdated = [paths[-1]] if is_unlike_base else []
     # A result stays if its samples are gone, or if it is a baseline that keeps an older one beside it (`first_of`).
     return [path for path in outdated if _has_samples(saved[path]) and not first_of(path)]
 
 
-def _has_other_weights(base: SavedResult, student: SavedResult, gates: Gates | None) -> bool:
-    """Return whether the student was measured without a required network of the base, or with other weights for it."""
+def _has_other_weights(base: SavedResult, student: SavedResult, gates: Gates | None, without: Sequence[str]) -> bool:
+    """Return whether the student was measured without a network of the base that nobody has waived, or with other
+    weights for one of the paper's networks."""
     base_networks, student_networks = networks_behind(base), networks_behind(student)
-    for name in networks_to_match(base, gates):
-        if SOURCES[name].required and weights_of(base_networks[name]) != weights_of(student_networks.get(name, {})):
+    waived = waived_networks(without) | causes_of(student.result).waived_networks
+    for name in networks_to_match(base, gates) - waived:
+        if name not in student_networks:
+            return True
+        if SOURCES[name].required and weights_of(base_networks[name]) != weights_of(student_networks[name]):
             return True
     return False
 

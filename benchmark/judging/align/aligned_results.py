@@ -64,6 +64,7 @@ class AlignedResults:
     student: SavedResult
     pairs: JointTable  # says which prompts and files of the two sides belong together
     uncorrected: tuple[UncorrectedClips, UncorrectedClips] = UncorrectedClips(), UncorrectedClips()
+    waived_networks: frozenset[str] = frozenset()  # by the options of the comparison
 
     # Which samples are compared
 
@@ -357,7 +358,9 @@ class AlignedResults:
     def availability(self, metric: str) -> Availability:
         """Return which side has a metric, and whether it can be judged. That is worked out once for each metric."""
         if metric not in self._availability_by_metric:
-            self._availability_by_metric[metric] = availability_of(metric, self.base, self.student)
+            self._availability_by_metric[metric] = availability_of(
+                metric, self.base, self.student, self.waived_networks
+            )
         return self._availability_by_metric[metric]
 
     @cached_property

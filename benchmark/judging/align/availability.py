@@ -14,9 +14,11 @@ There are three kinds of metric:
 
 from __future__ import annotations
 
+from collections.abc import Set
 from dataclasses import dataclass
 from pathlib import Path
 
+from ...features.weights_sources import SOURCES
 from ...metrics.table import (
     CONTENT,
     LIKENESS,
@@ -25,6 +27,7 @@ from ...metrics.table import (
     SUBJECT_MOTION,
     compares_seeds,
     parse_name,
+    spec,
 )
 from ...results import embeddings
 from ...results.causes import causes_of, reasons_of
@@ -43,8 +46,11 @@ from ...results.versions import knew_metric
 NO_SUBJECT = "too few of the base's clips have a subject that moves"
 
 
-def availability_of(metric: str, base: SavedResult, student: SavedResult) -> Availability:
-    """Work out whether these two results can be compared by a metric. Raises UserError if a result is damaged."""
+def availability_of(
+    metric: str, base: SavedResult, student: SavedResult, waived: Set[str] = frozenset()
+) -> Availability:
+    """Work out whether these two results can be compared by a metric. `waived` names the networks that the comparison
+    does without. Raises UserError if a result is damaged."""
     in_base, in_student = can_compare(base, metric), can_compare(student, metric)
     in_both = in_base and in_student
     is_user_metric = metric in user_metrics_of(student.result)
@@ -89,6 +95,12 @@ def availability_of(metric: str, base: SavedResult, student: SavedResult) -> Ava
             lost_file = f"the {side}'s {file} is missing"
             break
 
+    # DIS takes the place of RAFT, so a metric of the flow never lacks its network.
+    network = None if is_user_metric or spec(metric).of_flow else spec(metric).network
+    student_does_without = network in {*waived, *student_causes.waived_networks, *student_causes.unavailable}
+    is_damaged = bool(lost_file) or name in student_causes.unusable_files
+    lacks_network = network in SOURCES and not (in_both or is_damaged) and (student_does_without or not in_base)
+
     return Availability(
         in_base=in_base,
         in_student=in_student,
@@ -98,6 +110,7 @@ def availability_of(metric: str, base: SavedResult, student: SavedResult) -> Ava
         has_other_code=bool(other_code),
         may_have_other_code=bool(any_other_code),
         why_unpaired=why_unpaired,
+        lacks_network=lacks_network,
         lost_file=lost_file,
         why_lacking=why_lacking,
         error=errors.get(name, ""),
@@ -128,6 +141,9 @@ class Availability:
     why_unpaired: str
 
     # If a side lacks the metric:
+    #: Whether that is because its network is waived or could not be had. An optional gate is then skipped in silence,
+    #: and lacking_networks.py decides whether the student can pass.
+    lacks_network: bool
     #: Such as "the base's embeddings.npz is missing", if a side was saved with embeddings and has lost them since.
     lost_file: str
     #: If just one side lacks it: the reason that this side has recorded, or else how to measure the metric.

@@ -23,6 +23,7 @@ from typing import Any, Literal, NamedTuple
 from pdmd.errors import UserError
 from pdmd.io.files import relative_path
 
+from ...features.estimators import RAFT
 from ...features.weights_sources import SOURCES
 from ...metrics.table import FLOW, parse_name, spec
 from ...results.judging import custom_names
@@ -36,7 +37,7 @@ from ...samples.matching.file_names import compact, words
 from ...samples.matching.pairing import joint_table, paired_before
 from ...samples.record import GenerationRecord
 from .aligned_results import AlignedResults
-from .estimators import RAFT, VERSION_KEYS, estimator_versions, flow_of, weights_of
+from .estimators import VERSION_KEYS, estimator_versions, flow_of, weights_of
 from .pair_checks import check_formats, check_pairs, format_pairs, formats_of
 
 #: The settings that two results must share: the name in messages -> the section and the key in generation.json. A
@@ -343,7 +344,7 @@ def _advice_to_remeasure_flow(student: SavedResult, base: SavedResult, flow: str
     out = relative_path(student.path.parent / os.pardir / flow)
     command = ["pdmd", "bench", "--suite", student.result.suite, "--media", relative_path(clips)]
     if flow == RAFT:
-        command += ["--base", base_folder, "--out", out, "--fetch"]
+        command += ["--base", base_folder, "--out", out]
     else:
         command += ["--flow", flow, "--out", out]
     advice = f"compare the result of: {shlex.join(command)}"

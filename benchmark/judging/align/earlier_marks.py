@@ -55,10 +55,12 @@ Measured = Mapping[str, Any]
 
 @dataclass(frozen=True)
 class NetworkOptions:
-    """The command's --weights and --device. Without a file for RAFT, its weights are looked for in the cache."""
+    """The command's --weights and --device, and the networks that its --without and --flow waive. Without a file for
+    RAFT, its weights are looked for in the cache."""
 
     weights: Mapping[str, Path] = field(default_factory=dict)
     device: str = "cpu"
+    waived: frozenset[str] = frozenset()
 
 
 NO_OPTIONS = NetworkOptions()

@@ -17,6 +17,7 @@ from pdmd.io.libraries.installed import OPENCV, SAMPLING
 
 from ...features.dino import RELEASED
 from ...features.dis import VERSIONS
+from ...features.estimators import RAFT
 from ...features.weights_sources import RELEASED_TRUNKS, SOURCES, VGG, WeightsSource
 from ...metrics.table import FLOW, METRICS, spec
 from ...results.saved import SavedResult
@@ -24,7 +25,6 @@ from ...results.schema import Result
 from ..gate_files import Gates
 from .availability import can_compare
 
-RAFT = "RAFT"  # what `flow_of` returns for RAFT, in place of the name of a version of DIS
 #: The keys of an estimator's provenance that hold a library's version. A key is usually the library's name. The key
 #: "package" is for an estimator that is a package itself, so the library has the estimator's name.
 VERSION_KEYS = ("opencv", "timm", "rapidocr", "package")
@@ -66,13 +66,13 @@ def _is_published_vgg(record: Mapping[str, Any]) -> bool:
 def alternative_in(record: Mapping[str, Any]) -> WeightsSource | None:
     """Return where to get the record's weights if they are a published alternative to the default; otherwise None.
 
-    The only such case is LPIPS on VGG-16 instead of AlexNet. `--fetch` alone would download the default weights.
+    The only such case is LPIPS on VGG-16 instead of AlexNet.
     """
     return VGG if _is_published_vgg(record) else None
 
 
 def is_default(network: str, record: Mapping[str, Any]) -> bool:
-    """Return whether `--fetch` downloads weights that are comparable with those in this network's record.
+    """Return whether pdmd downloads weights that are comparable with those in this network's record.
 
     The weights of the paper's networks have several variants. DINOv2 and MUSIQ have only one. Qwen-VL counts as the
     user's own, because most devices load it only if --weights names it.

@@ -78,7 +78,8 @@ def align_saved(
     Turn `by_prompt` off to compare the two results' means instead of single prompts. The means must then be over
     samples of the same size and frame rate.
     """
-    results = with_current_marks(check_comparable(base, student, same_noise, by_prompt), options)
+    results = replace(check_comparable(base, student, same_noise, by_prompt), waived_networks=options.waived)
+    results = with_current_marks(results, options)
     all_values, noise_notes = _corrected_values(results)
 
     notes = [

@@ -101,7 +101,7 @@ class ComparisonReporter(Reporter[Comparison]):
         is_brief = in_terminal or (medium == Medium.PIPE and self.has_page)  # the details are elsewhere
         headline = headline_of(comparison)
         answers = _answers_beside_the_table(comparison, headline, medium, is_brief or medium == Medium.PAGE)
-        if not_checked := unchecked_line([comparison], self.command):
+        if not_checked := unchecked_line([comparison]):
             answers[not_checked] = False
         rows = [row for row in tables.main_rows(comparison) if row.is_key or not in_terminal]
         notes = table_notes.notes(comparison)

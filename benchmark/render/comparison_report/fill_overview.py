@@ -91,7 +91,7 @@ def overview_with_sentences(
         artefacts=artefact_table(side_by_side, comparisons),
         side_by_side=side_by_side,
         notes=notes,
-        unchecked=unchecked_line(list(judged.values()), command),
+        unchecked=unchecked_line(list(judged.values())),
         advice=advice_for(judged, command),
         gates=next((verdict.gates_file for verdict in verdicts.values()), ""),  # all verdicts have the same gates
         has_speed_gate=any(comparison.speed_gate for comparison in comparisons.values()),

@@ -1,11 +1,9 @@
 """Relates a result to the Phased DMD paper: the paper's numbers, and notes on its metrics that did not run.
 
-The paper has four metrics: optical flow, dynamic degree, DINOv3 similarity and LPIPS. Each needs a network whose
-weights the user may not have downloaded. A metric without weights then stands in. For example, OpenCV's DIS replaces
-the network RAFT for optical flow.
+The paper has four metrics: optical flow, dynamic degree, DINOv3 similarity and LPIPS. Each needs a network, and a
+metric without a network may stand in for it. For example, OpenCV's DIS replaces the network RAFT for optical flow.
 
-`paper_rows` gives the paper's table for a report, and `not_run` and `not_run_in_brief` give the notes, such as "DIS
-stands in for RAFT to measure the flow (--fetch gets the weights)".
+`paper_rows` gives the paper's table for a report, and `not_run` gives the note on the metrics that it lacks.
 """
 
 from __future__ import annotations
@@ -125,19 +123,6 @@ def not_run(result: Result) -> str:
     return f"{sentence}. {how_to_run(result)}"
 
 
-def not_run_in_brief(result: Result) -> str:
-    """Return one line on which of the paper's metrics did not run, and why. Return "" if all of them ran."""
-    lacking = lacking_metrics(result)
-    if not lacking:
-        return ""
-    reason = "--fetch gets the weights"
-    if choice := _choice_of_dis(result):
-        reason, _ = choice
-    if all(result.metric(name_by_dis(name)) for name in lacking):
-        return f"DIS stands in for RAFT to measure the flow ({reason})"
-    return f"the {_did_not_run(lacking)} ({reason})"
-
-
 def _did_not_run(metrics: Sequence[str]) -> str:
     """Return a clause without its article, such as "paper's optical flow by RAFT did not run"."""
     by_raft = " by RAFT" if "raft" in _networks(metrics) else ""
@@ -146,7 +131,7 @@ def _did_not_run(metrics: Sequence[str]) -> str:
 
 def _choice_of_dis(result: Result) -> tuple[str, str] | None:
     """Return why DIS was chosen instead of RAFT, and how to undo that choice. Return None if DIS was not chosen, as
-    when it only stood in because RAFT's weights were missing."""
+    when it only stood in because the device was a CPU."""
     causes = causes_of(result)
     if not causes.chose_flow or "raft" not in _networks(lacking_metrics(result)):
         return None
@@ -158,13 +143,13 @@ def how_to_run(result: Result) -> str:
     networks = _networks(lacking_metrics(result))
     if not networks:
         return ""
-    # The advice is such as "Leave out --flow, and add --fetch to download ...", followed by the time that RAFT takes.
+    # Such as "Leave out --flow, and add --fetch to measure with ...", followed by the time that RAFT takes.
     instruction = "Add" if can_run() else "Install torch, and add"
     if choice := _choice_of_dis(result):
         _, how_to_undo = choice
         instruction = f"{how_to_undo}, and {instruction.lower()}"
     time_note = raft_time(_flops_of_raft(result), "cpu")
-    return f"{instruction} --fetch to download {' and '.join(map(with_size, networks))}. {time_note}".rstrip()
+    return f"{instruction} --fetch to measure with {' and '.join(map(with_size, networks))}. {time_note}".rstrip()
 
 
 def _flops_of_raft(result: Result) -> float:
@@ -182,9 +167,10 @@ def _flops_of_raft(result: Result) -> float:
 
 
 def lacking_metrics(result: Result) -> list[str]:
-    """Return the paper's metrics that did not run, because their weights are missing or DIS measured them instead."""
-    no_weights = causes_of(result).no_weights
-    return [name for name in STAND_INS if result.metric(name_by_dis(name)) or name in no_weights]
+    """Return the paper's metrics that did not run, for want of their networks or because DIS measured them."""
+    causes = causes_of(result)
+    without_network = *causes.no_weights, *causes.failed_network
+    return [name for name in STAND_INS if result.metric(name_by_dis(name)) or name in without_network]
 
 
 def _networks(metrics: Sequence[str]) -> list[str]:

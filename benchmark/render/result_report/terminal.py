@@ -34,7 +34,6 @@ from ...results.schema import LEFT_OUT, NOT_AVERAGED, Result, load
 from ..formats.charts import figure
 from ..formats.findings import bullets, shortened, with_commands
 from .overview import ACCURACY, NFE, SECONDS, SPEEDUP, Overview
-from .paper import not_run_in_brief
 from .paper_table import tables_in_words
 from .summary import blank_note, counted, summary
 from .visible_artefacts import unpaired_table
@@ -61,9 +60,8 @@ def show_results(paths: Sequence[Path], overview: Overview | None, out: Path, ad
     for result, path in zip(results, paths, strict=True):
         show_result(result, path)
         print(f"report: {visible(path.with_name('report.md'))} and report.html", end="\n\n")
-    for line in (not_run_in_brief(results[0]), advice):
-        if line:
-            show(line)
+    if advice:
+        show(advice)
 
 
 def show_answers(answers: Sequence[str]) -> None:

@@ -44,7 +44,7 @@ from .key_numbers import (
 )
 from .next_step import advised_seeds
 from .suite_answer import SuiteAnswer, camera_clause, subjects_clause, suite_answer
-from .unchecked import unchecked_in
+from .unchecked import unchecked_claim
 from .words import check_title, with_and, with_since
 
 MAX_WORDS = 35
@@ -112,7 +112,7 @@ def with_summary(comparison: Comparison) -> Comparison:
     first = None if comparison.first is None else with_summary(comparison.first)
     headline = headline_of(comparison)
     caveats = [remark.text for remark in headline.remarks if remark.is_tone or not remark.is_shown_below]
-    if comparison.passed and (not_checked := unchecked_in([comparison]).claim):
+    if comparison.passed and (not_checked := unchecked_claim([comparison])):
         caveats.append(not_checked)
     answers = all_answers(comparison, _is_in_summary)
     first_line = headline.in_full(comparison)

@@ -28,7 +28,6 @@ from ...judging.evidence import (
     Count,
     MeasuredGate,
     NotJudged,
-    OnlyThumbnails,
     Outcome,
     SpeedGate,
     TooEarly,
@@ -40,7 +39,6 @@ from . import sentences
 from .answers import has_other_noise
 from .causes import comparison_of, doubtful_prompts, leading_count, ranked_failures
 from .more_seeds import (
-    BENCH_COMMAND,
     command_for_both,
     how_to_add_seeds,
     is_out_of_reach,
@@ -190,8 +188,6 @@ def _advice_to_try_first(comparison: Comparison, command: str = "") -> str:
         return advice
     for check in comparison.checks:
         match check.evidence:
-            case OnlyThumbnails():
-                return _add_fetch(comparison, command)
             case NotJudged(advice=advice):
                 return advice
             case Outcome() | Count() | TooEarly():  # more samples decide these
@@ -211,14 +207,6 @@ def _advice_to_try_first(comparison: Comparison, command: str = "") -> str:
         options = "--same-seed --tolerance 2" + (" --allow length" if only_lost_a_frame else "")
         return sentences.JUDGE_AS_CACHE.format(options=options, advice=_advice_on_more_samples(comparison, command))
     return ""
-
-
-def _add_fetch(comparison: Comparison, command: str) -> str:
-    advice = sentences.ADD_FETCH
-    command = command_for_both(comparison, command)
-    if BENCH_COMMAND.match(command):
-        advice += f": {command} --fetch"
-    return advice + _then_accept(comparison)
 
 
 def _advice_on_more_samples(comparison: Comparison, command: str) -> str:

@@ -118,13 +118,9 @@ LESS_TONE = "{size} less {aspect}"
 
 # What a pass does not cover
 
-NOT_CHECKED = "not checked: {gaps}"  # one or more of the next three, or the title of a metric
-UNCHECKED_PROMPTS = "the prompts"
+NOT_CHECKED = "not checked: {gaps}"
 UNCHECKED_NEWER = "{metric} (the base's result is too old)"
-UNCHECKED_RAFT = "the flow by RAFT (DIS stands in)"
 TO_CHECK = "to check, run: {command}"
-TO_CHECK_WITH_TORCH = "to check, install torch and run: {command}"
-FETCH_AND_REPEAT = "to check, measure both models again after this download: {command}"
 REPEAT_BASE = "to check, repeat the pdmd bench that made the base"
 
 # The answer on one metric, as in "36 % less motion (34 to 38), more than the 20 % allowed"
@@ -173,9 +169,6 @@ WOULD_FAIL = "it would fail, but the gates switch it off"
 
 UNGUARDED = "nothing here checks that the samples show their prompts: look at them before you trust a gain"
 NOT_IN_BOTH = "not in both results, so not judged: {titles}"
-FETCH_WOULD_ADD = "--fetch would add {titles}"
-FETCH_NEEDS_TORCH = "with torch installed, --fetch would add {titles}"
-ENOUGH_FOR_CONTENT = "without a GPU, this is enough for content (88 MB): {command}"
 
 # What to do next
 
@@ -188,7 +181,6 @@ SAMPLES_WITH_FAULT = "{samples} that {description}"
 GREATEST_LOSS = "greatest loss of {topic}"
 IF_YOU_SEE_IT = "If you see it too, {diagnosis}"
 LOOK_AT_SUBJECTS = "first look at the tinted frames on the page (--html). If the subjects really are slower, {advice}"
-ADD_FETCH = "add --fetch, so that LPIPS and DINOv3 measure the diversity of both models"
 INCLUDE_PAIRS = "to include the pairs that were left out, {advice}"
 GIVE_SAME_SEEDS = "give both models the same --seeds"
 IF_ONLY_ACCELERATED = "{advice}. If it is no trained student, but the base on a faster engine, {engine_advice}"

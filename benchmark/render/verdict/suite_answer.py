@@ -254,7 +254,7 @@ def _without_share(change: Change, comparison: Comparison, suite_noun: str) -> S
     """Return the answer as a difference, such as "its diversity is uncertain (DINOv3 similarity +0.02)"."""
     status = change.judged.status
     size = amount(change.judged.change, change.scale, DIGITS, sign="+")
-    # Thumbnails miss many a collapse, so their gate must not reassure. A pass has a caveat that says so.
+    # Thumbnails miss many a collapse, so their gate must not reassure.
     if change.metric == PICTURES_ALIKE and status != UNDECIDED and not comparison.passed:
         return SuiteAnswer(sentences.ONLY_THUMBNAILS.format(topic=suite_noun, size=size), has_figure=False)
     sentence = {PASSED: sentences.NO_LARGE_LOSS, UNDECIDED: sentences.IS_UNCERTAIN}.get(status, sentences.HAS_NO_GATE)

@@ -8,8 +8,10 @@ from __future__ import annotations
 import zipfile
 import zlib
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
+from threading import Event, Thread
 
 from pdmd.errors import UserError, first_line
 from pdmd.io.checksums import sha256
@@ -21,6 +23,8 @@ from pdmd.io.network.retries import is_transient, when_to_retry, with_retries
 
 #: The seconds for which a server may stay silent. The whole download may take any time.
 TIMEOUT = 30
+#: The seconds within which a server has to answer `is_silent`.
+PATIENCE = 5
 MEGABYTE = 10**6
 #: What torch's own downloader sends. torch's server has refused Python's default in the past.
 USER_AGENT = "torch.hub"
@@ -43,6 +47,24 @@ def download_file(url: str, path: Path, sha256_prefix: str = "") -> None:
         if is_transient(error):
             raise DownloadError(f"{error}; {when_to_retry(error)}") from error
         raise
+
+
+def is_silent(url: str) -> bool:
+    """Return whether a request for a URL gets neither an answer nor an error within PATIENCE seconds, as behind a
+    firewall that drops all packets. A download would then wait for minutes."""
+    from http.client import HTTPException  # these two are slow to import
+    from urllib.request import Request, urlopen
+
+    has_ended = Event()
+
+    def ask() -> None:
+        with suppress(OSError, HTTPException, ValueError):  # the download will explain such an error
+            urlopen(Request(url, headers={"User-Agent": USER_AGENT}, method="HEAD"), timeout=TIMEOUT).close()
+        has_ended.set()
+
+    # urlopen's timeout would not cover looking up the host's name, and would start again for each of its addresses.
+    Thread(target=ask, daemon=True).start()
+    return not has_ended.wait(PATIENCE)
 
 
 def _write_checked(url: str, sha256_prefix: str, part: Path) -> None:

@@ -135,7 +135,6 @@ def test_the_teacher_is_the_one_of_the_training_and_every_report_begins_with_the
     assert speed.network_calls == 4
     assert alone.startswith(f"run: {speed}")
     assert float(says(alone, wording.TEACHER_TIME)["seconds"]) >= 0
-    assert says(alone, wording.STAND_IN, reason="--fetch gets the weights")
 
     assert cli("bench", "--model", "run", "--with-teacher", "--report-only", "--steps=6", "--limit=4", "--quiet") == 0
     printed = capfd.readouterr().out

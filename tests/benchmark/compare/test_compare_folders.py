@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import re
 import shlex
 import shutil
 from pathlib import Path
@@ -218,7 +217,7 @@ def test_images_are_compared_without_a_network(cli, tmp_path, capsys) -> None:
                 cv2.imwrite(str(tmp_path / folder / f"{animal}_{seed}.{kind}"), picture)
     assert suite_of([tmp_path / "base"]) == "diversity"
     assert cli("compare", "base", "sound") == 0
-    assert re.search("--fetch.*DINOv3", capsys.readouterr().out)
+    assert "DINOv3" in capsys.readouterr().out
     shutil.copytree(tmp_path / "base", tmp_path / "more")
     for file in (tmp_path / "base").iterdir():
         shutil.copy(file, tmp_path / "more" / f"old {file.name}")
@@ -243,19 +242,10 @@ def test_python_compares_and_measures(tmp_path, monkeypatch) -> None:
     assert pdmd.optical_flow_dis(moving(2, 0)) == pytest.approx(slow, rel=0.1)
 
 
-def test_fetching_is_not_offered_for_diversity_among_single_images(cli, tmp_path, capsys) -> None:
-    for i, name in enumerate(("base", "student")):
-        (tmp_path / name).mkdir()
-        for animal in "cat", "dog", "cow":
-            cv2.imwrite(str(tmp_path / name / f"{animal}.png"), np.full((64, 64, 3), 9 * i, np.uint8))
-    cli("compare", "base", "student")
-    (offered,) = re.findall("--fetch would add .*", (tmp_path / "bench/diversity/compare.html").read_text())
-    assert "imaging quality" in offered
-    assert "DINOv3" not in offered
-
-
 def test_a_metric_says_what_it_needs(tmp_path) -> None:
     with pytest.raises(UserError, match="give weights=FILE, or download them with fetch=True"):
+        pdmd.optical_flow(moving(3, 0), fetch=False)
+    with pytest.raises(UserError, match=r"cannot fetch the RAFT-large weights \(HF_HUB_OFFLINE"):
         pdmd.optical_flow(moving(3, 0))
     with pytest.raises(UserError, match="two or more images of one size"):
         pdmd.lpips([moving(0, 0)[0]])

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from pathlib import Path
 
 import pytest
@@ -11,6 +10,8 @@ from safetensors.torch import save_file
 
 from pdmd.benchmark.features import weights
 from pdmd.benchmark.features.dis import Dis
+from pdmd.benchmark.results.causes import causes_of
+from pdmd.benchmark.results.schema import load
 from pdmd.errors import UserError
 from tests.support.optional_networks import BENCH, MODELS, OPTIONAL, missing_in, stand_ins_that_fail
 from tests.support.stand_in_network import StandIn
@@ -48,11 +49,8 @@ def test_a_failure_costs_only_the_networks_own_metrics(name, stage, failing, cli
     assert list(missing.keys() & {row[3] for row in OPTIONAL.values()}) == [metric]
     assert cause in missing[metric]
 
-    # A default gate says that it was not judged, and a gate that the user insists on never passes.
-    assert cli("compare", "out/my-make", "out/my-same", "--json=answer.json") == 0
-    answer = json.loads(Path("answer.json").read_text())
-    assert "optical_flow_dis" in [change["metric"] for change in answer["changes"]]
-    assert any(cause in caveat for caveat in answer["caveats"])
+    # The result records the network, and a gate that the user insists on never passes.
+    assert causes_of(load(Path("out/my-same/result.json"))).unavailable == (name,)
     Path("gates.toml").write_text(f"[gate.{metric}]\nmargin = 0.1\n[gate.sharpness]\nmargin = 0.3\n")
     capfd.readouterr()
     assert cli("compare", "out/my-make", "out/my-same", "--gates=gates.toml") == 2

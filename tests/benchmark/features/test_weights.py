@@ -25,7 +25,6 @@ from pdmd.errors import UserError
 from pdmd.io.checksums import sha256
 from pdmd.io.libraries.installed import is_before
 from tests.support.hub import PAGE, serving
-from tests.support.versions import skip_without
 
 
 def hub_cache(root: Path, repository: str, content: dict[str, torch.Tensor]) -> Path:
@@ -240,7 +239,7 @@ def test_fetch_names_the_licence_before_the_download(monkeypatch, capsys) -> Non
     assert "DINOv3 License" in announced[0]
 
 
-def test_fetch_names_all_sizes_first_and_only_needs_the_papers_networks(released, monkeypatch, capsys) -> None:
+def test_one_line_names_all_sizes_before_the_first_download(released, monkeypatch, capsys) -> None:
     announced, download = [], weights.download
 
     def noting(name: str, source: weights_sources.WeightsSource) -> Path:
@@ -248,26 +247,18 @@ def test_fetch_names_all_sizes_first_and_only_needs_the_papers_networks(released
         return download(name, source)
 
     monkeypatch.setattr(weights, "download", noting)
-    fetched = weights.fetch_missing(["qwen_vl", "lpips_trunk"], {})
-    assert fetched["lpips_trunk"].is_file()
-    assert announced[0].splitlines() == [
-        "downloading AlexNet (244 MB), for lpips",
-        "downloading Qwen2.5-VL-7B (17 GB), for prompt_match",
-        "to leave out a network, add --without lpips for AlexNet, --without prompt_match for Qwen2.5-VL-7B",
-    ]
-    assert str(fetched["qwen_vl"]).startswith("cannot fetch the Qwen2.5-VL-7B")
+    weights.fetch_missing(["qwen_vl", "lpips_trunk"], {})
+    (line,) = announced[0].splitlines()
+    assert "AlexNet (244 MB), Qwen2.5-VL-7B (17 GB)" in line
+    assert "--without prompt_match" in line
     assert weights.fetch_missing(["lpips_trunk"], {}) == {}
-    with pytest.raises(UserError, match="cannot fetch the RAFT-large weights"):
-        weights.fetch_missing(["raft"], {})
 
 
-def test_a_failed_download_does_not_stop_the_others(released, capsys) -> None:
-    """Only AlexNet is on a server. It comes after two networks that fail."""
-    with pytest.raises(UserError, match=r"^--fetch: cannot fetch the RAFT-large .*cannot fetch the DINOv3") as error:
-        weights.fetch_missing(["raft", "dinov3", "lpips_trunk", "dinov2"], {})
-    assert "AlexNet" not in str(error.value)
-    assert weights.find("lpips_trunk", {})
-    assert "warning: cannot fetch the DINOv2" in capsys.readouterr().err
+def test_a_failed_download_does_not_stop_the_others(released) -> None:
+    """Only AlexNet is on a server. It comes after a network that fails."""
+    fetched = weights.fetch_missing(["raft", "lpips_trunk", "dinov2"], {})
+    assert fetched["lpips_trunk"] == weights.find("lpips_trunk", {})
+    assert all(isinstance(fetched[name], UserError) for name in ("raft", "dinov2"))
 
 
 def test_the_doctor_fetches_the_others_too(released, cli, capfd) -> None:
@@ -278,31 +269,15 @@ def test_the_doctor_fetches_the_others_too(released, cli, capfd) -> None:
     assert "--weights dinov2=PATH" in err.splitlines()[-1]
 
 
-@pytest.mark.integration
-def test_the_networks_of_a_later_suite_are_fetched_too(cli, monkeypatch, capfd) -> None:
-    asked = []
-
-    def download(name: str, source: weights_sources.WeightsSource) -> Path:
-        asked.append(name)
-        raise weights.FetchError(f"no {name}", [name])
-
-    skip_without("dinov3")
-    monkeypatch.setattr(weights, "download", download)
-    assert cli("bench", "--suite=all", "--model=sprites", "--limit=1", "--fetch") == 2
-    assert sorted(asked) == ["dinov2", "dinov3", "lpips_trunk", "raft"]
-    printed = capfd.readouterr().err
-    assert all(f"no {name}" in printed for name in asked)
-
-
 def test_vgg_is_offered_if_alexnet_cannot_be_downloaded_but_never_taken(released, tmp_path) -> None:
     released.unlink()
     hub_cache(tmp_path / "hf", weights_sources.VGG_REPOSITORY, {"a": torch.zeros(3)})
     assert weights.find("lpips_trunk", {}) is None
-    with pytest.raises(UserError, match=r"less sensitive.*: --weights lpips_trunk=timm/vgg16\.tv_in1k --fetch"):
+    with pytest.raises(UserError, match=r"less sensitive.*: --weights lpips_trunk=timm/vgg16\.tv_in1k"):
         weights.find("lpips_trunk", {}, fetch=True)
 
 
-def test_a_repositorys_name_is_downloaded_only_with_fetch(tmp_path, monkeypatch, capsys) -> None:
+def test_a_repositorys_name_is_downloaded_once(tmp_path, monkeypatch, capsys) -> None:
     monkeypatch.chdir(tmp_path)
     named = {"lpips_trunk": Path("timm/vgg16.tv_in1k")}
     Path("files").mkdir()
@@ -310,10 +285,6 @@ def test_a_repositorys_name_is_downloaded_only_with_fetch(tmp_path, monkeypatch,
     with serving(tmp_path / "cache") as hub:
         hub.publish("timm/vgg16.tv_in1k", Path("files"))
         weights.check_paths(named)
-        with pytest.raises(UserError, match=r"nor in the cache; add --fetch to download it \(553 MB\)"):
-            weights.find("lpips_trunk", named)
-        assert not hub.requests
-
         file = weights.fetch_missing(["lpips_trunk"], named)["lpips_trunk"]
         assert "downloading VGG-16 (553 MB)" in capsys.readouterr().err
         hub.requests.clear()
@@ -321,7 +292,7 @@ def test_a_repositorys_name_is_downloaded_only_with_fetch(tmp_path, monkeypatch,
         assert not hub.requests
 
         file.write_bytes(file.read_bytes()[:-1])
-        with pytest.raises(UserError, match=r"fetch it again: --weights lpips_trunk=timm/vgg16\.tv_in1k --fetch$"):
+        with pytest.raises(UserError, match=r"fetch it again: --weights lpips_trunk=timm/vgg16\.tv_in1k$"):
             weights_file.read(file, "lpips_trunk")
 
         named["lpips_trunk"].mkdir(parents=True)  # a local folder of that name wins

@@ -1,8 +1,7 @@
-"""--without keeps a network from being downloaded or run, and never makes a job green."""
+"""--without keeps a network from being downloaded or run, and waives its gates unless they are required."""
 
 from __future__ import annotations
 
-import json
 from pathlib import Path
 
 import pytest
@@ -57,7 +56,7 @@ def test_the_dry_run_names_the_option_and_follows_it(downloaded, cli, capfd) -> 
 
 
 @pytest.mark.integration
-def test_a_network_is_left_out_but_no_gate_is_lost(downloaded, cli, capfd) -> None:
+def test_a_network_is_left_out_but_no_required_gate_is_lost(downloaded, cli, capfd) -> None:
     assert cli(*BENCH, WITHOUT) == 0
     assert sorted(downloaded) == ["dinov2", "musiq"]
     assert "--without prompt_match" in missing_in("out/my-same")["prompt_match"]
@@ -70,16 +69,10 @@ def test_a_network_is_left_out_but_no_gate_is_lost(downloaded, cli, capfd) -> No
         assert cli(*command, "--gates=gates.toml") == 2
         assert "--without prompt_match" in printed(capfd)
 
-    # By default the network runs. A base that has its metric then keeps its gate.
+    # By default the network runs. The option waives it even against a base that has its metric.
     Path("sampled").unlink()
     assert cli(*BENCH, "--out=full") == 0
     assert "qwen_vl" in downloaded
     assert "add --without" in printed(capfd)
-    assert cli("compare", "full/my-make", "out/my-same", WITHOUT, "--json=answer.json") == 1
-    assert "--without prompt_match left it out" in json.dumps(json.loads(Path("answer.json").read_text()))
-    for further in [], ["--dry-run"]:
-        assert cli(*BENCH, WITHOUT, "--base=full/my-make", *further) == 2
-        assert "gate would fail" in printed(capfd)
-    for settings in {"student": "out/my-same/media"}, {"student": "full/my-same", "flow": "dis-3"}:
-        with pytest.raises(UserError, match="gate would fail"):
-            pdmd.compare("full/my-make", without="prompt_match", **settings)
+    assert cli("compare", "full/my-make", "out/my-same") == 0
+    assert pdmd.compare("full/my-make", "out/my-same/media", without="prompt_match", fetch=True).passed

@@ -22,7 +22,6 @@ from pdmd.benchmark.metrics.common.spec import MetricSpec, bounded
 from pdmd.benchmark.metrics.table import METRICS
 from pdmd.benchmark.render.comparison_report.comparison_reporter import ComparisonReporter
 from pdmd.benchmark.render.formats.reporter import Medium
-from pdmd.benchmark.render.verdict import table_notes
 from pdmd.benchmark.render.verdict.next_step import advised_seeds, next_step
 from pdmd.benchmark.results import embeddings
 from pdmd.benchmark.results.schema import Result
@@ -32,7 +31,6 @@ from tests.support.read_folders import images_in
 from tests.support.wording import says
 
 ANIMALS = "cat", "dog", "cow", "hen", "pig", "ant"
-THUMBNAILS = "only thumbnails judged the diversity (--fetch downloads LPIPS and DINOv3)"
 RESULTS = "out/base", "out/student"
 TINY_RATIO = MetricSpec(
     "", "higher", "more", "less", bounded(0, 1), "ratio", of_sample=lambda sample: sample.frames.mean() / 1e6
@@ -70,7 +68,7 @@ def compare(base: str = "base", student: str = "student", gates: str | None = No
 def only_caveat(comparison: Comparison) -> str:
     """The caveat of a comparison that would pass if thumbnails were enough. Every format has to show it."""
     assert [check for check in comparison.checks if check.blocks_pass] in ([], [NEEDS_NETWORK])
-    (caveat,) = set(comparison.caveats) - {THUMBNAILS}
+    (caveat,) = comparison.caveats
     assert type(caveat) is str  # yaml.safe_dump refuses a subclass
     claim = comparison.short_caveats[comparison.caveats.index(caveat)]
     assert caveat.startswith(f"{claim} (")
@@ -87,23 +85,22 @@ def test_thumbnails_alone_cannot_pass_the_default_gates(gates: str | None) -> No
     swap_seeds("student")
     comparison = compare(gates=gates and "gates.toml")
     assert (comparison.verdict, comparison.exit_code(), comparison.exit_code(True)) == ("undecided", 0, 1)
-    assert "--fetch" in comparison.summary[0]
-    assert THUMBNAILS in comparison.caveats
-    assert "--fetch" in next_step(comparison)
+    assert "thumbnails" in comparison.summary[0]
+    assert "LPIPS" in next_step(comparison)
     assert not advised_seeds(comparison)
 
 
 @pytest.mark.parametrize("first_line", ["", 'extends = "default"'])
 def test_a_file_that_names_the_gate_on_thumbnails_can_pass(first_line: str) -> None:
     Path("gates.toml").write_text(f"{first_line}\n[gate.pictures_alike]\nmargin = 0.2")
-    assert compare(gates="gates.toml").summary[0].endswith(wording.BUT.format(caveats=THUMBNAILS))
+    assert compare(gates="gates.toml").passed
 
 
 def test_turning_off_the_gate_on_thumbnails_does_not_pass_a_collapse() -> None:
     for prompt, seed in np.ndindex(6, 3):
         write_png(Path("student", f"{ANIMALS[prompt]}_seed{seed}.png"), picture(prompt, 0))
     Path("gates.toml").write_text('extends = "default"\n[gate.pictures_alike]\nenabled = false')
-    assert compare(gates="gates.toml").needs_network
+    assert NEEDS_NETWORK in compare(gates="gates.toml").checks
 
 
 @pytest.mark.parametrize("quality", [None, 90, 60])
@@ -163,12 +160,10 @@ def test_a_baseline_without_sharpness_passes_and_says_so() -> None:
     assert "sharpness" in only_caveat(compare("out/base"))
 
 
-def test_embeddings_that_only_the_base_lacks_are_named_and_not_offered_for_download() -> None:
+def test_embeddings_that_the_base_lacks_are_waived_unless_it_has_lost_them() -> None:
     compare()
     embeddings.save({"cat": {0: np.ones(4)}}, Path("out/student", embeddings.DINOV2))
-    comparison = compare(*RESULTS)
-    assert "content" in only_caveat(comparison)
-    assert not any("--fetch" in note and "content" in note for note in table_notes.notes(comparison))
+    assert not compare(*RESULTS).caveats
 
     file = Path("out/base/result.json")
     content = json.loads(file.read_text())
@@ -185,7 +180,7 @@ def test_a_failed_benchmark_marks_its_earlier_result_until_it_succeeds(cli) -> N
     assert says(only_caveat(compare(*RESULTS)), wording.STALE_RESULT, side="student")
     assert says(only_caveat(compare(*reversed(RESULTS))), wording.STALE_RESULT, side="base")
     Path("away").rename("student")
-    assert compare().caveats == (THUMBNAILS,)
+    assert not compare().caveats
 
 
 def test_a_model_that_does_not_load_marks_its_earlier_result(cli) -> None:
@@ -245,7 +240,7 @@ def test_grids_and_copies_are_named_and_left_out() -> None:
     for name, pixels in extras.items():
         write_png(Path("base", name), pixels)
     comparison = compare()
-    assert comparison.caveats == (THUMBNAILS,)
+    assert not comparison.caveats
     assert any("cat_seed1_upscaled.png" in note for note in comparison.notes)
 
     write_png(Path("base", "a power grid.png"), picture(7, 0))

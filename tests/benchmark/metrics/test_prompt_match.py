@@ -126,10 +126,10 @@ def test_it_runs_unasked_on_a_large_gpu_only(folder, tmp_path, monkeypatch) -> N
     ) == ["prompt_match", "sharpness"]
     assert "qwen_vl" not in scorers.load_networks(request, [media])
     missing = next(m for m in absent_metrics(media, Scorer(MOTION, {}, "pdmd bench")) if m.metric == "prompt_match")
-    assert "it needs a GPU of 20 GB" in missing.reason
-    assert missing.command == "pdmd doctor --fetch qwen_vl && pdmd bench --device cuda"
+    assert "a GPU of 20 GB" in missing.reason
+    assert missing.command == "pdmd bench --fetch --device cuda"
     monkeypatch.setattr(scorers, "has_room", lambda device: True)
-    assert "qwen_vl" in scorers.load_networks(request, [media])
+    assert "qwen_vl" not in scorers.load_networks(request, [media])  # although it lies in the cache
     assert "prompt_match" not in {
         m.metric for m in absent_metrics(replace(media, domain="sprites"), Scorer(MOTION, {}))
     }

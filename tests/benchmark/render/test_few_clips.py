@@ -21,7 +21,7 @@ from pdmd.benchmark.metrics.table import title
 from pdmd.benchmark.render.comparison_report.comparison_page import telling_prompt
 from pdmd.benchmark.render.comparison_report.comparison_reporter import ComparisonReporter
 from pdmd.benchmark.render.formats.reporter import Medium
-from pdmd.benchmark.render.result_report.paper import how_to_run, not_run_in_brief
+from pdmd.benchmark.render.result_report.paper import how_to_run
 from pdmd.benchmark.render.result_report.prompt_choice import TellingPrompt
 from pdmd.benchmark.render.verdict import causes, tables
 from pdmd.benchmark.render.verdict.headline import headline_of
@@ -160,22 +160,18 @@ def test_two_metrics_of_diversity_do_not_contradict_each_other(monkeypatch) -> N
 
 
 @pytest.mark.parametrize(
-    ("settings", "reason", "remedy"),
+    ("settings", "remedy"),
     [
-        ({}, "--fetch gets the weights", "Add --fetch"),
-        ({"flow": "dis-2"}, "--flow chose DIS", "Leave out --flow, and add --fetch"),
-        ({"gates": "gates.toml"}, "the gates name DIS", "Take _dis out"),
-        ({"base": "first/base"}, "the base was measured by DIS", "so measure both models"),
+        ({}, "Add --fetch"),
+        ({"flow": "dis-2"}, "Leave out --flow, and add --fetch"),
+        ({"base": "first/base"}, "so measure both models"),
     ],
 )
-def test_a_pass_without_the_paper_s_metrics_names_the_reason(settings: dict, reason: str, remedy: str) -> None:
-    Path("gates.toml").write_text("gate.optical_flow_dis.margin = 0.2")
+def test_a_report_says_how_to_get_the_paper_s_metrics(settings: dict, remedy: str) -> None:
     pdmd.compare(pans("base", [3] * 4), pans("student", [3] * 4, [0.01] * 4), out="first", quiet=True)
     settings = {"base": "base", **settings}
     comparison = pdmd.compare(settings.pop("base"), "student", out="second", quiet=True, **settings)
     assert comparison.passed
-    assert wording.UNCHECKED_RAFT in ComparisonReporter(comparison).findings(Medium.TERMINAL).answers[0]
-    assert not_run_in_brief(comparison.results.student.result) == wording.STAND_IN.format(reason=reason)
     assert remedy in how_to_run(comparison.results.student.result)
 
 

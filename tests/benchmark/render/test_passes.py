@@ -17,14 +17,11 @@ from pdmd.benchmark.render.comparison_report.comparison_reporter import Comparis
 from pdmd.benchmark.render.verdict.headline import MAX_WORDS, headline_of
 from pdmd.benchmark.render.verdict.unchecked import unchecked_line
 from pdmd.benchmark.results import embeddings
-from pdmd.benchmark.running import networks
 from pdmd.benchmark.suites import MOTION, SUITES
 from pdmd.media import write_video
 from tests.support import wording
 from tests.support.film_clips import film
-from tests.support.optional_networks import stand_ins_that_fail
-from tests.support.overviews import overview_of, screen
-from tests.support.result_folders import N, flow, write
+from tests.support.result_folders import N, write
 from tests.support.wording import says
 
 BASE, STUDENT = "the base", "student's clips"  # a command has to quote them
@@ -59,55 +56,6 @@ def typed(cli, capfd, monkeypatch):
     return run
 
 
-def command_in(printed: str) -> str:
-    """The command below the one line on what was not checked."""
-    lines = [line.strip() for line in printed.splitlines()]
-    (index,) = [index for index, line in enumerate(lines) if wording.NOT_CHECKED in line]
-    return lines[index + 1]
-
-
-FOLDERS = shlex.join([BASE, STUDENT])
-RESULTS = shlex.join([f"out/{BASE}", f"out/{STUDENT}"])
-
-
-@pytest.mark.parametrize(
-    "commands",
-    [
-        [f"pdmd compare {FOLDERS}"],
-        [f"pdmd compare {FOLDERS} --flow dis-2"],
-        [f"pdmd bench --suite motion --media {shlex.quote(BASE)} --media {shlex.quote(STUDENT)}"],
-        [f"pdmd compare {FOLDERS} --out out", f"pdmd compare {RESULTS}"],
-    ],
-)
-def test_the_command_below_a_pass_checks_the_prompts(typed, tmp_path, monkeypatch, commands: list[str]) -> None:
-    write_pans()
-    *_, printed = map(typed, commands)
-    assert wording.UNCHECKED_PROMPTS in printed
-    assert wording.UNCHECKED_RAFT in printed
-
-    stand_ins_that_fail(tmp_path, monkeypatch)
-    asked_for: set[str | None] = set()
-    networks_to_load = networks._networks_to_load
-
-    def only_dinov2(*arguments: object) -> set[str]:
-        asked_for.update(networks_to_load(*arguments))
-        return {"dinov2"}
-
-    monkeypatch.setattr(networks, "_networks_to_load", only_dinov2)
-    assert wording.UNCHECKED_PROMPTS not in typed(command_in(printed))
-    assert {"raft", "dinov2"} <= asked_for
-
-
-def test_every_report_of_a_pass_has_the_line_once() -> None:
-    write_pans()
-    comparison = pdmd.compare(BASE, STUDENT, quiet=True)
-    reporter = ComparisonReporter(comparison)
-    for report in reporter.markdown(), reporter.page(), str(comparison):
-        assert report.count(wording.UNCHECKED_PROMPTS) == 1
-        assert "nothing here checks" not in report
-    assert not comparison.caveats
-
-
 def test_a_base_that_is_too_old_for_a_gate_is_named_and_can_be_measured_again(typed) -> None:
     write_pans()
     earlier_suite = replace(MOTION, metrics=tuple(name for name in MOTION.metrics if name != "subject_motion"))
@@ -116,21 +64,13 @@ def test_a_base_that_is_too_old_for_a_gate_is_named_and_can_be_measured_again(ty
     comparison = pdmd.compare(old_base, STUDENT, quiet=True)
     line = unchecked_line([comparison])
     assert says(line, wording.BASE_TOO_OLD, metric="subject motion")
-    without_downloads = line.partition("run: ")[2].removesuffix(" --fetch")
-    assert not says(typed(without_downloads), wording.BASE_TOO_OLD, metric="subject motion")
+    assert not says(typed(line.partition("run: ")[2]), wording.BASE_TOO_OLD, metric="subject motion")
+    reporter = ComparisonReporter(comparison)
+    for report in reporter.markdown(), reporter.page(), str(comparison):
+        assert report.count(wording.NOT_CHECKED) == 1
 
     shutil.rmtree(BASE)
-    assert unchecked_line([pdmd.compare(old_base, STUDENT, quiet=True)]).endswith("--fetch dinov2 --fetch raft")
-
-
-def test_a_world_has_checked_its_prompts_and_a_failure_gets_no_line() -> None:
-    values = flow(1)
-    base, good = write(Path("base"), values), write(Path("good"), values | {"fidelity": 0.99 * values["fidelity"]})
-    slow = write(Path("slow"), values | {"optical_flow_dis": 0.3 * values["optical_flow_dis"]})
-    (line,) = [line for line in screen(overview_of(base, good, slow)) if wording.NOT_CHECKED in line]
-    assert line.startswith(wording.NOT_CHECKED + wording.UNCHECKED_RAFT)
-    assert wording.NOT_CHECKED not in "".join(screen(overview_of(base, slow)))
-    assert wording.NOT_CHECKED not in ComparisonReporter(pdmd.compare(base, slow)).markdown()
+    assert "repeat the pdmd bench" in unchecked_line([pdmd.compare(old_base, STUDENT, quiet=True)])
 
 
 def headline(motion: float, sharpness: float, fidelity: float = 1.0) -> str:
@@ -181,14 +121,14 @@ def test_a_loss_that_is_not_proven_is_not_named() -> None:
 @pytest.mark.parametrize(
     ("records", "needed", "options"),
     [
-        ({"flow": {"sha256": "a" * 64, "training": "C_T_V1"}}, "RAFT-large (21 MB)", "--fetch"),
-        ({"content": {"sha256": "a" * 64}}, "DINOv2 ViT-S/14 (88 MB)", "--fetch"),
+        ({"flow": {"sha256": "a" * 64, "training": "C_T_V1"}}, "", ""),
+        ({"content": {"sha256": "a" * 64}}, "", ""),
         ({"flow": {"sha256": "a" * 64}}, "your RAFT-large weights (sha256 aaaaaaaa)", "--weights raft=PATH"),
-        ({"lpips": {"sha256": "57b02691"}}, "VGG-16 (553 MB)", "--fetch --weights lpips_trunk=timm/vgg16.tv_in1k"),
+        ({"lpips": {"sha256": "57b02691"}}, "", ""),
         ({}, "", ""),
     ],
 )
-def test_accept_names_the_networks_that_a_job_needs(typed, records: dict, needed: str, options: str) -> None:
+def test_accept_names_the_weights_that_a_job_cannot_download(typed, records: dict, needed: str, options: str) -> None:
     values = {"optical_flow": np.ones(N), "lpips": np.ones(N)}
     new = write(Path("new"), values, change=lambda content: content["provenance"].update(records))
     if "content" in records:

@@ -23,7 +23,7 @@ from pdmd.io.checksums import sha256
 from tests.support.renderer import Renderer
 
 DIS, RAFT = "dis-1", "raft_large"
-METRIC = {DIS: "optical_flow_dis", RAFT: "optical_flow"}
+LACKS_RAFT = "measured with RAFT-large .* --weights raft=PATH"
 
 
 @pytest.fixture
@@ -62,33 +62,27 @@ def clips_of(result: Path, folder: str) -> Path:
 
 @pytest.mark.integration
 def test_each_case_has_equal_estimators_or_an_early_refusal_with_a_remedy(cached) -> None:
-    """A base by DIS or RAFT, stored or as a folder; with and without weights; default gates, or a file for either."""
+    """A base by DIS or RAFT, stored or as a folder; with and without weights, which cannot be downloaded."""
     cached("raft")
-    bases = {DIS: bench(Renderer("base", 2), "by-dis", flow=DIS), RAFT: bench(Renderer("base", 2), "by-raft")}
+    bases = {DIS: bench(Renderer("base", 2), "by-dis"), RAFT: bench(Renderer("base", 2), "by-raft", flow="raft")}
     folder, student_folder = clips_of(bases[DIS], "base"), clips_of(bases[DIS], "student")
-    for flow, metric in METRIC.items():
-        Path(f"{flow}.toml").write_text(f"[gate.{metric}]\nmargin = 0.1\n")
 
-    for case, (stored, has_weights, gated) in enumerate(product([DIS, RAFT, None], [True, False], [None, DIS, RAFT])):
+    for case, (stored, has_weights) in enumerate(product([DIS, RAFT, None], [True, False])):
         cached(*["raft"] * has_weights)
-        expected, remedy = stored or gated or (RAFT if has_weights else DIS), None
-        if gated not in (None, expected):
-            remedy = f"call it '{METRIC[expected]}'"
-        elif expected == RAFT and not has_weights:
-            remedy = "add --fetch .* pdmd doctor --fetch raft$"
-        student, base, gates = Renderer("model", 2), bases.get(stored, folder), gated and f"{gated}.toml"
-        settings = {"base": base, "gates": gates, "media": None if stored else folder}
-        if remedy:
-            with pytest.raises(UserError, match=remedy):
+        expected = stored or DIS
+        student, base = Renderer("model", 2), bases.get(stored, folder)
+        settings = {"base": base, "media": None if stored else folder}
+        if expected == RAFT and not has_weights:
+            with pytest.raises(UserError, match=LACKS_RAFT):
                 bench(student, f"refused{case}", **settings)
-            with pytest.raises(UserError, match=remedy):
-                pdmd.compare(base, student_folder, gates, out=f"refused{case}", quiet=True)
+            with pytest.raises(UserError, match=LACKS_RAFT):
+                pdmd.compare(base, student_folder, out=f"refused{case}", quiet=True)
             assert not student.asked
             assert not Path(f"refused{case}").exists()
             continue
         assert flow_in(bench(student, f"bench{case}", **settings)) == expected
         assert Path(f"bench{case}/report.md").exists()  # it needs comparable results
-        comparison = pdmd.compare(base, student_folder, gates, out=f"compare{case}", quiet=True)
+        comparison = pdmd.compare(base, student_folder, out=f"compare{case}", quiet=True)
         assert [flow_in(comparison.results.base.path), flow_in(comparison.results.student.path)] == [expected] * 2
         assert not comparison.failed
 
@@ -96,13 +90,13 @@ def test_each_case_has_equal_estimators_or_an_early_refusal_with_a_remedy(cached
 @pytest.mark.integration
 def test_a_result_by_another_estimator_is_measured_again_or_the_refusal_says_how(cached, cli, refused) -> None:
     cached("raft")
-    by_dis, by_raft = bench(Renderer("a", 2), "out", flow=DIS), bench(Renderer("b", 2), "out")
+    by_dis, by_raft = bench(Renderer("a", 2), "out", flow=DIS), bench(Renderer("b", 2), "out", flow="raft")
     for base, student, flow in (by_dis, by_raft, DIS), (by_raft, by_dis, RAFT):
         assert flow_in(pdmd.compare(base, student, quiet=True).results.student.path) == flow
     assert [flow_in(by_dis), flow_in(by_raft)] == [DIS, RAFT]
 
     cached()
-    with pytest.raises(UserError, match="pdmd doctor --fetch raft"):
+    with pytest.raises(UserError, match=LACKS_RAFT):
         pdmd.compare(by_raft, by_dis, quiet=True)
     assert cli("compare", by_raft, by_dis, "--flow", DIS, "--out", "back") == 0
     assert flow_in(Path("back", DIS, "b")) == DIS
@@ -111,36 +105,36 @@ def test_a_result_by_another_estimator_is_measured_again_or_the_refusal_says_how
     (by_dis / "media").rename("away")
     command = refused("compare", by_raft, by_dis).partition("put its clips back, and compare the result of: pdmd ")[2]
     Path("away").rename(by_dis / "media")
-    assert cli(*shlex.split(command.removesuffix(" --fetch"))) == 0
+    assert cli(*shlex.split(command)) == 0
     assert cli("compare", by_raft, "out/RAFT/a") == 0
 
 
 @pytest.mark.integration
 def test_a_run_that_could_not_be_compared_with_its_base_by_raft_makes_no_sample(cached, random_weights) -> None:
     cached("raft")
-    base, student = bench(Renderer("base", 2), "out"), Renderer(frames=2)
+    base, student = bench(Renderer("base", 2), "out", flow="raft"), Renderer(frames=2)
     torch.save({name: 2 * tensor for name, tensor in torch.load(random_weights("raft")).items()}, "other.pth")
     with pytest.raises(UserError, match=r"other RAFT-large weights than other\.pth; .* --weights raft=PATH"):
         bench(student, "new", base=base, weights={"raft": "other.pth"})
     with pytest.raises(UserError, match="measured by RAFT; leave out --flow dis-1"):
         bench(student, "new", base=base, flow=DIS)
     cached()
-    with pytest.raises(UserError, match="--fetch"):
+    with pytest.raises(UserError, match=LACKS_RAFT):
         run_suite(Request(get_suite("motion"), [student], Path("out"), limit=2, base="base"))
     assert not student.asked
 
 
 @pytest.mark.integration
-def test_an_equal_student_does_not_fail_for_want_of_the_weights_of_lpips(cached) -> None:
-    cached("lpips_trunk")
-    base, student = bench(Renderer("base"), "out", "diversity", seeds=2), Renderer()
+def test_an_equal_student_does_not_fail_for_want_of_the_weights_of_lpips(cached, random_weights) -> None:
+    own = {"lpips_trunk": random_weights("alexnet")}
+    base, student = bench(Renderer("base"), "out", "diversity", seeds=2, weights=own), Renderer()
     cached()
-    with pytest.raises(UserError, match=r"measured with AlexNet .* pdmd doctor --fetch lpips_trunk$"):
+    with pytest.raises(UserError, match=r"measured with AlexNet .* --without lpips$"):
         bench(student, "out", "diversity", seeds=2, base=base)
     assert not student.asked
-    Path("own.toml").write_text("[gate.sharpness]\nmargin = 0.3\n")
+    Path("own.toml").write_text("[gate.lpips]\nenabled = false\n")
     without_lpips = bench(student, "out", "diversity", seeds=2, base=base, gates="own.toml")
-    with pytest.raises(UserError, match="pdmd doctor --fetch lpips_trunk"):
+    with pytest.raises(UserError, match="measured with AlexNet"):
         pdmd.compare(base, without_lpips, quiet=True)
     cached("lpips_trunk")
     comparison = pdmd.compare(base, without_lpips, quiet=True)
@@ -162,14 +156,14 @@ def test_compare_refuses_a_flow_that_it_would_not_use(refused) -> None:
     assert "no flow 'dis-0'" in refused("compare", "a", "b", "--flow", "dis-0")
 
 
-def test_a_model_hears_at_its_start_which_metrics_will_not_run(tmp_path, capfd) -> None:
+def test_a_model_hears_at_its_start_which_networks_cannot_be_had(usual_networks, tmp_path, capfd) -> None:
     def stop_at_once(prompt: str, seed: int) -> np.ndarray:
         raise KeyboardInterrupt
 
     with pytest.raises(KeyboardInterrupt):
         pdmd.bench("diversity", [stop_at_once], out=tmp_path, limit=1)
-    (line,) = [line for line in capfd.readouterr().out.splitlines() if "will not run" in line]
-    assert line.startswith("the paper's DINOv3 similarity and LPIPS will not run; add --fetch to download")
+    errors = capfd.readouterr().err
+    assert all(f"--without {metric}" in errors for metric in ("dinov3_similarity", "lpips", "content"))
 
 
 def test_both_published_files_of_vgg_are_the_same_weights() -> None:
@@ -179,16 +173,14 @@ def test_both_published_files_of_vgg_are_the_same_weights() -> None:
 
 @pytest.mark.integration
 def test_a_base_that_vgg_has_measured_asks_for_vgg(cached, random_weights, monkeypatch) -> None:
-    """--fetch alone would get AlexNet, whose values are not comparable. Either copy of VGG-16 will do."""
+    """The values of AlexNet are not comparable. Either copy of VGG-16 will do."""
     first, second = random_weights("vgg16"), Path("copy.pth")
     torch.save(torch.load(first) | {"head.fc.bias": torch.zeros(3)}, second)
     for file in first, second:
         monkeypatch.setitem(weights_sources.RELEASED_TRUNKS, sha256(file)[:8], "vgg")
     base = bench(Renderer("base"), "out", "diversity", seeds=2, weights={"lpips_trunk": first})
-    for in_cache in (), ("lpips_trunk",):
-        cached(*in_cache)
-        with pytest.raises(UserError, match=r"with VGG-16 .* --weights lpips_trunk=timm/vgg16\.tv_in1k --fetch$"):
-            bench(Renderer(), "out", "diversity", seeds=2, base=base)
+    with pytest.raises(UserError, match="cannot fetch the VGG-16"):
+        bench(Renderer(), "out", "diversity", seeds=2, base=base)
     student = bench(Renderer(), "out", "diversity", seeds=2, base=base, weights={"lpips_trunk": second})
     assert "lpips" in [change.metric for change in pdmd.compare(base, student, quiet=True).changes]
 

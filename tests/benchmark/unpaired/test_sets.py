@@ -207,7 +207,7 @@ def test_sets_do_not_get_past_gates_and_need_weights(refused, tmp_path):
     folder_of(tmp_path / "other", "quince", 20, 2)
     (tmp_path / "gates.toml").write_text('suite = "diversity"\n[gate.pictures_alike]\nmargin = 0.1\n')
     assert refused("compare", "base", "other", "--gates", "gates.toml").endswith("alike (docs/measure.md)")
-    assert "add --fetch to compare the folders as sets" in refused("compare", "base", "other")
+    assert "cannot fetch the DINOv2" in refused("compare", "base", "other")
 
 
 def test_one_name_in_common_does_not_make_pairs(tmp_path, encoder):

@@ -35,18 +35,16 @@ from pdmd.memory.machine import (
 )
 from pdmd.memory.sampling import sample_flops
 
-from ....features.weights import find
 from ....generating.generation import Generation
 from ....judging.gate_files import read_gates
 from ....running.like_base import check_without, with_chosen_flow
-from ....running.networks import networks_of_metrics
 from ....running.request import Request
 from ....running.unloaded import LazyModel
 from ....samples.rounds import EARLY_ROUNDS, ids_in, rounds_of
 from ....scoring.raft_time import flops_of_folder, raft_flops, raft_time
 from ....suites import Suite, load_prompts
 from ..options import Options
-from .downloads import Download, downloads
+from .downloads import Download, downloads, planned_networks
 from .existing import existing_samples
 from .planned import PlannedModel
 
@@ -94,7 +92,7 @@ def dry_run(requests: Sequence[Request], device: str, dtype: str) -> list[str]:
         lines += _notes_on_unknowns(suites[0].whole, device)
     if requests[0].media:
         lines.append("The folders of --media need no sampling. Only RAFT's time to measure them is estimated.")
-    if time := raft_time(sum(map(_flops_of_raft, requests)), device):
+    if time := raft_time(sum(_flops_of_raft(request, device) for request in requests), device):
         lines.append(time)
     needed = downloads(requests, models, device)
     lines.append("Downloads:" if needed else "Downloads: none")
@@ -169,15 +167,11 @@ def _work_for_prompts(model: PlannedModel, suite: Suite, ids: frozenset[str], ex
     return Work(model, len(ids) * len(suite.seeds), reused, flops, pixels or None)
 
 
-def _flops_of_raft(request: Request) -> float:
+def _flops_of_raft(request: Request, device: str) -> float:
     """Return the operations that RAFT needs for all clips whose size is known, or 0 if RAFT would not run."""
-    folders = request.match_media()
-    if "raft" not in networks_of_metrics(request, folders):
+    if "raft" not in planned_networks(request, device):
         return 0.0
-    will_have_weights = request.fetch or find("raft", request.weights)  # by --fetch, or from a file that exists
-    if not will_have_weights:
-        return 0.0
-    flops = sum(map(flops_of_folder, folders))
+    flops = sum(map(flops_of_folder, request.match_media()))
     for model in cast(Sequence[PlannedModel], request.models):
         prompts = load_prompts(request.suite, model.domain, request.prompts, request.limit).prompts
         flops += len(prompts) * len(request.suite.seeds) * raft_flops(model.frames, *model.size, Fraction(model.fps))

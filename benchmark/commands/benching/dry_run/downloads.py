@@ -10,17 +10,17 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-import torch
-
 from pdmd.memory.advice import download_bytes
 from pdmd.memory.machine import GB
 from pdmd.memory.sizes import Size
 from pdmd.teachers.sources.lora_files import local_lora_file
 from pdmd.teachers.sources.model_source import ModelSource
 
-from ....features.weights import local_weights, option_without, source_of
-from ....features.weights_sources import SOURCES, WeightsSource
-from ....running.networks import has_room, networks_of_metrics
+from ....features.weights import choose, option_without
+from ....features.weights_sources import WeightsSource
+from ....judging.gate_files import read_gates
+from ....running.like_base import with_weights_of_base
+from ....running.networks import chosen_networks
 from ....running.request import Request
 from .planned import PlannedModel
 
@@ -38,14 +38,12 @@ class Download:
 
 
 def downloads(requests: Sequence[Request], models: Sequence[PlannedModel], device: str) -> list[Download]:
-    """Return the downloads of a benchmark on this device, without repeats. The metrics' networks are downloaded only
-    with --fetch."""
+    """Return the downloads of a benchmark on this device, without repeats."""
     needed = []
     for model in models:
         needed += _model_downloads(model)
     for request in requests:
-        if request.fetch:
-            needed += _metric_downloads(request, device)
+        needed += _metric_downloads(request, device)
     return list(dict.fromkeys(needed))
 
 
@@ -63,23 +61,21 @@ def _model_downloads(model: PlannedModel) -> list[Download]:
     return needed + [_unsized_download(lora) for lora in model.requested.loras if local_lora_file(lora) is None]
 
 
-def _metric_downloads(request: Request, device: str) -> list[Download]:
-    """Return the downloads for the networks that a request's metrics need, and whose weights are not on this machine.
+def planned_networks(request: Request, device: str) -> list[str]:
+    """Return the networks that a request would measure with on this device, which this machine need not have."""
+    gates = read_gates(request.gates) if request.gates else None
+    return chosen_networks(request, request.match_media(), gates, device)
 
-    By default, the vision-language model qwen_vl is used only on a large GPU, so it is not listed for other devices. A
-    dry run for "cuda" on a machine without a GPU cannot know the GPU's size, and lists qwen_vl with a remark.
-    """
-    needed = networks_of_metrics(request, request.match_media())
-    missing = {}
-    for name in SOURCES:
-        if name in needed and local_weights(name, request.weights) is None:
-            missing[name] = source_of(name, request.weights)
-    if "qwen_vl" not in missing or has_room(device):
-        return [_network_download(name, source) for name, source in missing.items()]
-    qwen_vl = missing.pop("qwen_vl")
-    others = [_network_download(name, source) for name, source in missing.items()]
-    gpu_is_elsewhere = device.startswith("cuda") and not torch.cuda.is_available()
-    return [*others, _network_download("qwen_vl", qwen_vl, ", on a large GPU")] if gpu_is_elsewhere else others
+
+def _metric_downloads(request: Request, device: str) -> list[Download]:
+    """Return the downloads for the networks that a request would use, and whose weights are not on this machine."""
+    request = with_weights_of_base(request)
+    needed = []
+    for name in planned_networks(request, device):
+        choice = choose(name, request.weights)
+        if choice.needs_download():
+            needed.append(_network_download(name, choice.source))
+    return needed
 
 
 def _unsized_download(name: str) -> Download:
@@ -93,8 +89,10 @@ def _pipeline_download(name: str, architecture: Size | None) -> Download:
     return Download(f"{name} ({size / GB:.3g} GB, or half that in bfloat16)", size)
 
 
-def _network_download(name: str, source: WeightsSource, remark: str = "") -> Download:
-    if name != "raft":  # clips always need their flow
-        remark += f"; {option_without(name)} leaves it out"
+def _network_download(name: str, source: WeightsSource) -> Download:
+    remark = ", on a large GPU" if name == "qwen_vl" else ""
+    if source.licence:
+        remark += f", under {source.licence}"
+    remark += f"; {option_without(name)} leaves it out"
     number, unit = source.size.split()
     return Download(source.with_size + remark, float(number) * UNITS[unit] if unit in UNITS else None)

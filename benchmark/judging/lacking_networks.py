@@ -1,0 +1,43 @@
+"""Keeps a student from passing if a network could not be had for it or its base, until the user waives that network.
+
+A network is waived by --without, or RAFT by a --flow that chooses DIS. The option may stand in the student's benchmark
+or in the comparison. Whatever else the base lacks is waived too, since nobody has asked for it.
+"""
+
+from __future__ import annotations
+
+from ..features.weights import option_without
+from ..features.weights_sources import SOURCES
+from ..metrics.table import spec
+from ..results.causes import causes_of
+from .align.aligned_results import AlignedResults
+from .align.estimators import networks_behind
+from .checks import UNDECIDED
+from .evidence import Check, NotJudged
+from .gate_files import Gates
+
+NETWORKS = "networks"  # the name of the check
+
+
+def check_networks(results: AlignedResults, gates: Gates) -> list[Check]:
+    """Return an undecided check if the `gates` need networks that could not be had, and otherwise no check."""
+    if results.same_files:  # no network could tell the two sides apart
+        return []
+    base, student = causes_of(results.base.result), causes_of(results.student.result)
+    lacking = {*base.unavailable, *networks_behind(results.base).keys() & student.unavailable}
+    lacking &= {spec(gate.metric).network for gate in gates.gates}
+    lacking -= results.waived_networks | student.waived_networks
+    names = [name for name in SOURCES if name in lacking]
+    if not names:
+        return []
+
+    titles = ", ".join(SOURCES[name].name for name in names)
+    if lacking.isdisjoint(base.unavailable):
+        sides = "the student"
+    elif lacking.isdisjoint(student.unavailable):
+        sides = "the base"
+    else:
+        sides = "both models"
+    waivers = " ".join(map(option_without, names))
+    advice = f"get the weights (docs/weights.md) and measure {sides} again, or do without them by adding {waivers}"
+    return [Check(NETWORKS, UNDECIDED, f"{titles} could not be had to measure {sides}", evidence=NotJudged(advice))]
