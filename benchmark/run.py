@@ -99,7 +99,7 @@ def make_results(request: Request, folders: Sequence[SampleFolder], gates: Gates
     the path of each result.json.
 
     Usually all work is one round. With --until-decided, each round adds prompts until the `gates` give a verdict. The
-    gates may also choose the estimators, such as that of optical flow.
+    gates may also ask for networks.
     """
     with started(request, folders, gates) as session:
         rounds = rounds_until_decided(session, gates) if request.until_decided else [session.all_work]

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
-from pdmd.errors import warn
+from pdmd.errors import print_message
 from pdmd.io.checksums import digest
 
 from .estimators import LACK_OF_MEMORY, NETWORK_LOCK, Network, check_images
@@ -105,7 +105,7 @@ class Dinov2(Network):
         try:
             net.to(self.device)
         except torch.OutOfMemoryError:
-            warn(f"{self.device} {LACK_OF_MEMORY} for DINOv2 beside the other networks, so it runs on the CPU")
+            print_message(f"{self.device} {LACK_OF_MEMORY} for DINOv2 beside the other networks, so it runs on the CPU")
             self.device = "cpu"
         # After a lack of memory, this second `to` brings back the weights that had already reached the GPU.
         return net.to(self.device).eval().requires_grad_(False)

@@ -31,8 +31,8 @@ class Causes:
     unusable_files  the metrics for which no sample could be scored
     not_samples     the files that were left out because they are grids of samples, or copies
     chose_flow      whether something chose the estimator of optical flow, instead of leaving it to the default
-    flow_chosen_by  what chose it: "option" (--flow), "base" (the stored result to compare with) or "gates" (the limits
-                    that a comparison applies). Results up to version 0.12.0 lack this field
+    flow_chosen_by  what chose it: "option" (--flow) or "base" (the stored result to compare with), and up to version
+                    0.17.0 also "gates". Results up to version 0.12.0 lack this field
     without         the metrics whose networks are waived. It is stored only if there are any
     unavailable     the networks of `failed_network`, also stored only if there are any. Results up to version 0.17.0
                     lack this field, so whatever they lack counts as waived

@@ -3,8 +3,8 @@
 Values can be compared only if they come from the same estimator and the same weights. For example, a base that was
 measured on a laptop has its optical flow from OpenCV's DIS. A student must then be measured by DIS too, even on a GPU.
 
-So a run follows its "stored base", which is a result of an earlier run. Without a stored base, the run follows the
-gates, each of which names a metric and says how much of it may be lost. networks.py decides what these leave open.
+So a run follows its "stored base", which is a result of an earlier run. networks.py decides what the base leaves
+open. Each of the "gates" names a metric, and says how much of it may be lost.
 
 The entry points do not depend on each other. All but the last run before the first sample:
 
@@ -23,7 +23,7 @@ from pathlib import Path
 from typing import Any
 
 from pdmd.domains import domain_of
-from pdmd.errors import UserError, warn
+from pdmd.errors import UserError
 from pdmd.io.console.terminal import log
 
 from ..features.estimators import RAFT
@@ -38,11 +38,10 @@ from ..judging.align.estimators import (
     networks_to_match,
     weights_of,
 )
-from ..judging.gate_files import Gate, Gates
+from ..judging.gate_files import Gates
 from ..metrics.table import (
     SUBJECT_MOTION,
     for_each_estimator,
-    name_by_dis,
     parse_name,
     spec,
 )
@@ -56,84 +55,35 @@ from .request import Request
 # --- The estimator of optical flow
 
 
-def with_chosen_flow(request: Request, folders: Sequence[SampleFolder], gates: Gates | None) -> Request:
-    """Return the request with the version of DIS that its stored base or its `gates` call for.
+def with_chosen_flow(request: Request, folders: Sequence[SampleFolder]) -> Request:
+    """Return the request with the version of DIS that has measured its stored base.
 
-    If they call for RAFT, the request stays as it is, and `check_weights` later insists on RAFT. Raises
-    UserError if the options, the base and the gates call for different estimators.
+    After a base by RAFT, the request stays as it is, and `check_weights` later insists on RAFT. Raises UserError if the
+    options ask for another estimator than the base has.
     """
     base = request.read_stored_base()
-    # `asked_flow` is what the options ask for, and `base_flow` is what has measured the base. Either may be None.
+    flow = flow_of(base) if base else None
+    if base is None or flow is None:
+        return request
     asked_flow = RAFT if request.insists_on_raft else request.flow
-    base_flow = flow_of(base) if base else None
-    if base and asked_flow and base_flow and asked_flow != base_flow:
-        _refuse_or_warn_of_conflict(request, base, asked_flow, base_flow)
-
-    # If the options or the base have decided, the gates must agree. Otherwise the gates may decide.
-    flow = asked_flow or base_flow
-    flow_gates = [gate for gate in gates.gates if _needs_flow(request, gate.metric)] if gates else []
-    usual_dis = _usual_dis(request, folders)
-    if flow:
-        origin = f", as in {base.path}" if base and not asked_flow else ""
-        _check_gate_names(flow_gates, flow, origin)
-    elif _gates_call_for_dis(flow_gates):
-        flow = usual_dis
-    if flow in (None, RAFT, asked_flow):  # no DIS is called for, or the request names it already
+    if asked_flow not in (None, flow):
+        option = f"--flow {asked_flow}" if request.flow else "--dynamic-degree vbench"
+        advice = f"leave out {option}, or measure that result again with it"
+        raise UserError(f"not comparable: {base.path} was measured by {flow}; {advice}")
+    if flow in (RAFT, asked_flow):
         return request
 
     # The choice is logged if it may surprise: it is another DIS than the usual one, or RAFT would have been used.
     would_use_raft = request.fetch or request.device != "cpu" or "raft" in request.weights
-    if request.shard.rank == 0 and (flow != usual_dis or would_use_raft):
-        reason = f"as in {base.path}" if base and base_flow else "which the gates name"
-        log(f"flow is measured by {flow}, {reason}")
-    return replace(request, flow=flow, flow_chooser="base" if base_flow else "gates")
-
-
-def _refuse_or_warn_of_conflict(request: Request, base: SavedResult, asked_flow: str, base_flow: str) -> None:
-    """Report that the options ask for another estimator of flow than the base has, usually by raising UserError.
-
-    It is only a warning if both are versions of DIS and this run does not compare with the base yet. A later
-    `pdmd compare` can then still measure the clips again with the base's version.
-    """
-    option = f"--flow {asked_flow}" if request.flow else "--dynamic-degree vbench"
-    problem = f"{base.path} was measured by {base_flow}; leave out {option}, or measure that result again with it"
-    # Two kinds of runs compare at once: one with --until-decided, and one within a comparison, which writes no reports.
-    compares_in_this_run = request.until_decided or not request.reports
-    if RAFT in (asked_flow, base_flow) or compares_in_this_run:
-        raise UserError(f"not comparable: {problem}")
-    warn(problem)
-
-
-def _needs_flow(request: Request, metric: str) -> bool:
-    """Return whether a built-in metric needs the flow. It does not if a user's metric without flow has replaced it."""
-    replacements = [user.spec for user in request.metrics if user.name == parse_name(metric).quantity]
-    return all(metric_spec.of_flow for metric_spec in (spec(metric), *replacements))
+    if request.shard.rank == 0 and (flow != _usual_dis(request, folders) or would_use_raft):
+        log(f"flow is measured by {flow}, as in {base.path}")
+    return replace(request, flow=flow, flow_chooser="base")
 
 
 def _usual_dis(request: Request, folders: Sequence[SampleFolder]) -> str:
     """Return the version of DIS that suits the clips of the first model, or else those of the first folder."""
     domains = [model.domain for model in request.models] + [folder.domain for folder in folders]
     return domain_of(domains[0] if domains else "open").flow
-
-
-def _check_gate_names(flow_gates: Sequence[Gate], flow: str, origin: str) -> None:
-    """Raise UserError if a required gate names the metric of another estimator than `flow`.
-
-    For example, the metric is `optical_flow` with RAFT, and `optical_flow_dis` with DIS. `origin` adds to the message
-    where the choice of `flow` comes from.
-    """
-    for gate in flow_gates:
-        fitting = gate.quantity if flow == RAFT else name_by_dis(gate.quantity)
-        if not gate.optional and gate.metric != fitting:
-            raise UserError(f"there is a gate for {gate.metric!r}, but flow is by {flow}{origin}; call it {fitting!r}")
-
-
-def _gates_call_for_dis(flow_gates: Sequence[Gate]) -> bool:
-    """Return whether all required gates name metrics of DIS. If no gate is required, the optional gates decide."""
-    if not flow_gates:
-        return False
-    required = [gate for gate in flow_gates if not gate.optional]
-    return all(gate.is_by_dis for gate in required or flow_gates)
 
 
 # --- The weights of the metrics' networks

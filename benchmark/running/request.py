@@ -86,8 +86,7 @@ class Request:
     gates: Path | None = None  # a file of gates for the verdicts; None: the suite's default gates
     until_decided: bool = False  # whether each model stops once it has passed or failed against the base
     metrics: Sequence[Any] = ()  # the user's own: FILE.py:NAME, functions or MetricSpecs; they are loaded here
-    # Why `flow` is set, for reports: the user gave the "option", the stored "base" was measured by that version of DIS,
-    # or the "gates" name a metric of DIS.
+    # Why `flow` is set, for reports: the user gave the "option", or the stored "base" was measured by that DIS.
     flow_chooser: str = "option"
     prefers_earlier_batch_size: bool = False  # whether a model with existing samples keeps their batch size
     without: Sequence[str] = ()  # the metrics whose networks are neither downloaded nor run

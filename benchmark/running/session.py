@@ -72,7 +72,7 @@ def started(request: Request, matched: Sequence[SampleFolder], gates: Gates | No
     folders = [folder.named(name) for folder, name in zip(matched, request.media_names, strict=True)]
     if request.first_frames and request.suite.frames != 1:  # image to video: note the image that each clip starts from
         folders = [with_inputs(folder, request.first_frames) for folder in folders]
-    request = with_chosen_flow(request, folders, gates)  # estimate optical flow as the base or the gates call for
+    request = with_chosen_flow(request, folders)
     request = with_weights_of_base(request)
     check_without(request, gates)
     generations, networks = prepare_run(request, folders, gates)

@@ -98,7 +98,7 @@ class Scorer:
     command       the command that repeats the run, for reports
     gathered      the scores that the ranks of a distributed run have measured, as entries of the cache
     failures      why networks cannot be used, by the network's name
-    flow_chooser  what asked for DIS as the estimator of flow: "option", "base" or "gates"; empty if nothing did
+    flow_chooser  what asked for DIS as the estimator of flow: "option" or "base"; empty if nothing did
     device        the device of the networks
     user_metrics  the metrics of --metric, by name
     without       the metrics of --without

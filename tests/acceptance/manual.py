@@ -32,8 +32,8 @@ NOT_RUN = {
     "pip install --force-reinstall -c constraints.txt torch==2.13.0+cu126 torchvision==0.28.0+cu126 "
     "--extra-index-url https://download.pytorch.org/whl/cu126": NEEDS_INDEX,
     "hf download Wan-AI/Wan2.1-T2V-1.3B-Diffusers": "it is Hugging Face's program, and only fills its cache",
-    "pdmd doctor --fetch raft --fetch dinov3 --fetch lpips_trunk": NEEDS_WEIGHTS,
-    "pdmd bench --suite diversity --clips --model runs/wan --with-teacher --device cuda --fetch "
+    "pdmd doctor --fetch raft --fetch dinov3 --fetch lpips_trunk --fetch dinov2": NEEDS_WEIGHTS,
+    "pdmd bench --suite diversity --clips --model runs/wan --with-teacher --device cuda "
     "--weights lpips_trunk=timm/vgg16.tv_in1k": NEEDS_WEIGHTS,
     "pip install -c constraints.txt -e .": f"{NEEDS_INDEX}; every session of nox runs it",
     "pip list --format=freeze --exclude pdmd > mine.txt": "it only prepares the next command, which installs",

@@ -176,7 +176,7 @@ def test_wan21_from_training_to_the_gate(machine) -> None:
 def test_wan22_and_lightning_from_training_to_the_gate(machine) -> None:
     """Two experts in training, and a public student whose base is the unmodified pipeline."""
     machine.train_sample_and_export(WAN_A14B)
-    base = machine.bench_and_gate(documented("docs/models.md", WAN_LIGHTNING), "Wan2.2-Lightning")
+    base = machine.bench_and_gate(documented("docs/models.md", WAN_LIGHTNING) + " --fetch", "Wan2.2-Lightning")
     assert base["sampler"] == "UniPCMultistepScheduler"
 
 
@@ -236,7 +236,7 @@ def test_readmes_commands_with_every_network_in_its_published_layout(cli, model_
 @pytest.mark.acceptance
 def test_two_processes_benchmark_two_experts(hub, tmp_path) -> None:
     """Only rank 0 warms up and measures, so the ranks hang if sampling has any collective. Each has its own card."""
-    line = documented("docs/models.md", "torchrun", "bench").replace(" --fetch", "")
+    line = documented("docs/models.md", "torchrun", "bench")
     line = shortened(f"{line} --report-only", {"runs/wan": WAN_LIGHTNING}, on_card=True)
     words = shlex.split(line.replace("-m pdmd", f"-m tests.support.simulation {CARD}"))
     environment = {"PYTHONPATH": f"{ROOT}:{AT_STARTUP}", "HF_ENDPOINT": hub.address, "HF_HUB_OFFLINE": "0"}

@@ -189,7 +189,7 @@ def test_the_sentences_of_an_earlier_result_give_the_causes_that_a_new_one_recor
     earlier = schema.Result(1, "diversity", "a", {}, {"command": "pdmd bench --flow dis-1"}, 1, (), missing, problems)
     new = schema.Result(1, "diversity", "a", {}, causes_record(missing, left_out, "option"), 1, (), (), {})
     assert causes_of(earlier) == Causes(("lpips",), ("content",), ("sharpness",), ("grid.png",), True)
-    assert causes_of(new) == replace(causes_of(earlier), flow_chosen_by="option")
+    assert causes_of(new) == replace(causes_of(earlier), flow_chosen_by="option", unavailable=("dinov2",))
 
 
 def test_a_result_gives_each_sampling_setting_under_its_own_name(tmp_path) -> None:

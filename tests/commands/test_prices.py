@@ -585,6 +585,12 @@ def test_the_downloads_are_the_missing_networks_each_once(words: str, megabytes:
     assert shows(cells_of(screen, "the downloads:")[0], WAN_1_3B.download + 1e6 * sum(megabytes.values()))
 
 
+def test_the_usual_networks_are_listed_without_a_flag(dry_run, usual_networks) -> None:
+    screen = dry_run("bench", f"--model={WAN_1_3B.name}", "--suite=all", "--device=cuda")
+    assert "DINOv3 License" in screen
+    assert shows(cells_of(screen, "the downloads:")[0], WAN_1_3B.download + 1e6 * (21 + 88 + 1200 + 244))
+
+
 def test_a_lora_student_needs_its_teachers_download(dry_run, wan_folder, tmp_path) -> None:
     record = write_student(wan_folder, 1, tmp_path / "student") / "student.json"
     record.write_text(record.read_text().replace(json.dumps(str(wan_folder)), '"owner/wan"'))
@@ -599,7 +605,7 @@ def raft_flops(frame_pairs: int, pixels: int) -> float:
     return frame_pairs * 713e9 * pixels / (480 * 832)
 
 
-def test_rafts_time_is_that_of_all_clips(dry_run) -> None:
+def test_rafts_time_is_that_of_all_clips(dry_run, usual_networks) -> None:
     """A clip has 80 pairs of neighbouring frames. VBench also takes every second frame, since Wan has 16 a second."""
     command = (
         "bench",
@@ -610,8 +616,8 @@ def test_rafts_time_is_that_of_all_clips(dry_run) -> None:
         "--device=cuda",
     )
     flops = 2 * 2 * (220 + 112) * raft_flops(80 + 40, 480 * 832)
-    assert shows(cells_of(dry_run(*command, "--fetch"), "RAFT takes about")[0], seconds_on("H100", flops, "float32"))
-    assert "RAFT" not in dry_run(*command)
+    assert shows(cells_of(dry_run(*command), "RAFT takes about")[0], seconds_on("H100", flops, "float32"))
+    assert "RAFT" not in dry_run(*command, "--flow=dis-2")
 
 
 def test_folders_cost_only_rafts_time(dry_run, tmp_path, monkeypatch) -> None:

@@ -152,10 +152,7 @@ def test_wan_is_priced_by_the_trainers_estimate_without_a_gpu_or_a_download(dry_
 
 def test_readme_has_the_disk_space_that_the_dry_runs_state(dry_run, tmp_path) -> None:
     """People rent a disk by it. Training and the benchmark share the teacher's download. The LoRA has rank 32."""
-    with (
-        serving(tmp_path / "hub"),
-        patch("pdmd.benchmark.commands.benching.dry_run.downloads.local_weights", return_value=None),
-    ):
+    with serving(tmp_path / "hub"):
         printed = dry_run(f"--suite=all --model={WAN} --device=cuda --fetch")
     downloaded = float(re.search(r"the downloads: (\S+) GB\n", printed)[1])
     save_file({"layer.lora_A.weight": torch.ones(32, 1)}, tmp_path / "mine.safetensors")

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from fractions import Fraction
 
 from ...features.weights import can_run, with_size
-from ...metrics.table import DIS, FLOW, name_by_dis, spec, title
+from ...metrics.table import FLOW, name_by_dis, spec, title
 from ...results.causes import causes_of
 from ...results.schema import Result
 from ...scoring.raft_time import raft_flops, raft_time
@@ -85,12 +85,8 @@ STAND_INS = {
     "dinov3_similarity": ("sprites_similarity", "pictures_alike"),
     "lpips": ("sprites_distance", "pictures_alike"),
 }
-#: DIS may also run on purpose. By what has chosen it: why DIS has measured the flow, and what to change to get RAFT.
-CHOICES_OF_DIS = {
-    "option": ("--flow chose DIS", "Leave out --flow"),
-    "base": ("the base was measured by DIS", "The stored base has only DIS, so measure both models"),
-    "gates": ("the gates name DIS", f"Take {DIS} out of the names of the gates"),
-}
+#: DIS may also run on purpose. By what has chosen it: what to change to get RAFT.
+CHOICES_OF_DIS = {"option": "Leave out --flow", "base": "The stored base has only DIS, so measure both models"}
 
 
 def paper_rows(result: Result) -> tuple[PaperRow, ...]:
@@ -129,15 +125,6 @@ def _did_not_run(metrics: Sequence[str]) -> str:
     return f"paper's {' and '.join(map(title, metrics))}{by_raft} did not run"
 
 
-def _choice_of_dis(result: Result) -> tuple[str, str] | None:
-    """Return why DIS was chosen instead of RAFT, and how to undo that choice. Return None if DIS was not chosen, as
-    when it only stood in because the device was a CPU."""
-    causes = causes_of(result)
-    if not causes.chose_flow or "raft" not in _networks(lacking_metrics(result)):
-        return None
-    return CHOICES_OF_DIS.get(causes.flow_chosen_by, ("DIS was chosen", "Measure it again without choosing DIS"))
-
-
 def how_to_run(result: Result) -> str:
     """Return advice on how to get the paper's metrics that did not run, or "" if all of them ran."""
     networks = _networks(lacking_metrics(result))
@@ -145,8 +132,8 @@ def how_to_run(result: Result) -> str:
         return ""
     # Such as "Leave out --flow, and add --fetch to measure with ...", followed by the time that RAFT takes.
     instruction = "Add" if can_run() else "Install torch, and add"
-    if choice := _choice_of_dis(result):
-        _, how_to_undo = choice
+    how_to_undo = CHOICES_OF_DIS.get(causes_of(result).flow_chosen_by)
+    if how_to_undo and "raft" in networks:
         instruction = f"{how_to_undo}, and {instruction.lower()}"
     time_note = raft_time(_flops_of_raft(result), "cpu")
     return f"{instruction} --fetch to measure with {' and '.join(map(with_size, networks))}. {time_note}".rstrip()

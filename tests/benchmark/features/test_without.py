@@ -75,4 +75,4 @@ def test_a_network_is_left_out_but_no_required_gate_is_lost(downloaded, cli, cap
     assert "qwen_vl" in downloaded
     assert "add --without" in printed(capfd)
     assert cli("compare", "full/my-make", "out/my-same") == 0
-    assert pdmd.compare("full/my-make", "out/my-same/media", without="prompt_match", fetch=True).passed
+    assert pdmd.compare("full/my-make", "out/my-same/media", without="prompt_match", fetch=True, limit=4).passed

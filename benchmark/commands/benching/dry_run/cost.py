@@ -67,7 +67,7 @@ def print_cost(options: Options, requests: Sequence[Request], models: Sequence[L
     for request in requests:  # the estimator of optical flow decides whether RAFT's time and download count
         check_without(request, gates)
         folders = request.match_media()
-        planned_requests.append(with_chosen_flow(replace(request, models=planned), folders, gates))
+        planned_requests.append(with_chosen_flow(replace(request, models=planned), folders))
         request.announce(folders)
     for line in dry_run(planned_requests, options.device, options.dtype or "bfloat16"):
         print_for_people(Text(visible(line)))
