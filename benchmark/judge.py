@@ -144,14 +144,15 @@ def _against_both_baselines(aligned: Aligned, first: Aligned | str, gates: Gates
         return without_first(comparison, first)
     try:
         against_first = apply_rules(first, gates_for_first_baseline(gates, first.results))
-        return with_first(comparison, against_first, gates.is_early)
+        return with_first(comparison, against_first, gates.is_last)
     except UserError as error:
         return without_first(comparison, str(error))
 
 
 def for_round(gates: Gates, round: Round) -> Gates:
-    """Return the gates for one round of --until-decided, which may use only its share of the error rates."""
-    return replace(gates, level=1 - round.error_share * (1 - gates.level), is_early=round.is_early)
+    """Return the gates for one round, which may use only its share of the error rates."""
+    level = 1 - round.error_share * (1 - gates.level)
+    return replace(gates, level=level, is_early=round.is_early, is_last=round.is_last)
 
 
 def _caveats_on_gates(comparison: Comparison, gates: Gates) -> Iterator[Caveat]:
@@ -173,7 +174,7 @@ def _judged_both_ways(
     code = code_in(aligned.results.student, name)  # None for pdmd's own metrics
     if code is None or code.states_direction or not outcome.losses:
         return outcome
-    swapped = {values.metric: replace(values, base=values.student, student=values.base) for values in aligned.values}
+    swapped = {values.metric: values.swapped for values in aligned.values}
     swapped_outcomes = decide(gates, {name: swapped[name]}, {})
     status = next(other.status for other in swapped_outcomes if other.metric == name)
     swapped_is_worse = WORST_FIRST.index(status) < WORST_FIRST.index(outcome.status)

@@ -98,12 +98,11 @@ def make_results(request: Request, folders: Sequence[SampleFolder], gates: Gates
     """Generate the samples of the request's models, and score them and the `folders` of other tools' samples. Return
     the path of each result.json.
 
-    Usually all work is one round. With --until-decided, each round adds prompts until the `gates` give a verdict. The
-    gates may also ask for networks.
+    The work may take several rounds, each of which adds prompts or seeds, until the `gates` give a verdict. The gates
+    may also ask for networks.
     """
     with started(request, folders, gates) as session:
-        rounds = rounds_until_decided(session, gates) if request.until_decided else [session.all_work]
-        for work in rounds:
+        for work in rounds_until_decided(session, gates):
             with session.progress_bars() as bars:
                 session.generate(work, bars)  # calls generate.py for each model
                 for folder, bar in session.folders_to_score(work, bars):

@@ -1,7 +1,7 @@
 """Confidence intervals and statistical tests over prompts, as pure functions on top of scipy.special.
 
-The unit of observation is always the prompt, never a pair of frames or seeds. reports/gates says how often each
-interval and test is right.
+The unit of observation is the prompt, except that `subset_interval` can also take halves of each prompt's seeds.
+reports/gates says how often each interval and test is right.
 """
 
 from __future__ import annotations
@@ -80,24 +80,34 @@ def subset_interval(amounts: np.ndarray, weights: np.ndarray, tails: tuple[float
     ends (Hartigan, JASA 64:1303, 1969). The interval holds the values that a sign-flip test would not reject, so it is
     exact if the prompts scatter symmetrically.
 
+    Arrays of shape (n, 2) have a number for each half of a prompt's seeds. Each subset then takes one half of every
+    prompt (McCarthy, Rev. Int. Statist. Inst. 37:239, 1969). The interval is that of the ratio on these very prompts,
+    for which only the seeds are uncertain.
+
     The lower end of Student's interval can fall when one prompt's amount rises, because the spread rises too. The ends
     of this interval never do.
     """
     power = int(np.clip(math.ceil(math.log2(SUBSETS_IN_A_TAIL / min(tails))), SUBSET_POWER, MAX_SUBSET_POWER))
-    sums = _subset_sums(np.stack([_checked(amounts), _checked(weights)], axis=1), power)
-    is_counted = (amounts != 0) | (weights != 0)
+    terms = np.stack([_checked(amounts), _checked(weights)], axis=-1)
+    is_over_seeds = amounts.ndim == 2
+    if is_over_seeds:  # start from all first halves, and give a subset of the prompts their second half instead
+        sums = terms[:, 0].sum(axis=0) + _subset_sums(terms[:, 1] - terms[:, 0], power)
+    else:
+        sums = _subset_sums(terms, power)
     with np.errstate(divide="ignore", invalid="ignore"):
         subset_ratios = sums[:, 0] / sums[:, 1]
-        prompt_ratios = amounts[is_counted] / weights[is_counted]
-    low, low_factor = _quantile(subset_ratios, prompt_ratios, tails[0])
-    negated_high, high_factor = _quantile(-subset_ratios, -prompt_ratios, tails[1])
+        prompt_ratios = (amounts / weights).reshape(len(terms), -1)  # NaN for what does not count
+    prompt_ratios = prompt_ratios[~np.isnan(prompt_ratios).all(axis=1)]
+    low, low_factor = _quantile(subset_ratios, np.nanmin(prompt_ratios, axis=1), tails[0])
+    negated_high, high_factor = _quantile(-subset_ratios, -np.nanmax(prompt_ratios, axis=1), tails[1])
     high = -negated_high
     # Usually both factors are 1, and the next two lines change nothing. With very few prompts, a factor below 1 widens
     # the interval. At 0.5, a lower end of 0.2 becomes 0.1, an upper end of 0.2 becomes 0.4, and an upper end of
     # -0.2 becomes -0.1. A negative lower end stays, since it proves no loss anyway.
     low = min(low, low * low_factor)
     high = max(high / high_factor, high * high_factor)
-    return Interval(low, high, 1 - sum(tails), "from subsets of the prompts")
+    method = "from halves of each prompt's seeds" if is_over_seeds else "from subsets of the prompts"
+    return Interval(low, high, 1 - sum(tails), method)
 
 
 def _subset_sums(terms: np.ndarray, power: int) -> np.ndarray:

@@ -62,6 +62,11 @@ class Suite:
 
         return any(map(compares_seeds, self.metrics))
 
+    @property
+    def has_chosen_seeds(self) -> bool:
+        """Whether `with_seeds` has set the number of seeds, as --seeds does."""
+        return bool(self.seed_stride)
+
     def seeds_of(self, prompt: Prompt) -> tuple[int, ...]:
         """The seeds of one prompt's samples. No two prompts share a seed, so a confidence interval over prompts also
         covers the variation that comes from the noise.

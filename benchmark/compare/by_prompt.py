@@ -82,7 +82,7 @@ def compare_sides(
         # A margin means that the user wants a gate on this metric, so say if it was not even measured.
         if metric.spec.margin and metric.name not in measured:
             comparison = comparison.with_caveats(Caveat(f"{metric.name} was not judged", "it is for another suite"))
-    if comparison.is_unfinished:
+    if comparison.is_unfinished and aligned.results.student.result.stopped_early:
         raise UserError(
             f"{student} stopped after {comparison.round}, which do not decide this comparison; continue it with "
             "pdmd bench --until-decided, and give both commands the same base and --gates"

@@ -24,7 +24,7 @@ from pdmd.prompt_files.prompt_set import Prompt, PromptSet, first_frames_record,
 from pdmd.teachers.sources.model_files import pin_record
 from pdmd.teachers.sources.model_source import FUNCTION
 
-from ..samples.rounds import PLANNED
+from ..samples.rounds import PLANNED, PLANNED_SEEDS
 from ..suites import ONLY_SAMPLES, SEED_BLOCK, Suite
 from .earlier import RECORD, SCHEDULE
 
@@ -41,10 +41,10 @@ DEFAULT_COMPUTE = {"device": "cpu", "dtype": "float32"}
 class Generation:
     """Everything that determines the samples of one model. There is a sample for each prompt and each of its seeds.
 
-    suite      the kind of benchmark, such as motion or diversity. It fixes the seeds and the number of frames
-    codec      how clips are encoded
-    round_ids  with --until-decided, which samples in rounds until the verdict is clear: the ids of the prompts of all
-               rounds so far. None if all prompts are sampled at once
+    suite          the kind of benchmark, such as motion or diversity. It fixes the seeds and the number of frames
+    codec          how clips are encoded
+    round_ids      with --until-decided, the ids of the prompts of all rounds so far; None if all are sampled at once
+    planned_seeds  if rounds add seeds, the number that the last round would have; otherwise 0
     """
 
     suite: Suite
@@ -53,6 +53,7 @@ class Generation:
     batch_size: int = BATCH_SIZE
     codec: Codec = CODEC
     round_ids: frozenset[str] | None = None
+    planned_seeds: int = 0
 
     @property
     def abilities(self) -> Abilities:
@@ -67,8 +68,7 @@ class Generation:
         samples = []
         for prompt in self.prompts.prompts:
             samples += [(prompt, seed) for seed in self.suite.seeds_of(prompt)]
-        has_chosen_seed_count = bool(self.suite.seed_stride)  # --seeds sets the stride, through `Suite.with_seeds`
-        if not has_chosen_seed_count:
+        if not self.suite.has_chosen_seeds:
             return samples
         # The further seeds repeat the suite's own seeds, each time SEED_BLOCK higher. Sort by the number of the repeat.
         return sorted(samples, key=lambda sample: sample[1] // SEED_BLOCK)
@@ -121,6 +121,8 @@ class Generation:
             record[ONLY_SAMPLES] = True
         if self.round_ids is not None:
             record["prompts"] |= {"n": len(self.round_ids), PLANNED: len(self.prompts.prompts)}
+        if self.planned_seeds:
+            record["suite"][PLANNED_SEEDS] = self.planned_seeds
         record |= first_frames_record(self.prompts)
         if abilities.states_noise_order:
             record["noise"] = abilities.model.noise_order

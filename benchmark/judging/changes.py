@@ -156,7 +156,8 @@ def _share_of_base(values: PairedValues, losses: Sequence[Loss], tails: tuple[fl
         return None
     share = float(values.student.mean() / values.base.mean())
     intervals = {loss.basis: loss.interval for loss in losses}
-    loss = intervals.get(Basis.MEAN) or RatioOfMeans(values.base, values.student).interval(tails)
+    judged = values.judged
+    loss = intervals.get(Basis.MEAN) or RatioOfMeans(judged.base, judged.student, halves=judged.halves).interval(tails)
     return ShareOfBase(share, min(share, 1 - loss.high), max(share, 1 - loss.low))
 
 

@@ -23,9 +23,9 @@ from ..samples.rounds import Round
 from ..samples.speed import Speedup
 from ..stats import Interval, PValue
 from .align.aligned_results import AlignedResults
-from .checks import FAILED, NOT_MEASURED, UNDECIDED, Caveat, CheckedResult, worst
+from .checks import FAILED, NOT_MEASURED, UNDECIDED, Caveat, CheckedResult
 from .distributions import Coverage
-from .evidence import ArtefactCount, Basis, Check, Count, NotJudged, Outcome, SpeedGate
+from .evidence import ArtefactCount, Basis, Check, Count, MeasuredGate, NotJudged, Outcome, SpeedGate
 from .votes import Preference
 
 SCHEMA_VERSION = 1
@@ -133,14 +133,18 @@ class Comparison(CheckedResult[Check]):
 
     @property
     def round(self) -> Round | None:
-        """The round after which the student is judged; None unless it was sampled with --until-decided."""
+        """The round after which the student is judged; None unless it was sampled in rounds."""
         return self.results.student.result.round
 
     @property
     def is_unfinished(self) -> bool:
-        """Whether the student needs another round."""
-        statuses = [check.status for check in self.checks if check.decides and check.gains_from_more_prompts]
-        return worst(statuses) == UNDECIDED and self.results.student.result.stopped_early
+        """Whether the student needs another round. It only gets more seeds if these could settle every doubt."""
+        if self.round is None or self.round.is_last or self.verdict != UNDECIDED:
+            return False
+        doubts = [check for check in self.checks if check.blocks_pass]
+        if self.round.is_early:
+            return any(check.gains_from_more_prompts for check in doubts)
+        return all(isinstance(check.evidence, MeasuredGate | ArtefactCount) for check in doubts)
 
     @property
     def not_judged(self) -> list[Check]:
@@ -194,12 +198,17 @@ class Comparison(CheckedResult[Check]):
 
     @property
     def prompts_needed(self) -> int:
-        """How many prompts will probably decide the verdict; 0 if that is not known.
+        """How many prompts will probably decide the verdict; 0 if that is not known."""
+        return (self.deciding_gate.needed or 0) if self.deciding_gate else 0
+
+    @property
+    def deciding_gate(self) -> Outcome | None:
+        """The undecided gate on which it depends how many samples the verdict needs, if any has an estimate.
 
         Each undecided gate estimates the prompts `needed` to decide it. Suppose that two gates need 20 and 50. To pass,
-        both have to be decided, so the answer is 50. But one gate is enough to fail. So if the first gate looks like
-        failing, the answer is 20. A gate looks like failing if its estimated loss exceeds the margin, and its interval
-        shows some loss.
+        both have to be decided, so the second gate counts. But one gate is enough to fail. So if the first gate looks
+        like failing, it counts instead. A gate looks like failing if its estimated loss exceeds the margin, and its
+        interval shows some loss.
         """
         to_fail, to_pass = [], []
         for outcome in self.undecided:
@@ -207,9 +216,10 @@ class Comparison(CheckedResult[Check]):
                 continue
             shows_some_loss = outcome.bound is not None and outcome.bound > 0  # the interval's end that the gate tests
             if outcome.losses[0].loss > outcome.margin and shows_some_loss:
-                to_fail.append(outcome.needed)
-            to_pass.append(outcome.needed)
-        return min(to_fail) if to_fail else max(to_pass, default=0)
+                to_fail.append(outcome)
+            to_pass.append(outcome)
+        needed = attrgetter("needed")
+        return min(to_fail, key=needed) if to_fail else max(to_pass, key=needed, default=None)
 
 
 def as_change(loss: float, direction: str) -> float:

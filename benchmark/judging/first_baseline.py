@@ -22,11 +22,11 @@ from .gates import may_fail_later
 WITHOUT_FIRST_BASELINE = Caveat("the losses since the first baseline were not judged", "it cannot be compared")
 
 
-def with_first(comparison: Comparison, against_first: Comparison, is_early: bool) -> Comparison:
-    """Return the comparison with the checks against the first baseline added. `is_early` is true if more rounds of
-    --until-decided can follow."""
+def with_first(comparison: Comparison, against_first: Comparison, is_last: bool) -> Comparison:
+    """Return the comparison with the checks against the first baseline added. `is_last` is false if more rounds can
+    follow."""
     # The current baseline's files have already been judged against the first baseline with all prompts.
-    awaits_more_prompts = is_early and not comparison.same_files
+    awaits_more_prompts = not (is_last or comparison.same_files)
     checks = list(comparison.checks)
     for check in against_first.checks:
         decides = check.decides and _decides(check, against_first, awaits_more_prompts)

@@ -106,7 +106,7 @@ class Gate:
 
 @dataclass(frozen=True)
 class Gates:
-    """The content of a gates file, and two fields that judge.py sets: `alpha_share` and `is_early`.
+    """The content of a gates file, and the fields that judge.py sets: `alpha_share`, `is_early` and `is_last`.
 
     source           where the gates come from, for messages
     level            the confidence of all gates together, so 1 - level is the rate of false alarms. The counts of
@@ -119,7 +119,8 @@ class Gates:
     is_default       whether these are the gates that come with pdmd, or extend them
     pair_limits      the limits for each pair of samples under --same-seed, by metric
     has_suite_gates  False if the file has nothing but `pair_limits`
-    is_early         whether more rounds of --until-decided can follow
+    is_early         whether this is an early round of --until-decided, which has only some of the prompts
+    is_last          False if a round with more prompts or seeds can follow
     content          what a user's file says, as parsed TOML; empty for the default gates
     """
 
@@ -135,6 +136,7 @@ class Gates:
     pair_limits: Mapping[str, float] = field(default_factory=dict, hash=False)
     has_suite_gates: bool = True
     is_early: bool = False
+    is_last: bool = True
     content: Mapping[str, Any] = field(default_factory=dict, compare=False)
 
     @property

@@ -7,8 +7,8 @@ passes. With 25 to 40 % it fails, and with 10 to 30 % it is undecided. There are
 - An ordinary gate is "not-worse". A "non-inferior" gate is stricter: it fails where the ordinary gate is undecided.
 - A secondary metric only backs up the main ones. Its undecided gate is ignored if it shows no loss.
 
-A pass or a failure in an early round ends the benchmark. So an early round applies the last two refinements with more
-caution, and leaves more gates undecided.
+A pass or a failure in any round ends the benchmark. So all rounds but the last apply the last two refinements with more
+caution, and leave more gates undecided.
 """
 
 from __future__ import annotations
@@ -43,7 +43,8 @@ def decide(
     # The lower end of any not-worse interval can fail the student, so these ends split the rate of false alarms: at a
     # level of 0.95, five intervals get 1 % each (Bonferroni). A pass needs all upper ends within their margins, so each
     # upper end may use the whole 5 % (intersection-union).
-    interval_count = sum(len(scales_of(paired[gate.metric])) for gate in measured if gate.require == NOT_WORSE)
+    not_worse = [paired[gate.metric].judged for gate in measured if gate.require == NOT_WORSE]
+    interval_count = sum(len(scales_of(values)) for values in not_worse)
     alpha = 1 - gates.level
     tails = gates.alpha_share * alpha / max(1, interval_count), alpha
 
@@ -55,22 +56,22 @@ def decide(
             reason = "not both results have it"
             outcomes.append(UnmeasuredGate(gate.metric, gate.margin, gate.require, NOT_MEASURED, reason))
         else:
-            outcome = decide_gate(gate, paired[gate.metric], tails, gates.is_early)
-            may_be_ignored = has_primary and not (gates.is_early and may_fail_later(outcome))
+            outcome = decide_gate(gate, paired[gate.metric], tails, gates.is_last)
+            may_be_ignored = has_primary and (gates.is_last or not may_fail_later(outcome))
             if may_be_ignored and is_secondary_without_loss(outcome, paired[gate.metric]):
                 outcome = replace(outcome, decides=False, needed=None)
             outcomes.append(outcome)
     return tuple(outcomes)
 
 
-def decide_gate(gate: Gate, paired: PairedValues, tails: tuple[float, float], is_early: bool) -> MeasuredGate:
+def decide_gate(gate: Gate, paired: PairedValues, tails: tuple[float, float], is_last: bool) -> MeasuredGate:
     """Return the outcome of one gate. `tails` are the chances that a true loss lies below and above its interval."""
     margin = margin_of(gate, paired)
     losses = [replace(loss, status=status_of(loss.interval, margin)) for loss in losses_of(paired, tails)]
     losses.sort(key=lambda loss: (WORST_FIRST.index(loss.status), -loss.loss))
     worst = losses[0]
     status, reason = worst.status, REASONS[worst.status]
-    if gate.require == NON_INFERIOR and status == UNDECIDED and not is_early:
+    if gate.require == NON_INFERIOR and status == UNDECIDED and is_last:
         status, reason = FAILED, "the loss is not shown to be below the margin"
     if worst.interval is None:
         reason = f"fewer than {MIN_PROMPTS} prompts"
@@ -102,9 +103,10 @@ def status_of(interval: Interval | None, margin: float) -> str:
 def scales_of(paired: PairedValues) -> dict[Basis, Difference]:
     """Return a metric's values on each basis on which its loss is measured."""
     if paired.is_flow and paired.base_moves:
-        return {Basis.MEAN: RatioOfMeans(paired.base, paired.student, paired.is_visible), Basis.TYPICAL: paired.losses}
+        mean = RatioOfMeans(paired.base, paired.student, paired.is_visible, paired.halves)
+        return {Basis.MEAN: mean, Basis.TYPICAL: paired.losses}
     if paired.metric == SHARPNESS and paired.contrast_gain is not None:  # sharpness grows with the contrast squared
-        at_equal_contrast = paired.scale(paired.base, paired.student / paired.contrast_gain**2)
+        at_equal_contrast = paired.scale(paired.base, paired.student / paired.contrast_gain**2, halves=paired.halves)
         return {Basis.PLAIN: paired.losses, Basis.AT_EQUAL_CONTRAST: at_equal_contrast}
     return {Basis.PLAIN: paired.losses}
 
@@ -112,7 +114,7 @@ def scales_of(paired: PairedValues) -> dict[Basis, Difference]:
 def losses_of(paired: PairedValues, tails: tuple[float, float]) -> list[Loss]:
     """Return a metric's loss on each basis, still without a status."""
     losses = []
-    for basis, scale in scales_of(paired).items():
+    for basis, scale in scales_of(paired.judged).items():
         loss = Loss(basis, scale.n, *scale.averages(paired.direction), scale.loss, None)
         if paired.same_files:
             loss = replace(loss, loss=0.0, interval=Interval(0.0, 0.0, 1 - sum(tails), "none: the files are the same"))
@@ -131,6 +133,7 @@ def with_sensitivity(outcome: MeasuredGate, paired: PairedValues, tails: tuple[f
     if outcome.require == NON_INFERIOR:
         p, unchanged = sensitivity.p_against_beyond_margin, sensitivity.chance_that_unchanged_passes
         return replace(outcome, bound=worst.interval.high, level=1 - tails[1], adjusted=p, unchanged=unchanged)
+    needed = sensitivity.prompts_needed(len(paired.base), is_over_seeds=paired.clips is not None)
     return replace(
         outcome,
         bound=worst.interval.low,
@@ -138,12 +141,12 @@ def with_sensitivity(outcome: MeasuredGate, paired: PairedValues, tails: tuple[f
         adjusted=sensitivity.p_against_within_margin,
         detectable=sensitivity.detectable_loss,
         power=sensitivity.power,
-        needed=sensitivity.prompts_needed(len(paired.base)) if outcome.status == UNDECIDED else None,
+        needed=needed if outcome.status == UNDECIDED else None,
     )
 
 
 def may_fail_later(outcome: Outcome) -> bool:
-    """Return whether a gate that an early round leaves undecided has a real chance to fail with more prompts."""
+    """Return whether a gate that a round leaves undecided has a real chance to fail with more samples."""
     return outcome.require == NON_INFERIOR or any(loss.loss > outcome.margin / 2 for loss in outcome.losses)
 
 

@@ -5,6 +5,9 @@ on the metric's scale, from which a gate reads `loss` and `interval(...)`.
 
 A scale (`Difference` and its subclasses) averages each prompt's "drop", and converts that average into the loss that
 users see. On the scale `Ratio`, for example, a fall from 10 to 8 is the drop log(10 / 8), and the loss 0.2.
+
+An interval is usually over prompts. If a large suite of motion has several seeds, the interval is over seeds instead.
+The values that are judged are then those of single clips, and `Halves` says which clips share a prompt.
 """
 
 from __future__ import annotations
@@ -35,6 +38,28 @@ MAX_GAIN = 1e6  # as a factor: keeps the intervals of very uneven prompts finite
 
 
 @dataclass(frozen=True)
+class Halves:
+    """Divides each prompt's `seeds` into two halves. With an odd number, the first half has one seed more.
+
+    For each pair of clips (n,), `prompts` has the index of its prompt, and `places` that of its seed in that prompt.
+    """
+
+    prompts: np.ndarray
+    places: np.ndarray
+    seeds: int
+
+    def means(self, values: np.ndarray) -> np.ndarray:
+        """Return the mean of the clips' `values` (n,) in each half, (prompts, 2). An absent clip counts as 0."""
+        sums = np.zeros((self.prompts.max() + 1, 2))
+        np.add.at(sums, (self.prompts, self.places % 2), values)
+        return sums / np.bincount(np.arange(self.seeds) % 2)
+
+    def of_prompt(self, values: np.ndarray) -> np.ndarray:
+        """Return for each clip the mean of the `values` (n,) of all its prompt's clips."""
+        return np.bincount(self.prompts, values)[self.prompts] / np.bincount(self.prompts)[self.prompts]
+
+
+@dataclass(frozen=True)
 class PairedValues:
     """A metric's values in the base and the student, float64 (n,), for the prompts `ids` that have a value in both.
 
@@ -51,6 +76,8 @@ class PairedValues:
     user_spec            the description that the results record for a user's metric (--metric)
     corrections          what each rule has done to the stored values, in order
     measured_means       for a metric of motion: both sides' means before the corrections that depend on the other side
+    clips                if the metric is judged over seeds: its values for each pair of clips, in place of each prompt
+    halves               only in those `clips`: the prompt and the seed of each pair
     """
 
     metric: str
@@ -71,6 +98,18 @@ class PairedValues:
     user_spec: MetricSpec | None = None
     corrections: tuple[Correction, ...] = ()
     measured_means: tuple[float, float] | None = None
+    clips: PairedValues | None = None
+    halves: Halves | None = None
+
+    @property
+    def judged(self) -> PairedValues:
+        """The values from which the loss and its interval are computed."""
+        return self.clips or self
+
+    @property
+    def swapped(self) -> PairedValues:
+        """The values with the base and the student swapped."""
+        return replace(self, base=self.student, student=self.base, clips=self.clips.swapped if self.clips else None)
 
     @property
     def is_secondary(self) -> bool:
@@ -101,6 +140,8 @@ class PairedValues:
     @cached_property
     def scale(self) -> type[Difference]:
         scale = scale_of(self.metric, self.base, self.student, self.scale_name)
+        if scale is Share and self.halves:  # Newcombe's interval is over prompts
+            return MeanShare
         return RisingRatio if issubclass(scale, Ratio) and self.direction == "lower" else scale
 
     @cached_property
@@ -113,19 +154,26 @@ class PairedValues:
             # flows are raised to a floor: the least visible flow, or VISIBLE_SHARE of the larger flow if that is more.
             # A fall from 5 to 0.0001 pixels a frame then counts as a fall from 5 to 0.5.
             floor = np.maximum(self._least_visible_flow, VISIBLE_SHARE * np.maximum(base, student))
+            if self.halves:  # a clip also looks still beside its prompt's other clips
+                floor = np.maximum(floor, VISIBLE_SHARE * self.halves.of_prompt(base))
             if self.has_floor:
                 base, student = np.maximum(base, floor), np.maximum(student, floor)
             # Prompts that stand still in both models are left out. If the base never moves, all prompts count.
             counted = self.is_visible if self.base_moves else None
-            return self.scale(base, student, counted)
+            return self.scale(base, student, counted, self.halves)
         if self.direction == "higher":
-            return self.scale(base, student)
-        return self.scale(student, base)
+            return self.scale(base, student, halves=self.halves)
+        return self.scale(student, base, halves=self.halves)
 
     @cached_property
     def is_visible(self) -> np.ndarray:
-        """For optical flow: which prompts move visibly in at least one model, bool (n,)."""
-        return (np.maximum(self.base, self.student) > self._least_visible_flow) & ~self._is_among(self.nearly_still)
+        """For optical flow: which prompts move visibly in at least one model, bool (n,).
+
+        A prompt with several seeds moves if any of its clips does. All its clips then count, so that it has the same
+        weight as any other prompt.
+        """
+        moves = (np.maximum(self.base, self.student) > self._least_visible_flow) & ~self._is_among(self.nearly_still)
+        return self.halves.of_prompt(moves) > 0 if self.halves else moves
 
     @property
     def base_moves(self) -> bool:
@@ -162,18 +210,21 @@ class Difference:
 
     Both are float64 (n,), with one value per prompt. If higher values are better, `first` is the base and `second` the
     student. Otherwise they are swapped, so that a positive drop is always a loss. `counted`, bool (n,), selects the
-    prompts that count; by default all do.
+    prompts that count; by default all do. With `halves`, the values belong to single clips instead of prompts.
     """
 
     name = "difference"
 
-    def __init__(self, first: np.ndarray, second: np.ndarray, counted: np.ndarray | None = None) -> None:
-        self.first, self.second = first, second
+    def __init__(
+        self, first: np.ndarray, second: np.ndarray, counted: np.ndarray | None = None, halves: Halves | None = None
+    ) -> None:
+        self.first, self.second, self.halves = first, second, halves
         self.counted = np.ones(len(first), bool) if counted is None else counted
 
     @property
     def n(self) -> int:
-        return int(self.counted.sum())
+        """The number of prompts that count."""
+        return len(np.unique(self.halves.prompts[self.counted])) if self.halves else int(self.counted.sum())
 
     @cached_property
     def drops(self) -> np.ndarray:
@@ -204,8 +255,20 @@ class Difference:
 
     def interval(self, tails: tuple[float, float]) -> Interval:
         """Return the interval of `loss`. `tails` are the chances that the true loss lies below and above it."""
-        bounds = stats.subset_interval(self.drops * self.counted, self.weights * self.counted, tails)
+        drops, weights = self.drops * self.counted, self.weights * self.counted
+        if self.halves:
+            drops, weights = self.halves.means(drops), self.halves.means(weights)
+        bounds = stats.subset_interval(drops, weights, tails)
         return Interval(self.as_loss(bounds.low), self.as_loss(bounds.high), bounds.level, bounds.method)
+
+    @property
+    def share_between_seeds(self) -> float:
+        """The share of the variance over prompts that comes from the seeds. It needs `halves`."""
+        assert self.halves
+        drop = self.drops[self.counted].sum() / self.weights[self.counted].sum()
+        first, second = self.halves.means((self.drops - drop * self.weights) * self.counted).T
+        between_seeds, total = ((first - second) ** 2).sum(), ((first + second) ** 2).sum()
+        return float(between_seeds / total) if between_seeds < total else 1.0
 
     def p_value(self) -> PValue:
         """Return the p-value of "no difference"."""

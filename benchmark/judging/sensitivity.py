@@ -71,18 +71,25 @@ class Sensitivity:
         z_of_margin = self._on_normal_scale(self.margin) / self._upper_standard_error
         return float(normal_cdf(z_of_margin - _critical_z(self.upper_tail)))
 
-    def prompts_needed(self, prompt_count: int) -> int:
+    def prompts_needed(self, prompt_count: int, is_over_seeds: bool = False) -> int:
         """Return about how many prompts would decide the gate with the probability ADVISED_POWER.
 
         The answer is at least twice the present `prompt_count`. A loss that is very close to the margin would need
         endless prompts, so it counts as half a margin away.
+
+        An interval over seeds is narrow enough to show that a loss really is that close. The estimate is then taken as
+        it is, and the probability is POWER.
         """
         if self._loss_minus_margin > 0:  # the gate is heading for a failure, which the lower end decides
             standard_error, tail = self._lower_standard_error, self.lower_tail
         else:
             standard_error, tail = self._upper_standard_error, self.upper_tail
-        distance = max(abs(self._loss_minus_margin), self._on_normal_scale(self.margin) / 2)
-        growth = (standard_error * (normal_quantile(ADVISED_POWER) + _critical_z(tail)) / distance) ** 2
+        if is_over_seeds:
+            least_distance, power = ROUNDING, POWER
+        else:
+            least_distance, power = self._on_normal_scale(self.margin) / 2, ADVISED_POWER
+        distance = max(abs(self._loss_minus_margin), least_distance)
+        growth = (standard_error * (normal_quantile(power) + _critical_z(tail)) / distance) ** 2
         return math.ceil(prompt_count * max(2.0, growth))
 
     @property

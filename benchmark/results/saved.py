@@ -216,6 +216,13 @@ class SavedResult:
         result = replace(self.result, expected=len(ids))
         return replace(self, result=result, items=items, prompts=prompts, stored=self.stored or self)
 
+    def with_first_seeds(self, count: int) -> SavedResult:
+        """Return this result with only the first `count` samples of each prompt. Its means stay those of all."""
+        kept = set[Key]()
+        for rows in self.by_prompt.values():
+            kept.update(map(key_of, rows[:count]))
+        return replace(self, items=[row for row in self.items if key_of(row) in kept], stored=self.stored or self)
+
     def rows(self, metric: str) -> Sequence[Mapping[str, str]]:
         """Return the rows that hold a metric: those of prompts.csv if it has the column, or else those of items.csv."""
         stored_prompts = (self.stored or self).prompts

@@ -15,7 +15,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Mapping
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
@@ -93,9 +93,15 @@ class Result:
 
     @property
     def round(self) -> Round | None:
-        """The last round of --until-decided that the result includes; None if it was not sampled in rounds."""
-        planned = self.made.prompts.planned
-        return Round(self.expected, planned) if isinstance(planned, int) else None
+        """The last round that the result includes; None if it was not sampled in rounds."""
+        suite, planned = self.made.suite, self.made.prompts.planned
+        if isinstance(planned, int):
+            round = Round(self.expected, planned)
+        else:
+            round = Round(self.expected, self.expected, until_decided=False)
+        if isinstance(suite.planned_seeds, int):
+            return replace(round, seeds=len(suite.seeds), planned_seeds=suite.planned_seeds)
+        return round if round.until_decided else None
 
     @property
     def stopped_early(self) -> bool:

@@ -1,8 +1,8 @@
 """Has the models of a benchmark run make their samples, one model after the other. session.py calls `Models.generate`.
 
-Usually each model makes all its samples at once. With --until-decided it makes them in rounds, such as first 16 prompts
-and then 32, so `Models` remembers how far each model has got. `rounds` maps the name of each model to sample to its
-Round, which says how many prompts it must have by the end. In place of a Round, None means all prompts.
+A model may make its samples in rounds, such as first one seed and then two, so `Models` remembers how far each model
+has got. `rounds` maps the name of each model to sample to its Round, which says how many prompts and seeds it must have
+by the end. In place of a Round, None means all samples at once.
 
 In a distributed run, every process ("rank") makes the same calls, and generates its share of the samples.
 """
@@ -56,7 +56,10 @@ class Models:
         for name in self._names_to_sample(rounds):
             generation = self.generations[name]
             round = rounds[name]
-            if round:
+            if round and round.seeds:
+                suite = request.suite.with_seeds(round.seeds)
+                generation = replace(generation, suite=suite, planned_seeds=round.planned_seeds)
+            if round and round.until_decided:
                 ids = ids_in(round, generation.prompts, request.suite, request.batch_size)
                 generation = replace(generation, round_ids=ids)
             timing = self.timings.setdefault(name, EarlierRounds())
@@ -94,19 +97,14 @@ class Models:
         folder = read_media(self.request.out / name, self.request.suite.name)
         return replace(folder, speed=self.speeds[name], inputs=inputs)
 
-    def sampled_prompt_count(self, name: str) -> int:
-        """Return how many prompts of a model's stored result still have the files of all their seeds; 0 if there is no
+    def sampled_seeds(self, name: str) -> list[int]:
+        """Return how many samples of each prompt in a model's stored result still have their files; [] if there is no
         readable result."""
         try:
             saved = read_saved(self.request.out / name)
-            count = 0
-            for rows in saved.by_prompt.values():
-                has_all_seeds = len(rows) >= len(self.request.suite.seeds)
-                if has_all_seeds and all(saved.file_of(row).is_file() for row in rows):
-                    count += 1
-            return count
+            return [sum(saved.file_of(row).is_file() for row in rows) for rows in saved.by_prompt.values()]
         except UserError:
-            return 0
+            return []
 
 
 def _generate_model(

@@ -168,6 +168,22 @@ class Request:
         return self.out / self.base / "result.json" if self.base else None
 
     @property
+    def default_base(self) -> str:
+        """The name of the base if none is named, which is usually the table's first row.
+
+        If that row is a student, the base is the first teacher that is not undistilled, if the models include one.
+        """
+        begins_with_media = (self.media_first and self.media) or not self.models
+        if begins_with_media:
+            return self.media_names[0]
+        first = self.models[0]
+        if first.identity.get("kind") == "student":
+            for model in self.models:
+                if model.identity.get("kind") == "teacher" and not model.identity.get("untrained"):
+                    return model.name
+        return first.name
+
+    @property
     def dis(self) -> str | None:
         """The version of DIS that was chosen in place of RAFT, if any."""
         return None if self.flow == RAFT else self.flow

@@ -8,7 +8,7 @@ run.py uses it like this:
             with session.scoring(folder, bar) as (scorer, progress):
                 ...                                       # scores the folder, and writes its result
 
-An ordinary run does all its work in one such round. With --until-decided, each round adds prompts.
+A run may take several such rounds, each of which adds prompts or seeds (until_decided.py).
 
 The GPU: the models and the metrics' networks may not fit on it together, so they take turns. `generate` unloads the
 networks, and `folders_to_score` unloads the models.
@@ -95,8 +95,8 @@ def started(request: Request, matched: Sequence[SampleFolder], gates: Gates | No
 class Work:
     """What one round does.
 
-    models   the models to sample and score, by name. Each maps to its Round, which says how many prompts it must have
-             by the end. None means all prompts: the model is not sampled in rounds
+    models   the models to sample and score, by name. Each maps to its Round, which says how many prompts and seeds
+             it must have by the end. None means all samples: the model is not sampled in rounds
     folders  the folders of media, which are only scored
     """
 
@@ -182,7 +182,7 @@ class Session:
 
     @property
     def all_work(self) -> Work:
-        """The single round of an ordinary run: all models with all their prompts, and all folders."""
+        """The work of a run without rounds: all models with all their prompts, and all folders."""
         return Work(dict.fromkeys(self.models.generations), self.folders)
 
     @property
@@ -220,7 +220,7 @@ class Session:
         request = self.request
         if not shares_gpu(request):
             return
-        more_rounds_may_follow = any(round and round.is_early for round in work.models.values())
+        more_rounds_may_follow = any(round and not round.is_last for round in work.models.values())
         if more_rounds_may_follow and (has_free_room(request.device) or not all(map(can_unload, request.models))):
             return
         unload(request.models)
@@ -269,7 +269,7 @@ class Session:
             if round is None or not round.is_early:
                 continue
             is_first_of_student = name != self.request.base and name not in self.results
-            if is_first_of_student and self.models.sampled_prompt_count(name) >= round.planned:
+            if is_first_of_student and sum(map(bool, self.models.sampled_seeds(name))) >= round.planned:
                 replaced = f"has a result of all {round.planned} prompts, which the rounds replace"
                 advice = "to get it back without sampling, repeat the command without --until-decided"
                 warn(f"{self.request.out / name} {replaced}; {advice}")

@@ -1,10 +1,11 @@
-"""Plans the rounds of `pdmd bench --until-decided`, which stops sampling a student once its verdict is clear.
+"""Leads a benchmark through its rounds, which end once the students' verdicts are clear. samples/rounds.py plans them.
 
-Each round samples and scores further prompts, and then judges every student that is still undecided. A student's result
-names its round, so any later comparison applies that round's rule, and gives the same verdict.
+Each round samples and scores further prompts or seeds, and then judges the students. A student's result names its
+round, so any later comparison applies that round's rule, and gives the same verdict.
 
-For example, after the first round of 16 prompts a student that has clearly lost its motion fails, and is sampled no
-further. The others go on to the next round. Here a "student" is any model but the base, against which all are judged.
+By default, all models get more seeds together as long as any student is undecided, so that their figures stay
+comparable. With --until-decided, each student stops by itself. For example, a student that has clearly lost its motion
+fails after the first round of 16 prompts. Here a "student" is any model but the base, against which all are judged.
 run.py loops over `rounds_until_decided`, and does the sampling and scoring that each round asks for.
 """
 
@@ -13,19 +14,22 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
+from pdmd.errors import UserError
 from pdmd.io.console.terminal import log
 from pdmd.io.modes import ordinary_modes
 
-from ..judge import TOO_EARLY, judge
+from ..judge import TOO_EARLY, judge, judge_all
 from ..judging.align.earlier_marks import NetworkOptions
 from ..judging.align.values import align
+from ..judging.base import with_base_first
 from ..judging.comparison import Comparison
 from ..judging.gate_files import Gates
 from ..render.verdict.headline import headline_of
 from ..render.verdict.words import check_title, with_and
 from ..report import write_report
-from ..results.schema import STOPPED, Result, save
-from ..samples.rounds import MIN_PROMPTS_TO_PASS, Round, rounds_of
+from ..results.schema import STOPPED, Result, is_undistilled, load, save
+from ..samples.rounds import MIN_PROMPTS_TO_PASS, SEED_ROUNDS, Round, is_large_motion_suite, rounds_of
+from ..suites import Suite, load_prompts
 from .request import Request
 from .session import Session, Work
 
@@ -38,24 +42,27 @@ def rounds_until_decided(session: Session, gates: Gates | None) -> Iterator[Work
     The models' reports are written after the last round.
     """
     request = session.request
-    base = str(request.base)
-    students = [name for name in session.models.generations if name != request.base]
+    rounds = planned_rounds(request)
+    if not rounds:
+        yield session.all_work
+        return
+    base = str(request.base) if request.base_file else request.default_base
+    students = [name for name in session.models.generations if name != base]
     is_base_sampled = len(students) < len(request.models)
-    prompt_count = max(len(generation.prompts.prompts) for generation in session.models.generations.values())
-    rounds = rounds_of(prompt_count)
-    assert request.base_file
-    _log(request, _plan(rounds, request.base or str(request.base_file.parent)))
+    _log(request, _plan(rounds, str(request.stored_base.parent) if request.stored_base else base))
 
-    prompts_of_base = 0  # how many prompts the base has got so far; it may be ahead of the students
-    for round in rounds:
+    rounds_of_base = 0  # how many rounds the base has got so far; it may be ahead of the students
+    for index, round in enumerate(rounds):
         models = dict.fromkeys(students, round)
-        if is_base_sampled and prompts_of_base < round.prompts:
-            base_has_begun = prompts_of_base > 0
-            models[base] = round if base_has_begun else _first_round_of_base(session, rounds)
-            prompts_of_base = models[base].prompts
-        yield Work(models, session.folders if round is rounds[0] else [])
-        undecided = _judge_students(session, students, gates)
-        students = request.shard.gather(undecided)[0]  # all ranks follow the verdicts of rank 0
+        if is_base_sampled and rounds_of_base <= index:
+            models[base] = round if index else _first_round_of_base(session, base, rounds)
+            rounds_of_base = rounds.index(models[base]) + 1
+        yield Work(models, [] if index else session.folders)
+        if request.shard.rank == 0 and request.until_decided:
+            students = _undecided_students(session, students, gates)
+        elif request.shard.rank == 0 and (round.is_last or not _needs_more_seeds(session, gates)):
+            students = []
+        students = request.shard.gather(students)[0]  # all ranks follow the verdicts of rank 0
         if not students:
             break
     if request.shard.rank == 0 and request.reports:
@@ -64,33 +71,83 @@ def rounds_until_decided(session: Session, gates: Gates | None) -> Iterator[Work
                 write_report(session.results[name], request.out / name)
 
 
-def _first_round_of_base(session: Session, rounds: Sequence[Round]) -> Round:
+def planned_rounds(request: Request) -> list[Round]:
+    """Return the rounds that a request may take, or [] if all its samples are made at once."""
+    prompt_sets = [
+        load_prompts(request.suite, model.domain, request.prompts, request.limit) for model in request.models
+    ]
+    prompt_count = max((len(prompts.prompts) for prompts in prompt_sets), default=0)
+    have_same_prompts = len({prompts.sha256 for prompts in prompt_sets}) == 1
+    may_add_seeds = is_large_motion_suite(request.suite.name, prompt_count) and not request.suite.has_chosen_seeds
+    seeds = _most_seeds(request) if may_add_seeds and have_same_prompts else 1
+    if seeds > 1:
+        return rounds_of(prompt_count, seeds, request.until_decided)
+    return rounds_of(prompt_count) if request.until_decided else []
+
+
+def largest_suite(request: Request) -> Suite:
+    """Return the request's suite with the seeds of its last round."""
+    rounds = planned_rounds(request)
+    return request.suite.with_seeds(rounds[-1].seeds) if rounds and rounds[-1].seeds else request.suite
+
+
+def _most_seeds(request: Request) -> int:
+    """Return how many seeds the students and their base can all have. It is 1 if nothing is judged."""
+    if request.media:  # another tool's samples cannot follow
+        return 1
+    if request.base_file is None or request.base in request.names:
+        return SEED_ROUNDS[-1] if len(request.models) > 1 else 1
+    try:
+        return len(load(request.base_file).made.suite.seeds)
+    except UserError:  # from Python, a base may be named before it is measured
+        return 1
+
+
+def _first_round_of_base(session: Session, name: str, rounds: Sequence[Round]) -> Round:
     """Return the round with which a sampled base starts.
 
-    An earlier run may have measured the base on more prompts than the first round has, and students of that run may
+    An earlier run may have measured the base on more samples than the first round has, and students of that run may
     still be compared with that result. So that the result does not shrink, the base starts with the largest round for
     which it still has all samples.
     """
     request = session.request
-    name = str(request.base)
     if request.media:  # folders from other tools are judged on all prompts, so the base needs them all
         return rounds[-1]
     with session.progress_bars() as bars:
         # Generating sets aside any samples that another model has left in the base's folder, so they are not counted.
         session.generate(Work({name: rounds[0]}), bars)
-    sampled_prompt_count = request.shard.gather(session.models.sampled_prompt_count(name))[0]
+    seed_counts = request.shard.gather(session.models.sampled_seeds(name))[0]
     for round in reversed(rounds):
-        if round.prompts <= sampled_prompt_count:
+        seeds = round.seeds or len(request.suite.seeds)
+        if sum(count >= seeds for count in seed_counts) >= round.prompts:
             return round
     return rounds[0]
 
 
-def _judge_students(session: Session, students: Sequence[str], gates: Gates | None) -> list[str]:
-    """Judge the students, and return those that need another round. The verdict of each other student is saved in its
-    result. Only rank 0 judges; the other ranks return an empty list."""
+def _needs_more_seeds(session: Session, gates: Gates | None) -> bool:
+    """Judge the students as the table of all models will, and return whether more seeds could decide any verdict."""
     request = session.request
-    if request.shard.rank > 0:
-        return []
+    files = session.result_files
+    if request.base_file and request.base_file not in files:
+        files.append(request.base_file)
+    try:
+        with ordinary_modes():
+            results = with_base_first(files, request.base_file)
+            verdicts = judge_all(results, gates, NetworkOptions(request.weights, request.device))
+    except UserError:  # there is no verdict, and the benchmark says why when it comes to the table
+        return False
+    # The undistilled teachers are only there to compare the students with.
+    students = [label for label in verdicts if not is_undistilled(results[label].result)] or list(verdicts)
+    unfinished = [label for label in students if verdicts[label].status and verdicts[label].comparison.is_unfinished]
+    for label in unfinished:
+        _log_undecided(request, label, verdicts[label].comparison)
+    return bool(unfinished)
+
+
+def _undecided_students(session: Session, students: Sequence[str], gates: Gates | None) -> list[str]:
+    """Judge the students of --until-decided, and return those that need another round. The verdict of each other
+    student is saved in its result."""
+    request = session.request
     assert request.base_file
     undecided = []
     for name in students:
@@ -99,7 +156,7 @@ def _judge_students(session: Session, students: Sequence[str], gates: Gates | No
             aligned = align(request.base_file, file, options=NetworkOptions(request.weights, request.device))
             comparison = judge(aligned, gates)
         if comparison.is_unfinished:
-            _log(request, f"{name}: undecided after {comparison.round}: {_open_checks(comparison)}")
+            _log_undecided(request, name, comparison)
             undecided.append(name)
         else:
             _log(request, f"{name}: {headline_of(comparison)}")
@@ -122,20 +179,24 @@ def _with_stop(result: Result, comparison: Comparison) -> Result:
 def _plan(rounds: Sequence[Round], base: str) -> str:
     """Return the line that announces the rounds, such as "judging against baseline after 16 and 21 prompts; a model can
     only pass in the last round"."""
-    plan = f"judging against {base} after {with_and([str(round.prompts) for round in rounds])} prompts"
+    first, last = rounds[0], rounds[-1]
+    sizes = dict.fromkeys(str(round.prompts) for round in rounds)
+    plan = f"judging against {base} after {with_and(list(sizes))} prompts"
+    if last.seeds:
+        seeds = with_and(list(dict.fromkeys(str(round.seeds) for round in rounds)))
+        return f"{plan} with {seeds} seeds: {first.prompts} to {last.prompts * last.seeds:,} clips a model"
     if len(rounds) == 1:
         return f"{plan}, which are too few to stop early"
-    if rounds[-1].prompts <= MIN_PROMPTS_TO_PASS:
+    if last.prompts <= MIN_PROMPTS_TO_PASS:
         return f"{plan}; a model can only pass in the last round"
     return plan
 
 
-def _open_checks(comparison: Comparison) -> str:
-    """Return what keeps a student from passing: checks such as "optical flow, flicker", or that it is too early."""
-    if TOO_EARLY in comparison.checks:
-        return TOO_EARLY.text
-    names = [check_title(check) for check in comparison.checks if check.blocks_pass]
-    return ", ".join(dict.fromkeys(names))
+def _log_undecided(request: Request, name: str, comparison: Comparison) -> None:
+    """Say what keeps a student from passing: checks such as "optical flow, flicker", or that it is too early."""
+    titles = dict.fromkeys(check_title(check) for check in comparison.checks if check.blocks_pass)
+    reason = TOO_EARLY.text if TOO_EARLY in comparison.checks else ", ".join(titles)
+    _log(request, f"{name}: undecided after {comparison.round}: {reason}")
 
 
 def _log(request: Request, line: str) -> None:

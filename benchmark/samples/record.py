@@ -103,6 +103,7 @@ class SuiteRecord(Section):
 
     name: str | None = None
     seeds: Sequence[int] = ()  # a prompt has one sample for each; empty if they are not known
+    planned_seeds: int | None = None  # if seeds were added in rounds, the number that the last round would have
     own_noise: bool | None = None  # whether a seed gives each prompt other noise; None if that is not known
     named: bool = False  # whether the user has asked for the diversity of another tool's samples
 

@@ -1,9 +1,9 @@
-"""Plans the rounds of `pdmd bench --until-decided`: their sizes, their prompts, and their shares of the error rates.
+"""Plans the rounds of `pdmd bench`: their prompts, their seeds, and their shares of the error rates.
 
-With that option, the benchmark samples a few prompts, judges the student against its base, and goes on only if the
-verdict is still open. A suite of 220 prompts has rounds that end after 16, 32, 64, 128 and 220 prompts. Each round's
-verdict is another chance to fail a good model or to pass a bad one. So the rounds split the error rates that a single
-verdict would have.
+After each round, the benchmark judges the student against its base, and goes on only if the verdict is still open. A
+large suite of motion has rounds of 1, 2 and 4 seeds. --until-decided adds rounds before these, which end after 16, 32,
+64 and 128 prompts. Each round's verdict is another chance to fail a good model or to pass a bad one. So the rounds
+split the error rates that a single verdict would have.
 """
 
 from __future__ import annotations
@@ -16,49 +16,83 @@ from itertools import chain, zip_longest
 
 from pdmd.prompt_files.prompt_set import PromptSet
 
-from ..suites import Suite
+from ..suites import FIRST_FRAMES, MOTION, Suite
 
-#: The numbers of prompts after which a model is judged, before the last round takes all prompts.
+#: With --until-decided, the numbers of prompts after which a model is judged before it has all.
 EARLY_ROUNDS = 16, 32, 64, 128
-#: Each early round gets this share of the error rates, and the last round gets the rest (Bonferroni).
+#: The numbers of seeds after which a model is judged. Against a stored base, the last round has the base's number.
+SEED_ROUNDS = 1, 2, 4
+#: Each round but the last gets this share of the error rates, and the last round gets the rest (Bonferroni).
 EARLY_SHARE = 0.1
 #: An early round needs this many prompts to pass. Fewer prompts too often miss a fault that only some prompts show.
 MIN_PROMPTS_TO_PASS = 32
-#: A key in the record of a result's prompts. It says how many prompts the last round would have. Results that were not
-#: measured in rounds lack this key.
+#: The loss on fewer prompts says little about a model, so their interval stays over prompts.
+MIN_PROMPTS_OVER_SEEDS = 100
+#: A key in the record of a result's prompts. It says how many prompts the last round would have. Results that were
+#: measured without --until-decided lack this key.
 PLANNED = "planned"
+#: A key in the record of a result's suite, which says how many seeds the last round would have. Results with a fixed
+#: number of seeds lack this key.
+PLANNED_SEEDS = "planned_seeds"
 
 
 @dataclass(frozen=True)
 class Round:
-    """One round. It ends when `prompts` of all `planned` prompts are sampled, including those of earlier rounds."""
+    """One round. It ends when `prompts` of all `planned` prompts are sampled, including those of earlier rounds.
+
+    seeds, planned_seeds  the seeds of each prompt in this round and in the last; both are 0 if their number is fixed
+    until_decided         whether the first rounds have only some of the prompts
+    """
 
     prompts: int
     planned: int
+    seeds: int = 0
+    planned_seeds: int = 0
+    until_decided: bool = True
 
     def __str__(self) -> str:
-        return f"{self.prompts} of {self.planned} prompts" if self.is_early else f"all {self.planned} prompts"
+        if self.is_early:
+            return f"{self.prompts} of {self.planned} prompts"
+        with_seeds = f" with {self.seeds} of {self.planned_seeds} seeds" if self.lacks_seeds else ""
+        return f"all {self.planned} prompts{with_seeds}"
 
     @property
     def is_early(self) -> bool:
+        """Whether the round has only some of the prompts."""
         return self.prompts < self.planned
+
+    @property
+    def lacks_seeds(self) -> bool:
+        return self.seeds < self.planned_seeds
+
+    @property
+    def is_last(self) -> bool:
+        return not (self.is_early or self.lacks_seeds)
 
     @property
     def error_share(self) -> float:
         """Return the share of the error rates that this round's verdict may use. All rounds' shares add up to 1."""
-        if self.is_early:
+        if not self.is_last:
             return EARLY_SHARE
-        early_rounds = len(rounds_of(self.planned)) - 1
-        return 1 - EARLY_SHARE * early_rounds
+        earlier_rounds = len(rounds_of(self.planned, self.planned_seeds, self.until_decided)) - 1
+        return 1 - EARLY_SHARE * earlier_rounds
 
     @property
     def may_pass(self) -> bool:
         return self.prompts >= MIN_PROMPTS_TO_PASS or not self.is_early
 
 
-def rounds_of(planned: int) -> list[Round]:
-    sizes = [size for size in EARLY_ROUNDS if size < planned]
-    return [Round(size, planned) for size in (*sizes, planned)]
+def rounds_of(planned: int, planned_seeds: int = 0, until_decided: bool = True) -> list[Round]:
+    """Return the rounds that first add prompts, if `until_decided`, and then seeds, unless `planned_seeds` is 0."""
+    sizes = [size for size in EARLY_ROUNDS if until_decided and size < planned]
+    seed_counts = [count for count in SEED_ROUNDS if count < planned_seeds] + [planned_seeds]
+    rounds = [Round(size, planned, seed_counts[0], planned_seeds, until_decided) for size in sizes]
+    return rounds + [Round(planned, planned, count, planned_seeds, until_decided) for count in seed_counts]
+
+
+def is_large_motion_suite(suite: str, prompts: int) -> bool:
+    """Return whether a suite with this many prompts is judged over seeds, once it has several."""
+    return suite in (MOTION.name, FIRST_FRAMES) and prompts >= MIN_PROMPTS_OVER_SEEDS
 
 
 def ids_in(round: Round, prompts: PromptSet, suite: Suite, batch_size: int) -> frozenset[str]:

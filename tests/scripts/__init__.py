@@ -11,7 +11,7 @@ To generate a page or a file:
     ship_sets, train_tiny_sd, real_results                       data that the package or the tests carry
 
 To measure a report's figures:
-    the gates      gate_error_rates, flow_gate, early_verdicts, verdicts/
+    the gates      motion_verdicts, gate_error_rates, flow_gate, early_verdicts, verdicts/
     the artefacts  viewer_check, labelled_pairs, sliding_stills
     the metrics    dis_against_raft, subject_motion, slowed_clips
     real students  real_students, real_corrections, raft_on_noise, sound_draws

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -25,6 +26,7 @@ from pdmd.teachers.sources.model_source import ModelSource
 from ...results.schema import Result, is_teacher, is_undistilled, load
 from ...results.stale import why_stale
 from ...running.request import Request
+from ...running.until_decided import largest_suite
 from ...suites import DIVERSITY, load_prompts
 from .options import Options
 
@@ -36,8 +38,16 @@ DEFAULT_TEACHER_CALLS = 80
 
 
 def say_cost(requests: Sequence[Request], models: Sequence[PlannedModel], dtype: str) -> None:
-    """Say in one line how many samples each model makes, and at what NFE. If the models are large enough to keep a GPU
-    busy, add their time and price."""
+    """Say how many samples each model makes, and at what NFE. If the models are large enough to keep a GPU busy, add
+    their time and price. A second line gives the most, if undecided verdicts would get more seeds."""
+    least = _cost(requests, models, dtype)
+    most = _cost([replace(request, suite=largest_suite(request)) for request in requests], models, dtype)
+    show(f"cost: {least}")
+    if most != least:
+        show(f"at most: {most}")
+
+
+def _cost(requests: Sequence[Request], models: Sequence[PlannedModel], dtype: str) -> str:
     from pdmd.memory.sampling import sample_flops  # imports torch
 
     counts, flops = [], 0.0
@@ -52,13 +62,13 @@ def say_cost(requests: Sequence[Request], models: Sequence[PlannedModel], dtype:
         counts.append(
             f"{total:,} samples at {model.network_calls} NFE" if model.network_calls else f"{total:,} samples"
         )
-    line = f"cost: {' and '.join(counts)}"
+    line = " and ".join(counts)
     if flops:
         gpu = typical_gpu(read_gpus())
         seconds = flops / gpu.speed(dtype)
         line += f"; denoising takes about {duration(seconds)} on one {gpu.name}"
         line += f", or {gpu.price * seconds / HOUR:,.0f} dollars" if gpu.price else ""
-    show(line)
+    return line
 
 
 def advise_on_bench_device(options: Options, sources: Sequence[ModelSource], dtype: str, is_from_python: bool) -> None:

@@ -60,7 +60,7 @@ def with_base(request: Request, model_names: Mapping[Path, str], is_dry_run: boo
     if request.base is not None:
         request = _with_named_base(request, request.base, model_names)
     elif request.until_decided:
-        request = replace(request, base=_default_base(request))
+        request = replace(request, base=request.default_base)
     if request.until_decided:
         _check_has_students(request)
     if request.names == [request.base]:
@@ -168,22 +168,6 @@ def _how_to_measure_baseline(request: Request) -> str:
     if request.models:
         words += ["--seeds", str(seeds)]
     return f"run: {shlex.join(words)} &&"
-
-
-def _default_base(request: Request) -> str:
-    """Return the name of the base if --base is not given, which is usually the table's first row.
-
-    If that row is a student, the base is the first teacher among the models that is not undistilled, if there is one.
-    """
-    begins_with_media = (request.media_first and request.media) or not request.models
-    if begins_with_media:
-        return request.media_names[0]
-    first = request.models[0]
-    if first.identity.get("kind") == "student":
-        for model in request.models:
-            if model.identity.get("kind") == "teacher" and not model.identity.get("untrained"):
-                return model.name
-    return first.name
 
 
 def _check_has_students(request: Request) -> None:

@@ -166,7 +166,8 @@ class Options:
         int | None,
         typer.Option(
             metavar="N",
-            help="The number of samples for each prompt.  [8 for diversity, 2 for text, or else 1]",
+            help="A fixed number of samples for each prompt.  [8 for diversity, 2 for text, or else 1; for motion, "
+            "up to 4 while a verdict is undecided]",
         ),
     ] = None
     dynamic_degree: Annotated[

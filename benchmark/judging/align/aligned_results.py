@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 from itertools import compress
 from operator import itemgetter
@@ -30,6 +30,7 @@ from ...samples.black import MIN_REMAINING, is_black_image
 from ...samples.frame_format import format_of, how_to_match, nearly
 from ...samples.manifest import grouped
 from ...samples.matching.pairing import JointTable, without_common_seed
+from ...samples.rounds import is_large_motion_suite
 from ..gate_files import SMALL_FRAMES
 from .availability import Availability, availability_of
 from .pair_checks import format_pairs, formats_of
@@ -39,6 +40,8 @@ T = TypeVar("T")
 ReadSignature = Callable[[str], Signature | None]
 #: Two samples show different scenes if their thumbnails correlate less than this.
 OTHER_SCENE = 0.5
+#: An interval over seeds needs about as many seeds for each prompt. This share of the pairs may be absent.
+MAX_ABSENT_PAIRS = 0.1
 WITH_BLACK_IMAGES = "prompts whose values include black images"
 
 
@@ -127,6 +130,49 @@ class AlignedResults:
         All samples of these prompts are compared. Of any other prompt, only the seeds that both results have are.
         """
         return frozenset(without_common_seed(self.base.samples, self.student.samples))
+
+    @cached_property
+    def shared_seeds(self) -> dict[str, list[str]]:
+        """The seeds that both sides have, by prompt id. The seeds of unreadable samples count too."""
+        base, student = self.rows
+        seeds: dict[str, list[str]] = {}
+        for prompt, seed in base:
+            if (prompt, seed) in student:
+                seeds.setdefault(prompt, []).append(seed)
+        return seeds
+
+    @cached_property
+    def seed_count(self) -> int:
+        """The largest number of `shared_seeds` that a prompt has."""
+        return max(map(len, self.shared_seeds.values()), default=0)
+
+    @cached_property
+    def has_halves(self) -> bool:
+        """Whether the prompts have several seeds on both sides, and nearly all have the same number."""
+        pairs = sum(map(len, self.shared_seeds.values()))
+        return self.seed_count > 1 and pairs >= (1 - MAX_ABSENT_PAIRS) * self.seed_count * len(self.shared_seeds)
+
+    @property
+    def is_whole_large_suite(self) -> bool:
+        """Whether the question is the loss on these very prompts, so that further seeds can decide it."""
+        student = self.student.result
+        return is_large_motion_suite(student.suite, len(self.shared_seeds)) and not student.stopped_early
+
+    @property
+    def is_over_seeds(self) -> bool:
+        """Whether the intervals are over halves of each prompt's seeds, and not over prompts."""
+        return self.is_whole_large_suite and self.has_halves
+
+    @cached_property
+    def by_clip(self) -> AlignedResults:
+        """These results with each sample as a prompt of its own, whose id is its `clip_id`."""
+        sides, uncorrected = [], []
+        for saved, clips in zip((self.base, self.student), self.uncorrected, strict=True):
+            samples = zip(saved.samples, saved.items, strict=True)
+            sides.append(saved.with_samples([replace(sample, id=clip_id(*key_of(row))) for sample, row in samples]))
+            keys = frozenset((clip_id(prompt, seed), seed) for prompt, seed in clips.keys)
+            uncorrected.append(replace(clips, keys=keys))
+        return replace(self, base=sides[0], student=sides[1], uncorrected=(uncorrected[0], uncorrected[1]))
 
     # Which samples are left out, and why
 
@@ -259,6 +305,8 @@ class AlignedResults:
         """Whether pdmd sampled the two models with different --seeds."""
         base_seeds = self.base.result.made.suite.seeds
         student_seeds = self.student.result.made.suite.seeds
+        if self.student.result.made.suite.planned_seeds:  # its rounds may have needed fewer seeds than the base has
+            return 0 < len(base_seeds) < len(student_seeds)
         return bool(base_seeds and student_seeds and len(base_seeds) != len(student_seeds))
 
     @property
@@ -366,6 +414,10 @@ class AlignedResults:
     @cached_property
     def _availability_by_metric(self) -> dict[str, Availability]:
         return {}
+
+
+def clip_id(prompt: str, seed: str) -> str:
+    return f"{prompt}/{seed}"
 
 
 def _is_same_model(base: SavedResult, student: SavedResult) -> bool:

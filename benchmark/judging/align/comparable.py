@@ -84,7 +84,7 @@ def check_comparable(
 
     # Check how the samples were made.
     _require(_settings(base, student, same_noise), base, student)
-    results = _limit_to_student_prompts(results)
+    results = _limit_to_round(results)
     base = results.base
     _require(_prompt_texts(base, student), base, student)
     _require(_sample_formats(base, student, by_prompt), base, student)
@@ -147,17 +147,22 @@ def _require(agreements: Agreements, base: SavedResult, student: SavedResult) ->
             raise UserError(_error_message(agreement, base, student))
 
 
-def _limit_to_student_prompts(results: AlignedResults) -> AlignedResults:
-    """Return the results with the base limited to the student's prompts, if the student's benchmark stopped early.
+def _limit_to_round(results: AlignedResults) -> AlignedResults:
+    """Return the results without the base's prompts and seeds that the student's rounds have left out.
 
     Raises UserError if the base stopped before the student did.
     """
     base, student = results.base, results.student
     if base.result.stopped_early and not student.by_prompt.keys() <= base.by_prompt.keys():
         raise UserError(_stopped_early_message(base))
-    if not student.result.stopped_early:
+    round = student.result.round
+    if round is None:
         return results
-    return replace(results, base=base.with_prompts(student.by_prompt.keys()))
+    if round.is_early:
+        base = base.with_prompts(student.by_prompt.keys())
+    if round.seeds and not base.is_from_another_tool:
+        base = base.with_first_seeds(round.seeds)
+    return replace(results, base=base)
 
 
 def _stopped_early_message(base: SavedResult) -> str:

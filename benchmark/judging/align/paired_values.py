@@ -58,15 +58,7 @@ def pair_all(results: AlignedResults) -> list[PairedValues]:
     base_names = [metric.name for metric in base.result.metrics]
     shared = [name for name in base_names if student.result.metric(name) and spec(name).by_prompt]
     shared.sort(key=lambda name: name not in PROMPT_FIDELITY_METRICS)
-    paired = []
-    for metric in shared:
-        is_built_in_sharpness = metric == SHARPNESS and not is_custom(base.result, SHARPNESS)
-        if metric == PICTURES_ALIKE or is_built_in_sharpness:
-            paired.append(pair_over_shared_samples(results, metric))
-        elif metric == "factor_diversity":  # the entropy of what a toy model's samples show
-            paired.append(pair_entropy(results, metric))
-        else:
-            paired.append(pair_values(results, metric))
+    paired = [pair_stored(results, metric) for metric in shared]
 
     # These metrics are not stored, but computed from the embeddings of both results.
     if results.availability("content").in_both:
@@ -74,6 +66,16 @@ def pair_all(results: AlignedResults) -> list[PairedValues]:
     if results.availability(LIKENESS).in_both:
         paired.append(pair_likeness(results, pair_values(results, SIMILARITY)))
     return [_without_diversity_of_noise(values, results) for values in paired]
+
+
+def pair_stored(results: AlignedResults, metric: str) -> PairedValues:
+    """Return the paired values of a metric that both results have stored."""
+    is_built_in_sharpness = metric == SHARPNESS and not is_custom(results.base.result, SHARPNESS)
+    if metric == PICTURES_ALIKE or is_built_in_sharpness:
+        return pair_over_shared_samples(results, metric)
+    if metric == "factor_diversity":  # the entropy of what a toy model's samples show
+        return pair_entropy(results, metric)
+    return pair_values(results, metric)
 
 
 # The usual case: a metric's stored values

@@ -3,7 +3,8 @@
 `align` returns an `Aligned`, which is all that judge.py needs. The steps are in `align_saved`:
 
 1. Pair the samples of the base and the student, and refuse results that did not measure the same thing.
-2. Pair each metric's values. The metrics of motion are then corrected for grain, which would count as motion.
+2. Pair each metric's values. The metrics of motion are then corrected for grain, which would count as motion. For an
+   interval over seeds, this step is repeated for single clips.
 3. Write the notes that tell the user how the samples were paired, and which were left out.
 """
 
@@ -13,6 +14,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+import numpy as np
+
 from pdmd.errors import UserError, listed
 
 from ...metrics.table import FLOW
@@ -21,13 +24,13 @@ from ...samples.black import is_black_image
 from ...samples.matching.pairing import IN_ORDER
 from ...suites import NO_PROMPTS
 from ..corrections import Rule
-from ..paired_tests import PairedValues
-from .aligned_results import AlignedResults
+from ..paired_tests import Halves, PairedValues
+from .aligned_results import AlignedResults, clip_id
 from .comparable import check_comparable
 from .earlier_marks import NO_OPTIONS, NetworkOptions, with_current_marks
 from .equal_noise import under_equal_noise
 from .estimators import other_libraries
-from .paired_values import note_on_blank_frames, pair_all
+from .paired_values import note_on_blank_frames, pair_all, pair_stored
 from .subjects import of_subjects
 from .uncorrected import ON_FLOOR, corrected, notes_on_moved_figures
 
@@ -80,7 +83,10 @@ def align_saved(
     """
     results = replace(check_comparable(base, student, same_noise, by_prompt), waived_networks=options.waived)
     results = with_current_marks(results, options)
-    all_values, noise_notes = _corrected_values(results)
+    all_values, noise_notes = _corrected_values(pair_all(results), results)
+    if results.is_over_seeds:
+        clips = values_by_clip(results, [values.metric for values in all_values if not values.problem])
+        all_values = [replace(values, clips=clips.get(values.metric)) for values in all_values]
 
     notes = [
         *_notes_on_left_out_values(all_values),
@@ -103,11 +109,33 @@ def align_saved(
     return Aligned(results, all_values, correction_notes, notes, background)
 
 
-def _corrected_values(results: AlignedResults) -> tuple[list[PairedValues], list[str]]:
-    """Return each metric's paired values, with the metrics of motion corrected, and the notes on equal noise."""
+def values_by_clip(results: AlignedResults, metrics: Sequence[str]) -> dict[str, PairedValues]:
+    """Return the paired values of single clips, with their `halves`, for those `metrics` that have a value for each.
+
+    Each pair of clips is corrected as it would be with one seed, and a ratio's logarithms are averaged over the clips.
+    The logarithm of a prompt's mean would rise with the number of seeds, so halves of them would be off centre.
+    """
+    clips, base = results.by_clip, results.base
+    per_clip = [metric for metric in metrics if base.result.metric(metric) and base.rows(metric) is base.items]
+    all_values, _ = _corrected_values([pair_stored(clips, metric) for metric in per_clip], clips)
+
+    indices = {}  # of each clip's prompt and seed
+    for prompt_index, (prompt, seeds) in enumerate(results.shared_seeds.items()):
+        for place, seed in enumerate(seeds):
+            indices[clip_id(prompt, seed)] = prompt_index, place
+    by_metric = {}
+    for values in all_values:
+        if values.ids:
+            prompts, places = np.array([indices[clip] for clip in values.ids]).T
+            by_metric[values.metric] = replace(values, halves=Halves(prompts, places, results.seed_count))
+    return by_metric
+
+
+def _corrected_values(stored: Sequence[PairedValues], results: AlignedResults) -> tuple[list[PairedValues], list[str]]:
+    """Return the `stored` values with the metrics of motion corrected, and the notes on equal noise."""
     is_toy_world = results.base.result.metric("fidelity") is not None  # only the built-in toys have that metric
     all_values, noise_notes = [], list[str]()
-    for values in pair_all(results):
+    for values in stored:
         values = replace(values, same_files=results.same_files)
         is_subject_motion = results.availability(values.metric).is_subject_motion
         if (values.is_flow or is_subject_motion) and values.ids:

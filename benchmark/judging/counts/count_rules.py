@@ -105,7 +105,8 @@ def _status_of_count(
         if gates.is_early and _p_of_allowed_rise(tested) > alpha:
             return UNDECIDED
         return FAILED
-    if is_obvious:
+    may_be_proven_later = has_risen_too_far and not gates.is_last
+    if is_obvious or may_be_proven_later:
         return UNDECIDED
     if gates.is_early and _may_rise_too_far(names, tested, allowance, 1 - gates.level):
         return UNDECIDED

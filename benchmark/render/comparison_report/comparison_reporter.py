@@ -146,7 +146,7 @@ class ComparisonReporter(Reporter[Comparison]):
             **_as_json(comparison),
         }
         if comparison.round:
-            record["round"] = _as_json(comparison.round)
+            record["round"] = _as_json(comparison.round) | {"error_share": comparison.round.error_share}
         return record
 
     def exhibits(self) -> dict[str, Any]:
@@ -278,7 +278,7 @@ def _junit_cases(comparison: Comparison) -> list[Statement]:
             details = f"{details}; overall {headline}" if details else f"overall {headline}"
         if check.status != FAILED:
             text += f": {check.status}"
-        if comparison.round:
+        if comparison.round and comparison.round.until_decided:
             text += f" (after {comparison.round})"
         cases.append(Statement(check.name, check.status, text, details))
     return cases

@@ -157,15 +157,18 @@ class Overview:
         return _each_once(row.to_base for row in self.rows)
 
     @property
-    def prompts_head(self) -> list[str]:
-        """The number of prompts gets a column if a model has stopped early, as the means are then over different
-        prompts."""
-        return ["prompts"] if any(row.saved.result.stopped_early for row in self.rows) else []
+    def samples_head(self) -> list[str]:
+        """The numbers of prompts and of seeds each get a column if the rounds have left the models with different
+        samples."""
+        results = [row.saved.result for row in self.rows]
+        heads = ["prompts"] if any(result.stopped_early for result in results) else []
+        seed_counts = {len(result.made.suite.seeds) for result in results}
+        return [*heads, "seeds"] if len(seed_counts - {0}) > 1 else heads
 
     @property
     def head(self) -> list[str]:
         against_base = *self.shares_head, *self.distance_head, *self.to_base_head
-        return ["model", *self.prompts_head, *self.cost_head, *self.metrics.values(), *against_base, "verdict"]
+        return ["model", *self.samples_head, *self.cost_head, *self.metrics.values(), *against_base, "verdict"]
 
     def cells(self, row: ModelRow, interval: str = " ({})", mean_interval: str = "") -> list[str]:
         """Return the text of a row, with a cell for each column of `head`.
@@ -173,9 +176,8 @@ class Overview:
         `mean_interval` is the format string of the interval after a metric's mean, and `interval` that of all other
         intervals. An empty format leaves the interval out.
         """
-        cells = [row.label]
-        if self.prompts_head:
-            cells.append(str(row.saved.result.expected))
+        counts = {"prompts": row.saved.result.expected, "seeds": len(row.saved.result.made.suite.seeds) or ABSENT}
+        cells = [row.label, *(str(counts[head]) for head in self.samples_head)]
         cells += [row.cost_cells()[head] for head in self.cost_head]
         cells += [row.value_cell(name, mean_interval) for name in self.metrics]
         cells += [self._share_cell(row, topic, interval) for topic in self.topics]

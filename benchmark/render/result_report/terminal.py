@@ -314,7 +314,7 @@ def _heads_by_need(overview: Overview) -> tuple[list[str], list[str], list[str]]
 
     minor = [SECONDS, *overview.distance_head, *accuracy, *reversed(minor_shares)]
     # --same-seed adds the columns `to_base_head`, such as PSNR. The user has asked for them, so they stay long.
-    last = [*reversed(overview.to_base_head), NFE, *reversed(key_shares), *overview.prompts_head]
+    last = [*reversed(overview.to_base_head), NFE, *reversed(key_shares), *overview.samples_head]
     return minor, [*reversed(other_means), SPEEDUP, *reversed(key_means)], last
 
 

@@ -393,6 +393,9 @@ def _too_few(prompt_count: int, comparison: Comparison, with_but: bool = False) 
     too_few = (sentences.ONE_IS_TOO_FEW if is_one else sentences.TOO_FEW).format(prompts=prompts)
     seeds = advised_seeds(comparison)
     try_seeds = f" ({sentences.TRY_SEEDS.format(seeds=seeds)})" if seeds else ""
+    if comparison.results.is_over_seeds:
+        too_few = sentences.TOO_FEW_SEEDS.format(seeds=comparison.results.seed_count, number=prompt_count)
+        return [f"; {too_few}{try_seeds}", f"; {too_few}", "; " + sentences.TOO_FEW_IN_BRIEF.format(units="seeds")]
     in_brief = sentences.TOO_FEW_IN_BRIEF.format(units=comparison.units)
     endings = [f"; {too_few}{try_seeds}", f"; {too_few}", f"; {in_brief}"]
     if with_but:
@@ -420,8 +423,11 @@ def _with_fullest_ending(finding: str, endings: Sequence[str]) -> str:
 
 
 def _after_round(comparison: Comparison) -> str:
-    """Return a clause on how far sampling got, if the student was sampled in rounds with --until-decided."""
-    return f" after {comparison.round}" if comparison.round else ""
+    """Return a clause that says what the verdict is about, if that is these very prompts, or how far --until-decided
+    got."""
+    if comparison.results.is_over_seeds:
+        return f" on these {len(comparison.results.shared_seeds)} prompts"
+    return f" after {comparison.round}" if comparison.round and comparison.round.until_decided else ""
 
 
 def _remarks(comparison: Comparison, tone: Sequence[str] | None = None) -> list[Remark]:

@@ -1,9 +1,8 @@
 """Works out the advice for a comparison whose confidence intervals are too wide for a verdict, such as:
 
-    sample more seeds, but only once (about 4 min): pdmd bench --model base --model student --seeds 4
+    sample more seeds (about 4 min): pdmd bench --model base --model student --seeds 8
 
 `next_seeds` gives the number, `time_for` the time, and `command_for_both` the command. `how_to_add_seeds` joins them.
-If 10 prompts with 1 seed were compared and 40 prompts would decide the verdict, the advice is 4 seeds.
 """
 
 from __future__ import annotations
@@ -20,11 +19,15 @@ from pdmd.errors import UserError
 from pdmd.memory.machine import duration
 
 from ...generating.earlier import RECORD
+from ...judging.align.values import values_by_clip
 from ...judging.comparison import Comparison
-from ...judging.paired_tests import MIN_PROMPTS
+from ...judging.evidence import Outcome
+from ...judging.gates import scales_of
 from ...metrics.sets.pairs import MAX_IMAGES
 from ...results.saved import SavedResult
 from ...results.schema import Result, load
+from ...samples.rounds import SEED_ROUNDS
+from ...stats import ROUNDING
 from ...suites import UNCONDITIONAL
 from . import sentences
 
@@ -54,15 +57,33 @@ def next_seeds(comparison: Comparison) -> int:
 
 
 def seeds_needed(comparison: Comparison) -> int:
-    """LossEstimate how many seeds per prompt would decide the gates with the same prompts. Returns 0 if seeds cannot.
+    """Estimate how many seeds per prompt would decide the verdict on the same prompts, or return 0 if no number would.
 
-    The estimate lets a further seed count as much as a further prompt. In truth, more seeds only help as far as the
-    losses vary by chance and not by prompt.
+    Seeds only reduce the scatter between seeds, and one seed does not show how large that is. So with one seed, more
+    are only advised for a large suite of motion, whose interval is then over seeds (reports/gates).
     """
-    prompt_count = _prompt_count(comparison)
-    if prompt_count < MIN_PROMPTS or not comparison.has_prompts:
+    gate, results = comparison.deciding_gate, comparison.results
+    if gate is None or not comparison.has_prompts:
         return 0
-    return math.ceil(_seeds_now(comparison) * comparison.prompts_needed / prompt_count)
+    if not results.has_halves:
+        return SEED_ROUNDS[-1] if results.is_whole_large_suite else 0
+    # For example, suppose that half of the variance has to go, and 3/4 of it is between seeds. That takes 3 times the
+    # seeds, which leave 1/4 + 3/4 / 3.
+    to_remove = 1 - _prompt_count(comparison) / comparison.prompts_needed
+    between_seeds = _share_between_seeds(gate, comparison)
+    if between_seeds <= to_remove:
+        return 0
+    return math.ceil(results.seed_count * between_seeds / (between_seeds - to_remove) - ROUNDING)
+
+
+def _share_between_seeds(gate: Outcome, comparison: Comparison) -> float:
+    """Return the share of the variance of a gate's worst loss that is between seeds, or 0 if it cannot be measured."""
+    loss = gate.losses[0]
+    clips = values_by_clip(comparison.results, [gate.metric]).get(gate.metric)
+    scale = scales_of(clips).get(loss.basis) if clips else None
+    if scale is None or not scale.n:
+        return 0.0
+    return 1.0 if comparison.results.is_over_seeds else scale.share_between_seeds
 
 
 def how_to_add_seeds(seeds: int, command: str, cost: str = "") -> str:
@@ -149,7 +170,7 @@ def _results_of_benchmark(comparison: Comparison) -> dict[Path, Result]:
 
 
 def _pace(results: Mapping[Path, Result]) -> float:
-    """LossEstimate the seconds that a benchmark needs to generate and measure one more sample of every model.
+    """Estimate the seconds that a benchmark needs to generate and measure one more sample of every model.
 
     The benchmark has made the `results`, which are by folder. A sample is taken to cost its model's sampling time, plus
     an equal share of the time that sampling does not explain. Returns 0 if the benchmark made no new sample, or if its

@@ -61,7 +61,8 @@ def next_step(comparison: Comparison, command: str = "", max_remedies: int | Non
     of things to try after a failure.
     """
     if comparison.is_unfinished:
-        return sentences.CONTINUE_BENCHMARK
+        lacks_prompts = comparison.results.student.result.stopped_early
+        return sentences.CONTINUE_BENCHMARK if lacks_prompts else sentences.CONTINUE_WITH_SEEDS
     if comparison.verdict == FAILED:
         return _after_failure(comparison, max_remedies)
     if comparison.verdict == UNDECIDED:

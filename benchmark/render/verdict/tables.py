@@ -268,7 +268,8 @@ def about_intervals(comparison: Comparison) -> str:
         if gate.level and gate.losses[0].interval:
             level = gate.losses[0].interval.level
             break
-    return sentences.INTERVALS.format(percent=100 * level, number=prompt_count, units=comparison.units)
+    sentence = sentences.INTERVALS_OVER_SEEDS if comparison.results.is_over_seeds else sentences.INTERVALS
+    return sentence.format(percent=100 * level, number=prompt_count, units=comparison.units)
 
 
 def _rule_of_gates(comparison: Comparison) -> str:

@@ -6,7 +6,8 @@ does not hold for a small model, such as `sprites`, so its time is left out. Eac
 described by its configuration files and has no weights.
 
 With --until-decided, a benchmark samples its prompts in rounds, and may stop after the first. So the tables show the
-cost of the first round as well as that of all prompts.
+cost of the first round as well as that of all prompts. If an undecided verdict would get more seeds, they also show the
+cost of the last round, which is the most.
 """
 
 from __future__ import annotations
@@ -40,6 +41,7 @@ from ....judging.gate_files import read_gates
 from ....running.like_base import check_without, with_chosen_flow
 from ....running.request import Request
 from ....running.unloaded import LazyModel
+from ....running.until_decided import largest_suite
 from ....samples.rounds import EARLY_ROUNDS, ids_in, rounds_of
 from ....scoring.raft_time import flops_of_folder, raft_flops, raft_time
 from ....suites import Suite, load_prompts
@@ -86,7 +88,7 @@ def dry_run(requests: Sequence[Request], device: str, dtype: str) -> list[str]:
         has_price = any(work.flops is not None for work in suites[0].whole)
         for suite in suites:
             lines += [*_table_of_models(suite, dtype, has_price), ""]
-            works += suite.whole
+            works += suite.most
         if has_price:
             lines += [*_table_of_gpus(suites, dtype), ""]
         lines += _notes_on_unknowns(suites[0].whole, device)
@@ -128,20 +130,26 @@ class Work:
 
 @dataclass(frozen=True)
 class SuiteWork:
-    """The work for a suite with this many `prompts`. `first_round` and `whole` each have one entry for each model."""
+    """The work for a suite with this many `prompts`. Each list has one entry for each model.
+
+    `most` is the work with all `seeds` that the rounds may add. Without such rounds, it equals `whole`.
+    """
 
     suite: str
     prompts: int
     first_round: list[Work]
     whole: list[Work]
+    most: list[Work]
+    seeds: int
 
 
 def work_of(request: Request) -> SuiteWork:
     """Return what each of a request's models has to sample. Raises UserError if their prompts cannot be read."""
-    suite = request.suite
+    suite, largest = request.suite, largest_suite(request)
     most_prompts = 0
     first_round: list[Work] = []
     whole: list[Work] = []
+    most: list[Work] = []
     for request_model in request.models:
         model = cast(PlannedModel, request_model)
         prompts = load_prompts(suite, model.domain, request.prompts, request.limit)
@@ -153,8 +161,11 @@ def work_of(request: Request) -> SuiteWork:
         all_ids = ids_in(rounds[-1], prompts, suite, request.batch_size)
         first_round.append(_work_for_prompts(model, suite, first_ids, existing))
         whole.append(_work_for_prompts(model, suite, all_ids, existing))
+        if existing and largest != suite:
+            existing = existing_samples(replace(generation, suite=largest), model, request)
+        most.append(_work_for_prompts(model, largest, all_ids, existing))
         most_prompts = max(most_prompts, len(prompts.prompts))
-    return SuiteWork(suite.name, most_prompts, first_round, whole)
+    return SuiteWork(suite.name, most_prompts, first_round, whole, most, len(largest.seeds))
 
 
 def _work_for_prompts(model: PlannedModel, suite: Suite, ids: frozenset[str], existing: Counter[str] | None) -> Work:
@@ -168,13 +179,14 @@ def _work_for_prompts(model: PlannedModel, suite: Suite, ids: frozenset[str], ex
 
 
 def _flops_of_raft(request: Request, device: str) -> float:
-    """Return the operations that RAFT needs for all clips whose size is known, or 0 if RAFT would not run."""
+    """Return the most operations that RAFT needs for the clips whose size is known, or 0 if RAFT would not run."""
     if "raft" not in planned_networks(request, device):
         return 0.0
     flops = sum(map(flops_of_folder, request.match_media()))
+    seeds = len(largest_suite(request).seeds)
     for model in cast(Sequence[PlannedModel], request.models):
         prompts = load_prompts(request.suite, model.domain, request.prompts, request.limit).prompts
-        flops += len(prompts) * len(request.suite.seeds) * raft_flops(model.frames, *model.size, Fraction(model.fps))
+        flops += len(prompts) * seeds * raft_flops(model.frames, *model.size, Fraction(model.fps))
     return flops
 
 
@@ -208,6 +220,8 @@ def _table_of_models(suite: SuiteWork, dtype: str, has_price: bool) -> list[str]
         sections[f"first round, {FIRST_ROUND} prompts"] = suite.first_round
     noun = "prompt" if suite.prompts == 1 else "prompts"
     sections[f"all {suite.prompts} {noun}"] = suite.whole
+    if suite.most != suite.whole:
+        sections[f"at most, with {suite.seeds} seeds"] = suite.most
     if has_price:
         lines = _table_row(f"{suite.suite}, on one {gpu.name}", [*COUNT_COLUMNS, *PRICE_COLUMNS])
     else:
@@ -232,21 +246,24 @@ def _table_row(name: str, cells: Sequence[str]) -> list[str]:
 
 def _table_of_gpus(suites: Sequence[SuiteWork], dtype: str) -> list[str]:
     """Return the lines of a table with the time and price of all models and suites together, on each kind of GPU."""
-    first_round = whole = 0.0
+    first_round = whole = most = 0.0
     for suite in suites:
         first_round += sum(work.remaining_flops or 0 for work in suite.first_round)
         whole += sum(work.remaining_flops or 0 for work in suite.whole)
+        most += sum(work.remaining_flops or 0 for work in suite.most)
     sums = {}
     if any(suite.prompts > FIRST_ROUND for suite in suites):
         sums["first round"] = first_round
     sums["all prompts"] = whole
+    if any(suite.most != suite.whole for suite in suites):
+        sums["all seeds"] = most
     is_complete = all(work.flops is not None for work in suites[0].whole)
     gpus = read_gpus()
     title = "together" if is_complete else "together, at least"
-    lines = [f"{title:20}" + "".join(f"{name:>14}{'dollars':>9}" for name in sums)]
+    lines = [f"{title:20}" + "".join(f"{name:>12}{'dollars':>8}" for name in sums)]
     for gpu in gpus:
         costs = [_time_and_dollars(flops, gpu, dtype) for flops in sums.values()]
-        lines.append(f"  {gpu.name:18}" + "".join(f"{time:>14}{dollars:>9}" for time, dollars in costs))
+        lines.append(f"  {gpu.name:18}" + "".join(f"{time:>12}{dollars:>8}" for time, dollars in costs))
     return [
         *lines,
         f"This is the denoising of the missing samples, at {utilisations_in_words(gpus)} of each GPU's peak speed. "

@@ -1,0 +1,307 @@
+"""How often the verdict on a large suite of motion is right, and how many clips it takes: the table in reports/gates.
+
+    python -m tests.scripts.motion_verdicts [--runs N] [--seeds N] [--until-decided]
+
+Prompts and seeds scatter separately, as in the published clips of three students (reports/real). Each of 220 simulated
+prompts takes the two models' means of a real prompt. Each of its clips adds the deviation of a real clip from its
+prompt's mean. The student's flow is then scaled to a known loss on these prompts, and nothing else is lost. pdmd's
+default gates and counts judge the clips round by round.
+"""
+
+from __future__ import annotations
+
+import argparse
+import tarfile
+import tempfile
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager
+from dataclasses import dataclass, replace
+from functools import cache, partial
+from itertools import product
+from pathlib import Path
+from unittest import mock
+
+import numpy as np
+from scipy import optimize
+
+from pdmd.benchmark import stats
+from pdmd.benchmark.artefacts.faults import detectors, find_artefacts
+from pdmd.benchmark.judge import for_round
+from pdmd.benchmark.judging.align.values import align, values_by_clip
+from pdmd.benchmark.judging.checks import FAILED, PASSED, UNDECIDED, worst
+from pdmd.benchmark.judging.counts.count_rules import PairedCounts, decide_artefacts
+from pdmd.benchmark.judging.gate_files import Gates, default_gates
+from pdmd.benchmark.judging.gates import decide, scales_of
+from pdmd.benchmark.judging.paired_tests import Halves, PairedValues, Ratio
+from pdmd.benchmark.metrics.optical_flow import MAX_SLOW_DRIFT
+from pdmd.benchmark.metrics.table import FLOW, SHARPNESS, spec
+from pdmd.benchmark.render.formats.markdown_text import grid
+from pdmd.benchmark.results.provenance import commit_text
+from pdmd.benchmark.samples.rounds import SEED_ROUNDS, Round, rounds_of
+
+REAL = Path(__file__).parents[2] / "reports" / "real"
+#: The archive and the folder of each published student.
+STUDENTS = {
+    "MoGAN": ("results.tar.xz", "mogan-wan/mogan"),
+    "DMD": ("excerpts.tar.xz", "mogan-wan/dmd"),
+    "VSD": ("excerpts.tar.xz", "dollar-seeds/vsd"),
+}
+ROWS = MEAN, TYPICAL, BOTH = "mean", "typical", "both"  # the rows of the flow that have the loss
+LOSSES = 0.0, 0.1, 0.2, 0.3
+#: The default gates that the published clips have no values for. They lose nothing, but take their share of the errors.
+UNMEASURED = "prompt_match", "content", "prompts_alike", "imaging_quality"
+PROMPTS, RUNS = 220, 400
+RUNS_OF_A_SUITE = 10  # so many runs have the same prompts, and differ only in their seeds
+STUDENT = np.array([0, 1])  # selects the student's side of a pair of values
+
+
+@dataclass(frozen=True)
+class Scatter:
+    """How a value scatters in the base and in the student, which are the last axis of both arrays.
+
+    means       of each real prompt (prompts, 2)
+    deviations  of single clips from their prompt's mean (clips, 2), from the prompts with several seeds
+    """
+
+    means: np.ndarray
+    deviations: np.ndarray
+
+    @staticmethod
+    def of(values: np.ndarray, prompts: np.ndarray) -> Scatter:
+        """Return the scatter of the `values` of pairs of clips (n, 2), whose `prompts` (n,) are numbered."""
+        means, deviations = [], []
+        for prompt in np.unique(prompts):
+            clips = values[prompts == prompt]
+            means.append(clips.mean(axis=0))
+            if len(clips) > 1:  # the factor makes up for the clip's own part in the mean
+                deviations.append((clips - means[-1]) * np.sqrt(len(clips) / (len(clips) - 1)))
+        return Scatter(np.array(means), np.concatenate(deviations))
+
+    def suite(self, rng: np.random.Generator) -> np.ndarray:
+        """Draw the prompts of a suite, and return every clip that each of them can have (PROMPTS, clips, 2)."""
+        return rng.choice(self.means, PROMPTS)[:, None] + self.deviations
+
+
+@dataclass(frozen=True)
+class Published:
+    """The scatter of a published student and its base. Ratios scatter as logarithms.
+
+    others     by metric, without the flow
+    contrast   the logarithms of the contrast, relative to the base's
+    artefacts  by name, which pairs of clips have it in the base and in the student, bool (n, 2)
+    """
+
+    flow: Scatter
+    others: Mapping[str, Scatter]
+    contrast: Scatter
+    artefacts: Mapping[str, np.ndarray]
+
+
+def read_published(name: str) -> Published:
+    archive, student = STUDENTS[name]
+    with tempfile.TemporaryDirectory() as temporary, tarfile.open(REAL / archive) as files:
+        files.extractall(temporary, [file for file in files if file.name.startswith(f"{student}/")], filter="data")
+        folder = Path(temporary, student)
+        aligned = align(folder / "base", folder / folder.name)
+        by_clip = values_by_clip(aligned.results, [values.metric for values in aligned.values])
+
+    scatters = {}
+    for values in by_clip.values():
+        assert values.halves
+        sides = np.stack([values.base, values.student], axis=1)
+        if values.is_flow:  # differences between invisible flows would turn into large ones in fast prompts
+            sides = np.maximum(sides, MAX_SLOW_DRIFT)
+        scatters[values.quantity] = Scatter.of(
+            np.log(sides) if _is_ratio(values.metric) else sides, values.halves.prompts
+        )
+    sharpness = by_clip[SHARPNESS]
+    assert sharpness.contrast_gain is not None
+    assert sharpness.halves
+    contrast = Scatter.of(np.outer(np.log(sharpness.contrast_gain), STUDENT), sharpness.halves.prompts)
+    base, student_samples = aligned.results.samples
+    in_base, in_student = find_artefacts(base, student=False), find_artefacts(student_samples)
+    artefacts = {artefact: np.stack([in_base[artefact], in_student[artefact]], axis=1) for artefact in in_base}
+    return Published(scatters.pop(FLOW), scatters, contrast, artefacts)
+
+
+def _is_ratio(metric: str) -> bool:
+    return spec(metric).scale == Ratio.name
+
+
+# The suite, with a known loss
+
+
+def mirrored(suite: np.ndarray) -> np.ndarray:
+    """Return a suite on which both models are exactly equal: its second half is its first, with the sides swapped."""
+    half = suite[: PROMPTS // 2]
+    return np.concatenate([half, half[..., ::-1]])
+
+
+def true_losses(flows: np.ndarray) -> np.ndarray:
+    """Return the mean and the typical loss of a suite of logarithmic `flows`, as endless seeds would measure them."""
+    return np.array([scale.loss for scale in scales_of(paired(FLOW, np.exp(flows)).judged).values()])
+
+
+def with_loss(flows: np.ndarray, row: str, loss: float) -> np.ndarray:
+    """Return a suite of logarithmic `flows` whose student has this true loss in a `row`, and no more in the other.
+
+    All three students lose most in the mean as they were published, so swapping the sides makes the typical row the
+    worse one. For an equal loss in both rows, the slow and the fast prompts of equal models each get their own factor.
+    """
+    if row != BOTH:
+        flows = flows if row == MEAN else flows[..., ::-1]
+        shift = optimize.brentq(lambda shift: true_losses(flows + shift * STUDENT).max() - loss, -3, 3, xtol=1e-4)
+        return flows + shift * STUDENT
+    flows = mirrored(flows)
+    speeds = np.exp(flows).mean(axis=(1, 2))
+    is_fast = speeds > speeds.mean()
+
+    def shifted(shifts: Sequence[float]) -> np.ndarray:
+        return flows + np.where(is_fast, *shifts)[:, None, None] * STUDENT
+
+    start = [np.log(1 - loss)] * 2
+    return shifted(optimize.least_squares(lambda shifts: true_losses(shifted(shifts)) - loss, start, diff_step=0.05).x)
+
+
+def sampled(suite: np.ndarray, draws: np.ndarray) -> np.ndarray:
+    """Return the clips (PROMPTS, seeds, 2) that the `draws` (PROMPTS, seeds), between 0 and 1, pick from a suite."""
+    return suite[np.arange(PROMPTS)[:, None], (draws * suite.shape[1]).astype(int)]
+
+
+# The verdict
+
+
+def paired(metric: str, clips: np.ndarray, gain: np.ndarray | None = None) -> PairedValues:
+    """Return the values of these clips (prompts, seeds, 2) as a comparison has them. `gain` is that of the contrast."""
+    prompts, seeds, _ = clips.shape
+    by_prompt = PairedValues(metric, spec(metric).direction, *clips.mean(axis=1).T)
+    by_prompt = replace(by_prompt, contrast_gain=None if gain is None else gain.mean(axis=1))
+    if seeds == 1 or prompts < PROMPTS:
+        return by_prompt
+    halves = Halves(np.arange(prompts).repeat(seeds), np.tile(np.arange(seeds), prompts), seeds)
+    by_clip = PairedValues(metric, by_prompt.direction, *clips.reshape(-1, 2).T, halves=halves)
+    return replace(by_prompt, clips=replace(by_clip, contrast_gain=None if gain is None else gain.ravel()))
+
+
+def status_of_gates(gates: Gates, values: Sequence[PairedValues], all_rows: int) -> str:
+    """Return the worst status of the gates on these values, if the comparison has `all_rows` that share the errors."""
+    share = sum(len(scales_of(metric_values)) for metric_values in values) / all_rows
+    outcomes = decide(replace(gates, alpha_share=share), {each.metric: each for each in values}, {})
+    return worst(outcome.status for outcome in outcomes if outcome.decides)
+
+
+@dataclass(frozen=True)
+class Rest:
+    """What a run measures besides the flow. The arrays are (PROMPTS, seeds, 2), and `gain` lacks the last axis."""
+
+    clips: Mapping[str, np.ndarray]
+    gain: np.ndarray
+    artefacts: Mapping[str, np.ndarray]
+
+    @staticmethod
+    def drawn(published: Published, seeds: int, rng: np.random.Generator) -> Rest:
+        def draw(scatter: Scatter) -> np.ndarray:
+            return sampled(mirrored(scatter.suite(rng)), rng.random((PROMPTS, seeds)))
+
+        clips = {}
+        for metric, scatter in published.others.items():
+            clips[metric] = np.exp(draw(scatter)) if _is_ratio(metric) else draw(scatter)
+            if spec(metric).scale == "share":  # a yes or a no
+                clips[metric] = clips[metric].clip(0, 1).round()
+        contrast = draw(published.contrast)
+
+        draws, is_swapped = rng.random((PROMPTS, seeds)), rng.random((PROMPTS, seeds, 1)) < 0.5
+        artefacts = {}
+        for name, pairs in published.artefacts.items():
+            sides = pairs[(draws * len(pairs)).astype(int)]
+            artefacts[name] = np.where(is_swapped, sides[..., ::-1], sides)
+        return Rest(clips, np.exp(contrast[..., 1] - contrast[..., 0]), artefacts)
+
+    @property
+    def rows(self) -> int:
+        """The rows of the whole comparison. Sharpness has two, and so has the flow."""
+        return len(self.clips) + len(UNMEASURED) + 3
+
+    def status(self, gates: Gates, round: Round) -> str:
+        part = np.s_[: round.prompts, : round.seeds or None]
+        values = []
+        for metric, clips in self.clips.items():
+            values.append(paired(metric, clips[part], self.gain[part] if metric == SHARPNESS else None))
+        counts = {}
+        for name, clips in self.artefacts.items():
+            base, student = clips[part].reshape(-1, 2).T
+            prompts = np.arange(round.prompts).repeat(clips[part].shape[1])
+            if base.any() or student.any():
+                counts[name] = PairedCounts(base, student, prompts, prompts, detectors()[name].in_twos)
+        gates = for_round(gates, round)
+        of_counts = [status for name, status in decide_artefacts(gates, counts).items() if not gates.allows(name)]
+        return worst([status_of_gates(gates, values, self.rows), *of_counts])
+
+
+def run(
+    flows: np.ndarray, status_of_rest: Callable[[Round], str], rows: int, gates: Gates, rounds: Sequence[Round]
+) -> tuple[str, int]:
+    """Return the verdict on these `flows` (PROMPTS, seeds, 2), and how many clips each model has made for it."""
+    for round in rounds:
+        clips = flows[: round.prompts, : round.seeds or None]
+        verdict = worst([status_of_gates(for_round(gates, round), [paired(FLOW, clips)], rows), status_of_rest(round)])
+        if verdict == FAILED or (verdict == PASSED and round.may_pass):
+            break
+    return verdict, clips[..., 0].size
+
+
+def simulate(
+    published: Published, cases: Sequence[tuple[str, float]], runs: int, seeds: int = 0, until_decided: bool = False
+) -> dict[tuple[str, float], list[tuple[str, int]]]:
+    """Return the verdict and the clips of each run, for each case of a row and its loss. `seeds` is as --seeds."""
+    rng, gates = np.random.default_rng(0), default_gates("motion")
+    rounds = rounds_of(PROMPTS, 0 if seeds else SEED_ROUNDS[-1], until_decided)
+    seeds = seeds or SEED_ROUNDS[-1]
+    results: dict[tuple[str, float], list[tuple[str, int]]] = {case: [] for case in cases}
+    for number in range(runs):
+        if number % RUNS_OF_A_SUITE == 0:
+            flows = published.flow.suite(rng)
+            suites = {case: with_loss(flows, *case) for case in cases}
+        rest, draws = Rest.drawn(published, seeds, rng), rng.random((PROMPTS, seeds))
+        status_of_rest = cache(partial(rest.status, gates))  # the same for all cases
+        for case, suite in suites.items():
+            results[case].append(run(np.exp(sampled(suite, draws)), status_of_rest, rest.rows, gates, rounds))
+    return results
+
+
+def quick_subsets() -> AbstractContextManager[object]:
+    """Make the intervals ten times as fast: they all take pdmd's usual 8,192 subsets, which are drawn only once."""
+    subset_sums = stats._subset_sums
+    members = cache(lambda prompts, power: subset_sums(np.eye(prompts), power).astype(np.float32))
+
+    def sums(terms: np.ndarray, power: int) -> np.ndarray:
+        return np.stack([members(len(terms), power) @ column for column in terms.T.astype(np.float32, order="C")]).T
+
+    return mock.patch.multiple(stats, _subset_sums=sums, MAX_SUBSET_POWER=stats.SUBSET_POWER)
+
+
+def table_rows(runs: int, seeds: int, until_decided: bool) -> Iterator[list[str]]:
+    for name in STUDENTS:
+        results = simulate(read_published(name), list(product(ROWS, LOSSES)), runs, seeds, until_decided)
+        for row in ROWS:
+            cells = []
+            for loss in LOSSES:
+                verdicts, clips = zip(*results[row, loss], strict=True)
+                percents = [f"{100 * verdicts.count(verdict) / runs:.0f}" for verdict in (PASSED, UNDECIDED, FAILED)]
+                cells.append(f"{' / '.join(percents)} ({np.mean(clips):.0f})")
+            yield [name, row, *cells]
+
+
+def main(runs: int, seeds: int, until_decided: bool) -> None:
+    head = ["scatter of", "row with the loss", *(f"loses {100 * loss:.0f} %" for loss in LOSSES)]
+    with quick_subsets():
+        print(grid(head, table_rows(runs, seeds, until_decided)))
+    print(f"\nPer cent passed / undecided / failed (mean clips) of {runs} runs, at commit {commit_text()}.")
+
+
+if __name__ == "__main__":
+    parser = argparse.ArgumentParser()
+    parser.add_argument("--runs", type=int, default=RUNS)
+    parser.add_argument("--seeds", type=int, default=0)
+    parser.add_argument("--until-decided", action="store_true")
+    main(**vars(parser.parse_args()))
