@@ -18,14 +18,15 @@ from pdmd.errors import UserError, suggest
 
 from ..results.saved import SavedResult, labelled, read_all_saved
 from ..results.schema import Result, is_teacher, is_undistilled, maker_of
-from ..results.values import without_earlier_blank_count
+from ..results.values import over_first_seeds, without_earlier_blank_count
 
 
 def with_base_first(paths: Sequence[Path], name: str | Path | None = None) -> dict[str, SavedResult]:
     """Load the results at these paths, and return them by label: first the base, then the others in their order.
 
     `name` is the label or the path of the base. By default, the base is a student's teacher. If no teacher is among the
-    results, it is the first result that is not an undistilled teacher.
+    results, it is the first result that is not an undistilled teacher. If the others' rounds have ended with fewer
+    seeds than the base has, the base is cut to these seeds, so that all means can be compared.
 
     Raises UserError if a result is named twice, or if `name` is none of the results.
     """
@@ -38,6 +39,9 @@ def with_base_first(paths: Sequence[Path], name: str | Path | None = None) -> di
     else:
         base = _find_by_name(saved, str(name))
     others = [entry for entry in saved if entry is not base]
+    seeds = [entry.result.round.seeds if entry.result.round else 0 for entry in others]
+    if seeds and all(seeds) and max(seeds) < len(base.result.made.suite.seeds):
+        base = over_first_seeds(base, max(seeds))
     return labelled([base, *others])
 
 

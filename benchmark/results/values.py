@@ -27,6 +27,7 @@ from pdmd.io.strict import ANY
 from ..metrics import dynamic_degree, optical_flow
 from ..metrics.common.arithmetic import mean
 from .saved import LEADING_COLUMNS, Key, SavedResult, key_of, read_saved, seed_of
+from .stored_user_metrics import spec_in
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -179,6 +180,21 @@ def without_earlier_blank_count(saved: SavedResult) -> SavedResult:
         details = {key: value for key, value in metric.details.items() if key != dynamic_degree.BLANK_CLIPS}
         metrics.append(replace(metric, details=details))
     return replace(saved, result=replace(saved.result, metrics=tuple(metrics)))
+
+
+def over_first_seeds(saved: SavedResult, count: int) -> SavedResult:
+    """Return a result for a table, with the samples and the means of only the first `count` seeds."""
+    saved = saved.with_first_seeds(count)
+    metrics = []
+    for metric in saved.result.metrics:
+        interval_of = spec_in(saved.result, metric.name).interval
+        means = list(values(saved, metric.name).averaged.values())
+        if interval_of and means:  # a metric of the whole set has no value for each prompt
+            metric = replace(metric, value=mean(means), interval=interval_of(means))
+        metrics.append(metric)
+    suite = saved.result.made.suite
+    generation = {**saved.result.generation, "suite": {**suite.stored, "seeds": suite.seeds[:count]}}
+    return replace(saved, result=replace(saved.result, metrics=tuple(metrics), generation=generation))
 
 
 def prompt_means(samples: Mapping[Key, float]) -> dict[str, float]:

@@ -27,7 +27,7 @@ from ..judging.gate_files import Gates
 from ..render.verdict.headline import headline_of
 from ..render.verdict.words import check_title, with_and
 from ..report import write_report
-from ..results.schema import STOPPED, Result, is_undistilled, load, save
+from ..results.schema import STOPPED, Result, is_undistilled, save
 from ..samples.rounds import MIN_PROMPTS_TO_PASS, SEED_ROUNDS, Round, is_large_motion_suite, rounds_of
 from ..suites import Suite, load_prompts
 from .request import Request
@@ -97,10 +97,8 @@ def _most_seeds(request: Request) -> int:
         return 1
     if request.base_file is None or request.base in request.names:
         return SEED_ROUNDS[-1] if len(request.models) > 1 else 1
-    try:
-        return len(load(request.base_file).made.suite.seeds)
-    except UserError:  # from Python, a base may be named before it is measured
-        return 1
+    stored_base = request.read_stored_base()
+    return len(stored_base.result.made.suite.seeds) if stored_base else 1
 
 
 def _first_round_of_base(session: Session, name: str, rounds: Sequence[Round]) -> Round:

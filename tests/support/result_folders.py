@@ -12,6 +12,7 @@ import numpy as np
 
 from pdmd.benchmark.results import schema
 from pdmd.benchmark.scoring.items import PromptScore
+from pdmd.benchmark.suites import SEED_BLOCK
 from tests.support.measured import mean_of
 
 N = 60
@@ -36,15 +37,17 @@ def write(
     change: Callable[[dict[str, Any]], None] = lambda content: None,
     rows: Callable[[list[list[object]]], None] = lambda rows: None,
 ) -> Path:
-    """A result folder with one clip a prompt; `change` edits the result, `rows` the rows of items.csv."""
+    """A result folder of values (prompts,) or (prompts, seeds); `change` edits the result, `rows` the rows of
+    items.csv."""
     folder.mkdir(parents=True)
-    n = len(next(iter(values.values())))
+    clips = {name: np.reshape(v, (len(v), -1)) for name, v in values.items()}
+    n, seeds = next(iter(clips.values())).shape
     metrics = [
-        mean_of(name, [PromptScore((), {name: float(x)}) for x in v], n, f"estimator of {name}", {})
-        for name, v in values.items()
+        mean_of(name, [PromptScore((), {name: float(x.mean())}) for x in v], n, f"estimator of {name}", {})
+        for name, v in clips.items()
     ]
     generation = {
-        "suite": {"name": suite, "version": 1, "seeds": [0], "own_noise": True},
+        "suite": {"name": suite, "version": 1, "seeds": [SEED_BLOCK * k for k in range(seeds)], "own_noise": True},
         "model": {"name": folder.name, "steps": 4, "guidance": 1.0},
         "prompts": {"file": "p.jsonl", "version": 1, "sha256": "ab" * 32, "domain": "sprites", "n": n},
         "media": {"fps": "8", "frames": None, "video": CODEC, "image": "PNG", "batch_size": 8},
@@ -55,10 +58,10 @@ def write(
     edited = json.loads((folder / "result.json").read_text())
     change(edited)
     (folder / "result.json").write_text(json.dumps(edited))
-    table: list[list[object]] = [
-        [f"m{i:03}", i, PROMPT, f"media/m{i:03}-{i}.mp4", 17, 64, 64, "8", *(v[i] for v in values.values()), ""]
-        for i in range(n)
-    ]
+    table: list[list[object]] = []
+    for k, i in np.ndindex(seeds, n):
+        seed, cells = SEED_BLOCK * k + i, [v[i, k] for v in clips.values()]
+        table.append([f"m{i:03}", seed, PROMPT, f"media/m{i:03}-{seed}.mp4", 17, 64, 64, "8", *cells, ""])
     rows(table)
     with (folder / "items.csv").open("w", encoding="utf-8", newline="") as f:
         head = ["id", "seed", "prompt", "file", "frames", "height", "width", "fps", *values, "problems"]

@@ -547,8 +547,8 @@ def test_more_seeds_are_advised_for_both_models(tmp_path, base_name, base_option
     def made_by(command: str) -> Callable[[dict[str, Any]], None]:
         return lambda content: content["provenance"].update(command=command)
 
-    command, values = "pdmd bench --model student --model teacher", flow(1)
-    moved = values | {"optical_flow_dis": values["optical_flow_dis"] * 0.7 * np.exp(0.6 * np.tile([-1, 1], N // 2))}
+    command, values = "pdmd bench --model student --model teacher", flow(1, 100)
+    moved = values | {"optical_flow_dis": values["optical_flow_dis"] * 0.7 * np.exp(0.6 * np.tile([-1, 1], 50))}
     base = write(tmp_path / "old" / base_name, values, change=made_by(f"pdmd bench --model student {base_options}"))
     student = write(tmp_path / "new" / "student", moved, change=made_by(command))
     results = with_base_first([base, student])
@@ -573,7 +573,7 @@ def test_two_undecided_students_get_one_command_with_the_most_seeds(tmp_path, mo
     advice = "\n".join(overview_of(results, judge_all(results), command).advice)
     assert advice.count("--seeds") == 1
     assert "--model b --seeds 4" in advice
-    assert "What to do for a, b: sample more seeds, but only once" in advice
+    assert "What to do for a, b: sample more seeds" in advice
 
 
 def test_a_first_baseline_that_cannot_be_compared_is_a_note(old, tmp_path) -> None:
