@@ -21,7 +21,7 @@ from tests.support.renderer import Renderer
 PROMPTS = 100
 #: Pans whose speeds scatter as those of Wan2.1 and MoGAN do: the logarithm of the ratio of two models' speeds has a
 #: variance of 1 between prompts, and of 0.28 between seeds. Two neighbouring prompts swap their speeds between the
-#: teacher and a student, so a student keeps exactly its share, with no luck. The file `interrupt` stops the second seed.
+#: teacher and a student, so a student keeps exactly its share. The file `interrupt` stops the second seed.
 MODELS = """
 from pathlib import Path
 
