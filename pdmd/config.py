@@ -7,8 +7,8 @@
 3. The user's own recipe file, from --recipe.
 4. The overrides: `--set KEY=VALUE` on the command line, or the keywords of `pdmd.distill`.
 
-The built-in recipe adapts to the user's settings, for example with a shorter warm start for a shorter run. An unknown
-key or a wrong value is an error.
+The built-in recipe adapts to the user's settings, for example with a shorter warm start and EMA for a shorter run. A
+value that the user has set is never adapted. An unknown key or a wrong value is an error.
 
 A recipe is a TOML file of settings. In their names, `fake` is the critic, `fits` are its updates, and `generator_steps`
 is the number of the student's updates. The "warm start" is an optional first part of training without a critic.
@@ -17,7 +17,7 @@ is the number of the student's updates. The "warm start" is an optional first pa
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -27,10 +27,11 @@ from pdmd.errors import UserError
 from pdmd.io.files import parse_toml
 from pdmd.io.strict import check, read
 from pdmd.plan import METHODS
-from pdmd.recipes import Recipe, find_recipe
+from pdmd.recipes import DEFAULT_METHOD, FOR_IMAGES, Recipe, find_recipe
 from pdmd.settings.habits import hint_for_setting
-from pdmd.settings.training_settings import Config
+from pdmd.settings.training_settings import MOST_PROMPTS, Config
 from pdmd.settings.training_settings import Training as Training  # released under this module's name
+from pdmd.teachers import PIPELINE
 from pdmd.teachers.sources.lora_files import is_on_disk
 from pdmd.teachers.sources.model_source import ModelSource, find_planned
 from pdmd.teachers.sources.name_checks import full_name
@@ -62,6 +63,16 @@ ON_RESUME = (
     *("device", "dtype", "accumulate", "context", "checkpointing", "offload", "compile", "attention", "tune"),
     *("keep_attention", "checkpoint_every", "keep", "probe_every", "stop_if_stuck", "generator_steps"),
 )
+#: The defaults that `_adapted_to_run` and `_defaults_for` choose once, when a run begins.
+CHOSEN_AT_START = ("ema", "prompt_count", "student_experts", "lr_width")
+#: The settings that only a method with a critic uses. A warm start needs such a method too.
+CRITIC_SETTINGS = (
+    *("sgts", "interval", "warm_start", "warm_start_method", "warm_start_lr"),
+    *("fits", "image_fits", "reuse_sample", "target", "weight", "t_shift", "t_floor", "fake_samples"),
+    *("fake", "fake_rank", "fake_alpha", "fake_lr", "fake_lr_width", "fake_experts"),
+)
+#: The EMA starts as the initial weights. By default, they have at most this share in the finished student.
+INITIAL_SHARE_IN_EMA = 0.1
 #: Values as Python writes them, where TOML differs.
 PYTHON_WORDS = {"True": True, "False": False, "None": None}
 
@@ -82,22 +93,15 @@ def make_config(
 class Choice:
     """A new run's configuration, with what a command tells the user about it.
 
-    recipe   the recipes that the settings come from, with the resolved teacher
-    reason   which method was chosen, and why; "" if the user named the method, or if the teacher has only one default
-    warning  names the user's settings that have no effect; "" if there are none
-    caveat   where a recipe for the paper's experiments departs from the paper; "" for any other recipe
+    recipe  the recipes that the settings come from, with the resolved teacher
+    stated  the names of the settings that the user has set, as options or in a recipe file
+    notes   the lines that a new run and its dry run print first
     """
 
     config: Config
     recipe: Recipe
-    reason: str
-    warning: str = ""
-    caveat: str = ""
-
-    @property
-    def notes(self) -> list[str]:
-        """The lines that a new run and its dry run print first."""
-        return [note for note in (self.reason, self.caveat) if note]
+    stated: frozenset[str]
+    notes: tuple[str, ...]
 
 
 def choose(
@@ -110,26 +114,107 @@ def choose(
     """Return the configuration that `make_config` describes, with its recipe and what to tell the user about it. `find`
     resolves the teacher's name."""
     options = _options(method, teacher, overrides)
-    # `recipes.base` has the settings of the built-in recipe, and `recipes.stated` those of the user's file.
-    recipes = find_recipe(recipe, options.get("teacher"), find, options)
+    recipes = find_recipe(recipe, options.get("teacher"), find)
+    _check_default_method_has_critic(recipes, options)
+    choice = combine(options, recipes, str(recipe))
+    check_files(choice.config)
+    _check_steps(choice)
+    return choice
+
+
+def combine(options: Mapping[str, Any], recipes: Recipe, file: str = "") -> Choice:
+    """Return the `options` over the user's recipe `file`, over the built-in recipe.
+
+    Unlike `choose`, this does not refuse settings that the method ignores.
+    """
+    options = dict(options)
     hub_id = full_name(recipes.teacher.name)
     if recipes.teacher.snapshot and hub_id != recipes.teacher.name:  # other programs do not know pdmd's short names
         options["teacher"] = hub_id
         recipes = replace(recipes, teacher=replace(recipes.teacher, name=hub_id))
-    reason = ""
-    if "method" not in options:
-        options["method"], reason = recipes.default_method(options)
+    method = options.get("method", recipes.default_method)
 
-    user_settings = for_method(recipes.stated, options["method"], str(recipe)) | options
-    defaults = _defaults_for(recipes, options["method"], user_settings)
-    settings = defaults | user_settings
+    # `recipes.base` has the settings of the built-in recipe, and `recipes.stated` those of the user's file.
+    user_settings = for_method(recipes.stated, method, file) | options
+    settings = _defaults_for(recipes, method, user_settings) | user_settings | {"method": method}
     config = resolved(Config(**settings))
-    check_files(config)
     if "t_shift" not in settings:  # the method's own value then applies, and not the default in Config
         config = replace(config, t_shift=config.method_plan().t_shift)
-    warnings = _warning_of_ignored_steps(config, user_settings), _warning_of_ignored_count(config, user_settings)
-    warning = "; ".join(filter(None, warnings))
-    return Choice(config, recipes, reason, warning, _caveat_on_weight(config, recipes, user_settings))
+    adapted = _adapted_to_run(config, recipes.teacher, user_settings)
+
+    notes = []
+    if recipes.for_images and "method" not in user_settings:
+        notes.append(f"the method is {method}, the default for image teachers")
+    if adapted.ema != config.ema:
+        notes.append(f"the run is short, so its EMA has a decay of {adapted.ema:g} instead of {config.plan().ema:g}")
+    if caveat := _caveat_on_weight(config, recipes, user_settings):
+        notes.append(caveat)
+    return Choice(adapted, recipes, frozenset(user_settings), tuple(notes))
+
+
+def _adapted_to_run(config: Config, teacher: ModelSource, user_settings: Mapping[str, Any]) -> Config:
+    """Return the configuration with the defaults that depend on the run's length and on its teacher's networks."""
+    defaults: dict[str, Any] = {}
+    if config.plan().ema > longest_ema(config):
+        defaults["ema"] = longest_ema(config)
+    if config.prompts:
+        defaults["prompt_count"] = prompts_needed(config)
+    if has_several_networks(teacher):
+        defaults["student_experts"] = True
+    return replace(config, **{key: value for key, value in defaults.items() if key not in user_settings})
+
+
+def longest_ema(config: Config) -> float:
+    """Return the highest decay that leaves the initial weights no more than INITIAL_SHARE_IN_EMA, in three decimals.
+
+    After n updates their share is decay ** n, so the shortest stage decides. After a warm start any decay will do,
+    since the EMA then starts from a student.
+    """
+    if config.warm_start:
+        return 1.0
+    return math.floor(1000 * INITIAL_SHARE_IN_EMA ** (1 / config.shortest_stage)) / 1000
+
+
+def prompts_needed(config: Config) -> int:
+    """Return how many prompts of a file are worth encoding: a batch for each update of the student and of the critic.
+
+    A short run still gets as many as there are built-in prompts, since it may be extended.
+    """
+    critic_updates = max(config.plan().fits, config.image_fits or 0)
+    draws = config.generator_steps * (1 + critic_updates) * config.batch
+    return min(max(draws, Config.prompt_count), MOST_PROMPTS)
+
+
+def has_several_networks(teacher: ModelSource) -> bool:
+    """Return whether a teacher switches networks between noise levels, as Wan2.2-A14B does."""
+    if teacher.kind != PIPELINE:
+        return False
+    model = teacher.pipeline
+    has_two_transformers = model.planned.experts > 1 if model.planned else "transformer_2" in model.files.parts
+    return has_two_transformers or bool(teacher.student and teacher.student.bounds)
+
+
+def _check_steps(choice: Choice) -> None:
+    """Raise UserError if the user has set `steps` and the method ignores it, as `dmd` does."""
+    config = choice.config
+    steps = len(config.plan().experts)  # `experts` names the network of each sampling step
+    if "steps" in choice.stated and config.steps != steps:
+        raise UserError(
+            f"method {config.method} has {steps} sampling step(s), not steps={config.steps}; leave out steps, or for "
+            f"DMD with {config.steps} steps, use --method few-step"
+        )
+
+
+def _check_default_method_has_critic(recipes: Recipe, options: Mapping[str, Any]) -> None:
+    """Raise UserError if the user has set up a critic for an image teacher, whose default method has none."""
+    user_settings = {**recipes.stated, **options}
+    if not recipes.for_images or "method" in user_settings:
+        return
+    if keys := [key for key in CRITIC_SETTINGS if key in user_settings]:
+        raise UserError(
+            f"{FOR_IMAGES}, the default method for image teachers, has no critic and would not use {', '.join(keys)}; "
+            f"leave that out, or add --method {DEFAULT_METHOD}"
+        )
 
 
 def _defaults_for(recipe: Recipe, method: str, user_settings: Mapping[str, Any]) -> dict[str, Any]:
@@ -159,24 +244,6 @@ def _caveat_on_weight(config: Config, recipe: Recipe, user_settings: Mapping[str
         f"{recipe.name} uses DMD's {config.weight} gradient weight, which is not the paper's; for the paper's "
         "weight, add --set weight=paper"
     )
-
-
-def _warning_of_ignored_steps(config: Config, user_settings: Mapping[str, Any]) -> str:
-    """Return a warning if the user has set `steps` and the method ignores it, as `dmd` does. Otherwise return ""."""
-    steps = len(config.plan().experts)  # `experts` names the network of each sampling step
-    if "steps" not in user_settings or user_settings["steps"] == steps:
-        return ""
-    return (
-        f"method {config.method} ignores steps={config.steps} and has {steps}; for DMD with {config.steps} steps, "
-        "use --method few-step"
-    )
-
-
-def _warning_of_ignored_count(config: Config, user_settings: Mapping[str, Any]) -> str:
-    """Return a warning if the user has set `prompt_count` beside a file of prompts. Otherwise return ""."""
-    if not config.prompts or user_settings.get("prompt_count", Config.prompt_count) == Config.prompt_count:
-        return ""
-    return f"prompt_count is only for built-in prompts; to use fewer than all of {config.prompts}, shorten that list"
 
 
 def _options(method: str | None, teacher: str | None, overrides: Overrides) -> dict[str, Any]:
@@ -209,17 +276,25 @@ def _with_learning_rates_for(defaults: Mapping[str, Any], user_settings: Mapping
     if "lr" in defaults and defaults.get("student") == "lora" and user_settings.get("student") == "full":
         defaults["lr"] /= ADAPTER_RATE
 
-    # `lr_width` scales both learning rates by the transformer's width, unless the critic has its own `fake_lr_width`.
-    # A rate that the user has set must not be scaled, so its width becomes 0, which turns the scaling off.
-    if defaults.get("lr_width") and "lr_width" not in user_settings:
-        if "lr" in user_settings and "fake_lr" in user_settings:
-            defaults["lr_width"] = 0
-        elif "lr" in user_settings:  # only the critic's rate is still scaled
-            defaults["fake_lr_width"] = defaults["lr_width"]
-            defaults["lr_width"] = 0
-        elif "fake_lr" in user_settings:  # only the student's rate is still scaled
-            defaults["fake_lr_width"] = 0
-    return defaults
+    return defaults | without_scaling(user_settings, defaults)
+
+
+def without_scaling(user_settings: Collection[str], settings: Mapping[str, Any]) -> dict[str, int]:
+    """Return the widths with which a learning rate that the user has set is used as it is, and the other rate stays.
+
+    `lr_width` in the `settings` scales both rates by the transformer's width, unless the critic has its own
+    `fake_lr_width`. A width of 0 turns the scaling off. If the user has set a width too, it is meant to apply.
+    """
+    if "lr_width" in user_settings:
+        return {}
+    student_width = settings.get("lr_width") or 0
+    critic_width = student_width if settings.get("fake_lr_width") is None else settings["fake_lr_width"]
+    widths = {}
+    if "lr" in user_settings and student_width:
+        widths = {"lr_width": 0, "fake_lr_width": critic_width}
+    if "fake_lr" in user_settings and critic_width:
+        widths["fake_lr_width"] = 0
+    return {key: width for key, width in widths.items() if key not in user_settings}
 
 
 def _with_warm_start_for(defaults: Mapping[str, Any], user_settings: Mapping[str, Any]) -> dict[str, Any]:
@@ -285,8 +360,11 @@ def stated_settings(
     recipe: Path | None,
     overrides: Overrides,
     find: Callable[[str], ModelSource] = find_planned,
+    stored_method: str | None = None,
 ) -> Stated:
     """Return the settings that a command gives explicitly. The arguments are those of `choose`.
+
+    `stored_method` is the method of the run that the command resumes, and replaces the default method.
 
     Raises UserError for an unknown key, and for a value of the wrong type or range.
     """
@@ -295,9 +373,13 @@ def stated_settings(
         options["teacher"] = full_name(options["teacher"])
     if recipe is None:
         return Stated(options)
-    choice = choose(method, teacher, recipe, overrides, find)
-    named_recipe = choice.recipe.stated or choice.recipe.base  # the user's file, or else the built-in recipe
+    recipes = find_recipe(recipe, options.get("teacher"), find)
+    named_recipe = recipes.stated or recipes.base  # the user's file, or else the built-in recipe
+    run_method = {"method": stored_method} if stored_method and "method" not in named_recipe else {}
+    choice = combine(run_method | options, recipes, str(recipe))
     written = for_method(named_recipe, choice.config.method, str(recipe))
+    if not recipes.stated:
+        written = {key: value for key, value in written.items() if key not in CHOSEN_AT_START}
     settings = {key: getattr(choice.config, key) for key in written}
     if "teacher" in settings:
         settings["teacher"] = full_name(settings["teacher"])

@@ -125,6 +125,7 @@ class Stream(IntEnum):
     TEACHER_EXPERT = 5  # which of a teacher's several networks an update uses
     WARM_START = 6
     DITHER = 7  # stochastic rounding of weights
+    PROMPTS = 8  # the subset of a long list of prompts
 
 
 def random_stream(*key: int) -> torch.Generator:

@@ -11,6 +11,7 @@ checkpoints/     the newest few checkpoints, each a folder step-N
 tracker-*.json   the run's id in a tracker of --report-to, and the last step that was sent there
 previews/        contact sheets of the validation samples
 best-STEP/       the best student so far by validation; kept at the end only if it is better than the last student
+snapshot-STEP/   the student at up to three earlier steps, whose checkpoints are deleted
 student/         the finished student, with checksums; written last
 student-STEP/    the student that a run had finished before it was given more updates
 NAME.earlier     a log, an incomplete checkpoint or a best student from before the run lost its checkpoints
@@ -39,7 +40,8 @@ import torch
 
 from pdmd.config import ADVISED_CHANGES, RECORDED_CHANGES, Config
 from pdmd.distributed import processes
-from pdmd.errors import UserError, warn_once
+from pdmd.errors import UserError
+from pdmd.io.console.once import log_once_per_command
 from pdmd.io.files import check_new, identity_without_path, lock_folder, parse_json, write_bytes
 from pdmd.io.libraries.installed import version_of
 from pdmd.io.libraries.requirements import problem_of
@@ -64,9 +66,8 @@ from pdmd.version import __version__
 LIBRARIES = ("torch", "diffusers", "peft", "numpy")
 #: The name of a run's log. Earlier versions began a new log, with a number, every 100,000 steps.
 LOG_NAME = re.compile(r"metrics(-\d+)?\.jsonl")
-#: Training changed in two ways after version 0.5.0: small updates are kept from being rounded away in bfloat16, and
-#: Wan's time shift follows the size of the samples. A run that began with these changes has "rules": 2 in config.json.
-RULES = 2
+#: The version of the rules of training that a run began with, and keeps (run_record/earlier_version.py).
+RULES = 3
 
 
 class Run:
@@ -207,7 +208,7 @@ class Run:
         library versions and the number of threads. `earlier` has the identities that earlier versions of pdmd would
         have recorded for the same teacher.
 
-        Returns warnings about other versions or threads. Raises UserError if the teacher or the prompts changed.
+        Returns lines about other versions or threads. Raises UserError if the teacher or the prompts changed.
         """
         versions = {name: version_of(name) for name in LIBRARIES if version_of(name)}
         current = {
@@ -219,7 +220,7 @@ class Run:
         current = json.loads(json.dumps(current))  # tuples become lists, as in the file
         if self.begun_with:
             self.check_same(teacher, prompts, earlier)
-            return self._environment_warnings(current)
+            return self._environment_changes(current)
         self.content["made_of"] = current | {"with_configuration": True, "rules": RULES} | pin_record(pin)
         self._write_content()
         return []
@@ -237,8 +238,8 @@ class Run:
             "again with another --out"
         )
 
-    def _environment_warnings(self, current: dict[str, Any]) -> list[str]:
-        """Return warnings about library versions and the number of threads, if they changed since the run began."""
+    def _environment_changes(self, current: dict[str, Any]) -> list[str]:
+        """Return lines about library versions and the number of threads, if they changed since the run began."""
         recorded = self.begun_with
         recorded_threads = recorded.get("threads", current["threads"])  # the first release did not record them
         old_values = recorded.get("versions", {}) | {"threads": recorded_threads}
@@ -388,12 +389,12 @@ class Run:
         """Open TensorBoard's log if TensorBoard can be used. It drops what was logged from `purge_step` on.
 
         Without TensorBoard, a run has only metrics.jsonl. The light install leaves TensorBoard out on purpose, so only
-        a version that is too old gets a warning.
+        a version that is too old is mentioned.
         """
         if version_of("tensorboard") is None:
             return
         if problem := problem_of("tensorboard"):
-            warn_once(f"this run logs only to {self.metrics.name}, since TensorBoard's log {problem}")
+            log_once_per_command(f"this run logs only to {self.metrics.name}, since TensorBoard's log {problem}")
             return
         from torch.utils.tensorboard import SummaryWriter
 

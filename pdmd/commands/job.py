@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Any
 
 from pdmd.commands.training import preflight
 from pdmd.commands.training.progress import UsersCallback, progress_bar
-from pdmd.commands.training.report_to import clients_on_rank_0, warn_of_resumed_trackers
+from pdmd.commands.training.report_to import announce_resumed_trackers, clients_on_rank_0
 from pdmd.commands.training.request import Job, warn_on_rank_0
 from pdmd.commands.training.same_teacher import (
     check_same_teacher,
@@ -33,6 +33,7 @@ from pdmd.commands.training.same_teacher import (
 from pdmd.errors import Interrupted, Stopped, visible
 from pdmd.io.files import check_new, check_place
 from pdmd.teachers import MODULE
+from pdmd.teachers.sources.lora_files import lora_file
 from pdmd.teachers.sources.model_files import has_student
 from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.name_checks import check_name
@@ -66,8 +67,7 @@ def _begin(job: Job) -> tuple[Run, Task]:
     choice = job.choose()
     for note in choice.notes:
         job.log(note)
-    if choice.warning:
-        warn_on_rank_0(choice.warning)
+    preflight.check_new_run(choice, lora_file)
     from pdmd.commands.training.dropped_settings import warn_of_dropped_settings
 
     warn_of_dropped_settings(job, choice)
@@ -79,7 +79,7 @@ def _begin(job: Job) -> tuple[Run, Task]:
     from pdmd.run import Run
 
     if not job.out and processes.rank() == 0:
-        announce_earlier_runs(choice.config, job.report_to, job.log, warn_on_rank_0)
+        announce_earlier_runs(choice.config, job.report_to, job.log)
     task = _load(job, choice.config, choice.recipe.teacher)
 
     # 3. Make the run's folder, and train.
@@ -96,7 +96,7 @@ def _resume(job: Job) -> tuple[Run, Task | None]:
     folder = job.out
     changes = job.changes()
     job.log(f"loading {folder}")
-    from pdmd.commands.training.resume_notes import warn_of_single_process
+    from pdmd.commands.training.resume_notes import announce_single_process
     from pdmd.distributed import processes
     from pdmd.run import Run
     from pdmd.train.saved_state.checkpoints import last_step
@@ -121,8 +121,8 @@ def _resume(job: Job) -> tuple[Run, Task | None]:
             return run, None
 
         # 2. Load the teacher and the prompts.
-        warn_of_single_process(folder, processes.world_size())
-        warn_of_resumed_trackers(job, run.config, config, step)
+        announce_single_process(folder, processes.world_size())
+        announce_resumed_trackers(job, run.config, config, step)
         task = _load(job, config, teacher_of_run(job, run, config), run, checkpointed)
         if task.teacher.kind == MODULE:
             check_same_teacher(run, task)  # the user's code may have changed, even if the weights have not
@@ -197,10 +197,9 @@ def _load(
 
     is_new = resumed is None
     prompts_sha256 = str(resumed.begun_with.get("prompts", "")) if resumed else ""
-    has_begun = bool(prompts_sha256)  # a run records its prompts' checksum when it begins to train
-    checked = preflight.before_loading(job, config, source, is_new, has_begun=has_begun)
+    checked = preflight.before_loading(job, config, source, is_new)
     if resumed:
-        announce_changes(resumed.folder, resumed.config, config, checked.size, job.log, warn_on_rank_0)
+        announce_changes(resumed.folder, resumed.config, config, checked.size, job.log)
     tuning_log = job.log if checked.should_tune else None  # with a log, `prepare` also tunes the settings for speed
     task = prepare(checked.config, warn_on_rank_0, prompts_sha256, checkpointed, tuning_log, source)
     preflight.after_loading(job, task, source, checked, is_new)

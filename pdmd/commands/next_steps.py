@@ -17,13 +17,17 @@ from collections.abc import Sequence
 from importlib.resources import files
 from pathlib import Path
 
+from safetensors import SafetensorError
+
 from pdmd.domains import OPEN, domain_of
+from pdmd.errors import UserError
 from pdmd.io.files import write_text
 from pdmd.media import write_png
 from pdmd.teachers import UNCONDITIONAL
 from pdmd.teachers.input_images import only_image
+from pdmd.teachers.sources.lora_files import local_lora_file
 from pdmd.train.data.prompt_images import ImageFiles
-from pdmd.train.data.trigger_words import has_trigger, stated_triggers
+from pdmd.train.preparing.teacher_loras import has_trigger, stated_triggers
 from pdmd.train.task import Task
 
 #: If the suggested benchmark uses the training prompts, it takes at most this many of them.
@@ -84,7 +88,12 @@ def _suite_options(run: Path, task: Task) -> list[str]:
 
 def _triggers(task: Task) -> list[str]:
     """Return the trigger phrases of the teacher's LoRAs. A test world gets none, since its prompts have a grammar."""
-    return list(stated_triggers(task.config)) if domain_of(task.teacher.domain) is OPEN else []
+    if domain_of(task.teacher.domain) is not OPEN:
+        return []
+    try:
+        return list(stated_triggers(file for file in map(local_lora_file, task.config.lora_files) if file))
+    except (OSError, SafetensorError, UserError):  # a file may have gone while the run trained
+        return []
 
 
 def _with_triggers(prompt: str, triggers: Sequence[str]) -> str:

@@ -20,16 +20,18 @@ import typer
 
 from pdmd.commands.job import run_job
 from pdmd.commands.shared_options import DEVICES
-from pdmd.commands.training.preflight import advise_on_training_device
+from pdmd.commands.training.preflight import advise_on_training_device, check_changes_are_used, check_new_run
 from pdmd.commands.training.report_to import checked_trackers
 from pdmd.commands.training.request import Job, warn_on_rank_0
 from pdmd.errors import INTERRUPTED, Interrupted, UserError, print_message, visible
 from pdmd.io.console.command import warnings_as_sigterm
+from pdmd.io.console.once import log_once_per_command
 from pdmd.io.files import as_json, check_no_checkpoint
 from pdmd.io.outputs import json_output
 from pdmd.io.user_code.function_name import FUNCTION_NAME
 from pdmd.teachers import MIXTURE, MODULE, PIPELINE, UNCONDITIONAL
 from pdmd.teachers.sources.built_in import BUILT_IN_MODULES
+from pdmd.teachers.sources.lora_files import local_lora_file
 from pdmd.teachers.sources.model_files import has_student
 from pdmd.teachers.sources.model_source import ModelSource, find_planned
 from pdmd.teachers.sources.name_checks import NEEDS_NO_GPU, check_planned
@@ -191,7 +193,7 @@ def train(
         if resume:
             _check_resume(job)
         if dry_run and trainer is not None:
-            warn_on_rank_0(f"--dry-run leaves out the memory and time that {job.own_trainer.cls.__name__} adds")
+            log_once_per_command(f"--dry-run leaves out the memory and time that {job.own_trainer.cls.__name__} adds")
         if not dry_run:
             _run_and_report(job, gpus)
         elif out and job.continues:  # --resume, and `out` holds a run
@@ -238,8 +240,9 @@ def _dry_run_of_a_new_run(job: Job, gpus: int, json: Path | None) -> None:
     choice = job.choose(find_planned)
     for note in choice.notes:
         print_message(note)
-    if choice.warning:
-        warn_on_rank_0(choice.warning)
+    check_new_run(choice, local_lora_file)
+    if job.trainer is not None:
+        job.own_trainer.check(choice.config.plan())
     warn_of_dropped_settings(job, choice)
     with json_output(json) as write:
         write(as_json(_dry_run(choice.recipe.teacher, choice.config, gpus)))
@@ -256,8 +259,8 @@ def _dry_run(source: ModelSource, config: Config, gpus: int, resumed: bool = Fal
     size_settings(config, source)  # only for its errors: bad sizes of samples, or a teacher that takes none
     if source.kind not in DRY_RUNS:
         raise UserError(NEEDS_NO_GPU.format(source.name))
-    if small_batch_warning := processes.check_batch_split(config.batch, config.context, gpus):
-        warn_on_rank_0(small_batch_warning)
+    if note := processes.check_batch_split(config.batch, config.context, gpus):
+        log_once_per_command(note)
     advise_on_training_device(config)
     return DRY_RUNS[source.kind](source, config, gpus, resumed)
 
@@ -279,13 +282,13 @@ def _computed_dry_run(source: ModelSource, config: Config, gpus: int, resumed: b
     """Estimate the run of a pipeline from its architecture, without loading its weights."""
     from pdmd.memory import advice, gpu_dry_run, sizes
     from pdmd.train.preparing.checks import check_without_weights
-    from pdmd.train.preparing.experts import experts_warning, on_teachers_experts
+    from pdmd.train.preparing.experts import experts_note, on_teachers_experts
 
     check_without_weights(source, config, resumed, warn_on_rank_0)
     size = sizes.size_of_run(source, config)
     config = on_teachers_experts(config, size.bounds)
-    if warning := experts_warning(config, size.bounds):
-        warn_on_rank_0(warning)
+    if note := experts_note(config, size.bounds):
+        log_once_per_command(note)
     print(gpu_dry_run.dry_run(size, config, gpus, resumed))
     if line := advice.published_student_advice(config):
         print_message(line)
@@ -299,7 +302,7 @@ DRY_RUNS = {UNCONDITIONAL: _timed_dry_run, PIPELINE: _computed_dry_run}
 def _dry_run_of_a_resumed_run(folder: Path, changes: Mapping[str, Any], gpus: int, json: Path | None) -> None:
     """Print what the run in `folder` would need with these `changes` to its settings, and how much of it is done. The
     folder is only read."""
-    from pdmd.commands.training.resume_notes import announce_changes, warn_of_single_process
+    from pdmd.commands.training.resume_notes import announce_changes, announce_single_process
     from pdmd.memory.sizes import size_of_run
     from pdmd.run_record.run_config import read_config, teacher_pin
     from pdmd.train.saved_state.checkpoints import last_step
@@ -312,13 +315,14 @@ def _dry_run_of_a_resumed_run(folder: Path, changes: Mapping[str, Any], gpus: in
     is_finished = has_student(folder / STUDENT)
     done = stored_config.generator_steps if is_finished else last_step(folder / CHECKPOINTS)
     total = config.generator_steps
+    check_changes_are_used(folder, config, changes, is_finished and done == total)
     if done < total:
-        warn_of_single_process(folder, gpus)
+        announce_single_process(folder, gpus)
     with json_output(json) as write:
         write(as_json(_dry_run(source, config, gpus, resumed=True) | {"steps_done": done}))
         print(f"{visible(folder)} has made {done} of these {total} updates, so {1 - done / total:.0%} of it is left")
         size = size_of_run(source, config) if changes and source.kind == PIPELINE else None
-        announce_changes(folder, stored_config, config, size, lambda note: print(visible(note)), warn_on_rank_0)
+        announce_changes(folder, stored_config, config, size, lambda note: print(visible(note)))
 
 
 def _check_not_under_srun() -> None:

@@ -10,15 +10,16 @@ from __future__ import annotations
 import logging
 import math
 import warnings
-from collections.abc import Callable
-from functools import cache
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from functools import cache, partial
 from typing import Any
 
 import torch
 import torch.distributed as dist
 from torch import Tensor, nn
 
-from pdmd.distributed.processes import rank, world_size
+from pdmd.distributed.processes import broadcast, rank, world_size
 from pdmd.errors import UserError, explained
 
 #: The names of diffusers' attention layers for the norms of queries and keys.
@@ -179,6 +180,34 @@ def sharded_copy(net: Any, device: torch.device, prepare: Callable[[nn.Module], 
         for name, buffer in buffers.items():
             copy.get_buffer(name).copy_(buffer)
     return copy.eval()
+
+
+@contextmanager
+def gathered_on_demand(nets: Sequence[Any]) -> Iterator[list[nn.Module]]:
+    """Yield to rank 0 a copy without weights of each sharded diffusers network. All ranks must call this.
+
+    A copy's `state_dict` gathers the weights from the shards, so saving the copies holds only one network at a time in
+    host memory. The other ranks send their shards until rank 0 leaves the block, and then get no copies.
+    """
+    from accelerate import init_empty_weights
+
+    if rank() > 0:
+        while (index := broadcast(None)) is not None:
+            weights_of(nets[index])
+        yield []
+        return
+
+    def gather(index: int, copy: nn.Module, state_dict: dict[str, Any], *_: object) -> None:
+        state_dict.update(weights_of(nets[broadcast(index)]))
+
+    try:
+        with init_empty_weights(include_buffers=False):
+            copies = [type(net).from_config(net.config) for net in nets]  # of the original class, as in `sharded_copy`
+        for index, copy in enumerate(copies):
+            copy.register_state_dict_post_hook(partial(gather, index))
+        yield copies
+    finally:
+        broadcast(None)
 
 
 def weights_of(net: nn.Module) -> dict[str, Any]:

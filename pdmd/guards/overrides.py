@@ -4,7 +4,7 @@ unnoticed.
 A user changes the distillation method by overriding `loss`, `student_gradient`, `draw_batch` or `make_optimizer`. The
 Trainer never calls these directly, but through the function of the same name in this file. For example,
 `overrides.draw_batch(trainer, ...)` calls `trainer.draw_batch(...)`, and checks the batch that it returns. A result
-that would train wrongly raises UserError, and code that would silently have no effect gets a warning.
+that would train wrongly, and code that would have no effect, raise UserError. A suspicion gets a warning.
 
 pdmd's own code runs with autocast off. The user's methods run in the autocast of the code that called the trainer.
 
@@ -26,7 +26,7 @@ import torch
 from torch import Tensor, nn
 
 from pdmd.draw import Batch
-from pdmd.errors import UserError, warn
+from pdmd.errors import UserError, print_message, warn
 from pdmd.guards.trainer_checks import HIGHEST_T, arguments_of, is_built_in, require, takes
 from pdmd.plan import WARM_START, Phase, Plan
 from pdmd.rollout import Rollout
@@ -49,11 +49,14 @@ SAME_GRADIENT = 1e-5
 class Overrides:
     """What the checks remember about one trainer. `base` is the class with the built-in methods."""
 
+    #: Whether the trainer continues a stored run, which is never refused for what it has been doing all along.
+    is_resumed = False
+
     def __init__(self, base: type) -> None:
         self.base = base
         #: During an update, the dtype of the caller's autocast for each type of device on which it is enabled.
         self.callers_autocast: dict[str, torch.dtype] = {}
-        #: The warnings that have been printed.
+        #: The lines that have been printed.
         self.warnings: set[str] = set()
         #: The phases in which the user's loss has been examined.
         self.checked_phases: list[Phase] = []
@@ -67,11 +70,20 @@ class Overrides:
         vars(self).update({name.removeprefix("_"): value for name, value in state.items()})
 
     def warn_once(self, text: str) -> None:
-        """Warn once for each trainer, and only in the first process."""
+        self.log_once(f"warning: {text}")
+
+    def log_once(self, line: str) -> None:
+        """Print a line once for each trainer, and only in the first process."""
         is_first_process = not torch.distributed.is_initialized() or torch.distributed.get_rank() == 0
-        if is_first_process and text not in self.warnings:
-            self.warnings.add(text)
-            warn(text)
+        if is_first_process and line not in self.warnings:
+            self.warnings.add(line)
+            print_message(line)
+
+    def refuse(self, problem: str) -> None:
+        """Raise UserError. A resumed run only prints the problem."""
+        if not self.is_resumed:
+            raise UserError(problem)
+        self.log_once(problem)
 
 
 # The four methods
@@ -113,11 +125,7 @@ def loss(trainer: Any) -> StudentLoss:
 
 
 def _override(trainer: Any, name: str) -> Callable[..., Any] | None:
-    """Return the user's method of this name, or None if the trainer has the built-in method.
-
-    A method with other arguments gets a warning and does not count. The subclass may have been written before pdmd had
-    a method of that name, and mean something else by it.
-    """
+    """Return the user's method of this name, or None if the trainer has the built-in method."""
     state = trainer._pdmd_overrides
     method = getattr(trainer, name)
     # Trainer.loss is not a safe reference, because the user may have assigned another function to it.
@@ -125,13 +133,9 @@ def _override(trainer: Any, name: str) -> Callable[..., Any] | None:
     if getattr(method, "__func__", method) is original:
         return None
     arguments = arguments_of(original)
-    if takes(method, arguments):
-        return method
-    state.warn_once(
-        f"pdmd uses its own {name}, because {type(trainer).__name__}.{name} does not take the arguments "
-        f"(self, {', '.join(arguments)}); give it those, or another name"
-    )
-    return None
+    if not takes(method, arguments):
+        raise UserError(f"{type(trainer).__name__}.{name} must take the arguments (self, {', '.join(arguments)})")
+    return method
 
 
 def _built_in(trainer: Any, name: str) -> Callable[..., Any]:
@@ -191,7 +195,7 @@ def _autocast(dtypes: Mapping[str, torch.dtype], enabled: bool) -> Iterator[None
         yield
 
 
-# Warnings about a loss or a learning rate that would have no effect
+# Checks for a loss or a learning rate that would have no effect
 
 
 def _checked_loss(
@@ -231,7 +235,7 @@ def _checked_loss(
     # so it applies only if x_s is the sole path.
     uses_samples, uses_weights = paths_to_student(loss, x_s, trainer.student.net)
     if not uses_samples and not uses_weights:
-        state.warn_once(f"{name} gives the student no gradient; {WHAT_HAS_A_GRADIENT}")
+        state.refuse(f"{name} gives the student no gradient; {WHAT_HAS_A_GRADIENT}")
     if uses_weights or not uses_samples:
         state.checked_phases.append(phase)
         return loss
@@ -261,7 +265,8 @@ def _is_close(value: float, plain_value: float) -> bool:
 def setting_rates(trainer: Any) -> Iterator[None]:
     """Wrap the block in which pdmd's decay sets the student's learning rates.
 
-    Warns if the user's code has changed the rates since the last such block, because the decay overwrites that change.
+    Raises UserError if the user's code has changed the rates since the last such block, because `lr_decay` would
+    overwrite that change. A warm start always has its own decay, so there it is only mentioned.
     """
     state = trainer._pdmd_overrides
     optimizer = trainer.student.optimizer
@@ -269,9 +274,9 @@ def setting_rates(trainer: Any) -> Iterator[None]:
     if user_changed_rates:
         problem = "overwrites the learning rate that your code sets for the student"
         if trainer.stage == WARM_START:
-            state.warn_once(f"the warm start has its own decay, which {problem}; begin your schedule after it")
+            state.log_once(f"the warm start has its own decay, which {problem}; begin your schedule after it")
         else:
-            state.warn_once(f"lr_decay {problem}; turn lr_decay off to use your schedule")
+            state.refuse(f"lr_decay {problem}; turn lr_decay off to use your schedule")
     yield
     state.decayed_rates = learning_rates_of(optimizer)
 
@@ -294,12 +299,12 @@ def prefer_subclass_loss(trainer: Any) -> None:
 
 
 def check_subclass(trainer: Any, base: type) -> None:
-    """Warn of the parts of a new trainer's subclass that would have no effect. `base` is the class Trainer."""
+    """Raise UserError if a part of a new trainer's subclass would have no effect. `base` is the class Trainer."""
     for name in hidden_by_arguments(type(trainer)):
         value = getattr(trainer, name)
         is_replaced = getattr(value, "__func__", value) is not getattr(type(trainer), name)
         if is_replaced:
-            warn(f"{type(trainer).__name__}.{name} has no effect, because the argument {name}= replaces it")
+            raise UserError(f"the argument {name}= replaces {type(trainer).__name__}.{name}; remove one of the two")
     check_overrides(type(trainer), base, trainer.plan)
 
 
@@ -322,13 +327,12 @@ def defines_loss(subclass: type) -> bool:
     return "loss" in hidden_by_arguments(subclass) and callable(getattr(subclass, "loss", None))
 
 
-def check_overrides(subclass: type, base: type, plan: Plan, strict: bool = False) -> None:
+def check_overrides(subclass: type, base: type, plan: Plan) -> None:
     """Check that training by this plan would call each of the four methods that the subclass overrides in `base`.
 
     - If the plan has no critic (`has_fake`), an override of `loss` or `student_gradient` raises UserError.
     - A method whose name looks like a misspelling of one of the four gets a warning.
-    - A method with the right name but other arguments raises UserError if `strict` is set. Without `strict` it passes
-      here, and `_override` warns of it during training.
+    - A method with the right name but other arguments raises UserError.
     """
     public_names = [name for name in dir(subclass) if not (name.startswith("_") or hasattr(base, name))]
     for name, needs_critic in NEEDS_CRITIC.items():
@@ -343,9 +347,9 @@ def check_overrides(subclass: type, base: type, plan: Plan, strict: bool = False
         arguments = ["self", *arguments_of(original)]
         unbound = inspect.getattr_static(subclass, name)
         has_other_arguments = inspect.isfunction(unbound) and not takes(unbound, arguments)
-        if has_other_arguments and strict:
+        if has_other_arguments:
             raise UserError(f"{where} must take the arguments ({', '.join(arguments)})")
-        if not has_other_arguments and needs_critic and not plan.has_fake:
+        if needs_critic and not plan.has_fake:
             raise UserError(f"a method without a critic would not use {where}; choose another method, such as phased")
 
 

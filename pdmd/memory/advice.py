@@ -26,6 +26,7 @@ from pdmd.memory import estimate
 from pdmd.memory.fitting import as_options, processes_that_fit, settings_that_save
 from pdmd.memory.machine import (
     GB,
+    GPUS_PER_MACHINE,
     HOUR,
     SHORT_RUN_FLOPS,
     disk_of,
@@ -39,14 +40,14 @@ from pdmd.prompt_files.prompt_summary import summary
 from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.public_students import student_of
 from pdmd.teachers.sources.published import HUB_IDS
+from pdmd.train.data.long_lists import training_subset
+from pdmd.train.saved_state.retention import snapshot_steps
 
 #: MIN_SAVING is the share of a step's FLOPs that the setting `keep_attention` must save to be worth its memory.
 #: SAFE_SHARE is the share of the memory that may be filled to gain speed, since the estimate can be a fifth too low.
 MIN_SAVING, SAFE_SHARE = 0.03, 0.8
 #: Beside its `keep` checkpoints, a run holds a timed checkpoint, and writes a new one before it deletes any.
 EXTRA_CHECKPOINTS = 2
-#: The most GPUs that a rented machine usually has.
-GPUS_PER_MACHINE = 8
 #: How many prompts are shown, and how much of each.
 SHOWN_PROMPTS, SHOWN_CHARACTERS = 3, 60
 
@@ -131,7 +132,7 @@ def check_disk(size: Size, config: Config, folder: Path) -> str | None:
         return None
     message = (
         f"the run needs about {needed / GB:.3g} GB on the disk of {folder}, where {free / GB:.3g} GB are free: "
-        f"{config.keep + EXTRA_CHECKPOINTS} checkpoints of {checkpoint / GB:.3g} GB at a time, and the student"
+        f"{config.keep + EXTRA_CHECKPOINTS} checkpoints of {checkpoint / GB:.3g} GB at a time, and the students"
     )
     if disk_needs(size, replace(config, keep=1)) <= free:
         return f"{message}; make room, or add --set keep=1"
@@ -168,6 +169,7 @@ def disk_needs(size: Size, config: Config) -> float:
     checkpoint_bytes, student_bytes = estimate.on_disk(size, config)
     checkpoints = config.keep + EXTRA_CHECKPOINTS
     students = 2 if config.probe_every else 1  # a run with validation also keeps its best student
+    students += len(snapshot_steps(config))
     return checkpoints * checkpoint_bytes + students * student_bytes
 
 
@@ -276,7 +278,7 @@ def _describe_prompts(size: Size, config: Config) -> str:
     updates_per_step = 1 + config.plan().fits  # the student's and the critic's
     draws = config.generator_steps * updates_per_step * config.batch
     if config.prompts:
-        prompts = estimate.read_prompts(config.prompts)
+        prompts = training_subset(estimate.read_prompts(config.prompts), config)
         examples = map(_shortened, prompts[:SHOWN_PROMPTS])
         return visible(f"{summary(prompts, draws)}; first ones in {config.prompts}: {' | '.join(examples)}")
 

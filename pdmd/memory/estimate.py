@@ -27,6 +27,7 @@ from safetensors import SafetensorError, safe_open
 from pdmd.config import Config
 from pdmd.errors import UserError
 from pdmd.memory.machine import GB as GB
+from pdmd.memory.machine import GPUS_PER_MACHINE
 from pdmd.memory.passes import passes, validation_passes
 from pdmd.memory.sizes import Size
 from pdmd.prompt_files.prompt_file import read_rows
@@ -64,11 +65,22 @@ def needs(size: Size, config: Config, processes: int = 1) -> dict[str, float]:
     into host memory first, with its text encoder in bfloat16.
     """
     on_device = peak(size, config, processes)
-    on_host = sum(host_memory(size, config, processes).values())
+    on_host = sum(host_memory(size, config, processes).values()) + _gathered_for_saving(size, config, processes)
     teacher = teacher_bytes(size, config)
     if config.device.startswith("cuda"):
         return {config.device: on_device, "cpu": max(on_host, teacher + 2 * size.encoder)}
     return {config.device: max(on_device + on_host, teacher)}
+
+
+def _gathered_for_saving(size: Size, config: Config, processes: int) -> float:
+    """Return each process's share of the host memory in which rank 0 puts a sharded student together to save it.
+
+    That is one expert of a fully fine-tuned student. LoRAs are saved through a second copy of the teacher.
+    """
+    if processes == 1:
+        return 0
+    gathered = 4 * size.parameters if config.student == "full" else teacher_bytes(size, config)
+    return gathered / min(processes, GPUS_PER_MACHINE)
 
 
 def peak(size: Size, config: Config, processes: int = 1) -> float:
@@ -334,7 +346,7 @@ def count_prompts(config: Config) -> int:
     if not config.prompts:
         return config.prompt_count
     try:
-        return len(read_prompts(config.prompts))
+        return min(len(read_prompts(config.prompts)), config.prompt_count)
     except UserError:
         return 0  # the run reports the error when it reads them
 

@@ -17,7 +17,6 @@ from pdmd.config import ON_RESUME, Config
 from pdmd.errors import visible
 from pdmd.memory import estimate
 from pdmd.memory.advice import (
-    GPUS_PER_MACHINE,
     SAFE_SHARE,
     busy_processes,
     disk_needs,
@@ -29,6 +28,7 @@ from pdmd.memory.machine import (
     GB,
     GPU,
     GPUS,
+    GPUS_PER_MACHINE,
     HOUR,
     device_in_words,
     duration,
@@ -196,7 +196,7 @@ def _gpu_table(config: Config, gpus: list[GPU], required: Mapping[str, Any]) -> 
         lines.append(f"{gpu.name:9}{enough_memory:>15}{step_time:>10}{run_time:>14}{hours:>12,.0f}{cost:>10}")
     if required["validation_share"]:
         lines.append(f"Validation adds about {100 * required['validation_share']:.0f} % to these, plus its decoding")
-    assumption = f"This assumes {utilisations_in_words(gpus)} of each GPU's peak speed."
+    assumption = f"This assumes {utilisations_in_words(gpus, config.dtype)} of each GPU's peak speed."
     lines.append(f"{assumption} To edit speeds and prices: {GPUS}")
     return lines
 

@@ -23,6 +23,8 @@ from pdmd.io.strict import NotNegative, Positive, Range, read
 GPUS = Path(__file__).with_name("gpus.toml")
 MB, GB = 10**6, 10**9
 HOUR, DAY = 3600.0, 24 * 3600.0
+#: The most GPUs that a rented machine usually has.
+GPUS_PER_MACHINE = 8
 #: A run with fewer operations than this ends within an hour on any device, so measuring the device's speed is needless.
 SHORT_RUN_FLOPS = 5e11
 #: The share of a GPU's free memory that is reserved for fragmentation and for CUDA's libraries (cuBLAS, NCCL).
@@ -50,7 +52,7 @@ class GPU:
 
     memory             in GB
     bfloat16, float32  its peak speed in each dtype, in TFLOP/s
-    utilisation        the share of its peak speed that it reaches
+    utilisation        the share of its peak speed that it reaches in bfloat16
     price              in dollars an hour; None if it is not known
     """
 
@@ -72,7 +74,14 @@ class GPU:
 
     def speed(self, dtype: str) -> float:
         """Return the operations per second in a dtype that it reaches."""
-        return self.peak(dtype) * self.utilisation
+        return self.peak(dtype) * self.utilisation_in(dtype)
+
+    def utilisation_in(self, dtype: str) -> float:
+        """Return the share of its peak speed that it reaches.
+
+        The published times that gpus.toml rests on are in 16 bits, so they do not tell the GPUs apart in float32.
+        """
+        return UNLISTED_UTILISATION if dtype == "float32" else self.utilisation
 
 
 @dataclass(frozen=True)
@@ -94,9 +103,9 @@ def read_gpus() -> list[GPU]:
     return [read(GPU, {"name": name} | defaults | table, f"{GPUS}, [{name}]") for name, table in tables.items()]
 
 
-def utilisations_in_words(gpus: Sequence[GPU]) -> str:
+def utilisations_in_words(gpus: Sequence[GPU], dtype: str = "bfloat16") -> str:
     """Return the range of the GPUs' utilisations, such as "32 to 70 %"."""
-    percentages = sorted({round(100 * gpu.utilisation) for gpu in gpus})
+    percentages = sorted({round(100 * gpu.utilisation_in(dtype)) for gpu in gpus})
     if len(percentages) == 1:
         return f"{percentages[0]} %"
     return f"{percentages[0]} to {percentages[-1]} %"

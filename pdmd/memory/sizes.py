@@ -25,7 +25,8 @@ from torch import nn
 
 from pdmd.config import Config
 from pdmd.distributed.sharding import blocks_of
-from pdmd.errors import UserError, explained, warn_once
+from pdmd.errors import UserError, explained
+from pdmd.io.console.once import log_once_per_command
 from pdmd.io.libraries.differences import dtype_option
 from pdmd.io.network.hub import HubError
 from pdmd.teachers.interface import DTYPES, TokenLimit
@@ -152,7 +153,7 @@ def size_of(source: ModelSource, overrides: Mapping[str, Any] | None = None) -> 
 def _counted_or_guessed(model: ModelSource, family: type[PipelineTeacher], overrides: Mapping[str, Any]) -> Size:
     """Return the sizes of a teacher without tested formulas, counted by running it without weights.
 
-    A family that a user has added may need real values to run. If so, warn, and fall back to the formulas of the
+    A family that a user has added may need real values to run. If so, say it, and fall back to the formulas of the
     built-in families.
     """
     from pdmd.memory.counting import count
@@ -166,7 +167,7 @@ def _counted_or_guessed(model: ModelSource, family: type[PipelineTeacher], overr
         is_stock = family not in FAMILIES.values()
         if is_stock:
             raise
-        warn_once(f"{error}; so its estimate assumes 2 x 2 patches, and can be many times too low")
+        log_once_per_command(f"{error}; so its estimate assumes 2 x 2 patches, and can be many times too low")
     return size_by_formulas(model.blueprint, {**model.settings, **overrides})
 
 

@@ -86,8 +86,12 @@ def file_names(cell: Any) -> list[str]:
 
 def is_file_column(column: str) -> bool:
     """Return whether pdmd knows a column as one that names images or clips."""
-    is_source = any(_numbered_columns(name, [column]) for name in SOURCES)
-    return is_source or column in FILE_COLUMNS or column in _described_columns([column])
+    return is_source_column(column) or column in FILE_COLUMNS or column in _described_columns([column])
+
+
+def is_source_column(column: str) -> bool:
+    """Return whether a column has one of the names in SOURCES, in any spelling."""
+    return any(_numbered_columns(name, [column]) for name in SOURCES)
 
 
 def unused_file_columns(rows: Sequence[Row], takes_images: bool, edits: bool) -> list[str]:

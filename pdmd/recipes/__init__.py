@@ -7,7 +7,7 @@ A teacher is usually a diffusers pipeline. A "module" is a teacher that is a pla
 
 micro_batch.py  how many images of a teacher like Stable Diffusion fit a GPU at once
 module.py       the settings that suit a user's own torch module
-compat.py       the defaults of earlier versions
+compat.py       the defaults with which runs of earlier versions resume
 """
 
 from __future__ import annotations
@@ -31,16 +31,6 @@ DEFAULT_METHOD = "phased"
 #: The default method for image teachers. On images it is as good as DEFAULT_METHOD, and its student has one network in
 #: place of two. On clips, every method with one network was worse in some respect (reports/lora).
 FOR_IMAGES = "trajectory"
-#: The settings that concern the phases or the critic ("fake") of DEFAULT_METHOD. A user who sets one of them, such as
-#: fake_lr, evidently wants that method, and gets it even for an image teacher unless a method is named. The first entry
-#: is no setting, but the name of the TOML table [phased].
-DEFAULT_METHOD_KEYS = (
-    DEFAULT_METHOD,
-    *("phases", "boundary", "sgts", "interval", "early_steps", "phase_steps", "pool", "pool_refresh"),
-    *("warm_start", "warm_start_method", "warm_start_lr"),
-    *("fits", "image_fits", "reuse_sample", "target", "weight", "t_shift", "t_floor", "fake_samples"),
-    *("fake", "fake_rank", "fake_alpha", "fake_lr", "fake_lr_width", "fake_experts"),
-)
 #: Settings that name files and folders.
 PATHS = ("teacher", "teacher_lora", "start_from", "prompts", "embeddings")
 
@@ -49,7 +39,6 @@ def find_recipe(
     recipe: Path | None,
     teacher: str | None,
     find: Callable[[str], ModelSource] = find_planned,
-    overridden: Collection[str] = (),
 ) -> Recipe:
     """Return the recipe of a run.
 
@@ -57,7 +46,6 @@ def find_recipe(
                 A file overrides the built-in recipe that it `extends`, or else the teacher's recipe
     teacher     the teacher's name; if it is None, the recipe may name the teacher
     find        resolves the teacher's name
-    overridden  the keys that the command line sets
 
     Raises UserError if the file or the teacher cannot be read.
     """
@@ -66,38 +54,28 @@ def find_recipe(
     model = find(str(teacher or (chosen_settings | stated).get("teacher") or "sprites"))
 
     # Choose the built-in recipe, and adapt it to the teacher.
-    name = chosen_name or recipe_of(model, _user_keys(stated, overridden))
+    name = chosen_name or recipe_of(model)
     base = chosen_settings or _built_in_settings(name)
     if model.module:
         base = module_defaults(model.module) | base
         if has_scalars(model.module) and not chosen_name:  # samples that are single numbers need another loss weight
             base |= FOR_SCALARS
     # Only these two general recipes switch to the method FOR_IMAGES if the teacher makes images.
-    for_images = name in ("default", "stable-diffusion") and compat.has_default_for_images(model)
+    for_images = name in ("default", "stable-diffusion") and model.makes_only_images
     micro_batch = images_at_once(model) if name == "stable-diffusion" else None
     is_of_paper = name.startswith("paper")
 
-    if not stated:
-        return Recipe(f"the recipe {name}", model, base, {}, for_images, micro_batch, is_of_paper)
-    # In earlier versions, a user's file replaced the built-in recipe entirely. A file that sets all the main keys, such
-    # as `steps`, `batch` and `lr`, is still used that way.
-    if compat.is_complete(stated, base) and not model.module and not chosen_name:
-        return Recipe(f"{recipe}, a complete recipe", model, compat.complete_recipe_defaults(stated), stated)
-    return Recipe(f"{recipe} over the recipe {name}", model, base, stated, for_images, micro_batch, is_of_paper)
+    description = f"{recipe} over the recipe {name}" if stated else f"the recipe {name}"
+    return Recipe(description, model, base, stated, for_images, micro_batch, is_of_paper)
 
 
-def recipe_of(teacher: ModelSource, user_keys: Collection[str] = ()) -> str:
-    """Return the name of the built-in recipe for a teacher. `user_keys` are the settings that the user has set.
-
-    The recipe `vectors` is for small modules whose samples are vectors. Its learning rates for the student (`lr`) and
-    the critic (`fake_lr`) work only together, so that recipe is not chosen if the user sets either of them.
-    """
+def recipe_of(teacher: ModelSource) -> str:
+    """Return the name of the built-in recipe for a teacher."""
     if teacher.name in EMBEDDED and not teacher.module:  # a built-in teacher has a recipe of the same name
         return teacher.name
     if teacher.module and "domain" in teacher.settings:  # a module of one of pdmd's toy worlds gets that world's recipe
         return str(teacher.settings["domain"])
-    sets_learning_rates = "lr" in user_keys or "fake_lr" in user_keys
-    if teacher.module and suits_vector_recipe(teacher.module) and not sets_learning_rates:
+    if teacher.module and suits_vector_recipe(teacher.module):
         return "vectors"
     if not teacher.takes_prompts:  # each kind of teacher without prompts has a recipe of the same name
         return teacher.kind
@@ -136,21 +114,11 @@ class Recipe:
         batch = user.get("batch", defaults["batch"])
         return {**defaults, "accumulate": math.ceil(batch / self.micro_batch)}
 
-    def default_method(self, overridden: Collection[str]) -> tuple[str, str]:
-        """Return the method of a run whose command line names none, and a sentence that gives the reason.
-
-        `overridden` are the keys that the command line sets. Usually the recipe decides, and the sentence is empty. For
-        an image teacher the method is FOR_IMAGES, unless the user has set one of the DEFAULT_METHOD_KEYS.
-        """
-        if "method" in self.stated or not self.for_images:
-            return (self.base | self.stated).get("method", DEFAULT_METHOD), ""
-        method_keys = [key for key in DEFAULT_METHOD_KEYS if key in overridden or key in self.stated]
-        if method_keys:
-            keys = ", ".join(f"[{key}]" if key == DEFAULT_METHOD else key for key in method_keys)
-            reason = f"the method is {DEFAULT_METHOD} because you set {keys}"
-            return DEFAULT_METHOD, f"{reason}; for the default of image teachers, add --method {FOR_IMAGES}"
-        note = f"; {compat.EARLIER_METHOD_NOTE}" if self.stated else ""
-        return FOR_IMAGES, f"the method is {FOR_IMAGES}, the default for image teachers{note}"
+    @property
+    def default_method(self) -> str:
+        """The method of a run whose command line names none."""
+        general_default = FOR_IMAGES if self.for_images else DEFAULT_METHOD
+        return str((self.base | self.stated).get("method", general_default))
 
 
 def _read_recipe_option(recipe: Path | None) -> tuple[dict[str, Any], str | None]:
@@ -171,15 +139,6 @@ def _read_recipe_option(recipe: Path | None) -> tuple[dict[str, Any], str | None
     if parent is not None:
         check_known(f"{recipe} extends {parent!r}, which is not a built-in recipe", str(parent), built_in_names)
     return stated, parent
-
-
-def _user_keys(stated: Mapping[str, Any], overridden: Collection[str]) -> set[str]:
-    """Return the keys that the user has set: in a file, in a method's table in that file, or on the command line."""
-    keys = {*stated, *overridden}
-    for value in stated.values():
-        if isinstance(value, dict):  # a method's table, such as [phased]
-            keys.update(value)
-    return keys
 
 
 def _built_in_settings(name: str) -> dict[str, Any]:

@@ -1,30 +1,17 @@
-"""Keeps the defaults of earlier versions of pdmd for the recipes and runs that were written with them.
+"""Gives a run that an earlier version began the defaults of that version, so that it resumes as it began.
 
-When a default changes, a user's recipe must still train the same student, and an unfinished run must resume as it
-began. A "recipe" is a TOML file of training settings: pdmd has one for each kind of teacher, and a user's file
-overrides it. Each function below keeps one earlier default, and they are independent of each other.
-
-A "stock" teacher is a diffusers pipeline that pdmd runs through the pipeline's own call. The "pool" caches the samples
-from which a later phase of training starts.
+A "stock" teacher is a diffusers pipeline that pdmd runs through the pipeline's own call.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from pathlib import Path
 from typing import Any
 
 from pdmd.teachers.sources.model_source import ModelSource
-from pdmd.teachers.sources.run_layout import STUDENT
 from pdmd.teachers.sources.sampling import Origin
 
-#: In earlier versions a user's recipe had to be complete, and was used without the teacher's recipe. That still holds
-#: for a user's recipe that sets each of these keys that the teacher's recipe sets.
-COMPLETE_RECIPE_KEYS = ("student", "fake", "steps", "shift", "weight", "fits", "generator_steps", "batch", "lr", "pool")
 #: In earlier versions the critic was one network, also for a teacher with several experts.
 SINGLE_CRITIC = {"fake_experts": False}
-#: In earlier versions the pool was never refilled.
-FIXED_POOL = {"pool_refresh": 0}
 #: In version 0.4.0 a stock teacher took its default settings from its pipeline's `__call__`. These are the settings for
 #: which pdmd now has defaults of its own, by pipeline.
 WAN_KEYS = ("guidance", "negative_prompt", "steps", "shift", "height", "width", "frames", "fps")
@@ -36,34 +23,6 @@ OTHER_STOCK_DEFAULTS = {
 }
 #: pdmd's name of a setting -> the pipeline's name of that argument, which a pdmd.json uses under its key `call`.
 ARGUMENTS = {"guidance": "guidance_scale", "steps": "num_inference_steps", "frames": "num_frames"}
-#: A note for the user whose recipe sets no method, if its teacher makes images.
-EARLIER_METHOD_NOTE = "earlier versions trained this recipe with --method phased"
-
-
-def has_default_for_images(teacher: ModelSource) -> bool:
-    """Return whether a teacher is distilled by the default method for image models, and not by the general default.
-
-    That holds for teachers that make only images, with one exception. The teacher may itself be a student, which the
-    user names by its run's folder, as in `--teacher runs/a`. Released versions gave such a teacher the general default,
-    and the same command must keep its method.
-    """
-    model = teacher.without_alias
-    is_named_by_run = Path(model.name, STUDENT) == model.folder
-    return teacher.makes_only_images and not is_named_by_run
-
-
-def is_complete(stated: Mapping[str, Any], base: Mapping[str, Any]) -> bool:
-    """Return whether the settings `stated` in a user's file replace the teacher's recipe `base` entirely."""
-    return all(key in stated for key in COMPLETE_RECIPE_KEYS if key in base)
-
-
-def complete_recipe_defaults(stated: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the defaults from the time when a complete recipe was written.
-
-    The key `t_shift` dates the recipe. Recipes have set it since the version in which the critic got several experts,
-    so a recipe without that key was written for a single critic.
-    """
-    return FIXED_POOL if "t_shift" in stated else FIXED_POOL | SINGLE_CRITIC
 
 
 def with_missing_settings(stored: Any) -> Any:

@@ -12,14 +12,14 @@ rates and the numbers of critic updates, and `generator_steps` is the run's leng
 
 from __future__ import annotations
 
-import os
 from collections.abc import Mapping
 from pathlib import Path
 from shlex import quote
 from typing import Any
 
-from pdmd.config import ON_RESUME, RECORDED_CHANGES, Config, Stated
-from pdmd.errors import UserError, warn
+from pdmd.config import ON_RESUME, RECORDED_CHANGES, Config, Stated, without_scaling
+from pdmd.errors import UserError
+from pdmd.io.console.once import log_once_per_command
 from pdmd.io.user_code.function_name import FUNCTION_NAME
 from pdmd.run_record.run_config import read_config, recorded_changes, recorded_trainer, trains_module
 from pdmd.teachers.sources.model_files import has_student
@@ -30,7 +30,7 @@ def changed_settings(folder: Path, stated: Stated) -> dict[str, Any]:
     """Return the new values of the settings that a command changes when it resumes the run in `folder`.
 
     For example, a run began with `--teacher sprites --set lr=1e-4`, and the user has since lowered `lr`. If the first
-    command comes again, `lr` is left out of the result, and a warning says how to go back on purpose.
+    command comes again, `lr` is left out of the result, and a line says how to go back on purpose.
 
     Raises UserError if the command changes a setting that a resumed run may not change.
     """
@@ -54,12 +54,18 @@ def changed_settings(folder: Path, stated: Stated) -> dict[str, Any]:
         if not is_deliberate and _is_from_first_command(key, stated, config, content):
             del changes[key]
             command = _command_to_set(key, value, folder, config, content)
-            _warn_on_rank_0(
+            log_once_per_command(
                 f"{folder} keeps {key}={current}, which replaced this command's {value}; to go back: {command}"
             )
         elif key in RECORDED_CHANGES:
-            _warn_on_rank_0(f"{folder} goes back to {key}={value}, which it had replaced with {current}")
-    return changes
+            log_once_per_command(f"{folder} goes back to {key}={value}, which it had replaced with {current}")
+
+    # A rate that the user sets is used as it is, as in a new run. So it is a change even if the run has that value as a
+    # default, which it scales by the model's width.
+    changed_before = {change.setting for change in recorded_changes(folder, content)}
+    typed_anew = {key for key in stated.options.keys() - changed_before if settings[key] == getattr(config, key)}
+    stated_widths = settings.keys() & {"lr_width", "fake_lr_width"}
+    return changes | without_scaling({*changes, *typed_anew, *stated_widths}, vars(config))
 
 
 def _check_may_change(folder: Path, config: Config, changes: Mapping[str, Any]) -> None:
@@ -129,9 +135,3 @@ def _is_from_first_command(key: str, stated: Stated, config: Config, content: Ma
         is_module_from_file = bool(FUNCTION_NAME.fullmatch(config.teacher))  # FILE.py:FUNCTION
         return names_method and is_module_from_file
     return names_method or "teacher" in stated.options
-
-
-def _warn_on_rank_0(text: str) -> None:
-    """Warn in the first process only. The rank comes from the environment, because torch is not loaded yet."""
-    if os.environ.get("RANK", "0") == "0":
-        warn(text)

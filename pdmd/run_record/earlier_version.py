@@ -2,7 +2,7 @@
 
 A run's config.json shows which version that was, mostly by the keys that it lacks. `EarlierVersion.of` reads those
 signs, so that the training loop need not know them. Where training has only changed, the run continues as it began.
-Where a mistake has been corrected, the run continues with the correction, and the user gets a warning.
+Where a mistake has been corrected, the run continues with the correction, and the log says so.
 """
 
 from __future__ import annotations
@@ -34,6 +34,8 @@ class EarlierVersion:
     has_earlier_rules: bool
     #: Up to 0.6, the student's first network could start from the low-noise expert of a teacher such as Wan2.2.
     could_take_low_noise_expert: bool
+    #: Up to 0.17.0, `lr_width` scaled a `warm_start_lr` that the user had set. The run keeps that.
+    scales_warm_start_lr: bool
 
     @classmethod
     def of(cls, content: Mapping[str, Any]) -> EarlierVersion:
@@ -45,6 +47,7 @@ class EarlierVersion:
             merged_only_linear_layers=has_begun and "started_in" not in content,
             has_earlier_rules=has_begun and "rules" not in begun_with,
             could_take_low_noise_expert=bool(re.match(r"0\.[1-6]\.", str(content.get("pdmd")))),
+            scales_warm_start_lr=has_begun and begun_with.get("rules") in (None, 2),
         )
 
     def restore_shift(self, teacher: Any) -> None:
@@ -53,11 +56,11 @@ class EarlierVersion:
             # That is the shift of Wan's default size, 480 x 832, which CLIP (the settings for a video clip) holds.
             teacher.set_shift_for(CLIP.height, CLIP.width)
 
-    def correction_warnings(self, config: Config, teacher: ModelSource | None = None) -> list[str]:
-        """Return a warning for each corrected formula or merged weight that matters with the run's settings."""
-        warnings = []
+    def corrections(self, config: Config, teacher: ModelSource | None = None) -> list[str]:
+        """Return a line for each corrected formula or merged weight that matters with the run's settings."""
+        lines = []
         if self.had_wrong_formulas and (config.plan().target == "x0" or config.t_shift != 1):
-            warnings.append(
+            lines.append(
                 "begun with an older pdmd, whose formulas for method tdm, target x0 and t_shift were corrected: the "
                 "run continues with the new formulas; to use them from the first step, start it again with another "
                 "--out"
@@ -68,7 +71,7 @@ class EarlierVersion:
 
             for file in config.lora_files:
                 if not is_plain(Path(file)):
-                    warnings.append(
+                    lines.append(
                         f"begun with an older pdmd, which left out what {file} changes besides linear layers, such as "
                         "norms: the run continues with the whole file; to use it from the first step, start it again "
                         "with another --out"
@@ -77,12 +80,12 @@ class EarlierVersion:
         if self.has_earlier_rules and teacher:
             files_in_right_order, _ = by_transformer(teacher, config.lora_files, strength=1.0)
             if files_in_right_order != config.lora_files:
-                warnings.append(
+                lines.append(
                     "begun with an older pdmd, which merged the files of teacher_lora into the wrong transformers: the "
                     "run continues with the right ones; to use them from the first step, start it again with another "
                     "--out"
                 )
-        return warnings
+        return lines
 
     def first_expert_warning(self, config: Config, bounds: Sequence[float]) -> str:
         """Return a warning if the run's student started from the teacher's low-noise expert; otherwise "".

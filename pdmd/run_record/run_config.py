@@ -29,6 +29,7 @@ from pdmd.errors import UserError
 from pdmd.io.checksums import cached_sha256
 from pdmd.io.files import parse_json, with_home
 from pdmd.io.strict import check, read
+from pdmd.plan import METHODS
 from pdmd.recipes.compat import with_missing_settings
 from pdmd.run_record.recorded_teacher import place_of_loras, place_of_teacher
 from pdmd.teachers import MODULE
@@ -75,6 +76,15 @@ def read_config(folder: Path, check_plan: bool = True, teacher: str = "") -> tup
     if needs_newer_pdmd:
         raise UserError(f"{folder} was made by a newer pdmd; upgrade pdmd")
     return config, content
+
+
+def stored_method(folder: Path) -> str | None:
+    """Return the method of the run in `folder`; None if its config.json is damaged, which `read_config` reports."""
+    try:
+        method = parse_json((folder / "config.json").read_bytes())["config"]["method"]
+        return method if method in METHODS else None
+    except (OSError, ValueError, KeyError, TypeError):
+        return None
 
 
 def _with_earlier_defaults(config: Config, teacher: str, pdmd_version: str) -> Config:

@@ -39,6 +39,7 @@ Precision = Literal["float32", "bfloat16", "auto"]
 # Larger values are typos, and would fill the memory before anybody notices.
 Steps = Annotated[int, Range(1, 1000)]
 Samples = Annotated[int, Range(0, 10**6)]
+MOST_PROMPTS = 10**6
 
 
 @dataclass(frozen=True)
@@ -124,7 +125,7 @@ class Config:
     #: one rollout for each update. It is off by default.
     reuse_sample: bool | None = None
     #: The decay of the EMA of the student's weights. The finished student has the averaged weights. 0 turns the EMA
-    #: off.
+    #: off. A short run gets a lower default, so that its student keeps at most 10 % of the initial weights.
     ema: Share | None = None
 
     # == Networks ==
@@ -141,8 +142,8 @@ class Config:
     #: slows learning.
     student_alpha: Positive = 8.0
     #: For a teacher with several networks, such as Wan2.2-A14B, whether the student gets an expert for each network.
-    #: pdmd then sets `boundary` to the step at which the teacher switches networks. The default run of `phased`
-    #: switches there already, and does not need this setting.
+    #: That is the default for such a teacher, and pdmd sets `boundary` to the step at which the teacher switches
+    #: networks. With false, a step may be trained on a network that the teacher does not use for it.
     student_experts: bool = False
     #: The same choice for the critic: `lora` or `full`.
     fake: Training = "full"
@@ -207,9 +208,9 @@ class Config:
     offload: bool = False
     #: Whether to compile the transformer's blocks with `torch.compile`.
     compile: bool = False
-    #: The implementation of attention: `torch`, `cudnn` or `flash3`. The last two need bfloat16. `flash3` needs Wan and
-    #: an H100, and downloads its code from the Hugging Face hub. With transformers before 5.25, it also needs
-    #: `pip install kernels`.
+    #: The implementation of attention: `torch`, `cudnn` or `flash3`. The last two need bfloat16. `flash3` needs an
+    #: H100, and Wan or FLUX. It downloads its code from the Hugging Face hub. With transformers before 5.25, it also
+    #: needs `pip install kernels`.
     attention: Literal["torch", "cudnn", "flash3"] = "torch"
     #: Whether a run of more than an hour chooses `attention`, `compile` and `keep_attention` for speed. Setting any of
     #: these three yourself turns `tune` off.
@@ -221,8 +222,7 @@ class Config:
     # == Optimisers (AdamW) ==
     # The student and the critic each have an AdamW optimiser, with no weight decay and with the gradient's norm clipped
     # at 1. Begin with the default learning rates, which pdmd adapts to your teacher. They follow public recipes, and we
-    # have tested them only on toys. If you give a new run a rate, pdmd uses exactly that rate. A resumed run
-    # [keeps its scaling](resume.md#change-settings-when-you-resume).
+    # have tested them only on toys. If you set a rate, pdmd uses exactly that rate, in a new or a resumed run.
 
     #: The student's learning rate. [Troubleshoot a student](symptoms.md) says when to change it. If you switch the
     #: student from `lora` to `full`, the default is divided by 10. `lr_width` scales the default, to 1.8e-4 for
@@ -231,8 +231,9 @@ class Config:
     #: The critic's learning rate. If you switch the critic from `lora` to `full`, the default is divided by 10. The
     #: opposite switch multiplies it by 10.
     fake_lr: Positive = 1e-4
-    #: The width of the transformer that the LoRA learning rates are meant for. pdmd multiplies the rates by
-    #: sqrt(`lr_width` / your transformer's width), so a narrower model gets a higher rate. 0 turns the scaling off.
+    #: The width of the transformer that the default LoRA learning rates are meant for. pdmd multiplies them by
+    #: sqrt(`lr_width` / your transformer's width), so a narrower model gets a higher rate. 0 turns the scaling off. If
+    #: you set `lr_width` yourself, it also scales your `lr` and `fake_lr`.
     lr_width: CountOr0 = 0
     #: The same width for the critic's learning rate alone. The default is `lr_width`.
     fake_lr_width: CountOr0 | None = None
@@ -280,8 +281,9 @@ class Config:
     #: the median of your input images. An editing run trains at one size, which has the area of the pipeline's default
     #: size.
     aspect_ratio: NotNegative = 0.0
-    #: The number of built-in prompts to train on if you give no `prompts`.
-    prompt_count: Annotated[int, Range(1, 10**6)] = 2048
+    #: The most prompts to train on. From a longer file of `prompts`, the seed chooses this many. With a file, the
+    #: default is the number of prompts that the run draws, and at least 2048.
+    prompt_count: Annotated[int, Range(1, MOST_PROMPTS)] = 2048
     #: The folder in which the encoded prompts are cached. The default is `~/.cache/pdmd/embeddings`. A dry run says how
     #: large it can get.
     embeddings: str = ""
@@ -297,7 +299,8 @@ class Config:
     #: The number of updates between checkpoints. A run also saves after 30 minutes without a checkpoint.
     checkpoint_every: Count = 50
     #: The number of regular checkpoints to keep: those of `checkpoint_every`, and those at the end of a phase. Older
-    #: checkpoints are deleted, so raise it if you want to choose among them later.
+    #: checkpoints are deleted, but the run keeps the students of up to three of them as
+    #: [snapshots](monitor.md#choose-a-checkpoint). To save disk space, 1 keeps no snapshots either.
     keep: Count = 2
     #: The number of updates between validations. The end of each phase is validated too, but a warm start is not, so
     #: it has no previews. 0 turns validation off.
@@ -415,6 +418,11 @@ class Config:
             length = self.early_steps or remaining // stages
             early_lengths = (length,) * (stages - 1)
         return (*early_lengths, remaining - sum(early_lengths))
+
+    @property
+    def shortest_stage(self) -> int:
+        """The number of updates in the shortest stage that has any."""
+        return min(length for length in self.stage_lengths if length)
 
     @property
     def guidance_weights(self) -> Guidance | None:

@@ -22,8 +22,10 @@ from pdmd.plan import WARM_START
 from pdmd.run import Run
 from pdmd.teachers import MIXTURE, MODULE, PIPELINE
 from pdmd.teachers.sources.model_source import find_model
+from pdmd.train.networks import learning_rate_of, reference_width
 from pdmd.train.saved_state import checkpoints
 from pdmd.train.task import Task
+from pdmd.train.trainers.run_trainer import RunTrainer
 
 #: The advised factor for a learning rate if a run diverges.
 LR_DECREASE = 0.5
@@ -36,10 +38,10 @@ TRAINING_STEP, VALIDATION, SAVING = "a training step", "validation", "saving"
 SETTING_UP = "training"
 
 
-def after_nan(run: Run, task: Task, stage: int) -> str:
+def after_nan(run: Run, trainer: RunTrainer, stage: int) -> str:
     """Return the advice after a NaN in this stage: which checkpoint to go back to, and the command to continue."""
     saved = checkpoints.list_checkpoints(run.checkpoints)
-    command = run.resume_command_with(**lower_rates(task, stage))
+    command = run.resume_command_with(**lower_rates(trainer, stage))
     if not saved:
         return f"there is no checkpoint yet; lower the learning rates with: {command}"
     newest = saved[-1]
@@ -51,21 +53,24 @@ def after_nan(run: Run, task: Task, stage: int) -> str:
     return f"the last good checkpoint is {newest}; lower the learning rates with: {command}"
 
 
-def lower_rates(task: Task, stage: int) -> dict[str, float]:
+def lower_rates(trainer: RunTrainer, stage: int) -> dict[str, float]:
     """Return lower values for the learning rates that a stage uses, by the name of their setting.
 
     Each learning rate is halved, and capped at the default in the teacher's recipe. The student's and the critic's
     learning rates are both lowered, because a NaN does not show which is too high: the critic's loss also overflows
     first when it is the student that diverges.
     """
-    config, default = task.config, _default_settings(task)
-    if stage == WARM_START:
-        current_lr = config.warm_start_lr or config.lr  # an unset `warm_start_lr` means `lr`
-        default_lr = default.warm_start_lr or default.lr
-        return {"warm_start_lr": min(LR_DECREASE * current_lr, default_lr)}
-    rates = {"lr": min(LR_DECREASE * config.lr, default.lr)}
-    if config.plan().has_fake:
-        rates["fake_lr"] = min(LR_DECREASE * config.fake_lr, default.fake_lr)
+    current, default = scaled_rates(trainer, trainer.config), scaled_rates(trainer, _default_settings(trainer.task))
+    settings = ["warm_start_lr"] if stage == WARM_START else [key for key in ("lr", "fake_lr") if key in current]
+    return {key: min(LR_DECREASE * current[key], default[key]) for key in settings}
+
+
+def scaled_rates(trainer: RunTrainer, config: Config) -> dict[str, float]:
+    """Return the learning rates that `config` gives the trainer's networks, after the scaling by their width."""
+    lr = learning_rate_of(trainer.student.net, config.lr, reference_width(config, "student"))
+    rates = {"lr": lr, "warm_start_lr": config.warm_start_lr or lr}
+    if trainer.critic:
+        rates["fake_lr"] = learning_rate_of(trainer.critic.net, config.fake_lr, reference_width(config, "critic"))
     return rates
 
 

@@ -17,6 +17,7 @@ from __future__ import annotations
 
 import gc
 import math
+import shutil
 import signal
 import threading
 import time
@@ -36,19 +37,21 @@ from pdmd.train import advice
 from pdmd.train.reporter import Reporter
 from pdmd.train.saved_state import checkpoints
 from pdmd.train.saved_state.lost_checkpoints import keep_earlier_work
-from pdmd.train.saved_state.retention import is_regular
+from pdmd.train.saved_state.retention import SNAPSHOT, is_regular, snapshot_steps
 from pdmd.train.saved_state.saving import Saver
 from pdmd.train.schedule import stage_name, stage_of
 from pdmd.train.task import Task, check_student_can_be_written, write_student
+from pdmd.train.trainers import subclass_state
 from pdmd.train.trainers.rounding import keep_small_updates
 from pdmd.train.trainers.run_trainer import RunTrainer
 from pdmd.train.trainers.subclass_checks import check_stage_ended, checked_metrics
-from pdmd.train.trainers.subclass_watch import SubclassWatch
+from pdmd.train.trainers.subclass_optimizers import used_rates
 from pdmd.train.validating.spread import report_spread
 from pdmd.train.validating.validation import StageMonitor, validate
 from pdmd.train.validating.validation_metrics import MOTION_IN, ValidationMetrics
 from pdmd.train.validating.validation_set import ValidationSet
 from pdmd.trainees import NotFinite
+from pdmd.trainer import Trainer
 
 #: A checkpoint is written at least this often, however long a step takes.
 CHECKPOINT_SECONDS = 30 * 60
@@ -76,20 +79,21 @@ def train(run: Run, task: Task, resume: bool, report: Reporter) -> Path:
         earlier_version = run.earlier_version  # says whether an earlier pdmd began the run, and what that means
 
         # Record the teacher and the prompts of a new run. A resumed run is compared with that record instead. It is
-        # refused if they have changed, and warned of other changes, such as new versions of libraries.
+        # refused if they have changed, and told of other changes, such as new versions of libraries.
         if processes.rank() == 0:
-            corrections = earlier_version.correction_warnings(run.config, task.source)
+            corrections = earlier_version.corrections(run.config, task.source)
             teacher, prompts = task.teacher, task.batches.sha256
             differences = run.note_or_compare(teacher.identity(), prompts, teacher.pin, teacher.earlier_identities())
-            for warning in differences + corrections:
-                report.warn(warning)
-            if resume and (warning := keep_earlier_work(run)):  # sets aside files that resuming would destroy
-                report.warn(warning)
+            for line in differences + corrections:
+                report.log(line)
+            if resume and (line := keep_earlier_work(run)):  # sets aside files that resuming would destroy
+                report.log(line)
 
         # Store the present settings in the run's config.json.
         saver = Saver(run, task.config)
         run.adopt(task.config, saver.step)
         task = replace(task, changes=run.changes, earlier_rules=earlier_version.has_earlier_rules)
+        task = replace(task, scales_warm_start_lr=earlier_version.scales_warm_start_lr)
         earlier_version.restore_shift(task.teacher)
 
         # Train, and write the student.
@@ -118,7 +122,7 @@ class _Loop:
         if not self.trainer.finished:
             check_student_can_be_written(task, self.trainer)
         self.validation_set = _prepare_validation(run, task, last_logged_step, teacher_metrics, report.bars)
-        self.watch = SubclassWatch(self.trainer)  # warns if a user's subclass of Trainer would not resume exactly
+        self.first_step = self.trainer.done + 1
         self.saved_at = time.monotonic()
         self.longest_update = 0.0  # in seconds
 
@@ -152,8 +156,12 @@ class _Loop:
         # Train. Meanwhile the saver follows the optimisers' steps, so that it can save the run if a signal stops it.
         try:
             keeping_savable = self.saver.watching(trainer, is_short=self.longest_update < GRACE)
-            with during("a training step"), keeping_savable, self.watch.update() as learning_rates:
+            has_subclass = self.task.trainer is not Trainer  # it may change its learning rates, so they are logged
+            noting_rates = used_rates(trainer.trainees if has_subclass else {})
+            with during("a training step"), keeping_savable, noting_rates as learning_rates:
                 row = train_step(trainer)
+            if step == self.first_step:  # if a subclass's state cannot be saved, fail now and not after hours
+                subclass_state.packed(trainer)
             self.longest_update = max(self.longest_update, row["seconds"])
             row = learning_rates | row
             with suppress(Interrupted):  # the update is finished, so the run logs it before it stops
@@ -170,6 +178,9 @@ class _Loop:
                 gc.collect()  # frees the earlier critic, which has reference cycles if it is sharded or compiled
             if not trainer.finished:
                 keep_small_updates(trainer)  # keeps bfloat16 from rounding away the new stage's updates
+
+        if step in snapshot_steps(self.config):
+            self._write_snapshot()
 
         # Validate. That may kill the process, so first store the step's row and write a spare checkpoint.
         if monitor.validation_is_due:
@@ -192,13 +203,22 @@ class _Loop:
         if monitor.stuck:
             raise UserError(f"stopped and saved at step {step}: {monitor.stuck}")
 
+    def _write_snapshot(self) -> None:
+        """Write the student's EMA into snapshot-STEP. A run that repeats this step replaces the snapshot."""
+        trainer = self.trainer
+        folder = self.run.folder / f"{SNAPSHOT}-{trainer.done:06d}"
+        if processes.rank() == 0:
+            shutil.rmtree(folder, ignore_errors=True)
+        trainer.swap_ema()
+        write_student(self.task, trainer, folder)
+        trainer.swap_ema()
+
     def _is_worth_a_spare(self, step_seconds: float) -> bool:
         """Return whether a step took longer than GRACE, and so long that saving it would add little to its time."""
         return bool(processes.broadcast(step_seconds > max(GRACE, self.saver.seconds / SAVING_SHARE)))
 
     def _save(self, spare: bool = False) -> None:
         self.saver.save(self.trainer, spare)
-        self.watch.warn_of_unsaved_state()
 
     def _validate(self, stage: int) -> dict[str, float]:
         """The validation metrics of the step that was just saved."""
@@ -221,7 +241,7 @@ class _Loop:
         """Remove the spare checkpoint, and return the error to raise for a NaN or an infinity."""
         self.saver.remove_spare()  # it is so recent that it has probably diverged too
         problem = f"{error} is not finite at step {step}, {stage_name(stage)}"
-        return Diverged(f"{problem}; {advice.after_nan(self.run, self.task, stage)}")
+        return Diverged(f"{problem}; {advice.after_nan(self.run, self.trainer, stage)}")
 
 
 def train_step(trainer: RunTrainer) -> dict[str, float]:
@@ -291,6 +311,7 @@ def _resumed(run: Run, task: Task, saver: Saver) -> RunTrainer:
     trainer = RunTrainer(task, step - 1 if extended else step)
     keep_small_updates(trainer)
     checkpoints.load(trainer, checkpoint)
+    trainer._pdmd_overrides.is_resumed = True
     saver.saved_critic_steps = checkpoints.critic_steps_in(checkpoint)
     if extended and trainer.stage != stage_of(task.config, step)[0]:
         trainer.begin_stage()

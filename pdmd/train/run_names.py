@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from pdmd.errors import UserError
-from pdmd.io.console.once import warn_once_per_command
+from pdmd.io.console.once import log_once_per_command
 from pdmd.io.files import is_locked, parse_json
 from pdmd.teachers.sources.model_files import STUDENT_FILE, has_student
 from pdmd.teachers.sources.run_layout import CHECKPOINTS, RUNS, STUDENT, names_checkpoint
@@ -56,13 +56,10 @@ def _folders_named(name: str, parent: Path) -> list[Path]:
 # Before a training
 
 
-def announce_earlier_runs(
-    config: Config, report_to: tuple[str, ...], log: Callable[[str], None], warn: Callable[[str], None]
-) -> None:
+def announce_earlier_runs(config: Config, report_to: tuple[str, ...], log: Callable[[str], None]) -> None:
     """Say in one line which runs have the name of a new run without --out, if any has.
 
-    If one of them is unfinished, the line has the command that resumes it. The line is a warning if that run has saved
-    updates, since the new run would pay for them again.
+    If one of them is unfinished, the line has the command that resumes it.
     """
     from pdmd.train.saved_state.checkpoints import last_step
 
@@ -83,8 +80,7 @@ def announce_earlier_runs(
     state = f"{furthest.folder} is unfinished, with {step} of {furthest.config.generator_steps} updates saved"
     if others:
         state += f" (also unfinished: {others})"
-    report = warn if step else log
-    report(
+    log(
         f"{state}, and this run starts from update 1 in {folder}; to continue {furthest.folder} with its own settings "
         f"instead, stop this run and use: {furthest.resume_command}"
     )
@@ -108,9 +104,9 @@ def _stopped_runs(folders: Iterable[Path]) -> list[Run]:
 
 
 def warn_of_newer_runs(models: Iterable[str]) -> None:
-    """Warn if a model is from a run with a default name, and a newer run of that name is not among the `models`.
+    """Say so if a model is from a run with a default name, and a newer run of that name is not among the `models`.
 
-    For example, runs/pans-phased/student gets a warning if runs/pans-phased-2 was trained later. Names that the user
+    For example, runs/pans-phased/student gets a line if runs/pans-phased-2 was trained later. Names that the user
     chose with --out, such as runs/seed and runs/seed-2, get none.
     """
     named = [run for run in map(_run_folder, models) if run]
@@ -119,7 +115,7 @@ def warn_of_newer_runs(models: Iterable[str]) -> None:
         if any(newest.resolve() == other.resolve() for other in named):
             continue
         kind = "newer" if has_student(newest / STUDENT) else "newer, unfinished"
-        warn_once_per_command(
+        log_once_per_command(
             f"{run} has a {kind} run of the same name; if you mean that run, give {shlex.quote(str(newest))} instead"
         )
 

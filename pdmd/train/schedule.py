@@ -27,16 +27,3 @@ def stage_of(config: Config, step: int) -> tuple[int, int]:
 def stage_name(stage: int) -> str:
     """Return the name of a stage in messages, such as "phase 1" for stage 0."""
     return "warm start" if stage == WARM_START else f"phase {stage + 1}"
-
-
-def initial_share_in_ema(config: Config) -> float:
-    """Return the share that the initial weights still have in the student's EMA at the end of a stage, from 0 to 1.
-
-    After n updates that share is decay ** n, so the result is that of the shortest stage. A large share means that the
-    exported student is still partly the teacher. After a warm start the result is 0, since the EMA then starts from a
-    student.
-    """
-    if config.warm_start:
-        return 0.0
-    decay = config.plan().ema
-    return max(decay**length for length in config.stage_lengths if length)

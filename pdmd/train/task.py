@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import json
 import tempfile
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -19,7 +20,7 @@ from pdmd.distributed import processes, sharding
 from pdmd.errors import UserError
 from pdmd.io.checksums import write_sums
 from pdmd.io.files import whole_folder
-from pdmd.teachers import Compute, Teacher
+from pdmd.teachers import PIPELINE, Compute, Teacher
 from pdmd.teachers.family import TeacherOptions
 from pdmd.teachers.load import load_with_options, save_student
 from pdmd.teachers.sources.model_files import CARD, SettingChange
@@ -44,6 +45,8 @@ class Task:
     earlier_rules  whether the run began in version 0.5.0 or earlier; if so, it keeps that version's way of training
     trainer        Trainer, or the user's subclass of it
     autocast       the caller's autocast state, in which the updates of that subclass run
+
+    `scales_warm_start_lr` says whether `lr_width` scales `warm_start_lr`, as in a run that began in 0.17.0 or earlier.
     """
 
     config: Config
@@ -55,6 +58,7 @@ class Task:
     earlier_rules: bool = False
     trainer: type[Trainer] = Trainer
     autocast: Mapping[str, str] = field(default_factory=dict)
+    scales_warm_start_lr: bool = False
 
     @property
     def keeps_small_updates(self) -> bool:
@@ -108,17 +112,17 @@ def write_student(task: Task, trainer: Trainer, to: Path, gap: float | None = No
     being the best in validation so far, and is stored with it. Raises UserError if the folder cannot be written.
     """
     plan = task.config.plan()
-    teacher, experts = _whole_networks(task, trainer)
-    if processes.rank() == 0:
-        try:
-            with whole_folder(to) as temporary:
-                save_student(teacher, experts, plan.grid, plan.experts, temporary, task.changes)
-                if gap is not None:
-                    (temporary / PROBE_FILE).write_text(json.dumps({"step": trainer.done, "gap": gap}))
-                write_sums(temporary, CARD)  # of all files except the model card
-        except OSError as error:
-            advice = "move it away" if isinstance(error, FileExistsError) else "make room"
-            raise UserError(f"cannot write {to}: {error.strerror}; {advice} and use --resume") from error
+    try:
+        with _whole_networks(task, trainer) as (teacher, experts):
+            if processes.rank() == 0:
+                with whole_folder(to) as temporary:
+                    save_student(teacher, experts, plan.grid, plan.experts, temporary, task.changes)
+                    if gap is not None:
+                        (temporary / PROBE_FILE).write_text(json.dumps({"step": trainer.done, "gap": gap}))
+                    write_sums(temporary, CARD)  # of all files except the model card
+    except OSError as error:
+        advice = "move it away" if isinstance(error, FileExistsError) else "make room"
+        raise UserError(f"cannot write {to}: {error.strerror}; {advice} and use --resume") from error
     processes.barrier()  # in the next collective on GPUs, the other ranks could time out while rank 0 still writes
 
 
@@ -128,21 +132,30 @@ def check_student_can_be_written(task: Task, trainer: Trainer) -> None:
     A run calls this before its first update, so that whatever prevents saving raises its error then, not hours later.
     """
     plan = task.config.plan()
-    teacher, experts = _whole_networks(task, trainer)
-    if processes.rank() == 0:
-        with tempfile.TemporaryDirectory() as folder:
-            save_student(teacher, experts, plan.grid, plan.experts, Path(folder), task.changes, with_weights=False)
+    with _whole_networks(task, trainer) as (teacher, experts):
+        if processes.rank() == 0:
+            with tempfile.TemporaryDirectory() as folder:
+                save_student(teacher, experts, plan.grid, plan.experts, Path(folder), task.changes, with_weights=False)
     processes.barrier()
 
 
-def _whole_networks(task: Task, trainer: Trainer) -> tuple[Teacher, Sequence[nn.Module]]:
-    """Return the teacher and the student's experts in the form in which rank 0 saves them. All ranks must call this.
+@contextmanager
+def _whole_networks(task: Task, trainer: Trainer) -> Iterator[tuple[Teacher, Sequence[nn.Module]]]:
+    """Yield the teacher and the student's experts in the form in which rank 0 saves them. All ranks must call this.
 
-    With several processes, the networks in training are sharded. So rank 0 builds whole copies on the CPU, and the
-    other ranks get no experts.
+    With several processes, the networks in training are sharded, and only rank 0 gets whole experts.
     """
     if processes.world_size() == 1:
-        return task.teacher, trainer.experts
+        yield task.teacher, trainer.experts
+    elif task.teacher.kind == PIPELINE and task.config.student == "full":  # together, they may not fit into host memory
+        with sharding.gathered_on_demand(trainer.experts) as experts:
+            yield task.teacher, experts
+    else:
+        yield _copies_on_cpu(task, trainer)
+
+
+def _copies_on_cpu(task: Task, trainer: Trainer) -> tuple[Teacher, Sequence[nn.Module]]:
+    """Return to rank 0 a second teacher on the CPU, and whole copies of the experts that are made from that teacher."""
     weights = [sharding.weights_of(net) for net in trainer.experts]
     if processes.rank() > 0:
         return task.teacher, []

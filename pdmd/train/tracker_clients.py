@@ -24,7 +24,8 @@ from pathlib import Path
 from queue import SimpleQueue
 from typing import Any, Literal, Protocol
 
-from pdmd.errors import first_line, warn
+from pdmd.errors import first_line
+from pdmd.io.console.once import log_once_per_command
 from pdmd.io.libraries.differences import wandb_upload_limit
 
 #: W&B's project and MLflow's experiment, unless the client's own variables name another.
@@ -62,8 +63,8 @@ def is_of_disabled_run(record: Mapping[str, Any]) -> bool:
     return record.get("entity") == "dummy" and "mode" not in record
 
 
-def _warn_of_used_id(variable: str, run_id: str) -> None:
-    warn(
+def _log_used_id(variable: str, run_id: str) -> None:
+    log_once_per_command(
         f"the run {run_id} in {variable} has another training's updates, so a new run gets this training's log; "
         f"unset {variable}, or give each training its own id"
     )
@@ -130,18 +131,18 @@ class WandbClient:
         self.run = init(**identity, config=dict(config), resume="allow", allow_val_change=True, settings=settings)
 
     def _init_unless_deleted(self, config: Mapping[str, Any], **identity: str | None) -> bool:
-        """Open the run with an `id`. Returns False after a warning if it was deleted, as W&B never reuses an id."""
+        """Open the run with an `id`. Returns False if it was deleted, as W&B never reuses an id."""
         try:
             self._init(config, **identity)
         except Exception as error:
             if "previously created and deleted" not in str(error):  # W&B has no class for this error
                 raise
-            warn(f"the run {identity['id']} was deleted in W&B, so a new run there gets the whole log")
+            log_once_per_command(f"the run {identity['id']} was deleted in W&B, so a new run there gets the whole log")
             return False
         return True
 
     def _open_users_run(self, run_id: str, project: str, name: str, settings: Mapping[str, Any]) -> bool:
-        """Open the run of WANDB_RUN_ID. Returns False after a warning if it was deleted, or has another training."""
+        """Open the run of WANDB_RUN_ID. Returns False, and says so, if it was deleted, or has another training."""
         if self.wandb_settings.mode in ("offline", "dryrun"):
             is_used = any(map(_has_rows, self._local_jobs(run_id)))
             if not is_used:
@@ -157,7 +158,7 @@ class WandbClient:
                 self.run.name = name
                 self.run.config.update(dict(settings), allow_val_change=True)
         if is_used:
-            _warn_of_used_id("WANDB_RUN_ID", run_id)
+            _log_used_id("WANDB_RUN_ID", run_id)
         return not is_used
 
     def _local_jobs(self, run_id: str) -> set[Path]:
@@ -187,7 +188,7 @@ class WandbClient:
         # With WANDB_ENTITY, a record that pdmd 0.15.0 wrote for a disabled run looks like that of a real run.
         may_have_been_disabled = last_step != NO_STEP and record.get("entity") and "mode" not in record
         if may_have_been_disabled and not self._local_jobs(self.run.id) - {Path(self.run.dir).parent}:
-            warn(
+            log_once_per_command(
                 f"{self.wandb_settings.wandb_dir} has no earlier job of the run {self.run.id}, and gets only the "
                 f"updates after {last_step}; if W&B was disabled until then, delete tracker-wandb.json from the run's "
                 f"folder after this job, and resume again"
@@ -206,7 +207,7 @@ class WandbClient:
                 raise
             self.run.log(dict(metrics), step=step, commit=True)
             if not self.has_lost_preview:
-                warn(f"W&B gets the metrics, but not the preview {preview}: {first_line(error)}")
+                log_once_per_command(f"W&B gets the metrics, but not the preview {preview}: {first_line(error)}")
             self.has_lost_preview = True
         if self.next_step is None:
             self.next_step = step if self.run.offline else int(self.run.step)
@@ -234,7 +235,7 @@ class MlflowClient:
         run: Any = self._existing_run(run_id) if run_id else None
         last_step = NO_STEP if run is None else self._last_step(run)
         if run_id and not record and last_step != NO_STEP:  # the user's id names a run that holds another training
-            _warn_of_used_id("MLFLOW_RUN_ID", run_id)
+            _log_used_id("MLFLOW_RUN_ID", run_id)
             # The new run belongs in the experiment that the user has chosen with the id.
             run, last_step = self.client.create_run(run.info.experiment_id, run_name=run_name), NO_STEP
         elif run is None:
@@ -252,7 +253,7 @@ class MlflowClient:
         return int(max(steps, default=0 if has_step_0 else NO_STEP))
 
     def _existing_run(self, run_id: str) -> Any:
-        """Return the run with this id, or None after a warning if it was deleted or is in another store."""
+        """Return the run with this id, or None, and says so, if it was deleted or is in another store."""
         try:
             run = self.client.get_run(run_id)
             if run.info.lifecycle_stage == "active":
@@ -260,7 +261,7 @@ class MlflowClient:
         except self.mlflow.exceptions.MlflowException as error:
             if error.error_code != "RESOURCE_DOES_NOT_EXIST":
                 raise
-        warn(f"MLflow's store does not have the run {run_id}, so a new run there gets the whole log")
+        log_once_per_command(f"MLflow's store does not have the run {run_id}, so a new run there gets the whole log")
         return None
 
     def _experiment_id(self) -> str:
@@ -333,7 +334,7 @@ class MlflowPreviews:
         self.client, self.run_id = client, run_id
         self.queue: SimpleQueue[tuple[Path, bool] | None] = SimpleQueue()  # None ends the thread
         self.stored_names: set[str] | None = None
-        self.has_warned = False
+        self.has_failed = False
         self.thread = threading.Thread(target=self._upload_all, name="previews to mlflow", daemon=True)
         self.thread.start()
 
@@ -344,7 +345,7 @@ class MlflowPreviews:
         self.queue.put(None)
         self.thread.join(UPLOAD_SECONDS)
         if self.thread.is_alive():
-            self._warn(f"their upload has not ended after {UPLOAD_SECONDS:.0f} seconds")
+            self._log_failure(f"their upload has not ended after {UPLOAD_SECONDS:.0f} seconds")
 
     def _upload_all(self) -> None:
         for preview, may_be_stored in iter(self.queue.get, None):
@@ -352,17 +353,17 @@ class MlflowPreviews:
                 if not (may_be_stored and self._is_stored(preview)):
                     self.client.log_artifact(self.run_id, str(preview), "previews")
             except Exception as error:
-                self._warn(first_line(error))
+                self._log_failure(first_line(error))
 
     def _is_stored(self, preview: Path) -> bool:
         if self.stored_names is None:
             self.stored_names = {Path(file.path).name for file in self.client.list_artifacts(self.run_id, "previews")}
         return preview.name in self.stored_names
 
-    def _warn(self, cause: str) -> None:
-        if not self.has_warned:
-            self.has_warned = True
-            warn(
+    def _log_failure(self, cause: str) -> None:
+        if not self.has_failed:
+            self.has_failed = True
+            log_once_per_command(
                 f"MLflow gets the metrics, but not all previews: {cause.rstrip('.')}; once this machine can write to "
                 f"the experiment's artifact location, --resume --report-to mlflow sends the missing previews"
             )

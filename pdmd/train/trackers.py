@@ -20,6 +20,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from pdmd.errors import Interrupted, Stopped, first_line, warn
+from pdmd.io.console.once import log_once_per_command
 from pdmd.io.files import as_json, parse_json, write_text
 from pdmd.train.tracker_clients import (
     CLIENTS,
@@ -40,13 +41,15 @@ PATIENCE_SECONDS = UPLOAD_SECONDS + 20
 
 
 def load_clients(names: Sequence[str]) -> dict[str, Client]:
-    """Return the trackers' clients by name. A client that is disabled or cannot start is left out, with a warning."""
+    """Return the trackers' clients by name. A client that is disabled or cannot start is named and left out."""
     clients = {}
     for name in names:
         try:
             clients[name] = CLIENTS[name]()
         except TrackerDisabledError as reason:
-            warn(f"--report-to {name} sends nothing, since {reason}; --resume --report-to {name} can send it all later")
+            log_once_per_command(
+                f"--report-to {name} sends nothing, since {reason}; --resume --report-to {name} can send it all later"
+            )
         except Exception as error:
             _warn_of_failure(name, first_line(error))
     return clients

@@ -89,7 +89,7 @@ WAN_2_2 = replace(WAN_14B, name="wan2.2-t2v-a14b", experts=2)
 
 
 def seconds_on(gpu: str, flops: float, dtype: str = "bfloat16") -> float:
-    return flops / (GPUS[gpu][dtype] * 1e12 * GPUS[gpu]["utilisation"])
+    return flops / (GPUS[gpu][dtype] * 1e12 * (0.5 if dtype == "float32" else GPUS[gpu]["utilisation"]))
 
 
 def dollars_on(gpu: str, seconds: float) -> float | None:
@@ -153,10 +153,13 @@ class Training:
     keep_attention: bool = False
     offload: bool = False
     reuse_sample: bool = False
+    checkpoint_every: int = 50
+    follows_teacher: bool = True
 
     @property
     def words(self) -> list[str]:
         settings = dict(vars(self), frames=self.wan.frames, sizes="[{}x{}]".format(*self.wan.pixels))
+        settings["student_experts"] = settings.pop("follows_teacher")
         options = ["train", f"--teacher={settings.pop('wan').name}", f"--gpus={settings.pop('gpus')}"]
         return options + [f"--set={key}={str(value).lower()}" for key, value in settings.items()]
 
@@ -177,6 +180,13 @@ class Training:
     @property
     def student_experts(self) -> int:
         return 2 if self.method == "phased" else 1
+
+    @property
+    def snapshots(self) -> int:
+        """Of the last phase's deleted checkpoints, up to three leave their student, at equal distances."""
+        first = self.generator_steps // 2 if self.method == "phased" else 0
+        deleted = (self.generator_steps - first) // self.checkpoint_every - self.keep
+        return math.ceil(deleted / math.ceil(deleted / 3))
 
     @property
     def weight_bytes(self) -> int:
@@ -287,6 +297,8 @@ def host_memory(run: Training) -> float:
         training += 6 * wan.frames * math.prod(wan.pixels)
     if run.gpus == 1:
         training += 4 * (run.student_experts - 1) * run.student_parameters + (teacher if wan.experts > 1 else 0)
+    else:  # the first process gathers an expert, or loads the teacher again to save LoRAs
+        training += (4 * wan.parameters if run.student == "full" else teacher) / min(run.gpus, 8)
     training += step_memory(replace(run, offload=False))["activations"] - step_memory(run)["activations"]
     return max(training, teacher + 2 * TEXT_ENCODER)
 
@@ -298,6 +310,7 @@ def disk(run: Training) -> dict[str, float]:
     checkpoint = student + moments_and_ema + 12 * run.critics * run.critic_parameters + run.pool_bytes
     student_folder = 2 * student if run.student == "lora" else student + 2 * TEXT_ENCODER + 4 * AUTOENCODER
     student_folders = 2 if run.probe_every else 1  # the last student, and the best
+    student_folders += run.snapshots
     return {
         "download_bytes": run.wan.download,
         "disk_bytes": (run.keep + 2) * checkpoint + student_folders * student_folder,
@@ -313,7 +326,7 @@ TRAININGS = {
     "float32": Training(dtype="float32", checkpointing=False, method="few-step", reuse_sample=True),
     "no critic": Training(WAN_14B, method="trajectory", student="full", keep_attention=True),
     "offloaded": Training(WAN_14B, method="few-step", offload=True),
-    "no critic, two transformers": Training(WAN_2_2, method="trajectory"),
+    "no critic, two transformers": Training(WAN_2_2, method="trajectory", follows_teacher=False),
     "one critic": Training(WAN_2_2, fake="full"),
     "two critics": Training(WAN_2_2, gpus=8, fake="full", fake_experts=True),
 }
@@ -348,7 +361,8 @@ def test_every_figure_of_a_training(run: Training, dry_run, tmp_path) -> None:
     assert shows(re.search(r"(\S+) TFLOP", screen)[1], step_flops(run) / 1e12)
     assert f" {run.generator_steps} steps " in screen
     utilisations = [100 * gpu["utilisation"] for gpu in GPUS.values()]
-    assert f"{min(utilisations):.0f} to {max(utilisations):.0f} %" in screen
+    in_bfloat16 = f"{min(utilisations):.0f} to {max(utilisations):.0f} %"
+    assert ("assumes 50 %" if run.dtype == "float32" else in_bfloat16) in screen
     assert ("Validation adds" in screen) == bool(run.probe_every)
     if run.probe_every:
         assert f"Validation adds about {100 * needs['validation_share']:.0f} %" in screen

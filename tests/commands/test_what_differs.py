@@ -8,14 +8,13 @@ import pytest
 
 from pdmd.commands.training.dropped_settings import warn_of_dropped_settings
 from pdmd.commands.training.request import Job
-from pdmd.commands.training.resume_notes import announce_changes, warn_of_single_process
+from pdmd.commands.training.resume_notes import announce_changes, announce_single_process
 from pdmd.config import make_config
 from pdmd.io.checksums import SUMS
 from pdmd.io.records import differences
 from pdmd.memory.sizes import Size
 from pdmd.run import Run
 from pdmd.teachers.sources.model_source import find_planned
-from pdmd.train.advice import LR_INCREASE
 from pdmd.train.saved_state.retention import kept_in_words
 
 WAN = "wan2.1-1.3b"
@@ -73,27 +72,24 @@ def test_start_from_is_silent_on_defaults_new_choices_and_what_the_method_lacks(
 
 def change_notes(folder, old, new, size):
     lines = []
-    announce_changes(folder, old, new, size, lines.append, lambda text: lines.append(f"warning: {text}"))
+    announce_changes(folder, old, new, size, lines.append)
     return lines
 
 
-@pytest.mark.parametrize(("width", "given", "pasted"), [(24, 5e-4, 3.42e-5), (20480, 4e-5, 8e-5)])
-def test_a_rate_near_the_screens_is_a_warning_whose_advice_draws_no_other(width, given, pasted):
-    old, size = make_config(None, WAN), Size(1, 1, 1, {}, adapter_width=width)
-    mistaken = replace(old, lr=given)
-    (warning,) = change_notes(Path("run"), old, mistaken, size)
-    assert warning.startswith("warning: ")
-    assert warning.endswith(f"--set lr={pasted}")
-    for stored in old, mistaken:
-        (note,) = change_notes(Path("run"), stored, replace(old, lr=pasted), size)
-        assert "warning" not in note
-        assert "--set" not in note
+@pytest.mark.parametrize("rates", [["lr=5e-5"], ["lr=1e-4"], ["fake_lr=5e-5"], ["lr=3e-4", "fake_lr=1e-4"]])
+def test_a_rate_means_the_same_in_a_new_and_in_a_resumed_run(tmp_path, rates):
+    """The default of 1e-4 is scaled by the model's width, and a rate of the user's is not."""
+    old = make_config(None, WAN)
+    Run.create(tmp_path / "run", old).close()
+    changes = Job(None, None, None, rates, tmp_path / "run", resume=True).changes()
+    assert replace(old, **changes) == make_config(None, WAN, None, rates)
 
 
-def test_the_rate_that_a_stuck_run_advises_draws_no_warning():
-    old, size = make_config(None, WAN), Size(1, 1, 1, {}, adapter_width=1536)
-    (note,) = change_notes(Path("run"), old, replace(old, lr=LR_INCREASE * old.lr), size)
-    assert "warning" not in note
+def test_a_new_rate_is_shown_beside_the_rate_that_the_run_had():
+    old, size = make_config(None, WAN), Size(1, 1, 1, {}, adapter_width=1280)
+    new = make_config(None, WAN, None, ["fake_lr=4e-4"])
+    assert change_notes(Path("run"), old, new, size) == ["fake_lr was 0.0002 and is now 0.0004"]
+    assert change_notes(Path("run"), old, old, size) == []
 
 
 def test_the_kept_checkpoints_are_named_with_the_end_of_a_phase():
@@ -102,30 +98,19 @@ def test_the_kept_checkpoints_are_named_with_the_end_of_a_phase():
     assert ": 1, ..., 97, 98, 99 " in kept_in_words(config, range(1, 100))
 
 
-def test_a_new_rate_is_shown_with_its_factor():
-    old, size = make_config(None, WAN), Size(1, 1, 1, {}, adapter_width=1280)
-    (note,) = change_notes(Path("run"), old, replace(old, fake_lr=4e-4), size)
-    assert all(words in note for words in ("factor of 2 ", "from 0.0002 to 0.0008", "--set fake_lr=0.0002"))
-    full = replace(old, student="full")
-    assert change_notes(Path("run"), full, replace(full, lr=4e-4), size) == ["lr was 0.0001 and is now 0.0004"]
-    assert change_notes(Path("run"), old, old, size) == []
-
-
 @pytest.mark.integration
-def test_the_factor_on_the_screen_is_the_optimisers(cli, wan_folder, capfd):
+def test_the_optimiser_of_a_resumed_run_gets_the_users_rate(cli, wan_folder, capfd):
     settings = "batch=1 accumulate=1 prompt_count=2 probe_every=0 ema=0 dtype=float32 generator_steps=1 frames=1"
     options = [f"--set={setting}" for setting in settings.split()]
     assert cli("train", f"--teacher={wan_folder}", "--method=trajectory", "--out=run", *options) == 0
     capfd.readouterr()
-    rates = []
     for dry_run in ["--dry-run"], []:
         assert cli("train", "--resume", "--out=run", "--set=generator_steps=2", "--set=lr=3e-4", *dry_run) == 0
         printed = "".join(capfd.readouterr())
         assert "kept as run/student-000001" in printed
-        rates.append(printed.partition("rate goes from ")[2].split()[2].rstrip(";"))
+        assert "and is now 0.0003" in printed
     assert "kept checkpoints: 1, 2 " in printed
-    assert rates[0] == rates[1] != "0.0003"
-    assert f"learning rates: student {rates[0]}\n" in printed
+    assert "learning rates: student 0.0003\n" in printed
 
 
 def test_added_updates_are_said_to_reach_only_the_last_phase():
@@ -144,7 +129,7 @@ def test_a_forgotten_processes_option_is_named(tmp_path, capfd, earlier, now, wa
     (checkpoint / SUMS).touch()
     for rank in range(earlier):
         (checkpoint / f"shard-{rank + 1:05}-model-00001-of-00001.safetensors").touch()
-    warn_of_single_process(tmp_path, now)
+    announce_single_process(tmp_path, now)
     assert (f"--processes {earlier}" in capfd.readouterr().err) == warns
 
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pdmd
 from pdmd.domains.pans import Pans
-from pdmd.train.trainers.subclass_watch import RATE_NAMES
+from pdmd.train.trainers.subclass_optimizers import RATE_NAMES
 
 PAGE = Path(__file__).resolve().parents[2] / "docs" / "files.md"
 

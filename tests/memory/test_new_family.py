@@ -69,7 +69,7 @@ def test_adapting_fewer_layers_of_a_built_in_family_saves_no_operations(monkeypa
 
 
 @pytest.mark.integration
-def test_a_family_that_needs_real_values_gets_a_guess_and_a_warning(cli, tmp_path, monkeypatch, capsys):
+def test_a_family_that_needs_real_values_gets_a_guess_that_is_named(cli, tmp_path, monkeypatch, capsys):
     class WithNumpy(documented_ltx()):
         def velocity(self, net, x, t, cond):
             next(net.parameters()).numpy()

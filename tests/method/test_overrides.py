@@ -80,9 +80,9 @@ def test_a_term_without_a_gradient_gets_one_warning(capsys, case, scale):
     assert len(re.findall(r"Mine.loss .* no gradient.* x_s carries", capsys.readouterr().err)) == is_dead
 
 
-def test_a_loss_that_reaches_only_another_network_gets_a_warning(capsys):
-    trained(loss=lambda phase, batch, x_s, sample, gradient: UNFROZEN(sample.x0).mean())
-    assert "gives the student no gradient" in capsys.readouterr().err
+def test_a_loss_that_reaches_only_another_network_is_refused():
+    with pytest.raises(UserError, match="gives the student no gradient"):
+        trained(loss=lambda phase, batch, x_s, sample, gradient: UNFROZEN(sample.x0).mean())
 
 
 @pytest.mark.parametrize("method", ["phased", "stepwise"])
@@ -93,24 +93,21 @@ def test_the_reward_in_the_manual_raises_the_reward(capsys, method):
     assert not capsys.readouterr().err
 
 
-def test_a_schedule_that_is_overwritten_gets_a_warning(capsys):
+def test_a_schedule_that_would_be_overwritten_is_refused(capsys):
     cosine = class_in_the_manual("Cosine")
     trained(cosine)
     trained(lr_decay=True)
     assert not capsys.readouterr().err
-    trained(cosine, lr_decay=True)
-    assert capsys.readouterr().err.count("lr_decay overwrites") == 1
+    with pytest.raises(UserError, match="lr_decay overwrites"):
+        trained(cosine, lr_decay=True)
     trained(cosine, replace(phased(shift=1.0), warm_start=WarmStart(2, path())))
     assert "the warm start has its own decay" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("name", ["draw_batch", "make_optimizer", "student_gradient", "loss"])
-def test_an_unrelated_method_with_an_overrides_name_is_not_called(capsys, name):
-    """Version 0.6.0 called no method of these names."""
-    trainer = trained(type("Mine", (Trainer,), {name: lambda self, count: count}))
-    assert capsys.readouterr().err.count(f"pdmd uses its own {name}") == 1
-    assert weights(trainer.experts) == weights(trained().experts)
-    assert getattr(trainer, name)(5) == 5
+def test_an_override_with_other_arguments_is_refused(name):
+    with pytest.raises(UserError, match=f"Mine.{name} must take the arguments"):
+        trained(type("Mine", (Trainer,), {name: lambda self, count: count}))
 
 
 def test_noise_levels_from_numpy_train_in_float32():
@@ -142,22 +139,6 @@ def test_a_method_that_is_set_on_the_object_is_called_and_checked():
     trainer.draw_batch = lambda plan, phase, rng: Trainer.draw_batch(trainer, plan, phase, rng)[:2]
     with pytest.raises(UserError, match="draw_batch must return 4 rows"):
         trainer.step()
-
-
-def test_the_users_code_sees_its_own_attributes_during_an_update():
-    seen = []
-
-    class Mine(Trainer):
-        @property
-        def student_gradient(self):
-            return "the last gradient"
-
-        def update_ema(self, decay):
-            seen.append((type(self), self.student_gradient))
-            super().update_ema(decay)
-
-    assert weights(trained(Mine).experts) == weights(trained().experts)
-    assert set(seen) == {(Mine, "the last gradient")}
 
 
 class Doubled(Trainer):

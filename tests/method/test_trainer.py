@@ -179,9 +179,9 @@ def test_a_loss_can_still_be_read_set_and_passed_to_a_subclass(capsys):
     for each in trainer, WithDefault(Gaussians(), sgts()), Mine(Gaussians(), sgts()):
         each.step()
     assert not capsys.readouterr().err
-    Mine(Gaussians(), sgts(), loss=counted).step()
-    assert "Mine.loss" in capsys.readouterr().err
-    assert calls == ["function", "function", "method", "function"]
+    assert calls == ["function", "function", "method"]
+    with pytest.raises(UserError, match=r"loss= replaces Mine\.loss"):
+        Mine(Gaussians(), sgts(), loss=counted)
 
 
 def test_the_state_after_any_update_resumes_exactly(tmp_path):

@@ -86,13 +86,14 @@ def test_chinese_is_counted_too(text, words):
     assert count_words(text) == words
 
 
-def test_a_run_that_asks_for_more_captions_than_there_are_is_warned():
+def test_a_run_that_asks_for_more_captions_than_there_are_is_warned(
+    capsys,
+):
     teacher, said = (
         SimpleNamespace(kind=PIPELINE, domain="open", frames=1, token_limits=list, negative_prompt_text=""),
         [],
     )
     teacher.training_prompts = lambda n, seed, image: Prompts(compose(n, seed, clips=False))
     prompts = prompts_of(Config(prompt_count=10_000), teacher, [1], said.append)[1]
-    assert said == [
-        f"pdmd has only {len(prompts):,} different captions, not prompt_count=10000; for more, --set prompts=FILE"
-    ]
+    assert not said
+    assert f"pdmd has {len(prompts):,} different captions" in capsys.readouterr().err

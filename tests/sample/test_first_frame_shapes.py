@@ -6,10 +6,11 @@ import numpy as np
 import pytest
 from PIL import Image
 
+from pdmd.errors import UserError
 from pdmd.media import write_png
 from pdmd.sample import load_model
 from pdmd.teachers import load_teacher
-from pdmd.train.data.prompt_images import column_warning
+from pdmd.train.data.prompt_images import check_columns_are_used
 from tests.support import tiny_pipelines
 from tests.support.foreign_models import write_settings
 
@@ -67,4 +68,9 @@ def test_ti2v_as_published_points_to_its_remedy(tmp_path, refused) -> None:
     assert remedy in refused("sample", folder, "--prompt=a", "--image=first.png")
     assert remedy in refused("bench", "--suite=motion-i2v", "--model", folder)
     rows = [("line 2", {"text": "a", "image": "first.png"})]
-    assert remedy in column_warning(load_teacher(str(folder)), rows, tmp_path / "list.csv")
+    teacher = load_teacher(str(folder))
+    with pytest.raises(UserError, match=remedy):
+        check_columns_are_used(teacher, rows, tmp_path / "list.csv")
+    with pytest.raises(UserError, match="would drop the files in 'control_path'"):
+        check_columns_are_used(teacher, [("line 2", {"text": "a", "control_path": "a.mp4"})], tmp_path / "list.csv")
+    check_columns_are_used(teacher, [("line 2", {"text": "a", "video": "a.mp4"})], tmp_path / "list.csv")  # a data set

@@ -14,7 +14,7 @@ from pdmd.train.reporter import Reporter
 from pdmd.train.students.trained import find_trained
 
 SHORT = ("generator_steps=12", "batch=16", "pool=32", "checkpoint_every=4", "probe_every=5", "keep=9", "prompt_count=8")
-CHECKPOINT_EACH_STEP = "batch=8 pool=16 fits=1 probe_every=0 ema=0.9 checkpoint_every=1 keep=99".split()
+CHECKPOINT_EACH_STEP = "batch=8 pool=16 fits=1 probe_every=0 ema=0.5 checkpoint_every=1 keep=99".split()
 
 
 def run_once(folder: Path, *overrides: str, method: str = "phased", stop_at: int | None = None) -> Run:

@@ -56,6 +56,7 @@ def wan(tmp_path_factory) -> SimpleNamespace:
 def run_trainer(wan, recipe=RECIPE, done=0, subclass=Trainer, **changes) -> RunTrainer:
     settings = settings_of(recipe) | dict(prompts=str(wan.folder.with_name("prompts.txt")), guidance_2=CFG[1])
     settings |= dict(student="full", fake="full", fake_experts=True, dtype="float32", checkpointing=False, accumulate=1)
+    settings["student_experts"] = False  # the paper splits the steps evenly, wherever the teacher switches
     task = prepare(make_config("phased", str(wan.folder), None, settings | changes))
     return RunTrainer(replace(task, trainer=subclass), done)
 

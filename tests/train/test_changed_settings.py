@@ -55,10 +55,11 @@ def test_a_change_moves_back_with_a_run_whose_later_checkpoints_are_deleted(run,
 
 
 @pytest.mark.integration
-def test_a_change_that_no_update_uses_is_named(run, cli, capsys):
-    assert cli(*RESUME, "--set=warm_start_lr=1e-4") == 0
-    assert "no remaining update of run uses warm_start_lr" in capsys.readouterr().err
-    assert cli(*RESUME, "--set=lr=1e-4") == 2  # it is finished now, and the releases refused that too
+def test_a_change_that_no_update_uses_is_refused(run, cli, capsys):
+    assert cli(*RESUME, "--set=warm_start_lr=1e-4") == 2
+    assert "no remaining update of run would use warm_start_lr" in capsys.readouterr().err
+    assert cli(*RESUME) == 0
+    assert cli(*RESUME, "--set=lr=1e-4") == 2  # it is finished now
     assert "run is finished, so no update would use lr; to train it further" in capsys.readouterr().err
     assert cli(*RESUME, "--set=lr=1e-4", "--set=generator_steps=5") == 0
 

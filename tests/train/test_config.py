@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import re
-import tomllib
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -12,11 +11,13 @@ from typing import Annotated, Any, Literal
 
 import pytest
 
+from pdmd.commands.training.request import Job
 from pdmd.config import Config, choose, make_config
 from pdmd.errors import UserError
 from pdmd.io.strict import Count, Positive, Range, Share, check, read
 from pdmd.plan import METHODS, few_step
 from pdmd.recipes import find_recipe
+from pdmd.run import Run
 from pdmd.settings.habits import OTHER_TRAINERS_NAMES
 from pdmd.teachers import EMBEDDED
 
@@ -67,57 +68,34 @@ def test_a_recipe_has_settings_for_one_method(tmp_path) -> None:
         make_config("dmd", recipe=file)
 
 
-@pytest.mark.parametrize(
-    ("teacher", "settings", "method", "reason"),
-    [
-        (IMAGES, (), "trajectory", "the method is trajectory, the default for image teachers"),
-        (IMAGES, ("fake_rank=16",), "phased", "the method is phased because you set fake_rank"),
-        (IMAGES, ("fake_rank=16", "method=trajectory"), "trajectory", ""),
-        (OWN, ("fake_rank=16",), "phased", ""),
-    ],
-)
-def test_a_default_method_that_depends_on_the_settings_is_explained(teacher, settings, method, reason) -> None:
-    """An option that only saves memory can change an image teacher's method, which must not happen silently."""
-    assert make_config(None, teacher, None, settings).method == method
-    assert choose(None, teacher, None, settings).reason.partition(";")[0] == reason
+def test_a_setting_never_changes_the_method() -> None:
+    """An option that only saves memory must not give an image teacher another method."""
+    assert choose(None, IMAGES, None, ()).notes == ("the method is trajectory, the default for image teachers",)
+    assert make_config(None, IMAGES, None, ["pool=64", "phases=2"]).method == "trajectory"
+    assert make_config("phased", IMAGES, None, ["fake_rank=16"]).fake_rank == 16
+    with pytest.raises(UserError, match=r"would not use fake_rank; .* --method phased"):
+        make_config(None, IMAGES, None, ["fake_rank=16"])
 
 
-def test_a_dry_run_prints_the_reason_for_its_method(cli, capsys) -> None:
-    assert cli("train", "--teacher", IMAGES, "--set", "fake_rank=16", "--dry-run") == 0
-    assert "the method is phased because you set fake_rank" in capsys.readouterr().err
-
-
-def test_only_a_users_recipe_is_compared_with_earlier_versions(tmp_path) -> None:
+def test_a_stored_run_resumes_with_a_recipe_that_a_new_run_could_not_use(tmp_path) -> None:
     file = tmp_path / "mine.toml"
-    file.write_text("seed = 1")
-    assert "earlier versions trained this recipe with --method phased" in choose(None, IMAGES, file, ()).reason
-    assert "earlier" not in choose(None, IMAGES, None, ()).reason
+    file.write_text("fake_rank = 16\nbatch = 8\n[phased]\nbatch = 4")
+    Run.create(tmp_path / "run", make_config("phased", IMAGES, file)).close()
+    assert Job(None, IMAGES, file, [], tmp_path / "run", resume=True).changes() == {}
 
 
-#: The recipe for `sprites` of version 0.1.0, which users copied and changed.
-EARLIER = """
-steps = 4
-shift = 3.0
-weight = "normalised"
-fits = 4
-generator_steps = 240
-batch = 16
-lr = 2e-4
-fake_lr = 4e-4
-image_every = 4
-pool = 512
-prompts = ""
-"""
+@pytest.mark.parametrize("settings", [["generator_steps=20"], ["phases=4"], ["early_steps=20"], ["generator_steps=2"]])
+def test_the_ema_of_a_short_stage_keeps_little_of_the_teacher(settings) -> None:
+    config = make_config(None, OWN, None, settings)
+    assert 0.09 < config.ema ** min(config.stage_lengths) <= 0.1
+    assert make_config(None, OWN, None, [*settings, "ema=0.98"]).ema == make_config(None, OWN).ema == 0.98
 
 
-def test_a_complete_recipe_stands_alone(tmp_path) -> None:
-    """tests/released has one for a teacher of one's own."""
-    file = tmp_path / "whole.toml"
-    file.write_text(EARLIER)
-    stated = tomllib.loads(EARLIER)
-    assert make_config(recipe=file) == Config(pool_refresh=0, fake_experts=False, **stated)
-    file.write_text(f"t_shift = 5.0{EARLIER}")  # as recipes had it when the critic got several experts
-    assert make_config(recipe=file) == Config(pool_refresh=0, fake_experts=True, t_shift=5.0, **stated)
+def test_a_file_with_many_settings_still_takes_the_others_from_the_teachers_recipe(tmp_path) -> None:
+    default, file = make_config(None, OWN), tmp_path / "whole.toml"
+    keys = "student", "fake", "steps", "shift", "weight", "fits", "generator_steps", "batch", "lr", "pool"
+    file.write_text("".join(f"{key} = {getattr(default, key)!r}\n" for key in keys))
+    assert make_config(None, OWN, file) == make_config(None, OWN, None, ["lr=1e-4"])
 
 
 @pytest.mark.parametrize(
@@ -272,23 +250,22 @@ def test_a_mistake_is_one_line_that_says_where(table: Any, says: str) -> None:
         ("Qwen/Qwen-Image", None, (), "trajectory", 216),
         ("wan2.1-1.3b", None, (), "phased", 360),
         ("wan2.1-1.3b", None, ("method=stepwise",), "stepwise", 180),
-        ("z-image", None, ("phases=4",), "phased", 360),
-        ("z-image", None, ("fits=5",), "phased", 360),
+        ("z-image", None, ("phases=4",), "trajectory", 216),
         ("z-image", None, ("method=phased",), "phased", 360),
         ("z-image", Path("paper"), (), "phased", 1000),
         ("sprites", None, (), "phased", 320),
     ],
 )
 def test_a_teacher_of_images_gets_a_student_with_one_network(teacher, recipe, settings, method, updates):
-    """Commands that only make sense for `phased` keep meaning it."""
     config = make_config(None, teacher, recipe, settings)
     assert (config.method, config.generator_steps) == (method, updates)
 
 
 def test_the_papers_names_for_its_baselines_lead_to_pdmds() -> None:
     """The paper's DMD has four steps, and its DMD2 is SGTS."""
-    assert "use --method few-step" in choose("dmd", "mixture", None, ["steps=4"]).warning
-    assert choose("dmd", "mixture", None, []).warning == choose("sgts", "mixture", None, ["steps=2"]).warning == ""
+    with pytest.raises(UserError, match="use --method few-step"):
+        make_config("dmd", "mixture", None, ["steps=4"])
+    assert make_config("dmd", "mixture").plan() == make_config("dmd", "mixture", None, ["steps=1"]).plan()
     with pytest.raises(UserError, match="--method sgts"):
         make_config("dmd2", "mixture")
 

@@ -1,6 +1,5 @@
 """What would fail or mislead after hours of training is found before the first update."""
 
-import json
 from pathlib import Path
 
 import pytest
@@ -85,14 +84,30 @@ def test_the_tuner_compiles_no_lora_if_that_would_round_it_away(wan_folder, monk
     assert list(ruled_out) == ["attention=torch compile=true", "attention=cudnn compile=true"]
 
 
-@pytest.mark.integration
-def test_an_unsafe_setting_of_the_users_is_kept_with_a_warning(cli, wan_folder, tmp_path, monkeypatch, capfd) -> None:
+@pytest.mark.parametrize("dry_run", [[], ["--dry-run"]])
+def test_an_unsafe_setting_of_the_users_is_refused(refused, wan_folder, monkeypatch, dry_run) -> None:
     monkeypatch.setattr(torch.backends.cudnn, "version", lambda: 91002)
-    options = *TINY_OPTIONS, "--set=dtype=bfloat16", "--set=attention=cudnn", "--device=cuda", "--out=run"
-    with stand_in_kernels(), card(1e9):
-        assert cli("train", "--teacher", wan_folder, *options) == 0
-    assert "attention=cudnn is not safe here: cuDNN 9.10.2" in capfd.readouterr().err
-    assert json.loads((tmp_path / "run/config.json").read_text())["config"]["attention"] == "cudnn"
+    options = *TINY_OPTIONS, "--set=dtype=bfloat16", "--set=attention=cudnn", "--device=cuda", *dry_run
+    assert "attention=cudnn is not safe here: cuDNN 9.10.2" in refused("train", "--teacher", wan_folder, *options)
+
+
+@pytest.mark.integration
+def test_flash3_is_refused_for_a_teacher_that_may_mask_its_prompts(refused) -> None:
+    """Z-Image masks only when the prompts of a micro-batch differ in length, which may come late in a run."""
+    options = "--teacher=z-image", "--method=trajectory", "--set=attention=flash3", "--dry-run"
+    assert "flash3 cannot mask" in refused("train", *options)
+
+
+def test_a_dry_run_refuses_a_loss_that_the_default_method_would_ignore(cli, tmp_path, capfd) -> None:
+    code = "from pdmd.trainer import Trainer\nclass Mine(Trainer):\n    def loss(self, *inputs): ...\n"
+    (tmp_path / "mine.py").write_text(code)
+    assert cli("train", "--teacher=z-image", "--trainer=mine.py:Mine", "--dry-run") == 2
+    assert "would not use Mine.loss" in capfd.readouterr().err
+
+
+@pytest.mark.integration
+def test_updates_that_are_given_as_sampling_steps_are_refused(refused) -> None:
+    assert "set generator_steps" in refused("train", "--teacher=wan2.1-1.3b", "--set=steps=200", "--dry-run")
 
 
 @pytest.mark.integration

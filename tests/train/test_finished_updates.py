@@ -22,7 +22,7 @@ from pdmd.train.validating.validation_set import ValidationSet
 from tests.support.mixture_runs import run_once, weights
 
 #: Two phases of three updates, validated after the updates 2, 3, 4 and 6.
-SETTINGS = "generator_steps=6", "checkpoint_every=99", "probe_every=2", "ema=0.9", "fits=3", "accumulate=2"
+SETTINGS = "generator_steps=6", "checkpoint_every=99", "probe_every=2", "ema=0.5", "fits=3", "accumulate=2"
 
 
 def resumed(folder) -> Run:

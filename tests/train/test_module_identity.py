@@ -257,7 +257,7 @@ def test_a_student_that_is_changed_in_memory_has_another_identity(change, finish
 
 
 def test_points_are_distilled_and_drawn_and_what_needs_pixels_is_named(cli, tmp_path, capsys):
-    student = pdmd.distill(own_modules.points(), out=tmp_path / "run", generator_steps=2, ema=0, quiet=True)
+    student = pdmd.distill(own_modules.points(), out=tmp_path / "run", generator_steps=2, ema=0)
     assert "no validation and no previews" in capsys.readouterr().err
     points = student.latents([""], seeds=[0, 1, 2])
     assert points.shape == (3, 2)

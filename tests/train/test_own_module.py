@@ -331,9 +331,9 @@ def test_generate_wants_a_seed_for_each_prompt(prompts, seeds):
         load_model(images()).generate(prompts, seeds)
 
 
-def test_steps_that_were_meant_as_updates_are_named(tmp_path, capsys):
-    distill(images(), tmp_path, steps=6, generator_steps=2)
-    assert "the number of updates is generator_steps" in capsys.readouterr().err
+def test_steps_that_were_meant_as_updates_are_refused(tmp_path):
+    with pytest.raises(UserError, match="for that many updates, set generator_steps"):
+        distill(images(), tmp_path, steps=6, generator_steps=2)
 
 
 def test_a_module_without_conditions_trains_in_a_thread(tmp_path):

@@ -14,7 +14,7 @@ from pdmd.memory.gpu_dry_run import requirements
 from pdmd.memory.sizes import size_of_run
 from pdmd.recipes import FOLDER
 from pdmd.train.data.sizes import parse_sizes
-from pdmd.train.preparing.experts import experts_warning, on_teachers_experts
+from pdmd.train.preparing.experts import experts_note, on_teachers_experts
 from tests.support import stock_pipelines, tiny_pipelines
 
 PAGE = Path(__file__).resolve().parents[2] / "docs" / "paper.md"
@@ -72,7 +72,7 @@ def test_a_recipe_fits_64_cards_and_costs_what_the_page_says(row):
     size, computed = size_of_run(choices[0].recipe.teacher, choices[0].config), []
     for choice in choices:
         config = on_teachers_experts(choice.config, size.bounds)
-        assert not experts_warning(config, size.bounds)
+        assert not experts_note(config, size.bounds)
         needs = requirements(size, config, 64)
         h100 = needs["on"]["H100"]
         assert h100["enough_memory"]

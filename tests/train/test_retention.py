@@ -8,11 +8,12 @@ import pytest
 
 from pdmd.commands.job import run_job
 from pdmd.commands.training.request import Job
-from pdmd.config import Config
+from pdmd.config import Config, make_config
 from pdmd.train import loop
 from pdmd.train.saved_state import checkpoints
-from pdmd.train.saved_state.retention import steps_to_keep
-from tests.support.mixture_runs import run_once
+from pdmd.train.saved_state.retention import snapshot_steps, steps_to_keep
+from tests.support.folder_contents import weights
+from tests.support.mixture_runs import run_once, student_in
 
 SETTINGS = "generator_steps=10", "checkpoint_every=4", "probe_every=0", "fits=1", "ema=0"
 
@@ -55,3 +56,19 @@ def test_a_full_disk_holds_no_more_checkpoints_than_keep_and_the_new_one(tmp_pat
     monkeypatch.setattr(shutil, "disk_usage", Mock(return_value=Mock(free=free_bytes)))
     run_once(tmp_path / "run", *SETTINGS, "keep=1")
     assert (min(counts[1:]), max(counts)) == (1, most)
+
+
+@pytest.mark.parametrize(
+    ("settings", "steps"),
+    [((), [200, 250, 300]), (("method=sgts",), [50, 150, 250]), (("keep=9",), []), (("keep=1",), [])],
+)
+def test_snapshots_are_spread_over_the_deleted_checkpoints_of_the_last_phase(settings, steps):
+    assert list(snapshot_steps(make_config(None, "wan2.1-1.3b", None, settings))) == steps
+
+
+def test_a_snapshot_is_the_student_of_its_checkpoint_and_leaves_the_run_as_it_is(tmp_path):
+    settings = *SETTINGS, "ema=0.5", "checkpoint_every=2"
+    run, with_all = (run_once(tmp_path / str(keep), *settings, f"keep={keep}") for keep in (2, 9))
+    assert [path.name for path in run.folder.glob("snapshot-*")] == ["snapshot-000006"]
+    assert weights(run.folder / "snapshot-000006") == weights(student_in(with_all.folder, 6))
+    assert weights(run.student) == weights(with_all.student)

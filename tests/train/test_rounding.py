@@ -96,9 +96,9 @@ def test_experts_on_one_base_are_sampled_as_they_were_trained(tmp_path, wan_fold
     assert {type(layer) for layer in layers_of(in_float32.base).values()} == {FusedLinear}
 
 
-@pytest.mark.parametrize(("scale", "warns"), [(1e-4, True), (1.0, False)])
+@pytest.mark.parametrize(("scale", "is_small"), [(1e-4, True), (1.0, False)])
 @torch.no_grad()
-def test_autocast_warns_if_it_rounds_a_merged_adapter_away(tmp_path, wan_folder, capsys, scale, warns):
+def test_autocast_is_turned_off_if_it_would_round_a_merged_adapter_away(tmp_path, wan_folder, scale, is_small):
     pipeline = WanPipeline.from_pretrained(shutil.copytree(wan_folder, tmp_path / "teacher"))
     pipeline.transformer.bfloat16().save_pretrained(tmp_path / "teacher/transformer")
     teacher = load_teacher(str(tmp_path / "teacher"))
@@ -108,11 +108,11 @@ def test_autocast_warns_if_it_rounds_a_merged_adapter_away(tmp_path, wan_folder,
     (tmp_path / "student").mkdir()
     save_student(teacher, [net], (1.0, 0.0), (0,), tmp_path / "student")
     student = load_model(str(tmp_path / "student"))
-    student.latents(["a cross"], [0], frames=1)
-    assert "autocast" not in capsys.readouterr().err
+    dtypes = set()
+    student.experts[0].proj_out.register_forward_hook(lambda module, inputs, output: dtypes.add(output.dtype))
     with torch.autocast("cpu", torch.bfloat16):
         student.latents(["a cross"], [0], frames=1)
-    assert ("autocast" in capsys.readouterr().err) == warns
+    assert dtypes == {torch.float32 if is_small else torch.bfloat16}
 
 
 @pytest.mark.long

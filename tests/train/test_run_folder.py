@@ -84,20 +84,20 @@ def test_a_run_keeps_the_guidance_that_it_was_begun_with(
 def test_a_run_of_the_first_release_is_warned_of_corrected_formulas(tmp_path, method, settings, warned) -> None:
     run = Run.reopen(edited(tmp_path / "run", *settings, method=method))
     run.note_or_compare({}, "")
-    assert run.note_or_compare({}, "") == run.earlier_version.correction_warnings(run.config) == []
+    assert run.note_or_compare({}, "") == run.earlier_version.corrections(run.config) == []
     del run.content["made_of"]["threads"]  # the first release did not note them
-    warnings = run.earlier_version.correction_warnings(run.config)
+    warnings = run.earlier_version.corrections(run.config)
     assert [("method tdm" in text and "corrected" in text) for text in warnings] == [True] * warned
     run.close()
 
 
 def test_resuming_reports_the_corrections(tmp_path) -> None:
     config = make_config("tdm", "mixture", None, ["generator_steps=1", "batch=2", "probe_every=0"])
-    run, task, warnings = Run.create(tmp_path / "run", config), prepare(config), []
+    run, task, lines = Run.create(tmp_path / "run", config), prepare(config), []
     run.note_or_compare(task.teacher.identity(), task.batches.sha256)
     del run.content["made_of"]["threads"]
-    train(run, task, True, Reporter(warn=warnings.append))
-    assert ["were corrected" in text for text in warnings] == [True]
+    train(run, task, True, Reporter(log=lines.append))
+    assert sum("were corrected" in line for line in lines) == 1
 
 
 def test_a_run_is_warned_if_its_lora_was_merged_in_part(tmp_path) -> None:
@@ -109,10 +109,10 @@ def test_a_run_is_warned_if_its_lora_was_merged_in_part(tmp_path) -> None:
         folder = edited(tmp_path / name, config={"teacher_lora": str(tmp_path / f"{name}.safetensors")})
         run = Run.reopen(folder)
         run.note_or_compare({}, "")
-        assert run.note_or_compare({}, "") == run.earlier_version.correction_warnings(run.config) == []
+        assert run.note_or_compare({}, "") == run.earlier_version.corrections(run.config) == []
         del run.content["started_in"]
         assert [
-            "norms.safetensors changes besides" in text for text in run.earlier_version.correction_warnings(run.config)
+            "norms.safetensors changes besides" in text for text in run.earlier_version.corrections(run.config)
         ] == [True] * warned
         run.close()
 

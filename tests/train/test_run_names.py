@@ -39,31 +39,30 @@ def place(trained, tmp_path, monkeypatch):
     return copy
 
 
-def announced() -> tuple[list[str], list[str]]:
-    logged, warned = [], []
-    announce_earlier_runs(make_config("phased", "mixture"), (), logged.append, warned.append)
-    return logged, warned
+def announced() -> list[str]:
+    lines = []
+    announce_earlier_runs(make_config("phased", "mixture"), (), lines.append)
+    return lines
 
 
 @pytest.mark.integration
 def test_a_repeated_training_gives_the_command_that_finishes_the_earlier_run(place, cli, capfd):
     place("late", FIRST)
     assert cli(*TRAIN, "--set=probe_every=0") == 0
-    (warning,) = [line for line in capfd.readouterr().err.splitlines() if "unfinished" in line]
-    assert "7 of 12" in warning
+    (note,) = [line for line in capfd.readouterr().err.splitlines() if "unfinished" in line]
+    assert "7 of 12" in note
     assert (SECOND / "student").is_dir()
-    assert cli(*shlex.split(warning.partition(": pdmd ")[2])) == 0
+    assert cli(*shlex.split(note.partition(": pdmd ")[2])) == 0
     assert (FIRST / "student").is_dir()
 
 
 def test_the_run_with_the_most_updates_is_offered(place):
-    assert announced() == ([], [])
+    assert announced() == []
     for name, folder in ("late", FIRST), ("early", SECOND), ("finished", THIRD):
         place(name, folder)
-    logged, (warning,) = announced()
-    assert not logged
-    assert warning.endswith(f"--resume --out {FIRST}")
-    assert str(SECOND) in warning
+    (note,) = announced()
+    assert note.endswith(f"--resume --out {FIRST}")
+    assert str(SECOND) in note
 
 
 @pytest.mark.parametrize("state", ["finished", "running", "damaged"])
@@ -72,15 +71,14 @@ def test_a_run_that_cannot_be_resumed_is_only_named(place, state):
     if state == "damaged":
         (FIRST / "config.json").write_text("{")
     with lock_folder(FIRST if state == "running" else Path("elsewhere")):
-        (line,), warned = announced()
-    assert not warned
+        (line,) = announced()
     assert line.startswith(f"{FIRST} ")
     assert str(SECOND) in line
     assert "--resume" not in line
 
 
 @pytest.mark.parametrize(
-    ("models", "warnings"),
+    ("models", "lines"),
     [
         ([FIRST], 1),
         ([FIRST / "student"], 1),
@@ -92,11 +90,11 @@ def test_a_run_that_cannot_be_resumed_is_only_named(place, state):
         (["sprites"], 0),
     ],
 )
-def test_only_an_older_run_of_a_default_name_is_warned_of(place, capfd, models, warnings):
+def test_only_an_older_run_of_a_default_name_is_mentioned(place, capfd, models, lines):
     for folder in FIRST, SECOND, THIRD, Path("runs/seed"), Path("runs/seed-2"):
         place("finished", folder)
     warn_of_newer_runs(map(str, models))
-    assert capfd.readouterr().err.count(str(THIRD)) == warnings
+    assert capfd.readouterr().err.count(str(THIRD)) == lines
 
 
 def test_the_newer_run_is_the_one_that_was_trained_last(place, capfd):

@@ -2,6 +2,7 @@
 
 import json
 import re
+from dataclasses import replace
 
 import pytest
 import torch
@@ -13,7 +14,7 @@ from pdmd.plan import few_step, sgts, tdm, with_two_networks
 from pdmd.sample import load_model
 from pdmd.step import update_student
 from pdmd.teachers import load_teacher
-from pdmd.train.preparing.experts import experts_warning, on_teachers_experts
+from pdmd.train.preparing.experts import experts_note, on_teachers_experts
 from pdmd.trainees import Nets
 from tests.support.folder_contents import weights
 from tests.support.short_settings import MIXTURE, TINY_OPTIONS
@@ -84,12 +85,12 @@ def test_a_resumed_run_is_the_whole_run(cli, tmp_path, warm_start):
         ("phased", ["phases=4"], (0, 1, 2, 3)),
     ],
 )
-def test_student_experts_takes_the_teachers_boundary(method, settings, experts):
-    config = make_config(method, "wan2.2-t2v-a14b", None, ["student_experts=true", *settings])
+def test_a_student_takes_the_teachers_boundary_by_default(method, settings, experts):
+    config = make_config(method, "wan2.2-t2v-a14b", None, settings)
     matched = on_teachers_experts(config, [0.875])
     assert matched.plan().experts == experts
     assert on_teachers_experts(matched, [0.875]) == matched  # as a resumed run has it
-    assert not experts_warning(matched, [0.875])
+    assert not experts_note(matched, [0.875])
 
 
 @pytest.mark.parametrize(
@@ -109,34 +110,32 @@ def test_student_experts_takes_the_teachers_boundary(method, settings, experts):
         ("dmd", [], 0.875, ""),
     ],
 )
-def test_a_step_on_the_wrong_transformer_is_named_with_options_that_work(method, settings, bound, steps):
+def test_steps_follow_the_teacher_or_are_refused_with_options_that_work(method, settings, bound, steps):
     config = make_config(method, "wan2.2-t2v-a14b", None, settings)
-    warning = experts_warning(config, [bound])
-    assert steps in warning
-    assert bool(warning) == bool(steps)
-    if warning:
-        advised = dict(setting.split("=") for setting in (*settings, *re.findall(r"--set (\S+)", warning)))
-        followed = make_config(method, "wan2.2-t2v-a14b", None, [f"{key}={x}" for key, x in advised.items()])
-        assert not experts_warning(on_teachers_experts(followed, [bound]), [bound])
+    unmatched = on_teachers_experts(replace(config, student_experts=False), [bound])
+    note = experts_note(unmatched, [bound])
+    assert steps in note
+    assert bool(note) == bool(steps)
+    try:
+        matched = on_teachers_experts(config, [bound])
+    except UserError as error:
+        advice = re.findall(r"--set ([^\s,]+)", str(error).partition("or to train it anyway")[0])
+        matched = on_teachers_experts(make_config(method, "wan2.2-t2v-a14b", None, [*settings, *advice]), [bound])
+    assert not experts_note(matched, [bound])
 
 
-def test_the_advice_says_how_the_steps_are_split():
-    assert "steps 3 + 1" in experts_warning(make_config("phased", "wan2.2-t2v-a14b", None, ["shift=12"]), [0.875])
-
-
-def test_student_experts_is_not_dropped_in_silence():
-    config = make_config("sgts", "wan2.2-t2v-a14b", None, ["student_experts=true", "boundary=1"])
-    with pytest.raises(UserError, match=r"\[0, 0, 1, 1\].*leave out boundary"):
+def test_a_boundary_of_the_users_that_misses_the_teachers_is_refused():
+    config = make_config("sgts", "wan2.2-t2v-a14b", None, ["boundary=1"])
+    with pytest.raises(UserError, match=r"step 2 of 4.*--set boundary=2.*--set student_experts=false"):
         on_teachers_experts(config, [0.875])
-    assert "has no effect" in experts_warning(config, [])
 
 
 @pytest.mark.long
-def test_a_dry_run_warns_of_one_network_and_counts_two(cli, tmp_path, capfd):
+def test_a_dry_run_counts_two_networks_unless_the_user_wants_one(cli, tmp_path, capfd):
     command = "train --teacher wan2.2-t2v-a14b --method sgts --dry-run --json".split()
-    assert cli(*command, "one.json") == 0
-    assert "--set student_experts=true" in capfd.readouterr().err
-    assert cli(*command, "two.json", "--set=student_experts=true") == 0
+    assert cli(*command, "one.json", "--set=student_experts=false") == 0
+    assert "steps 3, 4 of 4 on another transformer" in capfd.readouterr().err
+    assert cli(*command, "two.json") == 0
     assert "student_experts" not in capfd.readouterr().err
     one, two = (json.loads((tmp_path / f"{name}.json").read_text()) for name in ("one", "two"))
     assert two["step_flops"] == one["step_flops"]
@@ -148,7 +147,7 @@ def test_a_dry_run_warns_of_one_network_and_counts_two(cli, tmp_path, capfd):
 @pytest.mark.parametrize("student", ["lora", "full"])
 def test_a_student_on_both_experts_is_resumed_and_exported(cli, tiny, tmp_path, student):
     command = "train", "--teacher", tiny("wan2.2"), "--method=sgts", f"--student={student}", *TINY_OPTIONS
-    command += "--set=student_experts=true", "--out=run", "--resume"
+    command += "--out=run", "--resume"
     assert cli(*command) == 0
     assert cli(*command, "--set=generator_steps=3") == 0
     stored = json.loads((tmp_path / "run/student/student.json").read_text())

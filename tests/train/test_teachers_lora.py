@@ -1,4 +1,4 @@
-"""A run warns if its `teacher_lora` will probably not do what the user expects."""
+"""A run is refused if its `teacher_lora` would not do what the user expects."""
 
 import json
 import shlex
@@ -17,29 +17,38 @@ from tests.support.short_settings import TINY_OPTIONS
 pytestmark = pytest.mark.integration
 
 
-@pytest.fixture
-def warnings_of(cli, capfd, wan_folder):
-    def train(*settings: str) -> str:
-        assert cli("train", "--teacher", wan_folder, *TINY_OPTIONS, *(f"--set={text}" for text in settings)) == 0
-        return capfd.readouterr().err
+@pytest.fixture(params=[[], ["--dry-run"]], ids=["run", "dry run"])
+def train(request, wan_folder):
+    """Return a function that gives the command for a run with these settings."""
 
-    return train
+    def command(*settings: str) -> list[object]:
+        return ["train", "--teacher", wan_folder, *TINY_OPTIONS, *request.param, *(f"--set={x}" for x in settings)]
+
+    return command
 
 
-def test_the_experts_of_a_student_are_added_up_with_a_warning(warnings_of, wan_folder, tmp_path):
+def test_the_experts_of_a_student_are_not_added_up(train, refused, wan_folder, tmp_path):
     student = write_student(wan_folder, 2, tmp_path / "student")
     first, second = (student / f"expert_{k}.safetensors" for k in (1, 2))
-    assert "adds up the experts" in warnings_of(f"teacher_lora={first},{second}")
-    assert "adds up the experts" not in warnings_of(f"teacher_lora={first}")
+    assert "would add up the experts" in refused(*train(f"teacher_lora={first},{second}"))
 
 
-def test_a_trigger_word_that_no_prompt_has_is_named(warnings_of, wan_folder, tmp_path):
+def test_a_lora_that_changes_nothing_is_refused(train, refused, wan_folder, tmp_path):
     (file,) = write_fine_tune(wan_folder, tmp_path / "lora")
-    save_file(load_file(file), tmp_path / "mine.safetensors", {"modelspec.trigger_phrase": "ohwx, Purple"})
-    (tmp_path / "with.txt").write_text("a red circle\na purple square\n")
-    (tmp_path / "without.txt").write_text("a red circle\n")
-    assert "ohwx" in warnings_of("teacher_lora=mine.safetensors", "prompts=without.txt")
-    assert "ohwx" not in warnings_of("teacher_lora=mine.safetensors", "prompts=with.txt")
+    save_file({key: x * ("lora_A" in key) for key, x in load_file(file).items()}, tmp_path / "zero.safetensors")
+    assert "changes nothing" in refused(*train("teacher_lora=zero.safetensors"))
+
+
+def test_a_trigger_that_no_prompt_has_is_refused_unless_the_strength_is_stated(train, cli, refused, wan_folder):
+    (file,) = write_fine_tune(wan_folder, Path("lora"))
+    save_file(load_file(file), "mine.safetensors", {"modelspec.trigger_phrase": "ohwx, Purple"})
+    Path("with.txt").write_text("a red circle\na purple square\n")
+    Path("without.txt").write_text("a red circle\n")
+    lora = "teacher_lora=mine.safetensors"
+    assert "ohwx" in refused(*train(lora))
+    assert "ohwx" in refused(*train(lora, "prompts=without.txt"))
+    assert cli(*train(lora, "prompts=with.txt")) == 0
+    assert cli(*train(lora, "teacher_lora_strength=1")) == 0
 
 
 def test_a_dry_run_has_a_line_for_the_file_and_a_line_for_pdmds_prompts(cli, capfd, wan_folder, tmp_path):

@@ -3,6 +3,7 @@ local store."""
 
 import json
 import os
+import re
 import shutil
 import signal
 import sys
@@ -111,9 +112,11 @@ def go_back_to_step_2(folder: Path) -> None:
 
 
 def warnings_in(capfd) -> list[str]:
-    """Return pdmd's warnings, except for that of an old wandb, which `nox -s lowest` installs."""
-    warnings = [line for line in capfd.readouterr().err.splitlines() if line.startswith("warning: ")]
-    return [line for line in warnings if line != f"warning: {differences.old_wandb_warning()}"]
+    """Return pdmd's warnings and its lines about trackers, except for that on an old wandb, as `nox -s lowest` has."""
+    about_trackers = re.compile(
+        r"^(warning: |W&B|MLflow|the run \S+ (in|was)|--report-to|mlflow keeps)|has reported|earlier job"
+    )
+    return [line for line in capfd.readouterr().err.splitlines() if about_trackers.search(line)]
 
 
 @pytest.mark.integration

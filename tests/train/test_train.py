@@ -40,12 +40,12 @@ from tests.support.trainers import trainer_at
 
 @pytest.fixture(scope="module")
 def whole(tmp_path_factory) -> Run:
-    return run_once(tmp_path_factory.mktemp("whole") / "run", "ema=0.9")
+    return run_once(tmp_path_factory.mktemp("whole") / "run", "ema=0.5")
 
 
 @pytest.mark.parametrize("stop_at", [3, 6, 9], ids=["first phase", "at the boundary", "second phase"])
 def test_resumed_run_is_the_run_bit_for_bit(whole, tmp_path, stop_at):
-    run = run_once(tmp_path / "run", "ema=0.9", stop_at=stop_at)
+    run = run_once(tmp_path / "run", "ema=0.5", stop_at=stop_at)
     assert not run.student.exists()
     train(Run.reopen(run.folder), prepare(run.config), True, Reporter())
     assert weights(run) == weights(whole)
@@ -58,7 +58,7 @@ def test_resumed_run_is_the_run_bit_for_bit(whole, tmp_path, stop_at):
 
 
 def test_a_resumed_run_without_a_critic_is_the_run_bit_for_bit(tmp_path):
-    whole, run = (run_once(tmp_path / str(stop), "ema=0.9", method="trajectory", stop_at=stop) for stop in (None, 6))
+    whole, run = (run_once(tmp_path / str(stop), "ema=0.5", method="trajectory", stop_at=stop) for stop in (None, 6))
     train(Run.reopen(run.folder), prepare(run.config), True, Reporter())
     assert weights(run) == weights(whole)
     (file,) = checkpoints.newest(run.checkpoints).glob("*.safetensors")
@@ -76,26 +76,23 @@ def test_resume_from_any_kept_checkpoint(whole, tmp_path):
 
 @pytest.mark.integration
 def test_a_longer_second_phase_leaves_the_first_expert_as_it_is(whole, tmp_path):
-    longer = weights(run_once(tmp_path / "run", "ema=0.9", "early_steps=6", "generator_steps=20", "pool=0"))
+    longer = weights(run_once(tmp_path / "run", "ema=0.5", "early_steps=6", "generator_steps=20", "pool=0"))
     assert [longer[name] == weights(whole)[name] for name in sorted(longer)] == [True, False]
     with pytest.raises(UserError, match="early_steps 6 leave none of 6"):
         make_config("phased", "mixture", None, ("early_steps=6", "generator_steps=6"))
 
 
 def test_a_run_continues_with_what_it_was_begun_with_alone(tmp_path):
-    prompts = tmp_path / "prompts.txt"
-    prompts.write_text("one\ntwo\n")
-    run = run_once(tmp_path / "run", f"prompts={prompts}", stop_at=3)
+    run = run_once(tmp_path / "run", stop_at=3)
     path, said = run.folder / "config.json", []
 
     def resume() -> Path:
-        return train(Run.reopen(run.folder), prepare(run.config), True, Reporter(warn=said.append))
+        return train(Run.reopen(run.folder), prepare(run.config), True, Reporter(log=said.append))
 
-    prompts.write_text("one\nthree\n")
+    begun = json.loads(path.read_text())
+    path.write_text(json.dumps(begun | {"made_of": begun["made_of"] | {"prompts": "another checksum"}}))
     with pytest.raises(UserError, match="was not started with the same prompts"):
         resume()
-    prompts.write_text("one\ntwo\n")
-    begun = json.loads(path.read_text())
     other = begun["made_of"] | {"teacher": begun["made_of"]["teacher"] | {"std": 0.3}}
     path.write_text(json.dumps(begun | {"made_of": other}))
     with pytest.raises(UserError, match="was not started with the same teacher"):
@@ -156,10 +153,10 @@ def test_each_step_of_a_later_phase_adds_new_samples_and_a_resumed_run_has_the_s
 
 
 BAD = {
-    "prompts": (["train", "--teacher", "mixture", "--set", "prompts=empty.txt"], "empty.txt is empty"),
+    "prompts": (["train", "--teacher", "sprites", "--set", "prompts=empty.txt"], "empty.txt is empty"),
     "prompt words": (["train", "--set", "prompts=cats.txt"], "prompt 2: the built-in world has no word 'cat'"),
     "prompt lines": (
-        ["train", "--teacher", "mixture", "--set", "prompts=plain.jsonl"],
+        ["train", "--teacher", "sprites", "--set", "prompts=plain.jsonl"],
         "plain.jsonl, line 1: not JSON",
     ),
     "folder": (["train", "--teacher", "plain"], "no model_index.json"),
@@ -268,16 +265,10 @@ def test_steps_that_no_student_can_be_saved_with_are_refused_before_the_start(tm
     assert message in refused("train", *settings, "--set=prompt_count=2", "--out", tmp_path / "run")
 
 
-@pytest.mark.parametrize(
-    ("settings", "share"),
-    [(("generator_steps=40",), "67%"), (("generator_steps=240", "early_steps=20"), "67%"), (("ema=0",), ""), ((), "")],
-)
-def test_a_run_that_is_short_for_its_ema_gets_a_warning(tmp_path, monkeypatch, cli, capsys, settings, share):
-    monkeypatch.setattr("pdmd.train.preparation.prepare", lambda *_: sys.exit(0))
-    settings = [f"--set={text}" for text in ("ema=0.98", "generator_steps=360", *settings)]
-    assert cli("train", "--teacher", "mixture", *settings, "--out", tmp_path / "run") == 0
-    warning = f"{share} of the exported weights would be the teacher's; add --set ema=0"
-    assert (warning in capsys.readouterr().err) == bool(share)
+@pytest.mark.parametrize("settings", [("generator_steps=40",), ("generator_steps=240", "early_steps=20")])
+def test_a_run_that_is_too_short_for_the_users_ema_is_refused(refused, settings):
+    options = [f"--set={text}" for text in ("ema=0.98", *settings)]
+    assert "67% of the student's weights would be the teacher's" in refused("train", "--teacher=mixture", *options)
 
 
 @pytest.mark.integration

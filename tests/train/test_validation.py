@@ -36,7 +36,7 @@ from pdmd.train.validating.validation_set import EXTRA_PROMPTS, ValidationSet
 from tests.support.mixture_runs import weights
 
 TEACHER = ValidationMetrics(1.0, 0.5, 0.3, 0.2, None)
-SETTINGS = "generator_steps=8 batch=8 pool=16 probe_every=2 checkpoint_every=2 prompt_count=8 ema=0.9".split()
+SETTINGS = "generator_steps=8 batch=8 pool=16 probe_every=2 checkpoint_every=2 prompt_count=8 ema=0.5".split()
 
 
 def run_with(folder: Path, monkeypatch, diversity: dict[int, float], total: int = 8) -> tuple[Run, list[str]]:

@@ -34,16 +34,9 @@ def test_the_defaults_follow_the_kind_of_module(shape, width, options, recipe, w
     assert (choice.recipe.name.split()[-1], choice.config.weight) == (recipe, weight)
 
 
-def test_a_call_that_sets_one_learning_rate_keeps_the_other_as_released():
+def test_a_call_that_sets_one_learning_rate_keeps_the_other():
     config = Job(None, pdmd.FlowModel(nn.Linear(7, 7), (7,)), None, {"lr": 1e-4}, None, False).choose().config
-    assert (config.lr, config.fake_lr) == (1e-4, 4e-4)
-
-
-def test_a_learning_rate_in_the_table_of_a_method_also_keeps_the_other(tmp_path):
-    recipe = tmp_path / "mine.toml"
-    recipe.write_text("[phased]\nlr = 1e-5\n")
-    config = Job("phased", pdmd.FlowModel(nn.Linear(7, 7), (7,)), recipe, {}, None, False).choose().config
-    assert (config.lr, config.fake_lr) == (1e-5, 4e-4)
+    assert (config.lr, config.fake_lr) == (1e-4, 2e-3)
 
 
 def test_a_run_warns_of_a_lost_spread_within_each_class_and_resumes_with_its_own_settings(tmp_path, capsys):

@@ -25,7 +25,7 @@ from tests.support import tiny_pipelines
 from tests.support.folder_contents import weights
 from tests.support.systems import needs_posix
 
-MIXTURE = "train --teacher mixture --set batch=16 --set pool=32 --set probe_every=3 --set ema=0.9".split()
+MIXTURE = "train --teacher mixture --set batch=16 --set pool=32 --set probe_every=3 --set ema=0.5".split()
 WARM = *MIXTURE, "--set=warm_start=4", "--set=checkpoint_every=2"
 WITH_F = [name for name, method in METHODS.items() if method().has_fake]
 #: The command line, but the process kills itself when it has computed a step and not yet saved it.

@@ -19,10 +19,21 @@ from shlex import quote
 from typing import Any
 
 from pdmd.commands.training.request import Job, warn_on_rank_0
-from pdmd.config import Choice, Config, choose, for_method, stated_settings
+from pdmd.config import (
+    Choice,
+    Config,
+    combine,
+    for_method,
+    has_several_networks,
+    longest_ema,
+    prompts_needed,
+    stated_settings,
+)
 from pdmd.errors import UserError
+from pdmd.io.console.once import log_once_per_command
 from pdmd.io.files import with_home
 from pdmd.io.records import Difference, differences
+from pdmd.recipes import find_recipe
 from pdmd.run_record.run_config import read_config
 from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.run_layout import CHECKPOINTS, STUDENT
@@ -53,7 +64,7 @@ def warn_of_dropped_settings(job: Job, choice: Choice) -> None:
     try:
         old, _ = read_config(folder, check_plan=False)
     except UserError as error:
-        warn_on_rank_0(f"start_from takes only the weights of {folder}, whose settings cannot be read: {error}")
+        log_once_per_command(f"start_from takes only the weights of {folder}, whose settings cannot be read: {error}")
         return
 
     # Find what the user chose then, and does not state now, either as an option or in a recipe file.
@@ -94,12 +105,13 @@ def _chosen_settings(config: Config, teacher: str, source: ModelSource) -> dict[
     It begins with all settings, and leaves out each one that a new run would get by default anyway.
     """
     ignored = {*NOT_COMPARED, *PATH_SETTINGS, *_keys_filled_in(config, source)}
-    settings = json.loads(json.dumps(asdict(config)))  # with lists, as a user gives them
+    settings = asdict(config)
+    recipe = find_recipe(None, teacher, lambda _: source)
     target = {key: value for key, value in settings.items() if key not in ignored}
 
     def gives_target(overrides: Mapping[str, Any]) -> bool:
         try:
-            result = choose(None, teacher, None, overrides, lambda _: source).config
+            result = combine({"teacher": teacher, **overrides}, recipe).config
         except UserError:  # these settings do not go together without the one that was left out
             return False
         return not differences(target, asdict(result), target)
@@ -121,8 +133,12 @@ def _keys_filled_in(config: Config, source: ModelSource) -> list[str]:
     keys = []
     if config.tune:
         keys += ["attention", "compile", "keep_attention"]
-    if config.student_experts:
-        keys.append("boundary")
+    if has_several_networks(source):
+        keys += ["student_experts", "boundary"]
+    if config.ema == longest_ema(config):
+        keys.append("ema")
+    if config.prompts and config.prompt_count == prompts_needed(config):
+        keys.append("prompt_count")
     if source.module and not source.module.has_pixels:
         keys.append("probe_every")
     return keys

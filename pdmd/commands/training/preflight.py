@@ -11,27 +11,28 @@ All ranks call these functions, and must reach `broadcast`, `any_rank` and `all_
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from pdmd.commands.training.request import Job, warn_on_rank_0
 from pdmd.errors import UserError
+from pdmd.io.console.once import log_once_per_command
 from pdmd.io.libraries.requirements import require
-from pdmd.teachers import MIXTURE, MODULE, check_device
+from pdmd.teachers import MIXTURE, MODULE, PIPELINE, check_device
 from pdmd.teachers.device_advice import advise_on_device
 from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.public_students import needs_few_steps
 from pdmd.teachers.sources.run_layout import RUNS
 
 if TYPE_CHECKING:
-    from pdmd.config import Config
+    from pdmd.config import Choice, Config
     from pdmd.memory.sizes import Size
     from pdmd.train.task import Task
 
-#: The EMA starts as the initial weights. A run warns if their share would still be larger than this at the end.
-MAX_TEACHER_IN_EMA = 0.1
+#: The EMA starts as the initial weights. A run is refused if they would still have more than this share at its end.
+MOST_INITIAL_SHARE = 0.5
 
 
 @dataclass(frozen=True)
@@ -48,12 +49,27 @@ class Checked:
     should_tune: bool
 
 
-def before_loading(job: Job, config: Config, source: ModelSource, is_new: bool, has_begun: bool) -> Checked:
-    """Check the settings, and whether the run fits this machine, without reading any weights. Return the settings to
-    train with.
+def check_new_run(choice: Choice, find_lora: Callable[[str], Path | None]) -> None:
+    """Raise UserError for settings with which a new run would be wrong or wasted. A dry run calls this too.
 
-    `is_new` is False for a resumed run. `has_begun` is True for a resumed run that got far enough to record its
-    prompts, and False for any other run.
+    A stored run is not checked again, so that it resumes with its own settings. `find_lora` returns a LoRA's file.
+    """
+    from pdmd.train.networks import has_lora
+    from pdmd.train.preparing.kernel_faults import kernel_faults
+
+    config = choice.config
+    _check_ema(config)
+    for fault in kernel_faults(config.compute, has_lora(config)):
+        raise UserError(f"{fault.setting} is not safe here: {fault.reason}; upgrade torch, or leave it out")
+    if config.lora_files and choice.recipe.teacher.kind == PIPELINE:
+        from pdmd.train.preparing.teacher_loras import check_teacher_loras
+
+        check_teacher_loras(choice, find_lora)
+
+
+def before_loading(job: Job, config: Config, source: ModelSource, is_new: bool) -> Checked:
+    """Check the settings, and whether the run fits this machine, without reading any weights. Return the settings to
+    train with. `is_new` is False for a resumed run.
     """
     import torch
 
@@ -67,19 +83,19 @@ def before_loading(job: Job, config: Config, source: ModelSource, is_new: bool, 
     if is_tiny:  # the built-in Gaussian mixture has such small networks that several threads mostly wait for each other
         torch.set_num_threads(1)
     job.own_trainer.check(config.plan())
-    _check_settings(config, source, has_begun)
+    _check_settings(config, source)
     has_validation = bool(config.probe_every)
     if source.module and not source.module.has_pixels and has_validation:
         config = replace(config, probe_every=0)
-        warn_on_rank_0(
+        log_once_per_command(
             f"samples of the shape {source.module.shape} are not images, so the run has no validation and no "
-            "previews; for those, give FlowModel a to_pixels, or set probe_every=0 to hide this warning"
+            "previews; for those, give FlowModel a to_pixels"
         )
 
     # Does it fit, and what will it cost?
     size = _teacher_size(config, source)
     if size:  # so the teacher can be built without its weights
-        check_compute_before_loading(source, config, warn_on_rank_0)
+        check_compute_before_loading(source, config)
         config = on_teachers_experts(config, size.bounds)
         if memory_warning := advice.check(size, config, resumed=not is_new):
             warn_on_rank_0(memory_warning)
@@ -104,22 +120,15 @@ def before_loading(job: Job, config: Config, source: ModelSource, is_new: bool, 
 def after_loading(job: Job, task: Task, source: ModelSource, checked: Checked, is_new: bool) -> None:
     """Check what only the loaded teacher and prompts show, and tell the teacher whether its experts fit the device."""
     from pdmd.memory import advice
-    from pdmd.train.data.trigger_words import advise_on_triggers
-    from pdmd.train.preparing.checks import describe_teacher
+    from pdmd.train.preparing.checks import check_steps, describe_teacher
 
     config, size = checked.config, checked.size
     if source.kind == MODULE:
         _check_same_weights(task, source.name)
     if is_new:
+        check_steps(config, task.teacher)
         describe_teacher(config, task.teacher, source)
         _advise_longer_prompts(task)
-        advise_on_triggers(config, task.batches.main_prompts.prompts.texts if config.prompts else ())
-    default_steps = type(config).steps
-    if is_new and config.steps > max(task.teacher.steps, default_steps):
-        warn_on_rank_0(
-            f"steps={config.steps} gives the student more sampling steps than its teacher's {task.teacher.steps}; the "
-            "number of updates is generator_steps"
-        )
     if task.teacher.proof:  # a line about the check that the teacher computes what its original pipeline does
         job.log(task.teacher.proof)
     if task.config.grid:  # it is set only if the teacher's scheduler dictates the student's noise levels
@@ -178,7 +187,7 @@ def _check_same_weights(task: Task, name: str) -> None:
         raise UserError(f"{name} gives each process other weights; load them from a file, or set a seed")
 
 
-def _check_settings(config: Config, source: ModelSource, has_begun: bool) -> None:
+def _check_settings(config: Config, source: ModelSource) -> None:
     """Raises UserError for settings that cannot work on this machine or with this teacher. Warns of unwise ones."""
     from pdmd.config import Config
     from pdmd.distributed import processes
@@ -192,13 +201,11 @@ def _check_settings(config: Config, source: ModelSource, has_begun: bool) -> Non
         require("context")
     if config.attention != "torch":
         require("attention")
-    for fault in kernel_faults(config.compute, has_lora(config)):
-        warn_on_rank_0(f"{fault.setting} is not safe here: {fault.reason}; upgrade torch, or leave it out")
+    for fault in kernel_faults(config.compute, has_lora(config)):  # only a resumed run has any
+        log_once_per_command(f"{fault.setting} is not safe here: {fault.reason}; upgrade torch, or change that setting")
     if source.module:
         check_module_settings(source.module, vars(config), vars(Config()))
     _warn_of_distilled_teacher(config, source)
-    if not has_begun:
-        _warn_of_slow_ema(config)
 
 
 def _warn_of_distilled_teacher(config: Config, source: ModelSource) -> None:
@@ -211,16 +218,17 @@ def _warn_of_distilled_teacher(config: Config, source: ModelSource) -> None:
         warn_on_rank_0(f"{model} is distilled already and needs few steps; distil its base model instead")
 
 
-def _warn_of_slow_ema(config: Config) -> None:
-    """Warn if the run is so short that the initial weights would still make up much of the exported EMA."""
-    from pdmd.train.schedule import initial_share_in_ema
+def _check_ema(config: Config) -> None:
+    """Raise UserError if the user's `ema` would leave the finished student mostly its initial weights."""
+    from pdmd.config import longest_ema
 
-    share = initial_share_in_ema(config)
-    if share > MAX_TEACHER_IN_EMA:
+    decay = config.plan().ema
+    share = decay**config.shortest_stage
+    if decay > longest_ema(config) and share > MOST_INITIAL_SHARE:
         initial = "those of start_from" if config.start_from else "the teacher's"
-        warn_on_rank_0(
-            f"the run is short for ema={config.plan().ema:g}: {share:.0%} of the exported weights would be "
-            f"{initial}; add --set ema=0, or train more steps"
+        raise UserError(
+            f"the run is too short for ema={decay:g}: {share:.0%} of the student's weights would be {initial}; use "
+            f"--set ema={longest_ema(config):g}, or raise generator_steps"
         )
 
 
@@ -243,9 +251,8 @@ def _advise_longer_prompts(task: Task) -> None:
         warn_on_rank_0(warning)
 
 
-def check_changes_are_used(folder: Path, config: Config, changes: dict[str, Any], is_finished: bool) -> None:
-    """Warn if the user has changed settings of a resumed run that no remaining update uses. If the run is finished,
-    raise UserError instead."""
+def check_changes_are_used(folder: Path, config: Config, changes: Mapping[str, Any], is_finished: bool) -> None:
+    """Raise UserError if the user has changed settings of a resumed run that no remaining update uses."""
     from pdmd.train.saved_state.resume import unused_changes
 
     unused = " or ".join(unused_changes(folder, config, changes))
@@ -255,4 +262,4 @@ def check_changes_are_used(folder: Path, config: Config, changes: dict[str, Any]
             f"generator_steps=N with N above {config.generator_steps}"
         )
     if unused:
-        warn_on_rank_0(f"no remaining update of {folder} uses {unused}")
+        raise UserError(f"no remaining update of {folder} would use {unused}; leave that out")

@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from pdmd.commands.training.request import Job, warn_on_rank_0
+from pdmd.commands.training.request import Job
 from pdmd.errors import UserError, check_known
+from pdmd.io.console.once import log_once_per_command
 from pdmd.io.libraries.differences import old_wandb_warning
 from pdmd.io.libraries.requirements import problem_of, require
 from pdmd.train.tracker_clients import CLIENTS, NO_STEP, Client
@@ -19,7 +20,7 @@ if TYPE_CHECKING:
 def checked_trackers(names: Sequence[str], dry_run: bool) -> tuple[str, ...]:
     """Return the values of --report-to, each once. Raises UserError for an unknown name or a missing client.
 
-    A dry run only warns of a missing client, since the training may be meant for another machine.
+    A dry run only mentions a missing client, since the training may be meant for another machine.
     """
     names = tuple(dict.fromkeys(names))
     for name in names:
@@ -31,9 +32,9 @@ def checked_trackers(names: Sequence[str], dry_run: bool) -> tuple[str, ...]:
         if not dry_run:
             require(name)
         elif problem := problem_of(name):
-            warn_on_rank_0(f"--report-to {name} {problem}")
+            log_once_per_command(f"--report-to {name} {problem}")
         else:
-            _warn_of_old_client(name)
+            _mention_old_client(name)
     return names
 
 
@@ -44,18 +45,17 @@ def clients_on_rank_0(job: Job) -> dict[str, Client]:
     if processes.rank() != 0:
         return {}
     for name in job.report_to:
-        _warn_of_old_client(name)
+        _mention_old_client(name)
     return load_clients(job.report_to)
 
 
-def _warn_of_old_client(name: str) -> None:
-    warning = old_wandb_warning() if name == "wandb" else ""
-    if warning:
-        warn_on_rank_0(warning)
+def _mention_old_client(name: str) -> None:
+    if name == "wandb" and (faults := old_wandb_warning()):
+        log_once_per_command(faults)
 
 
-def warn_of_resumed_trackers(job: Job, old: Config, new: Config, checkpoint_step: int) -> None:
-    """Warn of each tracker of the run whose curves will not match its log, if the run resumes with `new`."""
+def announce_resumed_trackers(job: Job, old: Config, new: Config, checkpoint_step: int) -> None:
+    """Name each tracker of the run whose curves will not match its log, if the run resumes with `new`."""
     from pdmd.config import RECORDED_CHANGES
 
     assert job.out
@@ -70,9 +70,11 @@ def warn_of_resumed_trackers(job: Job, old: Config, new: Config, checkpoint_step
         if not record:
             continue
         if name not in job.report_to:
-            warn_on_rank_0(f"{job.out} has reported to {name} so far; to continue its curves, add --report-to {name}")
+            log_once_per_command(
+                f"{job.out} has reported to {name} so far; to continue its curves, add --report-to {name}"
+            )
         elif changed and sent_step > checkpoint_step:
-            warn_on_rank_0(
+            log_once_per_command(
                 f"{name} keeps updates {checkpoint_step + 1} to {sent_step} from before the change of "
                 f"{', '.join(changed)}; for a new run there with the corrected log, delete {path} after the training, "
                 f"and repeat this command"

@@ -83,10 +83,13 @@ class Job:
         settings may not change."""
         from pdmd.config import stated_settings
         from pdmd.run_record.changed_settings import changed_settings
+        from pdmd.run_record.run_config import stored_method
 
         assert self.out
         find = partial(self._find, find_planned)  # unlike find_model, it downloads nothing for a well-known model
-        stated = stated_settings(self.method, self.teacher_name, self.recipe, self.overrides, find)
+        stated = stated_settings(
+            self.method, self.teacher_name, self.recipe, self.overrides, find, stored_method(self.out)
+        )
         return changed_settings(self.out, stated)
 
     def _find(self, find: Callable[[str], ModelSource], name: str) -> ModelSource:

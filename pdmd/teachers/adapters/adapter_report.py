@@ -123,6 +123,12 @@ def _doubt_about(scale: Scale) -> str:
     return ""
 
 
+def is_all_zero(file: Path) -> bool:
+    """Return whether a file leaves every layer as it is, as a LoRA does before its first update."""
+    layers = keys_by_layer(file).values()
+    return bool(layers) and all("dora_scale" not in keys and _changes_nothing(file, keys, 1.0) for keys in layers)
+
+
 def _changes_nothing(file: Path, keys: LayerKeys, scale: float) -> bool:
     """Return whether a layer's change is zero, apart from DoRA's magnitudes. One zero factor makes the product zero."""
     replaces_parameter = "weight" in keys or "bias" in keys

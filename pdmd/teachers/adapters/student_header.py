@@ -114,18 +114,3 @@ def by_steps(files: Sequence[str]) -> list[str]:
     if not all(file in steps_of_file for file in files):
         return list(files)
     return sorted(files, key=lambda file: steps_of_file[file])
-
-
-def summed_experts_warning(loras: Sequence[str]) -> str:
-    """Return a warning if the setting `teacher_lora` has several experts of a student for the same transformer.
-
-    Training would add these experts up, instead of giving each its own steps. Returns an empty string otherwise.
-    """
-    transformers = []
-    for name in loras:
-        header = read_header(lora_file(name))
-        if header and header.boundaries:  # only a student with several experts has boundaries
-            transformers.append(header.base_transformer)
-    if len(set(transformers)) == len(transformers):
-        return ""
-    return "teacher_lora adds up the experts of a student at every step; give the student's folder as --teacher instead"

@@ -31,7 +31,6 @@ class QwenImage(ImageTeacher):
     family = "qwen-image"
     pipeline_class = QwenImagePipeline
     matches_pipeline = True  # its samples have been compared with the pipeline's
-    masks_attention = True
     licence = "apache-2.0"
     template_tokens = 5  # the tokens that the prompt template adds after the prompt
     unstated_prompt = " "  # the default negative prompt, which runs and results need not record

@@ -23,8 +23,7 @@ from torch.autograd.graph import save_on_cpu
 from torch.utils._pytree import tree_map_only
 
 from pdmd.distributed import processes, sharding
-from pdmd.errors import OptionError, UserError, first_line, warn
-from pdmd.io.modes import autocast_dtypes
+from pdmd.errors import OptionError, UserError, first_line
 from pdmd.plan import expert_at
 from pdmd.teachers.interface import Compute, Lora, Teacher
 from pdmd.teachers.runtime.gradient_checkpointing import checkpoint_blocks
@@ -36,6 +35,9 @@ CPU = torch.device("cpu")
 CPU_COPY = "_pdmd_home"
 #: diffusers' names for the attention backends, other than torch's default, that have a backward pass.
 ATTENTION = {"cudnn": "_native_cudnn", "flash3": "_flash_3_hub"}
+#: The networks that never mask the padding of their prompts. FlashAttention 3 cannot mask, and some networks do it only
+#: when the prompts of a micro-batch differ in length.
+WITHOUT_MASKS = ("WanTransformer3DModel", "FluxTransformer2DModel", "Flux2Transformer2DModel")
 #: In sampling, weights may fill this share of a GPU. Networks that do not fit are offloaded while they are idle.
 WEIGHTS_ON_GPU = 0.85
 #: The most traces that torch.compile keeps for a block.
@@ -54,14 +56,12 @@ class Runner(Teacher):
     guidance_by_expert: list[float]
     #: A regular expression for the full names of the layers that get LoRA adapters.
     adapted_layers: ClassVar[str]
-    #: Whether every call of the networks masks the padding of the prompts, which FlashAttention 3 cannot do.
-    masks_attention: ClassVar[bool] = False
     compute = Compute()
     device = CPU
     #: Whether the experts are going to be sharded over processes. Until then, none is whole on the device.
     for_sharding = False
     #: True if the float32 weights have a merged LoRA whose changes are so small that a caller's bfloat16 autocast would
-    #: round much of them away. `call` then warns once if it runs under such an autocast.
+    #: round much of them away. `call` then turns that autocast off.
     warns_of_autocast = False
 
     def set_experts(self, experts: Sequence[nn.Module], bounds: Sequence[float]) -> None:
@@ -102,9 +102,9 @@ class Runner(Teacher):
             raise UserError(
                 f"attention={compute.attention} does not work with dtype=float32; set dtype=bfloat16 or attention=torch"
             )
-        if compute.attention == "flash3" and self.masks_attention:
+        if compute.attention == "flash3" and any(map(_may_mask, self.experts)):
             raise UserError(
-                f"attention=flash3 cannot mask the padding of prompts, as teacher {self.name} needs; set "
+                f"attention=flash3 cannot mask the padding of prompts, as teacher {self.name} may need; set "
                 "attention=cudnn or attention=torch"
             )
 
@@ -214,18 +214,14 @@ class Runner(Teacher):
         Conditions, which `encode` leaves on the CPU, are moved to the device first.
         """
         args, kwargs = tree_map_only(Tensor, lambda cond: cond.to(self.device), (args, kwargs))
-        if self.warns_of_autocast and autocast_dtypes().get(self.device.type) == "bfloat16":
-            self.warns_of_autocast = False
-            warn(
-                "autocast rounds much of this student's small LoRA away; sample without autocast, or load the student "
-                'with compute=Compute("bfloat16")'
-            )
         on_device = block_by_block(net, self.device) if self._awaits_sharding(net) else self.hold(net)
         with on_device, ExitStack() as stack:
             if self.compute.dtype != "float32":
                 # Autocast's cache would keep a copy of all trained weights until the end of the call.
                 half = getattr(torch, self.compute.dtype)
                 stack.enter_context(torch.autocast(self.device.type, half, cache_enabled=False))
+            elif self.warns_of_autocast:
+                stack.enter_context(torch.autocast(self.device.type, enabled=False))
             if self.compute.offload and torch.is_grad_enabled():
                 stack.enter_context(save_on_cpu(pin_memory=self.device.type == "cuda"))
             return net(*args, **kwargs)
@@ -400,6 +396,11 @@ def attention_processors(net: nn.Module) -> list[Any]:
     return [processor for processor in processors if hasattr(processor, "_attention_backend")]
 
 
+def _may_mask(net: nn.Module) -> bool:
+    """Return whether a network may give a mask to the attention backend that is chosen for it."""
+    return bool(attention_processors(net)) and not any(cls.__name__ in WITHOUT_MASKS for cls in type(net).__mro__)
+
+
 def _set_attention_backend(net: Any, attention: str, device: torch.device) -> None:
     """Make a network use one of the backends in ATTENTION. Raises UserError if that backend is not available."""
     from diffusers import attention_backend
@@ -419,4 +420,7 @@ def _set_attention_backend(net: Any, attention: str, device: torch.device) -> No
 def _compile_blocks(net: Any) -> None:
     # Each adapter and phase needs a separate trace. Past torch's default limit of 8, a block would run uncompiled.
     torch._dynamo.config.recompile_limit = RECOMPILE_LIMIT
+    # Gradient checkpointing must recompute a block with the graph that its forward pass ran. That holds only if Dynamo
+    # does not reorder its graphs by their last use (PyTorch's issue 166926).
+    torch._C._dynamo.eval_frame._set_lru_cache(False)
     net.compile_repeated_blocks()

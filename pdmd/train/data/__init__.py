@@ -3,7 +3,6 @@
 batches.py           makes the samples that a training step starts from, and caches them in a pool
 sizes.py             reads the sizes of the samples, and picks the size that a step trains on
 training_prompts.py  reads the training prompts, and encodes them once
-long_lists.py        says if a file has far more prompts than the run draws
+long_lists.py        chooses a run's prompts from a file that has more than it needs
 prompt_images.py     reads the images that come with the prompts, and sets the shape of the samples
-trigger_words.py     says if the prompts lack the trigger word of a teacher's LoRA
 """

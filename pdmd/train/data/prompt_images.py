@@ -19,13 +19,25 @@ import numpy as np
 
 from pdmd.config import Config
 from pdmd.errors import UserError
+from pdmd.io.console.once import log_once_per_command
 from pdmd.io.files import typed_path
-from pdmd.prompt_files.image_columns import image_columns, row_images, unused_file_columns
+from pdmd.prompt_files.image_columns import (
+    image_columns,
+    is_source_column,
+    row_images,
+    unused_columns,
+    unused_file_columns,
+)
 from pdmd.prompt_files.prompt_file import Log, Row, read_rows
 from pdmd.teachers import References, Teacher
 from pdmd.teachers.input_images import MAY_STRETCH, aspect_ratio, shape_warning
+from pdmd.teachers.optional_inputs import empty_inputs
 from pdmd.teachers.sources.published import TI2V_ADVICE
+from pdmd.train.data.long_lists import training_subset
 from pdmd.train.data.sizes import parse_sizes
+
+#: Columns of still images. For a video model they hold first frames, and otherwise often a data set's results.
+STILL_IMAGES = ("image", "images", "image_path")
 
 
 def images_for(teacher: Teacher, rows: Sequence[Row], folder: Path) -> ImageFiles | None:
@@ -112,23 +124,33 @@ def crops_images(config: Config, teacher: Teacher) -> bool:
     return bool(config.sizes) and not (teacher.edits and teacher.has_fixed_size)
 
 
-def column_warning(teacher: Teacher, rows: Sequence[Row], path: Path) -> str:
-    """Return a warning about the file's columns of images that the teacher does not get; empty if there are none."""
+def check_columns_are_used(teacher: Teacher, rows: Sequence[Row], path: Path) -> None:
+    """Raise UserError if a file of prompts names inputs, such as first frames, that training would drop.
+
+    Other columns of files are only mentioned. A data set names its own clips in `video`, and distillation needs none.
+    """
+    # A folder of captions and a text file have no columns that the user has written.
+    if path.is_dir() or path.suffix.lower() == ".txt":
+        return
     used: dict[str, None] = {}  # an ordered set
     if teacher.first_frames:
         for columns in image_columns(rows, teacher.edits):
             used |= dict.fromkeys(columns)
-    unused = unused_file_columns(rows, teacher.first_frames, teacher.edits)
-    # A folder of captions and a text file have no columns that the user has written, so there is nothing to warn of.
-    if path.is_dir() or path.suffix.lower() == ".txt" or not unused:
-        return ""
-    if used:
-        reason = f"the teacher starts from {_quoted(list(used))}"
-    else:
-        reason = "the teacher takes only prompts"
-        if getattr(teacher, "is_5b", False):  # Wan2.2-TI2V-5B, which can also be set up to start from images
-            reason += TI2V_ADVICE
-    return f"{path}: the files in {_quoted(unused)} are not used, because {reason}"
+    reason = f"the teacher starts from {_quoted(list(used))}" if used else "the teacher gets only prompts"
+
+    input_names = empty_inputs(teacher)
+    if teacher.frames > 1 and not teacher.first_frames:
+        input_names += STILL_IMAGES
+    inputs = [column for column in unused_columns(rows, used) if column in input_names or is_source_column(column)]
+    if inputs:
+        is_5b = getattr(teacher, "is_5b", False)  # Wan2.2-TI2V-5B, which can also be set up to start from images
+        advice = TI2V_ADVICE if is_5b and not used else "; to use them, name a teacher that starts from them"
+        raise UserError(
+            f"{path}: training would drop the files in {_quoted(inputs)}, because {reason}{advice}; to train without "
+            "them, remove that column"
+        )
+    if unused := unused_file_columns(rows, teacher.first_frames, teacher.edits):
+        log_once_per_command(f"{path}: the files in {_quoted(unused)} are not used, because {reason}")
 
 
 def _quoted(columns: Sequence[str]) -> str:
@@ -165,7 +187,7 @@ def _aspect_ratios(config: Config, teacher: Teacher) -> dict[str, float]:
     if not (config.prompts and teacher.first_frames):
         return {}
     path = Path(config.prompts)
-    images = image_files(read_rows(path), path.parent, teacher.edits)
+    images = image_files(training_subset(read_rows(path), config), path.parent, teacher.edits)
     return {where: aspect_ratio(images[index]) for index, (where, _) in enumerate(images.files)}
 
 

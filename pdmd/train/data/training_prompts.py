@@ -24,14 +24,15 @@ from pdmd.config import Config
 from pdmd.domains import domain_of
 from pdmd.domains.captions import compose, earlier_captions
 from pdmd.errors import UserError, during
+from pdmd.io.console.once import log_once_per_command
 from pdmd.io.console.progress import Update, add_bar, progress_bars
 from pdmd.prompt_files.compat import READINGS, with_only_image
 from pdmd.prompt_files.prompt_file import Log, Row, read_rows
 from pdmd.teachers import MIXTURE, MODULE, UNCONDITIONAL, Cond, Prompts, Teacher
 from pdmd.teachers.input_images import each_image
 from pdmd.teachers.prompt_text import prompt_warnings
-from pdmd.train.data.long_lists import long_list_warning
-from pdmd.train.data.prompt_images import column_warning, images_for
+from pdmd.train.data.long_lists import training_subset
+from pdmd.train.data.prompt_images import check_columns_are_used, images_for
 
 
 def prompts_of(
@@ -39,40 +40,38 @@ def prompts_of(
 ) -> dict[int, Prompts]:
     """Return a run's prompts for each number of frames in `lengths`.
 
-    `warn` gets warnings about text and images that are not trained on. For a resumed run, `resumed_sha256` is the
+    `warn` gets warnings about text that is not trained on. For a resumed run, `resumed_sha256` is the
     checksum of the prompts that it began with. Raises UserError if the file of prompts cannot be used.
     """
     if not config.prompts:
         return _default_prompts(config, teacher, lengths, warn, resumed_sha256)
-    no_prompts = f"teacher {teacher.name} takes no prompts: leave out --set prompts"
-    if teacher.domain == UNCONDITIONAL:
-        raise UserError(no_prompts)
-    # The toy teacher `mixture` takes no prompts either. That is only a warning, as earlier releases allowed it.
-    if teacher.domain == MIXTURE and warn:
-        warn(no_prompts)
+    # A stored run of the toy teacher `mixture` may name prompts, which it does not use.
+    if teacher.domain == UNCONDITIONAL or (teacher.domain == MIXTURE and not resumed_sha256):
+        raise UserError(f"teacher {teacher.name} takes no prompts: leave out --set prompts")
 
-    path = Path(config.prompts)
     if resumed_sha256:
-        begun_with = _read_as_begun(path, teacher, lengths, warn, resumed_sha256)
+        begun_with = _read_as_begun(config, teacher, lengths, warn, resumed_sha256)
         if begun_with:
             return begun_with
-    prompts = _read_prompts(path, teacher, warn)
-    if warn and (warning := long_list_warning(config, len(prompts))):
-        warn(warning)
-    return dict.fromkeys(lengths, prompts)
+    return dict.fromkeys(lengths, _read_prompts(config, teacher, warn))
 
 
-def _read_prompts(path: Path, teacher: Teacher, warn: Log | None) -> Prompts:
-    """Read and check a file of prompts. `warn` gets warnings about text and images that are not trained on."""
-    rows = read_rows(path, warn)
+def _read_prompts(config: Config, teacher: Teacher, warn: Log | None) -> Prompts:
+    """Read and check a run's file of prompts. `warn` gets warnings about text that is not trained on."""
+    path = Path(config.prompts)
+    all_rows = read_rows(path, warn)
+    check_columns_are_used(teacher, all_rows, path)
+    rows = training_subset(all_rows, config)
+    if len(rows) < len(all_rows):
+        log_once_per_command(
+            f"the run takes a random {len(rows):,} of the {len(all_rows):,} prompts in {path} (prompt_count)"
+        )
     prompts = _prompts_in(rows, path, teacher)
     domain_of(teacher.domain).check_prompts(prompts.texts, f"prompts {path}")
     if warn:
         texts_with_places = [(where, row["text"]) for where, row in rows]
-        about_texts = prompt_warnings(texts_with_places, teacher.token_limits(), teacher.negative_prompt_text)
-        for warning in [column_warning(teacher, rows, path), *about_texts]:
-            if warning:
-                warn(warning)
+        for warning in prompt_warnings(texts_with_places, teacher.token_limits(), teacher.negative_prompt_text):
+            warn(warning)
     return prompts
 
 
@@ -81,12 +80,13 @@ def _prompts_in(rows: Sequence[Row], path: Path, teacher: Teacher) -> Prompts:
 
 
 def _read_as_begun(
-    path: Path, teacher: Teacher, lengths: Sequence[int], warn: Log | None, sha256: str
+    config: Config, teacher: Teacher, lengths: Sequence[int], warn: Log | None, sha256: str
 ) -> dict[int, Prompts] | None:
     """Return a file's prompts as they were when the run began, by trying each version's way of reading the file.
 
     Returns None if no way gives prompts with the checksum `sha256`.
     """
+    path = Path(config.prompts)
 
     def prompts_if_matching(rows: Sequence[Row]) -> dict[int, Prompts] | None:
         with contextlib.suppress(UserError):  # the caller reads the file again, and reports the error
@@ -100,7 +100,8 @@ def _read_as_begun(
             rows = read_as(path)
         except UserError:
             continue
-        if prompts := prompts_if_matching(rows):
+        # Up to 0.17.0, a run took all prompts of a file, whatever its `prompt_count`.
+        if prompts := prompts_if_matching(training_subset(rows, config)) or prompts_if_matching(rows):
             return prompts
         prompts_have_images = teacher.first_frames
         if not prompts_have_images:
@@ -148,9 +149,9 @@ def _earlier_default_prompts(
 
 
 def _warn_about_captions(texts: Sequence[str], count: int, teacher: Teacher, warn: Log) -> None:
-    """Warn if pdmd has fewer than `count` built-in captions, and about their text as for a file of prompts."""
+    """Say if pdmd has fewer than `count` built-in captions, and warn about their text as for a file of prompts."""
     if teacher.domain == "open" and len(texts) < count:
-        warn(f"pdmd has only {len(texts):,} different captions, not prompt_count={count}; for more, --set prompts=FILE")
+        log_once_per_command(f"pdmd has {len(texts):,} different captions; for more, add --set prompts=FILE")
     texts_with_places = [(f"pdmd's caption {i}", text) for i, text in enumerate(texts, start=1)]
     for warning in prompt_warnings(texts_with_places, teacher.token_limits(), teacher.negative_prompt_text):
         warn(warning)

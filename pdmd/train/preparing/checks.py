@@ -34,11 +34,9 @@ from pdmd.teachers.sources.model_source import ModelSource, find_model
 from pdmd.teachers.sources.name_checks import check_name
 from pdmd.teachers.sources.run_layout import names_checkpoint
 from pdmd.train.data.batches import frame_counts, teachers_at_sizes
-from pdmd.train.data.long_lists import long_list_warning
 from pdmd.train.data.prompt_images import ImageFiles, check_aspect_ratio
 from pdmd.train.data.sizes import has_own_code, size_settings
 from pdmd.train.data.training_prompts import prompts_of
-from pdmd.train.data.trigger_words import advise_on_triggers
 from pdmd.train.preparing.experts import on_teachers_experts
 from pdmd.train.students.origin import with_loras_of_start
 
@@ -99,6 +97,15 @@ def check_tokens(teacher: Teacher, config: Config, lengths: Iterable[int]) -> No
             raise UserError(f"context = {config.context} does not divide the {tokens} tokens of a sample")
 
 
+def check_steps(config: Config, teacher: Teacher) -> None:
+    """Raise UserError if the student would be slower than its teacher. Other trainers count updates in `steps`."""
+    if config.steps > max(teacher.steps, Config.steps):
+        raise UserError(
+            f"steps={config.steps} would give the student more sampling steps than its teacher's {teacher.steps}; for "
+            "that many updates, set generator_steps, or else give the teacher more steps (docs/pdmd-json.md)"
+        )
+
+
 def unchecked_family_warning(teacher: Teacher) -> str:
     """Return a warning if the teacher's family was never compared with its pipeline, or else an empty string."""
     if teacher.kind != PIPELINE or teacher.proof:
@@ -125,7 +132,7 @@ def check_without_weights(source: ModelSource, config: Config, has_begun: bool, 
     check_aspect_ratio(config, teacher)
     if warning := frame_rate_warning(source, config.frames):
         warn(warning)
-    _check_compute(source, config, teacher, warn)
+    _check_compute(source, config, teacher)
     if has_own_code(source):  # any other pipeline shows its sizes and noise levels only when it runs
         check_samples(config, teacher)
         fit_to_teacher(config, teacher)  # only for its errors
@@ -142,7 +149,8 @@ def check_without_weights(source: ModelSource, config: Config, has_begun: bool, 
         config.lora_files, config.teacher_lora_strength, teacher.pipeline, teacher.name, source.recorded_loras
     )
     if not has_begun:
-        _check_prompts(config, teacher, warn)
+        _check_prompts(config, teacher)
+        check_steps(config, teacher)
         describe_teacher(config, teacher, source)
 
 
@@ -154,11 +162,11 @@ def describe_teacher(config: Config, teacher: Teacher, source: ModelSource) -> N
         log_once_per_command(note)
 
 
-def check_compute_before_loading(source: ModelSource, config: Config, warn: Log) -> None:
+def check_compute_before_loading(source: ModelSource, config: Config) -> None:
     """Raise UserError if a run's settings for speed and memory do not suit its pipeline, whose weights are not read."""
     may_lack_checkpointing = config.checkpointing and not has_own_code(source)
     if config.context > 1 or config.compile or config.attention != "torch" or may_lack_checkpointing:
-        _check_compute(source, config, _teacher_without_weights(source, config), warn)  # which takes a second to build
+        _check_compute(source, config, _teacher_without_weights(source, config))  # which takes a second to build
 
 
 def _teacher_without_weights(source: ModelSource, config: Config) -> PipelineTeacher:
@@ -170,10 +178,10 @@ def _teacher_without_weights(source: ModelSource, config: Config) -> PipelineTea
     return planned_teacher(source, first_size | guidance)
 
 
-def _check_compute(source: ModelSource, config: Config, teacher: PipelineTeacher, warn: Log) -> None:
+def _check_compute(source: ModelSource, config: Config, teacher: PipelineTeacher) -> None:
     """Raise UserError if the run's settings for speed and memory do not suit the teacher, which needs no weights.
 
-    Warn if the teacher's network would ignore the attention backend.
+    Say so if the teacher's network would ignore the attention backend.
     """
     from pdmd.teachers.runtime.runner import attention_processors  # loads PEFT
 
@@ -184,7 +192,9 @@ def _check_compute(source: ModelSource, config: Config, teacher: PipelineTeacher
         check_tokens(teacher, config, [teacher.frames])
     net = teacher.experts[0]
     if config.attention != "torch" and not attention_processors(net):
-        warn(f"attention={config.attention} has no effect, because {type(net).__name__} always uses torch's attention")
+        log_once_per_command(
+            f"attention={config.attention} has no effect, because {type(net).__name__} always uses torch's attention"
+        )
 
 
 def _check_start(config: Config) -> None:
@@ -206,7 +216,7 @@ def _check_start(config: Config) -> None:
         raise UserError(f"start_from {name} {problem}; add --student full")
 
 
-def _check_prompts(config: Config, teacher: Teacher, warn: Log) -> None:
+def _check_prompts(config: Config, teacher: Teacher) -> None:
     """Raise UserError if the file of prompts cannot be used, or if an image that it names is missing.
 
     If the teacher needs images and the run has no file of prompts, this only says so, because people ask what a run
@@ -217,14 +227,8 @@ def _check_prompts(config: Config, teacher: Teacher, warn: Log) -> None:
         images = prompts_by_frames[teacher.frames].images
         if isinstance(images, ImageFiles):
             images.check_present()
-        texts = prompts_by_frames[teacher.frames].texts
-        advise_on_triggers(config, texts)
-        if warning := long_list_warning(config, len(texts)):
-            warn(warning)
     elif teacher.first_frames:  # each prompt needs an image
         try:
             teacher.training_prompts(1, config.seed, False)  # raises if the teacher has no default prompts with images
         except UserError as error:
             print_message(f"note: {error}")
-    else:
-        advise_on_triggers(config, ())

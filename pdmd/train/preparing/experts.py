@@ -5,14 +5,14 @@ that expert's range. `bounds` are the noise levels at which the teacher changes 
 (0.9,), and the student's four steps start at 1, 0.94, 0.83 and 0.63. The first two steps then belong to expert 0, and
 the other two to expert 1.
 
-With the setting `student_experts`, `on_teachers_experts` arranges that. It chooses the setting `boundary`, the number
-of steps that the student's first network takes, here 2. `experts_warning` tells the user of steps that remain on the
-wrong expert. In a `plan`, `grid` has the steps' noise levels, and `experts` has the student's network for each step.
+With the setting `student_experts`, which is the default for such a teacher, `on_teachers_experts` arranges that. It
+chooses the setting `boundary`, the number of steps that the student's first network takes, here 2.
+
+In a `plan`, `grid` has the steps' noise levels, and `experts` has the student's network for each step.
 """
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -32,35 +32,43 @@ def on_teachers_experts(config: Config, bounds: Sequence[float]) -> Config:
     Raises UserError if the method cannot follow the teacher's experts, or if the user has set a `boundary` that does
     not follow them.
     """
-    if not config.student_experts or not _misplaced_steps(config.plan(), bounds):
+    if not config.student_experts:
+        return config
+    matched = _matched(config, bounds)
+    if matched is None:
+        raise UserError(
+            f"{_describe_misplaced(config, bounds)}; {_advice(config, bounds)}, or to train it anyway, add --set "
+            "student_experts=false"
+        )
+    return matched
+
+
+def experts_note(config: Config, bounds: Sequence[float]) -> str:
+    """Return a line that names the steps that `student_experts=false` leaves on another expert, or ""."""
+    if not _misplaced_steps(config.plan(), bounds):
+        return ""
+    return f"with student_experts=false, {_describe_misplaced(config, bounds)}"
+
+
+def _matched(config: Config, bounds: Sequence[float]) -> Config | None:
+    """Return the configuration with a `boundary` that follows the teacher's experts; None if there is none."""
+    if not _misplaced_steps(config.plan(), bounds):
         return config
     experts = _teacher_expert_of_each_step(config.plan(), bounds)
-    steps_on_first_expert = experts.count(experts[0])
-    matched = replace(config, boundary=config.boundary or steps_on_first_expert)
+    matched = replace(config, boundary=config.boundary or experts.count(experts[0]))
     with suppress(UserError):  # the method may take no such boundary
         if not _misplaced_steps(matched.plan(), bounds):
             return matched
-    advice = "leave out boundary" if config.boundary else "set student_experts=false"
-    raise UserError(
-        f"student_experts: the steps belong to the experts {experts} of teacher {config.teacher}, which the networks "
-        f"of this {config.method} student cannot follow; {advice}"
-    )
+    return None
 
 
-def experts_warning(config: Config, bounds: Sequence[float]) -> str:
-    """Return a warning if `student_experts` has no effect, or if a step is trained on another of the teacher's experts
-    than the teacher uses for it. Otherwise return an empty string."""
-    plan = config.plan()
-    if config.student_experts and not bounds:
-        return f"student_experts has no effect, because teacher {config.teacher} has one network"
-    misplaced = _misplaced_steps(plan, bounds)
-    if not misplaced:
-        return ""
+def _describe_misplaced(config: Config, bounds: Sequence[float]) -> str:
+    misplaced = _misplaced_steps(config.plan(), bounds)
     steps = ("steps " if len(misplaced) > 1 else "step ") + ", ".join(str(step) for step in misplaced)
     levels = ", ".join(f"{bound:.3g}" for bound in bounds)
     return (
-        f"{config.method} trains {steps} of {len(plan.experts)} on the wrong transformer of the teacher, which "
-        f"switches at the noise level {levels}; {_advice(config, bounds)}"
+        f"{config.method} trains {steps} of {len(config.plan().experts)} on another transformer than the teacher uses, "
+        f"which switches at the noise level {levels}"
     )
 
 
@@ -69,7 +77,6 @@ def _advice(config: Config, bounds: Sequence[float]) -> str:
     experts = _teacher_expert_of_each_step(config.plan(), bounds)
     boundary = experts.count(experts[0])
     candidates: list[dict[str, Any]] = [
-        {},
         {"boundary": boundary},
         {"phases": 2},
         {"phases": 2, "boundary": boundary},
@@ -77,14 +84,11 @@ def _advice(config: Config, bounds: Sequence[float]) -> str:
         {"phases": 1},
     ]
     for changes in candidates:
-        with suppress(UserError):  # the method refuses these settings, or still cannot follow the teacher
-            advised = on_teachers_experts(replace(config, student_experts=True, **changes), bounds)
-            step_counts = Counter(_teacher_expert_of_each_step(advised.plan(), bounds)).values()
-            split = " + ".join(str(count) for count in step_counts)
-            purpose = f"to split the steps {split} as the teacher does, " if len(step_counts) > 1 else ""
-            options = "".join(f" --set {name}={value:g}" for name, value in changes.items())
-            return f"{purpose}start a run with --set student_experts=true{options}"
-    return "start a run with other values for steps, shift, phases or boundary"
+        with suppress(UserError):  # the method refuses these settings
+            if _matched(replace(config, **changes), bounds):
+                options = " ".join(f"--set {name}={value:g}" for name, value in changes.items())
+                return f"to follow the teacher, use {options}"
+    return "to follow the teacher, use other values for steps, shift, phases or boundary"
 
 
 def _teacher_expert_of_each_step(plan: Plan, bounds: Sequence[float]) -> list[int]:

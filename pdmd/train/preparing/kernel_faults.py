@@ -1,7 +1,7 @@
 """Knows which settings for speed are unsafe with this machine's torch, because their GPU kernels have a fault.
 
-Timing a block would not reveal these faults. So the tuner does not choose such a setting, and a run warns if the user
-has chosen it.
+Timing a block would not reveal these faults. So the tuner does not choose such a setting, and a new run is refused if
+the user has chosen it.
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 
 That happens if a backup left out the checkpoints, if copying them was interrupted, or if a scratch disk was cleared.
 The run still starts, since job scripts pass --resume every time. It goes back to its newest usable checkpoint, or to
-the beginning, and would drop the log and the best students of later steps.
+the beginning, and would drop the log, the best students and the snapshots of later steps.
 """
 
 from __future__ import annotations
@@ -14,12 +14,13 @@ from pdmd.io.outputs import EARLIER, free_place, move_aside
 from pdmd.run import Run
 from pdmd.teachers.sources.run_layout import best_students
 from pdmd.train.saved_state import checkpoints
+from pdmd.train.saved_state.retention import SNAPSHOT, snapshot_steps
 
 
 def keep_earlier_work(run: Run) -> str:
     """Keep the files that resuming would destroy, under names that end in .earlier. Only rank 0 may call this.
 
-    Returns a warning that lists these files, or an empty string if the run resumes as usual.
+    Returns a line that lists these files, or an empty string if the run resumes as usual.
     """
     step = checkpoints.last_step(run.checkpoints)
     unusable = checkpoints.incomplete_after(run.checkpoints, step)
@@ -29,7 +30,8 @@ def keep_earlier_work(run: Run) -> str:
     if not unusable and not has_lost_all:
         return ""
 
-    to_move = [*unusable, *best_students(run.folder, later_than=step)]
+    snapshots = [run.folder / f"{SNAPSHOT}-{later:06d}" for later in snapshot_steps(run.config) if later > step]
+    to_move = [*unusable, *best_students(run.folder, later_than=step), *filter(Path.exists, snapshots)]
     new_places = {path: _earlier_path(path) for path in to_move}
     move_aside(new_places)
     kept_paths = list(new_places.values())

@@ -12,7 +12,8 @@ from shlex import quote
 from typing import Any
 
 from pdmd.config import RECORDED_CHANGES, Config, check_files, resolved
-from pdmd.errors import UserError, warn_once
+from pdmd.errors import UserError
+from pdmd.io.console.once import log_once_per_command
 from pdmd.teachers.sources.model_files import has_student
 from pdmd.teachers.sources.run_layout import CHECKPOINTS, STUDENT
 from pdmd.train.saved_state.checkpoints import last_step
@@ -37,7 +38,9 @@ def with_changes(folder: Path, config: Config, changes: Mapping[str, Any]) -> Co
         config = replace(config, tune=False)
     elif config.attention == "flash3" and changes.get("tune", config.tune):
         # With `tune` on, it was not the user who chose flash3, but the tuner of an earlier release.
-        warn_once(f"{folder} continues without flash3, which is code from the hub; to keep it, add --set tune=false")
+        log_once_per_command(
+            f"{folder} continues without flash3, which is code from the hub; to keep it, add --set tune=false"
+        )
         config = replace(config, attention="torch")
 
     config = resolved(replace(config, **changes))  # turns the dtype `auto` into a definite dtype

@@ -5,10 +5,14 @@ A run keeps its newest `keep` regular checkpoints. Any other checkpoint, such as
 never displaces them. It stays while it is the newest checkpoint, or while the run has no more than `keep` in all.
 
 A checkpoint records whether it is regular, because a resumed run may have another `checkpoint_every` or length.
+
+A student can get worse as it trains, and the newest checkpoints hardly differ. So a run also keeps "snapshots": the
+students of a few earlier checkpoints, without the critic and the optimisers.
 """
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping, Sequence
 
 from pdmd.config import Config
@@ -16,12 +20,27 @@ from pdmd.train.schedule import stage_name, stage_steps
 
 #: Of more checkpoints than this, the screen names only the first and the last few.
 MAX_NAMED = 10
+#: The name of a snapshot's folder, before its step, and the most snapshots that a run writes.
+SNAPSHOT, MAX_SNAPSHOTS = "snapshot", 3
 
 
 def is_regular(config: Config, step: int) -> bool:
     """Return whether the settings ask for a checkpoint after this step."""
     ends_stage = any(step == steps.stop for steps in stage_steps(config).values())
     return step % config.checkpoint_every == 0 or ends_stage
+
+
+def snapshot_steps(config: Config) -> range:
+    """Return the steps after which a run writes a snapshot; none with `keep` = 1, by which a user saves disk space.
+
+    They are spread evenly over the regular checkpoints that the run will delete. Only the last stage counts, since an
+    earlier student has not trained all its steps.
+    """
+    last_stage = [span for span in stage_steps(config).values() if span][-1]
+    every = config.checkpoint_every
+    before_the_end = range((last_stage.start // every + 1) * every, last_stage.stop, every)
+    deleted = before_the_end[: 1 - config.keep]  # the checkpoint at the end counts towards `keep` too
+    return deleted[:: math.ceil(len(deleted) / MAX_SNAPSHOTS) or 1]
 
 
 def steps_to_keep(recorded_as_regular: Mapping[int, bool | None], keep: int, config: Config | None) -> set[int]:

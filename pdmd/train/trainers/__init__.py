@@ -9,6 +9,4 @@ own_trainer.py          loads the subclass, and records it in the run
 subclass_checks.py      refuses a subclass with parts that a run would ignore or could not save
 subclass_optimizers.py  checks the subclass's optimisers, and finds how their settings have changed
 subclass_state.py       saves and restores the subclass's part of a checkpoint
-subclass_watch.py       logs the subclass's learning rates, and names the state that it does not save
-subclass_values.py      collects the numbers in an attribute, to see whether they are saved
 """

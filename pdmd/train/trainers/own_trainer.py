@@ -51,7 +51,7 @@ class OwnTrainer:
 
     def check(self, plan: Plan) -> None:
         """Raise UserError unless everything that the class overrides has an effect in a run with this plan."""
-        check_overrides(self.cls, Trainer, plan, strict=True)
+        check_overrides(self.cls, Trainer, plan)
         check_all_used(self.cls, RunTrainer)
 
     def check_same_as_in(self, run: Run, warn: Log) -> None:

@@ -8,7 +8,9 @@ settings, such as its learning rate. `group_changes` finds these changes, so tha
 from __future__ import annotations
 
 import copy
-from collections.abc import Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager
+from functools import partial
 from typing import Any
 
 import numpy as np
@@ -18,10 +20,13 @@ from torch.optim import Optimizer
 
 from pdmd.distributed import processes
 from pdmd.errors import UserError, first_line
+from pdmd.guards.overrides import learning_rates_of
 from pdmd.trainees import Trainee
 
 #: The settings of one of an optimiser's parameter groups, such as "lr", without its parameters.
 GroupSettings = dict[str, Any]
+#: By role, the name of the learning rate in the log, which is also the name of its setting.
+RATE_NAMES = {"expert": "lr", "fake": "fake_lr"}
 
 
 def watch_optimizer(trainee: Trainee) -> None:
@@ -155,3 +160,21 @@ def _is_same(value: object, other: object) -> bool:
     if isinstance(value, Tensor) and isinstance(other, Tensor):  # repr would round them
         return torch.equal(value, other)
     return value is other or repr(value) == repr(other)
+
+
+@contextmanager
+def used_rates(trainees: Mapping[str, Trainee]) -> Iterator[dict[str, float]]:
+    """Yield a dict that receives the learning rates of the optimiser steps in this block, for the log.
+
+    The keys are "lr" and "fake_lr" for an optimiser's first parameter group, and "lr/1" and so on for further groups.
+    """
+    rates: dict[str, float] = {}
+
+    def note_rates(name: str, optimizer: Optimizer, *_: object) -> None:
+        for index, lr in enumerate(learning_rates_of(optimizer)):
+            rates[f"{name}/{index}" if index else name] = lr
+
+    with ExitStack() as hooks:
+        for role, trainee in trainees.items():
+            hooks.enter_context(trainee.optimizer.register_step_pre_hook(partial(note_rates, RATE_NAMES[role])))
+        yield rates

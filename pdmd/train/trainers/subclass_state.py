@@ -17,6 +17,7 @@ is the user's class. Attributes that begin with `_pdmd_` are the run's own notes
 
 A "late schedule" is a scheduler that the subclass makes in its first update, and does not save. It makes that scheduler
 again after resuming, so the saved settings have to be restored later than usual. That rare case has its own section.
+Only runs that began in 0.17.0 or earlier have recorded one.
 """
 
 from __future__ import annotations
@@ -37,9 +38,9 @@ from torch.utils._pytree import tree_leaves
 
 from pdmd.distributed import processes
 from pdmd.errors import UserError, first_line
+from pdmd.io.console.once import log_once_per_command
 from pdmd.train.trainers.run_trainer import RunTrainer
 from pdmd.train.trainers.subclass_optimizers import GroupSettings, group_changes
-from pdmd.train.trainers.subclass_values import values_in
 from pdmd.trainer import Trainer
 
 #: The keys of a parameter group that are scaled if the user resumes with another learning rate.
@@ -81,13 +82,13 @@ def packed(trainer: RunTrainer, verify: bool = True) -> bytes:
 
 
 def _plain_settings(trainer: RunTrainer, group: GroupSettings) -> GroupSettings:
-    """Return the settings of a parameter group that a file can hold, and warn of the others."""
+    """Return the settings of a parameter group that a file can hold, and name the others."""
     plain = {}
     for key, value in group.items():
         if all(isinstance(leaf, int | float | str | Tensor | None) for leaf in tree_leaves(value)):
             plain[key] = value
         else:
-            trainer._pdmd_overrides.warn_once(
+            log_once_per_command(
                 f"checkpoints do not save {key!r} in an optimiser's group, so a resumed run may differ; keep numbers, "
                 "strings or tensors there"
             )
@@ -125,26 +126,30 @@ def _find_unstorable(value: object, path: str) -> str:
 
 
 def restore(trainer: RunTrainer, checkpoint: Path) -> None:
-    """Give a trainer, whose networks are loaded, the subclass's part of a checkpoint. Warns of what is not restored."""
+    """Give a trainer, whose networks are loaded, the subclass's part of a checkpoint. Says what is not restored."""
     saved_ranks = len(list(checkpoint.glob("trainer-*.pt")))
     content: dict[str, Any] = {}
     if saved_ranks:  # if the run has more processes than before, several ranks read the same file
         content = _read(checkpoint / file_name(processes.rank() % saved_ranks), trainer.teacher.device)
 
+    trainer._pdmd_has_late_schedule = bool(content.get("has_late_schedule"))
     trainer._pdmd_rate_factors = content.get("rate_factors", {})
     has_rescaled_schedule = _restore_optimizers(trainer, content)
 
     name = type(trainer).__name__
-    warn = trainer._pdmd_overrides.warn_once
     state = content.get("state")
     if not state:
         if has_state_dict(trainer):
-            warn(f"{checkpoint} was saved without {name}.state_dict, so that state starts over")
+            log_once_per_command(f"{checkpoint} was saved without {name}.state_dict, so that state starts over")
         return
     _check_process_count(trainer, state, checkpoint, saved_ranks)
     if has_rescaled_schedule:
-        warn(f"if {name} restores a scheduler, that may keep the earlier learning rate; metrics.jsonl shows the rates")
-    _load_state(trainer, state, checkpoint)
+        log_once_per_command(
+            f"if {name} restores a scheduler, that may keep the earlier learning rate; metrics.jsonl shows the rates"
+        )
+    if has_state_dict(trainer):
+        with _without_base_state(trainer):
+            trainer.load_state_dict(state)
 
 
 def _restore_optimizers(trainer: RunTrainer, content: Mapping[str, Any]) -> bool:
@@ -158,15 +163,13 @@ def _restore_optimizers(trainer: RunTrainer, content: Mapping[str, Any]) -> bool
         initial_groups = trainer._pdmd_initial_groups[role]
         old_rates = content["base_rates"][role]
         if not len(optimizer.param_groups) == len(saved_groups) == len(old_rates):
-            trainer._pdmd_overrides.warn_once(
-                "an optimiser has other groups than in the checkpoint, so its settings start over"
-            )
+            log_once_per_command("an optimiser has other groups than in the checkpoint, so its settings start over")
             continue
         for saved_group, initial_group, old_rate in zip(saved_groups, initial_groups, old_rates, strict=True):
             is_rescaled = _rescale_rates(saved_group, old_rate, _base_rate(initial_group))
             if is_rescaled and "initial_lr" in initial_group:  # torch's schedulers add that key
                 has_rescaled_schedule = True
-        if content.get("has_late_schedule"):
+        if trainer._pdmd_has_late_schedule:
             _restore_at_first_step(trainer, role, saved_groups)
         else:
             _restore_groups(optimizer, saved_groups)
@@ -174,7 +177,7 @@ def _restore_optimizers(trainer: RunTrainer, content: Mapping[str, Any]) -> bool
 
 
 def _check_process_count(trainer: RunTrainer, state: Mapping[str, Any], checkpoint: Path, saved_ranks: int) -> None:
-    """Warn if the run now has another number of processes than when it saved the state.
+    """Say so if the run now has another number of processes than when it saved the state.
 
     Raises UserError instead if that state has sharded tensors, which are recognised by their method `to_local`.
     """
@@ -183,28 +186,10 @@ def _check_process_count(trainer: RunTrainer, state: Mapping[str, Any], checkpoi
     name = type(trainer).__name__
     if any(hasattr(value, "to_local") for value in tree_leaves(state)):
         raise UserError(f"{name}'s state in {checkpoint} has sharded tensors; resume with {saved_ranks} processes")
-    trainer._pdmd_overrides.warn_once(
+    log_once_per_command(
         f"{checkpoint} has {name}'s state for {saved_ranks} process(es), not {processes.world_size()}; what differs "
         "between processes does not continue exactly"
     )
-
-
-def _load_state(trainer: RunTrainer, state: Mapping[str, Any], checkpoint: Path) -> None:
-    """Pass the saved state to the subclass's `load_state_dict`, and warn of the keys that it does not restore.
-
-    To find these keys, it calls `state_dict` afterwards, and compares the numbers under each key with the saved ones.
-    """
-    saved_values = {key: values_in(value, is_saved=True) for key, value in state.items()}
-    if has_state_dict(trainer):
-        with _without_base_state(trainer):
-            trainer.load_state_dict(state)
-    restored = added_state(trainer)
-    lost = [repr(key) for key, values in saved_values.items() if values != values_in(restored.get(key), is_saved=True)]
-    if lost:
-        trainer._pdmd_overrides.warn_once(
-            f"{type(trainer).__name__}.load_state_dict has not restored {', '.join(lost)} from {checkpoint}; the run "
-            "continues without"
-        )
 
 
 def _read(file: Path, device: torch.device) -> dict[str, Any]:

@@ -24,7 +24,7 @@ from pdmd.plan import WARM_START
 from pdmd.prompt_files.prompt_file import Log
 from pdmd.run import Run
 from pdmd.teachers import Cond, expert_at
-from pdmd.train.advice import LR_INCREASE, lower_rates
+from pdmd.train.advice import LR_INCREASE, lower_rates, scaled_rates
 from pdmd.train.task import write_student
 from pdmd.train.trainers.run_trainer import RunTrainer
 from pdmd.train.validating.validation_metrics import CriticMonitor, ValidationMetrics, critic_lag
@@ -95,7 +95,7 @@ class StageMonitor:
 
     def _warn_of_diverging_critic(self) -> None:
         growth = self.critic_monitor.growth
-        command = self.run.resume_command_with(fake_lr=lower_rates(self.task, self.stage)["fake_lr"])
+        command = self.run.resume_command_with(fake_lr=lower_rates(self.trainer, self.stage)["fake_lr"])
         problem = f"step {self.trainer.done}: the critic diverges: its loss grew {growth:.0f} times"
         self.warn(f"{problem}; if the previews get worse, stop the run and lower fake_lr with: {command}")
 
@@ -108,7 +108,7 @@ class StageMonitor:
             return
         config, step = self.task.config, self.trainer.done
         seconds_left = step_seconds * (config.generator_steps - step)
-        command = self.run.resume_command_with(lr=LR_INCREASE * config.lr)
+        command = self.run.resume_command_with(lr=LR_INCREASE * scaled_rates(self.trainer, config)["lr"])
         if config.stop_if_stuck and processes.any_rank(seconds_left > STUCK_SECONDS):
             self.stuck = f"{warning}; --resume continues anyway, or raise lr with: {command}"
         else:

@@ -32,7 +32,7 @@ CONFIG = make_config(
     "phased",
     "mixture",
     None,
-    f"generator_steps=12 batch=8 pool=16 checkpoint_every={EVERY} probe_every=5 prompt_count=8 ema=0.9".split(),
+    f"generator_steps=12 batch=8 pool=16 checkpoint_every={EVERY} probe_every=5 prompt_count=8 ema=0.5".split(),
 )
 
 

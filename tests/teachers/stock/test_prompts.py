@@ -123,14 +123,15 @@ def test_a_teacher_without_guidance_logs_no_share_of_guidance(stock, tmp_path) -
 # Images
 
 
-def test_editing_trains_on_the_sources_and_an_earlier_run_keeps_the_results(stock, tmp_path) -> None:
+def test_editing_trains_on_the_sources_and_an_earlier_run_keeps_the_results(stock, tmp_path, capfd) -> None:
     images = {"a.png": picture(0), "b.png": picture(1), "after.png": picture(2)}
     file = edits_file(tmp_path, images, image="after.png", edit_image=["a.png", "b.png"])
     teacher, warnings = load_teacher(str(stock("klein_edit")), check_parity=False), list[str]()
     teacher.frames, config = 1, Config(prompts=str(file))
     prompts = prompts_of(config, teacher, [1], warnings.append)[1]
     assert np.array_equal(prompts.images[0], [picture(0), picture(1)])
-    assert warnings == [f"{file}: the files in 'image' are not used, because the teacher starts from 'edit_image'"]
+    assert not warnings
+    assert "the files in 'image' are not used, because the teacher starts from 'edit_image'" in capfd.readouterr().err
 
     begun = checksum([Prompts(["make it rain"], [picture(2)])])
     assert np.array_equal(prompts_of(config, teacher, [1], warnings.append, begun)[1].images[0], picture(2))

@@ -1,0 +1,84 @@
+"""Refuses a new run that would not distil what the LoRAs in `teacher_lora` are meant to add to its teacher."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
+from pathlib import Path
+
+from safetensors import SafetensorError
+
+from pdmd.config import Choice, Config
+from pdmd.errors import UserError
+from pdmd.io.console.once import log_once_per_command
+from pdmd.prompt_files.prompt_file import read_rows
+from pdmd.teachers.adapters.adapter_report import is_all_zero
+from pdmd.teachers.adapters.student_header import read_header
+from pdmd.teachers.sources.headers import trigger_phrase
+from pdmd.train.data.long_lists import training_subset
+
+
+def check_teacher_loras(choice: Choice, find_file: Callable[[str], Path | None]) -> None:
+    """Raise UserError if a LoRA changes nothing, if a student's experts would be added up, or if no prompt has a LoRA's
+    trigger. A user who states the LoRAs' strength may train without the trigger.
+
+    `find_file` returns a LoRA's file, or None for a file that a dry run does not download.
+    """
+    config = choice.config
+    files = [file for file in map(find_file, config.lora_files) if file]
+    with suppress(OSError, SafetensorError):  # an unreadable file is reported where it is merged
+        for file in files:
+            if is_all_zero(file):
+                raise UserError(
+                    f"teacher_lora {file} changes nothing, since its update is zero in every layer; give another file, "
+                    "or leave it out"
+                )
+        _check_no_summed_experts(files)
+        if "teacher_lora_strength" not in choice.stated:
+            _check_triggers(files, config)
+    if config.lora_files and not config.prompts:
+        log_once_per_command("LoRA trigger words are not in pdmd's prompts; if yours needs one, add --set prompts=FILE")
+
+
+def _check_no_summed_experts(files: Sequence[Path]) -> None:
+    transformers = []
+    for file in files:
+        header = read_header(file)
+        if header and header.boundaries:  # only a student with several experts has boundaries
+            transformers.append(header.base_transformer)
+    if len(set(transformers)) < len(transformers):
+        raise UserError(
+            "teacher_lora would add up the experts of a student at every step; to distil that student, give its folder "
+            "as --teacher, and to train it further, as --set start_from=FOLDER"
+        )
+
+
+def _check_triggers(files: Sequence[Path], config: Config) -> None:
+    phrases = stated_triggers(files)
+    if not phrases:
+        return
+    rows = training_subset(read_rows(Path(config.prompts)), config) if config.prompts else []
+    all_prompts = "\n".join(row["text"] for _, row in rows)
+    for phrase, file in phrases.items():
+        if not has_trigger(all_prompts, phrase):
+            problem = "no training prompt has" if rows else "pdmd's prompts are not written for"
+            raise UserError(
+                f"{problem} {phrase[:80]!r}, the trigger of {file}; give prompts that have it with --set prompts=FILE, "
+                "or to train without it, state the LoRA's strength with --set teacher_lora_strength=1"
+            )
+
+
+def stated_triggers(files: Iterable[Path]) -> dict[str, Path]:
+    """Return the trigger phrases that the headers of LoRA files state, each with a file that has it."""
+    file_by_phrase: dict[str, Path] = {}
+    for file in files:
+        if phrase := trigger_phrase(file):
+            file_by_phrase.setdefault(" ".join(phrase.split()), file)
+    return file_by_phrase
+
+
+def has_trigger(text: str, phrase: str) -> bool:
+    """Return whether a text has one of the triggers in a phrase, which commas or semicolons separate."""
+    triggers = [trigger.strip().casefold() for trigger in re.split("[,;]", phrase)]
+    return any(trigger in text.casefold() for trigger in triggers if trigger)
