@@ -20,6 +20,7 @@ import typer
 
 from pdmd.commands import shared_options as shared
 from pdmd.errors import UserError, check_known, visible, warn
+from pdmd.io.console.terminal import log
 from pdmd.io.files import is_device, named_files
 from pdmd.io.outputs import check_output, json_output
 
@@ -189,7 +190,8 @@ def compare(
         bool,
         typer.Option(
             "--accept",
-            help="Store the result STUDENT as the baseline in the folder BASE. This needs --reason (docs/ci.md).",
+            help="Store STUDENT as the baseline in the folder BASE, if it gets exit code 0 against the present one. "
+            "This needs --reason (docs/ci.md).",
         ),
     ] = False,
     reason: Annotated[
@@ -236,8 +238,8 @@ def compare(
             raise UserError(
                 "--accept and --blind need an ordinary comparison; to replace a reference, copy the new file"
             )
-        if flow and (accept or is_same_seed_check or as_ == "sets"):
-            raise UserError("--accept, --as sets and samples from the same seed measure no flow; leave out --flow")
+        if flow and (is_same_seed_check or as_ == "sets"):
+            raise UserError("--as sets and samples from the same seed measure no flow; leave out --flow")
         _check_options(as_, names, accept, reason)
         _check_paths({"--markdown": markdown, "--html": html, "--blind": blind, "--junit": junit}, accept)
         _warn_of_shared_files({"--markdown": markdown, "--junit": junit, "--json": json, "--html": html})
@@ -269,9 +271,10 @@ def compare(
 
         if reason is not None:  # this means --accept, as `_check_options` has made sure
             ignored.warn_for_accept(new, settings | {"ballots": ballots})
-            against_old_baseline = _accept(
-                baseline, new, reason, outputs, gates=gates, same_noise=not other_noise, metrics=metric or ()
-            )
+            for name in "same_seed", "tolerance", "allow":  # refused above
+                del settings[name]
+            settings |= {"gates": gates, "same_noise": not other_noise, "report_only": report_only}
+            against_old_baseline = _accept(baseline, new, reason, outputs, **settings)
             if against_old_baseline is None:
                 files = {"gates": gates, "markdown": markdown, "junit": junit, "json": json}
                 ignored.warn_of_settings(files | {"other_noise": other_noise}, ignored.NO_OLD_BASELINE)
@@ -307,8 +310,8 @@ def _check_options(as_: str | None, names: Sequence[str] | None, accept: bool, r
     check_known(f"--as {as_}", as_, ("pairs", "sets"))
     if accept and as_ == "sets":
         raise UserError("--accept needs the result of pairs; leave out --as sets")
-    if names and (accept or as_ == "sets"):
-        raise UserError("--names says how to pair the files of two folders; leave it out with --accept and --as sets")
+    if names and as_ == "sets":
+        raise UserError("--names says how to pair the files of two folders; leave it out with --as sets")
     if accept != (reason is not None):
         raise UserError("--accept and --reason TEXT go together")
 
@@ -336,12 +339,18 @@ def _warn_of_shared_files(files: dict[str, Path | None]) -> None:
 
 
 def _accept(baseline: Path, new: Path, reason: str, outputs: Outputs, **options: Any) -> Comparison | None:
-    """Make the `new` result the baseline. Report how it compares with the old baseline, and where files were set
-    aside. Return that comparison, if there is one."""
-    from ..compare.accept import accept
+    """Make `new` the baseline, or exit with code 1. Report how it compares with the old baseline, and where files
+    were set aside. Return that comparison, if there is one."""
+    from ..compare.accept import NotPassedError, accept
     from ..render.comparison_report.comparison_reporter import ComparisonReporter
 
-    accepted = accept(baseline, new, reason, **options)
+    try:
+        accepted = accept(baseline, new, reason, allow_undecided=outputs.allow_undecided, **options)
+    except NotPassedError as refusal:
+        outputs.write(ComparisonReporter(refusal.comparison, outputs.allow_undecided))
+        log(str(refusal))
+        exit_unless_passed({str(new): refusal.comparison.verdict}, outputs.allow_undecided, report_only=False)
+        raise
     if accepted.comparison is not None:
         outputs.write(ComparisonReporter(accepted.comparison, outputs.allow_undecided))
     print(visible(f"baseline: {accepted.path} ({accepted.entry['comparison']})"))

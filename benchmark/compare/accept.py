@@ -1,7 +1,7 @@
 """Accepts a new result as the baseline, for `pdmd compare BASELINE NEW --accept`.
 
 A result is a benchmark's result.json with its CSV files. A baseline is a stored result that later models are judged
-against, as in a CI job. They pass if no gate fails, which means that no metric has lost more than it may.
+against, as in a CI job. A new result has to pass against the baseline that it replaces.
 
 Small losses could add up unnoticed over many acceptances. So the first baseline is kept, and models are judged against
 it too. Nothing that is replaced is lost:
@@ -13,23 +13,21 @@ it too. Nothing that is replaced is lost:
 
 from __future__ import annotations
 
-import shutil
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
-from functools import partial
 from pathlib import Path
 from typing import Any
 
 from pdmd.errors import UserError, warn
 from pdmd.io.checksums import sha256
-from pdmd.io.files import write_atomically
-from pdmd.io.outputs import EARLIER, free_place, move_aside
+from pdmd.io.outputs import EARLIER, free_place
 
 from ..features.weights_sources import SOURCES
 from ..judge import judge
 from ..judging.align.estimators import alternative_in, is_default, networks_behind
 from ..judging.align.values import align, first_of
+from ..judging.checks import exit_code
 from ..judging.comparison import Comparison
 from ..judging.gate_files import Gates, read_gates
 from ..render.result_report.history import stored_metrics_of
@@ -37,6 +35,7 @@ from ..render.verdict.headline import with_summary
 from ..render.verdict.words import with_and
 from ..results import schema
 from ..results.provenance import without_folders
+from ..results.replacing import Change, locked, replacing
 from ..results.saved import (
     COMPANION_FILES,
     FIRST_BASELINE,
@@ -47,14 +46,11 @@ from ..results.saved import (
     locate,
     read_saved,
 )
-from ..samples.folder import Folder
-from .by_prompt import checked_metrics, with_flow_of_base
-from .pair.sides import check_not_above_results
+from ..results.stale import why_stale
+from .by_prompt import checked_metrics, results_of, with_flow_of_base
+from .ignored import warn_for_sides
+from .pair.sides import check_not_above_results, pair
 
-HAS_SAMPLES = (
-    "{} has samples, but --accept replaces one result by another; compare without --accept or use pdmd bench --media, "
-    "which write a result into bench/SUITE/NAME, and name that"
-)
 NEEDS = "to be judged against this baseline, a job needs {networks}; measure with {options}"
 
 
@@ -78,52 +74,94 @@ class Accepted:
     needs: str = ""
 
 
+class NotPassedError(UserError):
+    """The new result has not passed its `comparison` with the baseline, which therefore stays."""
+
+    def __init__(self, comparison: Comparison) -> None:
+        option = "--report-only" if comparison.failed else "--allow-undecided"
+        super().__init__(f"the baseline stays, since the new result has not passed; to accept it anyway, add {option}")
+        self.comparison = comparison
+
+
 def accept(
-    baseline: Path, new: Path, reason: str, gates: Path | None = None, *, same_noise: bool = True, metrics: Any = ()
+    baseline: Path,
+    new: Path,
+    reason: str,
+    gates: Path | None = None,
+    *,
+    same_noise: bool = True,
+    allow_undecided: bool = False,
+    report_only: bool = False,
+    metrics: Any = (),
+    **settings: Any,
 ) -> Accepted:
-    """Replace the `baseline` by the result `new`, and add an entry with the `reason` to the baseline's history.
+    """Replace the `baseline` by `new`, and add an entry with the `reason` to the baseline's history.
 
-    The two results are compared first, but neither a failed gate nor another version of the prompts or estimators stops
-    the replacement. `metrics` are the user's metrics from --metric.
+    `new` is a result, or a folder of samples that is first measured with the `settings`. `metrics` are the user's
+    metrics from --metric. The new result must get exit code 0 against an existing baseline, and with `report_only` it
+    need not even be comparable. With `same_noise`, it must have as many seeds.
 
-    Raises UserError if the new result is incomplete or lacks these metrics, if the suites differ, or if the baseline is
-    not a result.
+    Raises NotPassedError if it has not passed. Raises UserError if it is incomplete or lacks the metrics, if the suites
+    differ, or if the baseline is not a result.
     """
     if not reason.strip():
         raise UserError("a new baseline needs a reason: --reason TEXT")
-    # Read the gates now, so that an invalid file is refused. `_compare` catches errors, and would let it pass.
     parsed_gates = read_gates(gates) if gates else None
-    _check_not_samples(new)
+    metrics = checked_metrics(metrics, new) if metrics else ()
+    if new.is_dir() and not is_result(new):
+        new = _measure(baseline, new, parsed_gates, same_noise, report_only, settings | {"metrics": metrics})
     target = locate(baseline)  # the path of its result.json, which need not exist yet
     saved = read_saved(new)
-    check_has_samples(saved)  # refuses an old kind of result that has no values for single samples
-    metrics = checked_metrics(metrics, new) if metrics else ()
-    if saved.result.stopped_early:
-        raise UserError(f"{new} stopped after {saved.result.round}, but a baseline needs all; {schema.HOW_TO_COMPLETE}")
+    _check_complete(saved)
     _check_destination(baseline, target, saved)
 
-    history: list[Any] = []
-    replaced: dict[str, Any] | None = None
-    comparison: Comparison | None = None
-    outcome = "no baseline before"
-    if target.exists():
-        old = schema.load(target)
-        _check_same_suite(old, target, saved)
-        try:
-            # Measure the new result again if the old baseline has another version of the estimator of optical flow.
-            saved = with_flow_of_base(read_saved(target), saved, metrics)
-        except UserError as error:  # a damaged baseline can be replaced too
-            warn(f"{new} is accepted as it is: {error}")
-        history = list(old.measured.accepted)
-        replaced = _describe_replaced(old, target)
-        comparison, outcome = _compare(target, saved.path, same_noise, parsed_gates)
+    # The lock covers the verdict too, so that the result is judged against the very baseline that it replaces.
+    with locked(target.parent):
+        history: list[Any] = []
+        replaced: dict[str, Any] | None = None
+        comparison: Comparison | None = None
+        outcome = "no baseline before"
+        if target.exists():
+            old = schema.load(target)
+            _check_same_suite(old, target, saved)
+            if same_noise:
+                _check_keeps_seeds(target, saved)
+            try:
+                # Measure the new result again if the baseline has another version of the estimator of optical flow.
+                saved = with_flow_of_base(read_saved(target), saved, metrics)
+            except UserError as error:  # a damaged baseline can be replaced too
+                warn(f"{new} is taken as it is: {error}")
+            history = list(old.measured.accepted)
+            replaced = _describe_replaced(old, target)
+            comparison, outcome = _compare(target, saved.path, same_noise, parsed_gates)
+            if comparison is None and not report_only:
+                raise UserError(f"{outcome}; to accept the result without a verdict, add --report-only")
+            if comparison is not None and exit_code([comparison.verdict], allow_undecided, report_only):
+                raise NotPassedError(comparison)
 
-    now = datetime.now(UTC).isoformat(timespec="seconds")
-    entry = {"when": now, "reason": reason.strip(), "replaced": replaced, "comparison": without_folders(outcome)}
-    plan = _plan_for_first(target, comparison)
-    set_aside = _keep_old_baselines(target, plan)
-    _write_baseline(saved, target, [*history, entry])
+        now = datetime.now(UTC).isoformat(timespec="seconds")
+        entry = {"when": now, "reason": reason.strip(), "replaced": replaced, "comparison": without_folders(outcome)}
+        plan = _plan_for_first(target, saved, comparison, same_noise)
+        with replacing(target.parent) as change:
+            set_aside = _keep_old_baselines(change, target, plan)
+            _write_baseline(change, saved, target, [*history, entry])
     return Accepted(target, entry, comparison, plan.why_reset, set_aside, _needs_of_a_job(saved))
+
+
+def _measure(
+    baseline: Path, folder: Path, gates: Gates | None, same_noise: bool, report_only: bool, settings: dict[str, Any]
+) -> Path:
+    """Measure a folder of samples, and return its result.json. If there is a baseline, the folder is read and measured
+    as in a comparison with it."""
+    paths = [baseline, folder] if is_result(baseline) else [folder]
+    try:
+        sides = pair(paths, gates, same_noise, **settings)
+    except UserError:
+        if not report_only:
+            raise
+        sides = pair([folder], gates, same_noise, **settings)
+    warn_for_sides(sides, settings)
+    return results_of(sides)[-1]
 
 
 def _needs_of_a_job(baseline: SavedResult) -> str:
@@ -139,13 +177,33 @@ def _needs_of_a_job(baseline: SavedResult) -> str:
 # The checks before anything is written.
 
 
-def _check_not_samples(new: Path) -> None:
-    if not new.is_dir() or is_result(new):
+def _check_complete(new: SavedResult) -> None:
+    """Raise UserError for a result that is unfinished or stale, or that has no values for single samples."""
+    check_has_samples(new)
+    folder = new.path.parent
+    if new.result.stopped_early:
+        raise UserError(
+            f"{folder} stopped after {new.result.round}, but a baseline needs all; {schema.HOW_TO_COMPLETE}"
+        )
+    if error := why_stale(new.path):
+        raise UserError(f"{folder} is stale, since a later benchmark failed to replace it ({error}); measure it again")
+
+
+def _check_keeps_seeds(baseline: Path, new: SavedResult) -> None:
+    """Raise UserError if the new result has fewer seeds than the baseline, whose seeds limit every later benchmark."""
+    try:
+        seeds = _seed_count(read_saved(baseline))
+    except UserError:  # the comparison reports a damaged baseline
         return
-    check_not_above_results(new)
-    folder = Folder(new)
-    if folder.has_clips or folder.has_images:
-        raise UserError(HAS_SAMPLES.format(new))
+    if _seed_count(new) < seeds:
+        raise UserError(
+            f"the baseline has {seeds} seeds, but {new.path.parent} has {_seed_count(new)}; sample it with --seeds "
+            f"{seeds}, or add --other-noise to go on with fewer"
+        )
+
+
+def _seed_count(saved: SavedResult) -> int:
+    return max(map(len, saved.by_prompt.values()), default=0) if saved.result.has_prompts else 0
 
 
 def _check_destination(baseline: Path, target: Path, new: SavedResult) -> None:
@@ -172,7 +230,7 @@ def _check_hides_nothing(baseline: Path, new: SavedResult) -> None:
         check_not_above_results(baseline)
     holds_matching_samples = new.items and all((baseline / row["file"]).exists() for row in new.items)
     if holds_matching_samples:
-        raise UserError(f"{HAS_SAMPLES.format(baseline)}; a first baseline needs another folder")
+        raise UserError(f"{baseline} has samples, which a baseline would hide; give the first baseline a new folder")
 
 
 def _check_same_suite(old: schema.Result, old_file: Path, new: SavedResult) -> None:
@@ -196,21 +254,13 @@ def _describe_replaced(old: schema.Result, old_file: Path) -> dict[str, Any]:
 def _compare(old: Path, new: Path, same_noise: bool, gates: Gates | None) -> tuple[Comparison | None, str]:
     """Return the comparison of two results and its outcome in words, such as "gates failed: sharpness".
 
-    If the results cannot be compared, returns None and the reason. If the user's `gates` do not fit the results, this
-    warns and uses the default gates, because some verdict has to decide whether the first baseline stays.
+    If the results cannot be compared, returns None and the reason. Raises UserError if the `gates` do not fit them.
     """
     try:
         aligned = align(old, new, same_noise)
-        try:
-            comparison = with_summary(judge(aligned, gates))
-        except UserError as error:
-            if gates is None:
-                raise
-            warn(f"{error}; the default gates are used instead")
-            gates = None
-            comparison = with_summary(judge(aligned))
     except UserError as error:
         return None, str(error)
+    comparison = with_summary(judge(aligned, gates))
     outcome = f"gates {comparison.verdict}"
     if comparison.failed:
         outcome += f": {', '.join(comparison.failed)}"
@@ -236,11 +286,13 @@ class _FirstPlan:
     why_reset: str = ""
 
 
-def _plan_for_first(baseline: Path, comparison: Comparison | None) -> _FirstPlan:
+def _plan_for_first(baseline: Path, new: SavedResult, comparison: Comparison | None, same_noise: bool) -> _FirstPlan:
     """Decide which result is the first baseline from now on. `comparison` is that of the old and the new baseline."""
     first = _first_file(baseline)
     if not baseline.exists():
         return _FirstPlan(is_cleared=first.is_file())
+    if comparison is None and _can_compare(first, new.path, same_noise):  # only the old baseline is unusable
+        return _FirstPlan()
     if comparison is None:
         return _FirstPlan(first.is_file(), why_reset="this one, since it cannot be compared with the one before")
     if comparison.failed:  # the user accepts this loss on purpose, so losses count from the new result on
@@ -252,22 +304,32 @@ def _plan_for_first(baseline: Path, comparison: Comparison | None) -> _FirstPlan
     return _FirstPlan(bool(_files_of(first)), takes_old_baseline=True, why_reset=why_reset)
 
 
-def _keep_old_baselines(baseline: Path, plan: _FirstPlan) -> dict[str, Path]:
-    """Copy the old `baseline` before it is overwritten. Returns the new folders in earlier/, by what they hold."""
+def _can_compare(base: Path, new: Path, same_noise: bool) -> bool:
+    try:
+        align(base, new, same_noise)
+    except UserError:
+        return False
+    return True
+
+
+def _keep_old_baselines(change: Change, baseline: Path, plan: _FirstPlan) -> dict[str, Path]:
+    """Have the `change` keep what it overwrites. Returns the new folders in earlier/, by what they hold."""
     first = _first_file(baseline)
     earlier = baseline.parent / EARLIER
     set_aside = {}
     if plan.is_cleared:
         folder = free_place(earlier / FIRST_BASELINE)
-        move_aside({file: folder / file.name for file in _files_of(first)})
-        if not any(first.parent.iterdir()):
-            first.parent.rmdir()
+        _copy_result(change, first, folder / first.name)
         set_aside["the first baseline until now"] = folder
     if plan.takes_old_baseline:
-        _copy_result(baseline, first)
-    elif _files_of(baseline):
+        _copy_result(change, baseline, first)
+        return set_aside
+    if plan.is_cleared:
+        for file in _files_of(first):
+            change.remove(file)
+    if _files_of(baseline):
         folder = free_place(earlier / "baseline")
-        _copy_result(baseline, folder / baseline.name)
+        _copy_result(change, baseline, folder / baseline.name)
         set_aside["what it replaces"] = folder
     return set_aside
 
@@ -279,15 +341,17 @@ def _first_file(baseline: Path) -> Path:
 # The files.
 
 
-def _write_baseline(saved: SavedResult, target: Path, history: list[Any]) -> None:
-    """Write a result as the baseline `target`, with its `history` in the provenance. result.json comes last."""
-    _copy_companion_files(saved.path, target)
+def _write_baseline(change: Change, saved: SavedResult, target: Path, history: list[Any]) -> None:
+    """Write a result as the baseline `target`, with its `history` in the provenance."""
+    _copy_companion_files(change, saved.path, target)
     provenance = dict(saved.result.provenance) | {"accepted": history}
     generation = dict(saved.result.generation)
     # The path to another tool's samples is relative to the result, which is moving, so it has to be written anew.
     if folder := schema.media_folder(saved.result, saved.path):
         generation |= {"model": {**saved.result.made.model.stored, "path": without_folders(str(folder.resolve()))}}
-    schema.save(replace(saved.result, generation=generation, provenance=provenance), target)
+    baseline = replace(saved.result, generation=generation, provenance=provenance)
+    change.write(target, schema.to_json(baseline, target.parent))
+    change.remove(target.with_name(schema.STALE))
 
 
 def _files_of(result_file: Path) -> list[Path]:
@@ -296,17 +360,17 @@ def _files_of(result_file: Path) -> list[Path]:
     return [file for file in (result_file, *companions) if file.is_file()]
 
 
-def _copy_result(source: Path, target: Path) -> None:
-    _copy_companion_files(source, target)
+def _copy_result(change: Change, source: Path, target: Path) -> None:
+    _copy_companion_files(change, source, target)
     if source.is_file():
-        write_atomically(target, partial(shutil.copyfile, source))
+        change.copy(source, target)
 
 
-def _copy_companion_files(source: Path, target: Path) -> None:
+def _copy_companion_files(change: Change, source: Path, target: Path) -> None:
     """Copy the files next to a result.json that a comparison reads, and delete those that the source does not have."""
     for name in COMPANION_FILES:
         source_file, target_file = source.with_name(name), target.with_name(name)
         if source_file.is_file():
-            write_atomically(target_file, partial(shutil.copyfile, source_file))
+            change.copy(source_file, target_file)
         else:
-            target_file.unlink(missing_ok=True)
+            change.remove(target_file)

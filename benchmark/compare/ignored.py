@@ -59,7 +59,7 @@ OWN_PAGE = Case("this comparison stores only a page, which --html names")
 NO_FILES = Case("pdmd.compare stores nothing for this kind of comparison")
 NO_BLIND_PAGE = Case("there is no page to vote on", "add --blind FILE")
 # --accept stores a result as the new baseline.
-ACCEPT = Case("--accept stores the result as it is", "leave that to pdmd bench, or to a comparison without --accept")
+ACCEPT = Case("--accept stores a result as it is", "leave that to pdmd bench, or accept the folder of samples")
 NO_OLD_BASELINE = Case("there was no baseline that the result could be compared with")
 
 #: The cases in which no file is matched to a prompt, and those in which no model is sampled.
@@ -72,11 +72,11 @@ IGNORED: Table = {
     "clips": _NO_MATCHING,
     "images": (RESULTS, SAME_SEED_RESULTS, ACCEPT),
     "prompts": _NO_MATCHING,
-    "name_patterns": (SAME_SEED_RESULTS, MANIFESTS),
+    "name_patterns": (SAME_SEED_RESULTS, MANIFESTS, ACCEPT),
     "weights": (RESULTS, ACCEPT),
     "fetch": (RESULTS, ACCEPT),
     "without": (RESULTS, ACCEPT),
-    "flow": (NO_FLOW, NO_CLIPS, SAME_SEED, SETS),
+    "flow": (NO_FLOW, NO_CLIPS, SAME_SEED, SETS, ACCEPT),
     "device": (NOTHING_MEASURED, NO_NETWORK, ACCEPT),
     "out": (NO_NEW_RESULT, OWN_PAGE, NO_FILES, ACCEPT),
     "downscale": (ACCEPT,),
@@ -169,7 +169,7 @@ def warn_for_results(paths: Sequence[Path], settings: Mapping[str, Any]) -> None
 
 
 def warn_for_accept(new: Path, settings: Mapping[str, Any]) -> None:
-    """Name the settings that --accept ignores. If `new` is no result, the command is about to be refused."""
+    """Name the settings that --accept ignores. If `new` is a folder of samples, they say how it is measured."""
     if _given(settings) and is_result(new):
         warn_of_settings(without_satisfied(settings, [read_saved(new)]), ACCEPT)
 

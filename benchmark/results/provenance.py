@@ -99,9 +99,17 @@ def _short_path(path: str) -> str:
 
 
 def command(*arguments: str) -> str:
-    """Return the command line of this process, quoted for a shell, with further `arguments` at its end."""
-    program = Path(sys.argv[0]).name
-    start = ("python", "-m", "pdmd") if program == "__main__.py" else (program,)
+    """Return the command line of this process, quoted for a shell, with further `arguments` at its end.
+
+    Of a user's program that calls pdmd, only the name is returned, because its arguments may hold a token.
+    """
+    program = Path(sys.argv[0])
+    if program.parts[-2:] == ("pdmd", "__main__.py"):
+        start = ["python", "-m", "pdmd"]
+    elif program.stem == "pdmd":
+        start = [program.name]
+    else:
+        return shlex.quote(program.name)
     return without_home(shlex.join([*start, *sys.argv[1:], *arguments]))
 
 

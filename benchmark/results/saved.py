@@ -39,6 +39,7 @@ from ..suites import DIVERSITY, SUITES
 from . import compat, embeddings, schema, signatures
 from .causes import causes_of
 from .judging import names_of_user_metrics
+from .replacing import finish_replacing
 from .schema import NOT_AVERAGED, Result
 
 #: The files that belong to a result.json. Not every result has the last four.
@@ -394,8 +395,11 @@ def locate(path: Path) -> Path:
         out/student, out/student/result.json  ->  out/student/result.json
         out, whose sets.json lists "ddpm"     ->  out/ddpm/result.json
         out, with an older sets.json          ->  out/sets.json
+
+    Every reader of a baseline comes here first, so this also finishes an interrupted --accept.
     """
     file = path if path.suffix == ".json" else path / "result.json"
+    finish_replacing(file.parent)
     sets_file = file.with_name(SETS_FILE)
     names_result_file = file != sets_file and (file == path or file.exists())
     if names_result_file:

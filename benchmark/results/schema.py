@@ -235,21 +235,26 @@ def is_undistilled(result: Result) -> bool:
 
 
 def save(result: Result, path: Path) -> None:
-    """Write result.json whole or not at all, without the absolute paths of this machine.
+    """Write result.json whole or not at all, and remove a STALE file that marked the previous result."""
+    write_text(path, to_json(result, path.parent))
+    path.with_name(STALE).unlink(missing_ok=True)
 
-    A STALE file that marked the previous result is removed. Raises ValueError for a number that is not finite.
-    """
+
+def to_json(result: Result, folder: Path) -> str:
+    """Return the text of a result.json in `folder`, without the absolute paths of this machine. Raises ValueError for a
+    number that is not finite."""
     content = asdict(result)
-    for part in "provenance", "missing", "generation":
+    for part in "provenance", "missing", "generation", "problems":
         content[part] = without_folders(content[part])
     if result.is_baseline:  # the history of a baseline has users' own words, which stay as they are
         content["provenance"]["accepted"] = result.measured.accepted
     model = result.made.model
-    if model.is_media:
+    # People publish baselines, and the way from a folder outside the working folder may lead through their home.
+    hides_way = result.is_baseline and not folder.resolve().is_relative_to(Path.cwd())
+    if model.is_media and not hides_way:
         # Reports show another tool's files from their own folder. So store its path, relative to result.json.
-        content["generation"]["model"]["path"] = relative_path(Path(str(model.path)).resolve(), path.parent.resolve())
-    write_text(path, json.dumps(content, indent=2, allow_nan=False) + "\n")
-    path.with_name(STALE).unlink(missing_ok=True)
+        content["generation"]["model"]["path"] = relative_path(Path(str(model.path)).resolve(), folder.resolve())
+    return json.dumps(content, indent=2, allow_nan=False) + "\n"
 
 
 def media_folder(measured: Result, file: Path) -> Path | None:
