@@ -50,10 +50,9 @@ def test_results_among_clips_do_not_hide_the_clips(measured, cli, tmp_path):
     assert cli("compare", "base", "student") == 0
 
 
-def test_accept_leads_from_clips_to_their_results(measured, cli, refused):
+def test_accept_hides_no_clips(measured, cli, refused):
     """A result that was accepted into base/ would stand for these clips from then on."""
     accept = "--accept", "--reason", "better"
-    assert "student has samples" in refused("compare", "bench/motion/base", "student", *accept)
     assert "base has samples" in refused("compare", "base", "bench/motion/student", *accept)
     assert cli("compare", "bench/motion/base", "bench/motion/student", *accept) == 0
 

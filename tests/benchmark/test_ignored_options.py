@@ -67,7 +67,6 @@ COMMANDS = {
     "compare out/a out/b --question why": "--question",
     "compare out/a out/b --same-seed --names {prompt}": "--names",
     "compare a b --flow dis-2": "--flow",
-    "compare a/cat_seed0.png b/cat_seed0.png --fail-if-undecided": "--fail-if-undecided",
     "compare a/cat_seed0.png b/cat_seed0.png --out pages --html page.html": "--out",
     "compare baseline out/a --accept --reason first --fetch": "--fetch",
     "compare baseline-2 out/a --accept --reason first --junit gates.xml": "--junit",

@@ -74,7 +74,7 @@ COMMANDS = {
     "compare": [
         "compare base student",
         f"compare baseline bench/diversity/student {ANSWERS} --html ci.html",
-        "compare baseline bench/diversity/student --accept --reason better",
+        "compare baseline bench/diversity/student --accept --reason better --report-only",
     ],
     "history": ["history baseline"],
     "prompts": ["prompts diversity --format text"],
@@ -160,7 +160,7 @@ def make_results() -> None:
     for line in f"{OF_FOLDERS} --json numbers.json", f"{OF_FOLDERS} --out bench/march", OF_MODELS:
         works(line)
     for reason in "first", "second":
-        works(f"compare baseline bench/diversity/base --accept --reason {reason}")
+        works(f"compare baseline bench/diversity/base --accept --reason {reason} --allow-undecided")
     works("compare baselines/student bench/diversity/student --accept --reason first")
     works(f"compare baseline bench/diversity/student {ANSWERS} --html ci.html")
     pdmd.bench("diversity", ["sprites"], "sampled", limit=1, **QUICKLY)
@@ -417,7 +417,7 @@ def test_samples_under_autocast_are_those_of_another_sampler(before: Files) -> N
 
 
 def test_a_result_that_cannot_be_compared_sets_both_baselines_aside(before: Files) -> None:
-    works("compare baseline sampled/models-make --accept --reason prompts")
+    works("compare baseline sampled/models-make --accept --reason prompts --report-only --other-noise")
     assert not Path("baseline/first").exists()
     assert not losses(before, files_here(), [])
     assert not [file for file in saved_in(Path()) if "earlier" in file.parts]

@@ -168,7 +168,7 @@ def test_other_noise(other_seeds, compare, refusal) -> None:
     assert change_of(compare(*other_seeds, "--other-noise"), FLOW)["n"] == 2
     results = [f"bench/motion/{name}" for name in other_seeds]
     assert "seeds" in refusal(*results)
-    assert change_of(compare(*results, "--other-noise", "--accept", "--reason=new seeds"), FLOW)["n"] == 2
+    assert change_of(compare(*results, "--other-noise", "--accept", "--reason=new", "--report-only"), FLOW)["n"] == 2
 
 
 # The check from the same seed
@@ -281,7 +281,9 @@ def test_fail_if_undecided_lets_a_passed_student_pass(cli) -> None:
     assert cli("compare", "base", "slow", "--gates=loose.toml", "--fail-if-undecided") == 0
 
 
-@pytest.mark.parametrize(("options", "outcome"), [([], "gates failed"), (["--gates=loose.toml"], "gates passed")])
+@pytest.mark.parametrize(
+    ("options", "outcome"), [(["--report-only"], "gates failed"), (["--gates=loose.toml"], "gates passed")]
+)
 def test_accept(options: list[str], outcome: str, results, cli) -> None:
     """If the gates pass, the old baseline stays as the first one, so that small losses add up."""
     base, slow = results
@@ -290,13 +292,13 @@ def test_accept(options: list[str], outcome: str, results, cli) -> None:
     assert cli("compare", "baseline", slow, "--accept", "--reason=second", "--markdown=answer.md", *options) == 0
     assert metrics_of("baseline") == metrics_of(slow)
     assert read_json("baseline/result.json")["provenance"]["accepted"][1]["comparison"].startswith(outcome)
-    assert Path("baseline/first/result.json").exists() == bool(options)
+    assert Path("baseline/first/result.json").exists() == (outcome == "gates passed")
     assert "optical flow" in Path("answer.md").read_text(encoding="utf-8")
 
 
 def test_reason(results, cli, refusal) -> None:
     for result, reason in zip(results, ["the first", "calmer"], strict=True):
-        assert cli("compare", "baseline", result, "--accept", f"--reason={reason}") == 0
+        assert cli("compare", "baseline", result, "--accept", f"--reason={reason}", "--report-only") == 0
     history = read_json("baseline/result.json")["provenance"]["accepted"]
     assert [entry["reason"] for entry in history] == ["the first", "calmer"]
     for alone in "--accept", "--reason=why":

@@ -26,7 +26,7 @@ def test_a_student_keeps_its_speed_and_its_caveats_when_it_is_measured_again(tmp
     assert "from an earlier run" not in " ".join(pdmd.compare(base, student, quiet=True).caveats)
     assert report_on([base, student], Path("report"))[1]
     accept(Path("baseline"), base, "first")
-    accepted = accept(Path("baseline"), student, "second")
+    accepted = accept(Path("baseline"), student, "second", allow_undecided=True)
     assert accepted.comparison
     assert not accepted.anew
     assert load(accepted.path).provenance["flow"]["name"] == "dis-2"
@@ -39,7 +39,7 @@ def test_a_result_with_a_users_metric_does_not_replace_the_first_baseline(tmp_pa
     settings = {"limit": 2, "steps": [4], "metrics": ["mine.py:level"], "quiet": True}
     accept(Path("baseline"), pdmd.bench("motion", ["pans"], "earlier", flow="dis-2", **settings)[0], "first")
     (student,) = pdmd.bench("motion", ["pans"], "today", **settings)
-    assert accept(shutil.copytree(Path("baseline"), Path("copy")), student, "without its metric").anew
+    assert accept(shutil.copytree(Path("baseline"), Path("copy")), student, "without its metric", report_only=True).anew
     assert "add --metric FILE.py:level" in " ".join(capsys.readouterr().err.split())
     accepted = accept(Path("baseline"), student, "second", metrics=settings["metrics"])
     assert not accepted.anew

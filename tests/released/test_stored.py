@@ -150,7 +150,7 @@ def test_results_make_a_report_and_a_baseline(stored, cli):
     assert cli("report", "baseline/sprites", "result/sprites", "--out", "motion") == 0
     assert cli("report", "diversity/sprites", "--out", "diversity") == 0
     assert cli("compare", "diversity/sprites", "diversity/sprites") == 0
-    assert cli("compare", "baseline/sprites", "result/sprites", "--accept", "--reason", "a test") == 0
+    assert cli("compare", "baseline/sprites", "result/sprites", "--accept", "--reason", "a test", "--report-only") == 0
 
 
 def test_first_frames_are_used(stored):

@@ -25,7 +25,7 @@ def dated(folder: Path, created: str, speed: float = 1.0, n: int = N) -> Path:
 def test_a_baseline_knows_the_numbers_of_those_before(tmp_path) -> None:
     base, days = tmp_path / "base", ["2026-11-03", "2026-11-01", "2026-11-02"]
     for speed, day in zip((1, 0.9, 0.8), days, strict=True):
-        accept(base, dated(tmp_path / day, day, speed), f"of {day}")
+        accept(base, dated(tmp_path / day, day, speed), f"of {day}", report_only=True)
     points = histories([base])["motion"]
     assert [(p.day, p.reason, p.accepted) for p in points] == [(day, f"of {day}", True) for day in sorted(days)]
     flows = [point.metrics["optical_flow_dis"].value for point in points]

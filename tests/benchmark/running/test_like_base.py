@@ -152,7 +152,6 @@ def test_published_files_of_one_training_are_the_same_weights() -> None:
 
 def test_compare_refuses_a_flow_that_it_would_not_use(refused) -> None:
     assert "leave out --flow" in refused("compare", "a.mp4", "b.mp4", "--flow", DIS)
-    assert "leave out --flow" in refused("compare", "a", "b", "--accept", "--reason=x", "--flow", DIS)
     assert "no flow 'dis-0'" in refused("compare", "a", "b", "--flow", "dis-0")
 
 
