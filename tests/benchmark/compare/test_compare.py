@@ -405,7 +405,7 @@ def test_undecided_is_one_word_for_people_and_programs(tmp_path) -> None:
     )
     written = json.loads(said[2].read_text())
     assert (written["verdict"], written["passed"], written["failures"]) == ("undecided", False, [])
-    assert accept(old, new, "why").entry["comparison"] == "gates undecided"
+    assert accept(old, new, "why", allow_undecided=True).entry["comparison"] == "gates undecided"
 
 
 def test_two_prompts_get_no_interval_that_decides(tmp_path) -> None:
@@ -445,7 +445,7 @@ def test_accept_replaces_the_baseline_and_writes_whose_and_why(old, tmp_path) ->
     before = (old / "result.json").read_bytes()
     values = flow(2)
     new = write(tmp_path / "new", values | {"fidelity": np.maximum(values["fidelity"] - 0.25, 0)})
-    code, text = run("compare", old, new, "--accept", "--reason", "the renderer changed")
+    code, text = run("compare", old, new, "--accept", "--reason", "the renderer changed", "--report-only")
     assert code == 0
     assert "FAILED: it keeps only 71 % of the prompt accuracy" in text
     accepted = schema.load(old / "result.json")
@@ -464,7 +464,7 @@ def test_accept_keeps_the_history_and_needs_no_comparable_baseline(old, tmp_path
     assert first.entry["replaced"] is None
     assert first.comparison is None
     second = write(tmp_path / "v2", flow(2), change=lambda content: put("generation", "suite", "version")(content, 2))
-    done = accept(tmp_path / "base", second, "new prompts")
+    done = accept(tmp_path / "base", second, "new prompts", report_only=True)
     assert "suite version differs" in done.entry["comparison"]
     history = schema.load(tmp_path / "base" / "result.json").provenance["accepted"]
     assert [entry["reason"] for entry in history] == ["the first", "new prompts"]
@@ -512,7 +512,7 @@ def test_a_slow_slide_is_judged_against_the_first_baseline(old, tmp_path) -> Non
     names = [(case.get("classname"), case.get("name")) for case in suites.iter("testcase")]
     assert len({*names}) == len(names)  # GitLab shows only one of two equal names
     assert json.loads(ComparisonReporter(comparison).json())["first"]["old"]["model"] == "old"
-    assert accept(base, third, "slower scenes are wanted").anew == "this one, since a gate failed"
+    assert accept(base, third, "slower scenes are wanted", report_only=True).anew == "this one, since a gate failed"
     assert compare(base, third).first is None
     assert compare(base, slower(4)).passed
 
@@ -524,7 +524,7 @@ def test_a_loss_since_the_first_baseline_can_be_undecided(old, tmp_path) -> None
         return values | {"optical_flow_dis": values["optical_flow_dis"] * factor * spread}
 
     accept(tmp_path / "base", old, "the first")
-    accept(tmp_path / "base", write(tmp_path / "v1", moved(0.75)), "the second")
+    accept(tmp_path / "base", write(tmp_path / "v1", moved(0.75)), "the second", allow_undecided=True)
     comparison = compare(tmp_path / "base", write(tmp_path / "v2", moved(0.7)))
     assert "undecided: it probably lost 28 % of the typical motion" in comparison.summary[0]
     assert "since the first baseline" in comparison.summary[0]
@@ -587,13 +587,13 @@ def test_a_first_baseline_that_cannot_be_compared_is_a_note(old, tmp_path) -> No
     assert (code, "from now on, small losses add up from the one before" in text) == (0, True)
 
 
-def test_gates_that_do_not_fit_are_named_and_the_first_baseline_stays(old, tmp_path, capsys) -> None:
+def test_gates_that_do_not_fit_are_named_and_the_baseline_stays(old, tmp_path) -> None:
     accept(tmp_path / "base", old, "the first")
     (tmp_path / "g.toml").write_text("[gate.optical_flow_di]\nmargin = 0.2\n")
     before = (tmp_path / "base/result.json").read_bytes()
-    accept(tmp_path / "base", write(tmp_path / "new", flow(2)), "the second", tmp_path / "g.toml")
-    assert "neither result has 'optical_flow_di'" in capsys.readouterr().err
-    assert (tmp_path / "base/first/result.json").read_bytes() == before
+    with pytest.raises(UserError, match="neither result has 'optical_flow_di'"):
+        accept(tmp_path / "base", write(tmp_path / "new", flow(2)), "the second", tmp_path / "g.toml")
+    assert (tmp_path / "base/result.json").read_bytes() == before
 
 
 def test_notes_that_end_with_a_pasted_comment_outlive_a_refused_comparison(old, tmp_path) -> None:
