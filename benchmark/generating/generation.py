@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Mapping
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -213,4 +213,4 @@ def record_schedule(generation: Generation, out: Path, log: Callable[[str], obje
         if not generation.abilities.is_from_pdmd:
             name = generation.model.name
             log(f"reused the samples of {name}, made at {schedule}" if reused else f"sampled {name} at {schedule}")
-        write_record(out, generation.record() | {SCHEDULE: asdict(schedule)})
+        write_record(out, generation.record() | {SCHEDULE: schedule.stored})

@@ -321,19 +321,15 @@ def _write_sheet(model: Model, seeds: list[int], frames: int | None, path: Path)
 def _lora_strength(strengths: list[float], files: int) -> Strength:
     """Return one strength for all LoRA files, or a list with a strength for each. `files` is their number.
 
-    The list is returned if the user has given one strength for each file, and not all are equal. Otherwise the last
-    strength applies to all files.
+    Raises UserError if the strengths differ, and there is not one for each file.
     """
-    differ = len(set(strengths)) > 1
-    if differ and len(strengths) == files:
-        for strength in strengths:
-            check_number("--lora-strength", strength, STRENGTHS.low, STRENGTHS.high)
-        return strengths
-    last = strengths[-1]
-    check_number("--lora-strength", last, STRENGTHS.low, STRENGTHS.high)
-    if differ:
-        warn(f"every LoRA gets the last --lora-strength, {last:g}; to give each its own, state one for each --lora")
-    return last
+    for strength in strengths:
+        check_number("--lora-strength", strength, STRENGTHS.low, STRENGTHS.high)
+    if len(set(strengths)) == 1:
+        return strengths[0]
+    if len(strengths) != files:
+        raise UserError(f"{len(strengths)} values of --lora-strength for {files} of --lora; give one, or one for each")
+    return strengths
 
 
 def _checked_output_path(

@@ -22,7 +22,7 @@ from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from pdmd.errors import UserError, warn
+from pdmd.errors import UserError, print_message
 from pdmd.io.files import check_place, is_device, temporary_path, write_atomically, write_text
 from pdmd.io.markers import REPORT, RESULT, add_marker, is_file, marked_text, ownership_of
 
@@ -126,7 +126,7 @@ def _keep_as_earlier(path: Path) -> None:
     earlier = free_place(path, f".{EARLIER}", may_go=is_older_copy)
     replacing = ", in place of an older copy" if os.path.lexists(earlier) else ""
     move_aside({path: earlier})
-    warn(f"{path} had other content, which is now in {earlier}{replacing}")
+    print_message(f"{path} had other content, which is now in {earlier}{replacing}")
 
 
 # Writing
@@ -136,7 +136,7 @@ def _keep_as_earlier(path: Path) -> None:
 def keeping_earlier(path: Path, kind: str = "") -> Iterator[Path]:
     """Yield a temporary path to write to. At the end of the block, that file is renamed to `path`.
 
-    An existing file at `path` is first moved aside, with a warning. That is not needed if the existing file is empty,
+    An existing file at `path` is first moved aside, with a message. That is not needed if the existing file is empty,
     is disposable, or equals the new file. A `kind` is for binary files such as a PNG, and adds the marker of that kind
     to the new file. A pipe or a device is written to directly.
 

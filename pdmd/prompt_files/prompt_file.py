@@ -30,6 +30,7 @@ from pdmd.prompt_files.prompt_table import (
     TABLES,
     TEXT,
     Row,
+    check_no_joined_rows,
     parquet_columns,
     parquet_rows,
     table_rows,
@@ -48,6 +49,8 @@ BINARY = {
     b"\x28\xb5\x2f\xfd": "compressed: unpack it with unzstd",
     b"\xd0\xcf\x11\xe0": "a file of Excel or Word: save it as .csv or .txt",
 }
+#: The endings of text files with a structure that pdmd does not read. Their lines are no prompts.
+UNREAD_FORMATS = ".toml", ".yaml", ".yml", ".xml", ".html", ".htm", ".ini", ".json5", ".jsonc", ".ipynb", ".py"
 RICH_TEXT = b"{\\rtf"
 #: Spaces that text from web pages has, and that tokenizers do not take for spaces.
 ODD_SPACES = str.maketrans({"\u00a0": " ", "\u202f": " ", "\u2007": " ", "\u200b": None})
@@ -97,7 +100,15 @@ def parse_rows(content: bytes, name: str, log: Log | None = None, options: Seque
     with a message to `log`. Raises UserError, naming the file and the line, if there is no prompt or a prompt cannot be
     read.
     """
+    ending = Path(name).suffix.lower()
+    if ending in UNREAD_FORMATS:
+        raise UserError(
+            f"cannot read prompts {name}: pdmd does not read {ending}; save them as one of {', '.join(FORMATS)}, such "
+            "as a .txt with one prompt per line"
+        )
     rows = raw_rows(content, name, with_file_names, log)
+    if ending in TABLES and not content.startswith(PARQUET):
+        check_no_joined_rows(rows)
     prompts = clean_prompts(rows, name, log)
     unknown = _unknown_columns(rows, content) if log else []
     if log and unknown:
@@ -114,20 +125,23 @@ def raw_rows(
     above its header.
     """
     if content.startswith(PARQUET):
-        return parquet_rows(content, name)
-    text = _decode_text(content, name)
-    text, ending = _text_and_format(text, name, titles, log)
-    if ending in TABLES:
-        rows = table_rows(text, name, TABLES[ending])
-    elif _is_json(text, ending, name, log):
-        values = _json_values(text, name, may_be_one_object=ending == ".json")
-        rows = [(where, _with_prompt_as_text(value, where)) for where, value in values]
+        rows = parquet_rows(content, name)
     else:
-        lines = [(where, {"text": line.strip()}) for where, line in _lines(text, name)]
-        rows = filter_lines(lines, name, log)
+        rows = _rows_in_text(_decode_text(content, name), name, filter_lines, log, titles)
     if not rows:
         raise UserError(f"{name} is empty; write one prompt per line")
     return rows
+
+
+def _rows_in_text(text: str, name: str, filter_lines: LineFilter, log: Log | None, titles: bool) -> list[Row]:
+    text, ending = _text_and_format(text, name, titles, log)
+    if ending in TABLES:
+        return table_rows(text, name, TABLES[ending])
+    if _is_json(text, ending, name, log):
+        values = _json_values(text, name, may_be_one_object=ending == ".json")
+        return [(where, _with_prompt_as_text(value, where)) for where, value in values]
+    lines = [(where, {"text": line.strip()}) for where, line in _lines(text, name)]
+    return filter_lines(lines, name, log)
 
 
 def _text_and_format(text: str, name: str, titles: bool, log: Log | None) -> tuple[str, str]:

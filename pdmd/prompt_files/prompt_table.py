@@ -10,9 +10,11 @@ import csv
 import io
 import re
 from collections.abc import Iterator
+from decimal import Decimal
 from typing import Any
+from uuid import UUID
 
-from pdmd.errors import UserError, first_line, visible, warn_once
+from pdmd.errors import UserError, first_line, visible
 from pdmd.io.csv_file import as_written
 from pdmd.io.libraries.installed import install_command, version_of
 
@@ -77,15 +79,20 @@ def _rows_with_separator(text: str, name: str, separator: str, quote: str | None
 
 
 def _check_cells(cells: list[str], column_count: int, separator: str, quote: str | None, where: str) -> None:
-    """Raise UserError if a row was split into the wrong cells, and warn if quotation marks may have joined rows."""
+    """Raise UserError if a row was split into the wrong cells."""
     if any(cells[column_count:]):
         raise UserError(f"{where}: it has more cells than the first row; put quotes around text with {separator!r}")
     # A short row that ends in an open quotation mark shows that the file does use quoting, so `quote=None` is wrong.
     ends_in_open_quote = cells[-1].startswith('"') and cells[-1].count('"') % 2 == 1
     if quote is None and len(cells) < column_count and ends_in_open_quote:
         raise UserError(f"{where}: a quoted cell continues on the next line")
-    if separator == "\t" and any("\t" in cell and "\n" in cell for cell in cells):
-        warn_once(f"{where}: quotation marks join several rows into one cell; if they are text, use JSON")
+
+
+def check_no_joined_rows(rows: list[Row]) -> None:
+    """Raise UserError if a cell has tabs and line breaks, as it does when quotation marks in a TSV file are text."""
+    for where, row in rows:
+        if any("\t" in cell and "\n" in cell for cell in row.values()):
+            raise UserError(f"{where}: quotation marks join several rows into one cell; save the prompts as .jsonl")
 
 
 def _prompt_column(header: list[str], original_names: list[str], name: str) -> str:
@@ -145,10 +152,37 @@ def parquet_rows(content: bytes, name: str) -> list[Row]:
         raise UserError(f"cannot read prompts {name}: {first_line(error)}") from error
     rows: list[Row] = []
     for number, record in enumerate(records, start=1):
-        text = record[prompt_column]
-        cells = {column.casefold(): record[column] for column in other_columns if record[column] not in (None, "", [])}
-        rows.append((f"{name}, row {number}", cells | {"text": text if isinstance(text, str) else ""}))
+        where = f"{name}, row {number}"
+        cells = {column.casefold(): _as_in_json(record[column], where) for column in other_columns}
+        filled = {column: cell for column, cell in cells.items() if cell not in (None, "", [])}
+        rows.append((where, filled | {"text": _prompt_in(record[prompt_column], prompt_column, where)}))
     return rows
+
+
+def _prompt_in(cell: Any, column: str, where: str) -> str:
+    """Return the prompt in a cell of Parquet: its text, or the only text in its list, as Open-Sora has it."""
+    value = _as_in_json(cell, where)
+    texts = value if isinstance(value, list) else [value]
+    if texts in ([], [None]):
+        return ""
+    if len(texts) > 1 or not isinstance(texts[0], str):
+        content = f"{len(texts)} values" if len(texts) > 1 else f"a value of the type {type(texts[0]).__name__}"
+        raise UserError(f"{where}: {column!r} has {content}; give each row one prompt, as a string")
+    return texts[0]
+
+
+def _as_in_json(cell: Any, where: str) -> Any:
+    """Return a cell of Parquet with text in place of its bytes, decimals and UUIDs."""
+    if isinstance(cell, list):
+        return [_as_in_json(item, where) for item in cell]
+    if isinstance(cell, Decimal | UUID):
+        return str(cell)
+    if isinstance(cell, bytes):
+        try:
+            return cell.decode()
+        except UnicodeError:
+            raise UserError(f"{where}: it has bytes that are not UTF-8 text; store the column as strings") from None
+    return cell
 
 
 def parquet_columns(content: bytes) -> list[str]:
@@ -165,6 +199,10 @@ def _is_id(field: Any) -> bool:
 
 def _may_name_files(field: Any) -> bool:
     """Return whether a column of Parquet holds strings or lists of strings, under a name that suggests files."""
-    # The types have names such as "string", "large_string" and "list<item: string>".
-    is_text = re.fullmatch(r"(\w*list<\w+: )?\w*string>?", str(field.type))
+    from pyarrow import types
+
+    kind = field.type
+    while hasattr(kind, "value_type"):  # a list, or a dictionary of strings
+        kind = kind.value_type
+    is_text = types.is_string(kind) or types.is_large_string(kind) or str(kind) == "string_view"
     return bool(is_text and re.search("image|video|file.?name|control.?path", field.name.casefold()))

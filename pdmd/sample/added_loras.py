@@ -1,4 +1,4 @@
-"""Decides which networks get a LoRA that the user adds on top of a student, and warns of likely mistakes.
+"""Decides which networks get a LoRA that the user adds on top of a student, and refuses mistakes.
 
 A student may have several networks, or "experts", which each take some of its steps. Usually every expert gets every
 file. The exception is a student of a model with two transformers, such as Wan2.2-A14B, because LoRAs for that model
@@ -21,7 +21,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
-from pdmd.errors import UserError
+from pdmd.errors import OptionError, UserError
 from pdmd.io.checksums import cached_sha256
 from pdmd.io.console.once import log_once_per_command, warn_once_per_command
 from pdmd.plan import expert_at
@@ -38,8 +38,10 @@ from pdmd.teachers.sources.model_files import TEACHER_BOUNDS
 from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.public_students import is_named_as_few_step_lora
 from pdmd.teachers.sources.recorded_loras import RecordedLoras
-from pdmd.teachers.sources.sampling import Origin
+from pdmd.teachers.sources.sampling import Origin, merge_layers
 from pdmd.train.students.origin import origin_of
+
+LEAVE_OUT = "leave it out, or state a --lora-strength to apply it anyway"
 
 
 def added_loras(source: ModelSource, loras: Loras) -> Loras:
@@ -48,9 +50,9 @@ def added_loras(source: ModelSource, loras: Loras) -> Loras:
     Raises UserError if the files must be pairs, and are not.
     """
     model, files = source.without_alias, loras.files
-    _warn_if_included(model, files)
     may_be_pairs = len(files) > 1 or any(map(is_half_of_pair, files))
-    transformer_of_expert = _transformers_of(model) if may_be_pairs else ()
+    transformer_of_expert = _transformers_of(source) if may_be_pairs else ()
+    _check_no_repeats(source, files, len(TRANSFORMERS) if transformer_of_expert else 1)
     if not transformer_of_expert:  # the usual case: every expert gets every file
         if len(files) > 1 and not source.teacher_of:
             log_once_per_command(f"every expert of {source.name} gets {_names(files)}")
@@ -59,8 +61,8 @@ def added_loras(source: ModelSource, loras: Loras) -> Loras:
     only_for_low_noise = [file for file, transformers in zip(files, routes, strict=True) if 0 not in transformers]
     if only_for_low_noise and not any(transformer_of_expert):
         problem = f"{source.name} has no expert from the transformer for low noise"
-        warn_once_per_command(f"{problem}, so {', '.join(only_for_low_noise)} is unused")
-    elif not source.teacher_of:  # a teacher gets the files as its student does
+        log_once_per_command(f"{problem}, so {', '.join(only_for_low_noise)} is unused")
+    if not source.teacher_of:  # a teacher gets the files as its student does
         report_routing(source, loras, as_sampling_options)
     if not only_for_low_noise:  # every expert gets the single file
         return loras
@@ -85,7 +87,7 @@ def _transformers_of(source: ModelSource) -> list[int]:
         return [of_base[index] for index in base_expert_of_expert] if of_base else []
 
     # A fully fine-tuned expert descends from the transformer that handles its noise levels.
-    bounds = _bounds_of_base(model)
+    bounds = _bounds_of_base(source)
     if not bounds:
         return []
     # As in training, the first expert counts as pure noise, and any other as the middle of its range of noise levels.
@@ -112,10 +114,13 @@ def _bounds_of_base(source: ModelSource) -> Sequence[float]:
         return _bounds_of_base(origin_of(model))
     except UserError as error:
         # The teacher cannot be found. A list of guidance scales shows that it had two transformers.
-        has_two_scales = isinstance(student.teacher.get("guidance"), list)
-        if not has_two_scales:
-            warn_once_per_command(f"every expert gets all LoRA files, even if they are pairs for Wan2.2: {error}")
-        return student.bounds[:1] if has_two_scales else []
+        if isinstance(student.teacher.get("guidance"), list):
+            return student.bounds[:1]
+        if any(map(is_half_of_pair, source.loras)):
+            raise UserError(
+                f"only the teacher of {model.name} shows whether it takes LoRAs in pairs: {error}"
+            ) from error
+        return []
 
 
 # Telling the user
@@ -134,44 +139,72 @@ def report_own_loras(source: ModelSource, loras: Loras) -> None:
     if not files or source.teacher_of:
         return
     expert_count = model.student.expert_count if model.student else 1
-    if _transformers_of(model) == [0, 1]:
+    takes_pairs = _transformers_of(model) == [0, 1]
+    _check_no_repeats(source, files, len(TRANSFORMERS) if takes_pairs else expert_count)
+    if takes_pairs:
         report_routing(source, loras, as_sampling_options)
     elif expert_count > 1 and len(files) % expert_count == 0:
         shares = [f"expert {k + 1} gets {_names(files[k::expert_count])}" for k in range(expert_count)]
         log_once_per_command(f"the experts of {source.name} take its LoRAs in turn: {', and '.join(shares)}")
 
 
-def warn_of_second_distillation(source: ModelSource) -> None:
-    """Warn of each few-step LoRA that is applied to a model that is distilled already.
+# Refusals. A user who means what they refuse says so by stating a strength.
 
-    Such a model is a student, or a pipeline with a few-step LoRA of its own, as lightx2v/Wan2.2-Lightning is.
+
+def is_meant(source: ModelSource) -> bool:
+    """Return whether the model's LoRAs need no checks: the user has stated their strength, or they are a teacher's."""
+    return "lora_strength" in source.options or bool(source.teacher_of)
+
+
+def check_loras(source: ModelSource) -> None:
+    """Raise UserError for a LoRA that the model has already, that distils it a second time, or that changes nothing.
+
+    If only the LoRA's name suggests a second distillation, this is a warning. Only the files on the disk are read.
     """
-    if source.teacher_of or not source.loras:
+    if not source.loras or is_meant(source):
         return
+    from pdmd.teachers.adapters.fine_tune import changes_nothing  # loads diffusers
+
     model = source.without_alias
-    base = "" if model.student else Path(model.name).name
-    few_step = [name for name in source.loras if is_named_as_few_step_lora(name, base) or is_file_of_expert(name)]
-    if not source.is_distilled:
-        # Such a model may well get a few-step LoRA. Warn only if it has its own, and the options add another.
-        in_options = [layer.values.get("lora", ()) for layer in source.option_layers if layer.origin == Origin.OPTIONS]
-        added = [name for name in few_step if any(name in loras for loras in in_options)]
-        has_own_few_step_lora = len(added) < len(few_step)
-        few_step = added if has_own_few_step_lora else []
-    for name in few_step:
+    recorded = RecordedLoras.of(model.student.teacher) if model.student else None
+    for name in source.loras:
+        file = local_lora_file(name)
+        if file and recorded and cached_sha256(file) in recorded.checksums:
+            raise OptionError(f"{model.name} was distilled with {name}, so it has that LoRA already; {LEAVE_OUT}")
+        if file and not is_file_of_expert(name) and changes_nothing(file, source.name):
+            raise OptionError(f"{name} changes nothing, since its update is zero in every layer; {LEAVE_OUT}")
+    for name in _second_distillations(source):
+        if is_file_of_expert(name):
+            raise OptionError(f"{name} is the LoRA of a student, but {source.name} is distilled already; {LEAVE_OUT}")
         warn_once_per_command(
-            f"{name} seems to be a few-step LoRA, but {source.name} is distilled already; leave out that LoRA, since "
-            "a second distillation can spoil the samples"
+            f"{name} seems to be a few-step LoRA, but {source.name} is distilled already; {LEAVE_OUT}"
         )
 
 
-def _warn_if_included(model: ModelSource, files: Sequence[str]) -> None:
-    """Warn of a file that the student has learnt already, because it was merged into its teacher."""
-    recorded = RecordedLoras.of(model.student.teacher) if model.student else None
-    if not (recorded and files):
+def _second_distillations(source: ModelSource) -> list[str]:
+    """Return the few-step LoRAs that are applied to a model that is distilled already.
+
+    Such a model is a student, or a pipeline with a few-step LoRA of its own, as lightx2v/Wan2.2-Lightning is.
+    """
+    model = source.without_alias
+    base = "" if model.student else Path(model.name).name
+    few_step = [name for name in source.loras if is_named_as_few_step_lora(name, base) or is_file_of_expert(name)]
+    if source.is_distilled:
+        return few_step
+    in_options = merge_layers([layer for layer in source.option_layers if layer.origin == Origin.OPTIONS])
+    added = [name for name in few_step if name in in_options.get("lora", ())]
+    has_own_few_step_lora = len(added) < len(few_step)
+    return added if has_own_few_step_lora else []
+
+
+def _check_no_repeats(source: ModelSource, files: Sequence[str], network_count: int) -> None:
+    """Raise UserError if one of the networks, which take the files in turn, would get the same LoRA twice."""
+    if is_meant(source) or len(files) % network_count or len(files) == network_count:
         return
-    for name in files:
+    seen = set()
+    for index, name in enumerate(files):
         file = local_lora_file(name)
-        if file and cached_sha256(file) in recorded.checksums:
-            warn_once_per_command(
-                f"{model.name} was distilled with {name}, so it now has it twice; leave out that LoRA"
-            )
+        network_and_lora = index % network_count, cached_sha256(file) if file else name
+        if network_and_lora in seen:
+            raise OptionError(f"{source.name} would get {name} twice; {LEAVE_OUT}")
+        seen.add(network_and_lora)

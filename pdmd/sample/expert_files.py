@@ -6,7 +6,7 @@ Each file is one "expert", a network that takes some of the student's steps. Its
 student's noise levels (the "grid"). These settings fill in whatever the user has not stated.
 
 LoRA files are merged into the base's weights, so two experts of one transformer would simply add up. To let them take
-turns instead, each gets its own copy of the transformer. A warning says so, or says why that is not possible.
+turns instead, each gets its own copy of the transformer. If that is not possible, the files are refused.
 """
 
 from __future__ import annotations
@@ -15,7 +15,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from pdmd.errors import warn
+from pdmd.errors import OptionError
+from pdmd.io.console.once import log_once_per_command
+from pdmd.sample.added_loras import is_meant
 from pdmd.teachers.adapters.student_header import Header, by_transformer, read_header
 from pdmd.teachers.sources.lora_files import AS_STUDENT, local_lora_file, lora_file
 from pdmd.teachers.sources.model_source import ModelSource
@@ -44,7 +46,7 @@ def expert_files(source: ModelSource, headers: Sequence[Header]) -> ExpertFiles:
     """Return how to sample a model's LoRA files, which have these `headers`.
 
     Usually the files are all the experts of one student, and the user has changed nothing. Each expert then makes its
-    own steps. In any other case, a warning says that the model is not sampled as the student was trained.
+    own steps. Raises UserError if the experts cannot take turns, unless the user has stated a strength.
     """
     trained = as_trained(headers[0].grid, "the LoRA's header")
     options = _trained_options(source, trained)
@@ -62,12 +64,16 @@ def expert_files(source: ModelSource, headers: Sequence[Header]) -> ExpertFiles:
     experts_take_turns = has_all_experts and (copies_denoiser or not share_transformer)
 
     if copies_denoiser:
-        warn(f"{source.name}: each expert gets its own copy of the transformer; to save that memory, {AS_STUDENT}")
-    if not experts_take_turns:
-        problem = "these LoRA files are not one student's experts with its Euler steps"
-        warn(f"{source.name}: {problem}, so a transformer gets the sum of its files at every step; {AS_STUDENT}")
-    elif not keeps_grid or values.get("steps") != steps or uses_guidance(values.get("guidance", 1.0)):
-        warn(f"{source.name}: its LoRA is a student of {steps} Euler steps without guidance, but is sampled otherwise")
+        log_once_per_command(
+            f"{source.name}: each expert gets its own copy of the transformer; to save that memory, {AS_STUDENT}"
+        )
+    if not (experts_take_turns or is_meant(source)):
+        raise OptionError(
+            f"{source.name}: these LoRA files are not all the experts of one student, with its Euler steps; "
+            f"{AS_STUDENT}, or state a --lora-strength to give a transformer the sum of its files at every step"
+        )
+    if not keeps_grid or values.get("steps") != steps or uses_guidance(values.get("guidance", 1.0)):
+        log_once_per_command(f"the LoRA of {source.name} was trained for {steps} Euler steps without guidance")
 
     if not keeps_grid:
         del options["grid"]
@@ -104,7 +110,7 @@ def _trained_options(source: ModelSource, trained: Layer) -> dict[str, Any]:
     defaults = {key: value for key, value in trained.values.items() if not source.user_states(key)}
     options = defaults | source.options
     if not source.options.get("scheduler"):
-        # The default is pdmd's Euler steps. They cannot follow stated timesteps, which need the pipeline's scheduler.
+        # The default is pdmd's Euler steps. They cannot follow stated timesteps, which need one of diffusers'.
         options["scheduler"] = None if options.get("timesteps") else EULER
     options["lora"], options["lora_strength"] = by_transformer(source, source.loras, options.get("lora_strength", 1.0))
     return options

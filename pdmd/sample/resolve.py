@@ -39,22 +39,29 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from pdmd.errors import OptionError, UserError, warn
-from pdmd.sample.added_loras import added_loras, report_own_loras, warn_of_second_distillation
+from pdmd.sample.added_loras import added_loras, check_loras, report_own_loras
 from pdmd.sample.expert_files import ExpertFiles, as_trained, expert_files, read_headers
 from pdmd.teachers.interface import PIPELINE
-from pdmd.teachers.sources.lora_files import Loras, short_name
+from pdmd.teachers.sources.download import check_own_files
+from pdmd.teachers.sources.lora_files import Loras, lora_file, short_name
+from pdmd.teachers.sources.model_files import SETTINGS_FILE
 from pdmd.teachers.sources.model_source import FUNCTION, SIZE_KEYS, ModelSource
-from pdmd.teachers.sources.public_students import FASTWAN, PublicStudent, needs_few_steps, recognise_public_student
+from pdmd.teachers.sources.public_students import (
+    FASTWAN,
+    PublicStudent,
+    is_named_as_few_step_lora,
+    recognise_public_student,
+)
 from pdmd.teachers.sources.sampling import (
     EULER,
     LEVELS,
     SAMPLING_KEYS,
-    SHIFT_OPTIONS,
     Layer,
     Origin,
     RequestedSettings,
     effective_shift,
     merge_layers,
+    negative_prompt_refusal,
     split_keys,
     uses_guidance,
 )
@@ -78,9 +85,14 @@ def resolve(source: ModelSource, downloads: bool = True) -> RequestedSettings:
         refuse_options(source.name, source.options)
         return RequestedSettings()
     _check_options(source)
-    warn_of_second_distillation(source)
+    if downloads:
+        for name in source.loras:
+            lora_file(name)
+    check_loras(source)
     if source.is_sampled_as_student:
         return _resolve_student(source)
+    if not (source.teacher_of or source.options.keys() >= {"steps", "guidance"}):
+        check_own_files(source.without_alias.name, source.files)
     if source.kind == PIPELINE:
         return _resolve_pipeline(source, downloads)
     # Any other teacher, such as a user's module, is sampled with pdmd's Euler steps.
@@ -91,6 +103,11 @@ def resolve(source: ModelSource, downloads: bool = True) -> RequestedSettings:
 def _resolve_student(source: ModelSource) -> RequestedSettings:
     """Return the settings of a pdmd student. It is sampled as it was trained, but for its size and added LoRAs."""
     assert source.student
+    fixed = [key for key in source.settings if key not in SIZE_KEYS] if source.student.lora else []
+    if fixed and not source.checkpoint:  # a dry run gives a checkpoint the files of its teacher
+        raise UserError(
+            f"{source.folder / SETTINGS_FILE} can change only a student's size; remove {' and '.join(fixed)}"
+        )
     size = Layer(Origin.OWN_FILE, source.settings).only(*SIZE_KEYS)
     layers = [size, as_trained(source.student.grid, Origin.TRAINING), *source.option_layers]
     values, loras = _with_sampler(merge_layers(layers)), _loras_in(source.options)
@@ -145,9 +162,10 @@ def _resolve_pipeline(source: ModelSource, downloads: bool) -> RequestedSettings
     )
     if "shift" in options:
         _check_shift(source, requested, public)
-    # pdmd knows nothing about these LoRAs, so they get the base's timesteps, which may not suit them.
-    if source.loras and not (public or experts or source.teacher_of or source.is_distilled):
-        _warn_of_base_schedule(source, requested)
+    if not source.teacher_of:  # a teacher has the settings of its student's training
+        _check_guidance(source, requested)
+        if not (public or experts or source.without_alias.student):
+            _check_unknown_student(source, requested)
     return requested
 
 
@@ -180,18 +198,11 @@ def _fill_from_loras(source: ModelSource, downloads: bool) -> _Filled:
 
 
 def _public_student(source: ModelSource, options: Values) -> PublicStudent | None:
-    """Return the public student that the model or one of its LoRAs is, or None if pdmd knows none of them.
-
-    Warns if an unknown model seems to be made for few steps, and nobody says how many.
-    """
+    """Return the public student that the model or one of its LoRAs is, or None if pdmd knows none of them."""
     model = source.without_alias
     if model.student:
         return None
-    public = recognise_public_student(model.name, model.files.class_name, options.get("lora", ()))
-    seems_distilled = source.is_distilled or any(map(needs_few_steps, source.loras))
-    if seems_distilled and not (public or "steps" in options or source.user_states("steps")):
-        warn(f"{source.name} seems to be made for few steps, but none are stated; give its --steps and --guidance")
-    return public
+    return recognise_public_student(model.name, model.files.class_name, options.get("lora", ()))
 
 
 def _with_official_defaults(source: ModelSource, options: Values, official: Values) -> tuple[Values, Values]:
@@ -294,7 +305,7 @@ def _without_steps(settings: Values) -> Values:
     return settings
 
 
-# Refusals and warnings
+# Refusals
 
 
 def refuse_options(function: str, options: Mapping[str, Any]) -> None:
@@ -314,6 +325,8 @@ def _check_options(source: ModelSource) -> None:
         _check_options_of_student(name, options)
     if source.kind != PIPELINE and pipeline_options:
         raise OptionError(f"{name} is not a pipeline, and takes no {pipeline_options}")
+    if 0 in (options.get("timesteps") or ()) and not source.pipeline.predicts_noise:
+        raise OptionError(f"{name} is a flow, whose last step ends at 0 by itself; leave out the final 0")
     if "lora_strength" in options and not source.loras:
         raise OptionError(f"{name} has a LoRA strength, but no LoRA; name one, or leave out the strength")
     if isinstance(options.get("scheduler"), dict) and not isinstance(options["scheduler"].get("_class_name"), str):
@@ -338,28 +351,66 @@ def _check_shift(source: ModelSource, requested: RequestedSettings, public: Publ
         raise OptionError(f"{source.name} has its own timesteps, which --shift does not change; use --timesteps")
 
 
-def _warn_of_base_schedule(source: ModelSource, requested: RequestedSettings) -> None:
-    """Warn if an unknown LoRA seems to be made for few steps, but would be sampled at the timesteps of its base.
+def _check_guidance(source: ModelSource, requested: RequestedSettings) -> None:
+    """Raise UserError for a negative prompt or a guidance that would have no effect."""
+    guidance = requested.get("guidance")
+    if source.options.get("negative_prompt") and guidance is not None and not uses_guidance(guidance):
+        raise negative_prompt_refusal(source.name)
+    has_own_loop = requested.get("sampler") != EULER
+    if has_own_loop and _ignores_guidance(source) and uses_guidance(source.options.get("guidance", 1)):
+        raise OptionError(f"{source.name} is distilled, so guidance has no effect in its pipeline; leave it out")
+    # Some pipelines, such as Qwen-Image's, do CFG with the argument `true_cfg_scale`. Their `guidance_scale` is only an
+    # input for a guidance-distilled network.
+    scale = (requested.get("call") or {}).get("guidance_scale")
+    if not isinstance(scale, int | float) or not uses_guidance(scale):
+        return
+    if source.pipeline.files.config("transformer/config.json").get("guidance_embeds") is False:
+        raise OptionError(
+            f"{source.name} is not guidance-distilled, so the guidance_scale in its call has no effect; remove it, and "
+            'set CFG with --guidance or the key "guidance"'
+        )
 
-    The LoRA seems so if its name says so, or if it is sampled in few steps without guidance. There is no warning for a
-    single step, nor if the user has chosen how the steps are spaced.
-    """
-    steps, guidance, scheduler = requested.get("steps"), requested.get("guidance"), requested.get("scheduler") or {}
+
+def _ignores_guidance(source: ModelSource) -> bool:
+    """Return whether the model's model_index.json turns CFG off in its pipeline, as that of FLUX.2-klein does."""
+    return bool(source.files.index.get("is_distilled"))
+
+
+def _check_unknown_student(source: ModelSource, requested: RequestedSettings) -> None:
+    """Raise UserError if a model or a LoRA that pdmd does not know is made for few steps, and would get the steps, the
+    guidance or the timesteps of an ordinary model."""
+    model = source.without_alias
+    loras = []
+    if not source.is_distilled:
+        loras = [name for name in source.loras if is_named_as_few_step_lora(name, model.short_name)]
+    missing = []
+    for key in ["steps"] if _ignores_guidance(source) else ["steps", "guidance"]:
+        in_own_file = not loras and source.without_options().user_states(key)  # which is not meant for such a LoRA
+        if not (key in source.options or source.user_states(key) or in_own_file):
+            missing.append(key)
+    if missing and (loras or source.is_distilled):
+        name = short_name(loras[0]) if loras else source.name
+        options = " and ".join(f"--{key}" for key in missing)
+        raise OptionError(f"{name} seems to be made for few steps; state its {options}, or write a {SETTINGS_FILE}")
+
+    if not source.loras or source.is_distilled or _states_spacing(source, requested):
+        return
+    spacing = "--scheduler or --timesteps" if source.pipeline.predicts_noise else "--shift or --timesteps"
+    if loras:
+        _, scheduler = source.pipeline.files.parts.get("scheduler", ("", "NAME"))
+        raise OptionError(
+            f"{short_name(loras[0])} seems to be a few-step LoRA; give its {spacing}, or keep the teacher's timesteps "
+            f"with --scheduler {scheduler}"
+        )
+    steps, guidance = requested.get("steps"), requested.get("guidance")
     is_unguided = guidance is not None and not uses_guidance(guidance)
-    takes_few_steps = is_unguided and steps is not None and steps <= FEW_STEPS
-    few_step_names = [name for name in source.loras if needs_few_steps(name)]
-    if not (few_step_names or takes_few_steps):
-        return
-    if steps == 1 or requested.get("timesteps") or requested.get("sigmas"):
-        return
+    if is_unguided and steps is not None and steps <= FEW_STEPS:
+        lora = short_name(source.loras[0])
+        warn(f"{lora} seems to be a few-step LoRA, but gets the teacher's timesteps; give the LoRA's {spacing}")
 
-    if source.pipeline.predicts_noise:
-        states_spacing = bool(scheduler)
-        advice = "--scheduler or --timesteps"
-    else:
-        shift_in_scheduler = scheduler.keys() & SHIFT_OPTIONS
-        states_spacing = "shift" in source.options or source.user_states("shift") or bool(shift_in_scheduler)
-        advice = "--shift or --timesteps"
-    if not states_spacing:
-        lora = short_name((few_step_names or source.loras)[0])
-        warn(f"{lora} seems to be a few-step LoRA, but gets the teacher's timesteps; give the LoRA's {advice}")
+
+def _states_spacing(source: ModelSource, requested: RequestedSettings) -> bool:
+    """Return whether the user has chosen how the steps are spaced. A single step needs no spacing."""
+    if requested.get("steps") == 1 or any(requested.pick(*LEVELS).values()):
+        return True
+    return bool(source.options.keys() & {"scheduler", "shift"}) or source.user_states("shift")

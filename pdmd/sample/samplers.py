@@ -25,12 +25,14 @@ import numpy as np
 import torch
 from torch import Tensor, nn
 
-from pdmd.errors import during, warn
+from pdmd.errors import during
 from pdmd.flow import euler
 from pdmd.io.arguments import as_request
 from pdmd.io.checksums import json_sha256
+from pdmd.io.console.once import log_once_per_command
 from pdmd.io.console.progress import Update
 from pdmd.io.modes import ordinary_modes, sampling_modes
+from pdmd.plan import expert_at
 from pdmd.regression import SHRINK, along_path, predict_and_correct
 from pdmd.sample.model import OFFLOADED, check_finite, warn_of_shape
 from pdmd.sample.schedule import TRAINING_TIMESTEPS, Schedule, follows_shift
@@ -148,7 +150,10 @@ class Sampler(ABC):
     def schedule(self) -> Schedule:
         """Return the timesteps and the kind of guidance that the networks get."""
         timesteps = self.teacher.timesteps_at(torch.tensor(self.noise_levels, dtype=torch.float32, device="cpu"))
-        return Schedule.of(timesteps.tolist(), self.network_calls, self.teacher.experts)
+        return Schedule.of(timesteps.tolist(), self.network_calls, self.teacher.experts, self._expert_of_each_step())
+
+    def _expert_of_each_step(self) -> Sequence[int]:
+        return [expert_at(level, self.teacher.bounds) for level in self.noise_levels]
 
     def short_flow(self, x: Tensor, cond: Cond) -> Tensor:
         """Denoise as `flow` does, but with no more steps than a warm-up needs."""
@@ -218,7 +223,7 @@ class Sampler(ABC):
                 raise
         # Retry outside the except block. Inside it, the error's traceback would keep the first try's tensors alive.
         self.teacher.experts_fit_on_device = False
-        warn(OFFLOADED.format(name=self.name, device=self.device))
+        log_once_per_command(OFFLOADED.format(name=self.name, device=self.device))
         return flow(x, cond)
 
     @sampling_modes()
@@ -334,6 +339,9 @@ class Student(Sampler):
     @property
     def network_calls(self) -> int:
         return len(self.expert_of_step)
+
+    def _expert_of_each_step(self) -> Sequence[int]:
+        return self.expert_of_step
 
     @property
     def noise_levels(self) -> Sequence[float]:

@@ -8,7 +8,7 @@ above 1 moves evenly spaced levels towards high noise.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from enum import StrEnum
 from typing import Any
 
@@ -40,16 +40,22 @@ GUIDANCE_IN_WORDS = {
 
 @dataclass(frozen=True)
 class Schedule:
-    """The timesteps of one sample, in the units of the model's scheduler, and its guidance."""
+    """The timesteps of one sample, in the units of the model's scheduler, and its guidance.
+
+    `next_expert_at` has the steps, counted from 1, at which another network takes over.
+    """
 
     timesteps: Sequence[float]
     guidance: GuidanceKind
+    next_expert_at: Sequence[int] = ()
 
     @staticmethod
-    def of(timesteps: Sequence[float], network_calls: int, denoisers: Sequence[nn.Module]) -> Schedule:
+    def of(
+        timesteps: Sequence[float], network_calls: int, denoisers: Sequence[nn.Module], experts: Sequence[int]
+    ) -> Schedule:
         """Return the schedule of a sample that took `network_calls` passes of these `denoisers`.
 
-        The kind of guidance is inferred: more passes than timesteps mean CFG.
+        `experts` has each step's expert. The kind of guidance is inferred: more passes than timesteps mean CFG.
         """
         if network_calls > len(timesteps):
             guidance = GuidanceKind.CFG
@@ -57,11 +63,20 @@ class Schedule:
             guidance = GuidanceKind.EMBEDDED
         else:
             guidance = GuidanceKind.NONE
-        return Schedule([round(t, 3) for t in timesteps], guidance)
+        changes = [step + 1 for step in range(1, len(experts)) if experts[step] != experts[step - 1]]
+        return Schedule([round(t, 3) for t in timesteps], guidance, changes)
 
     def __str__(self) -> str:
         noun = "timestep" if len(self.timesteps) == 1 else "timesteps"
-        return f"{noun} {listed(self.timesteps)}, {GUIDANCE_IN_WORDS[self.guidance]}"
+        text = f"{noun} {listed(self.timesteps)}, {GUIDANCE_IN_WORDS[self.guidance]}"
+        if self.next_expert_at:
+            text += f"; the expert changes at step {' and '.join(map(str, self.next_expert_at))}"
+        return text
+
+    @property
+    def stored(self) -> dict[str, Any]:
+        """The schedule as a result records it. A model with one network has no `next_expert_at`."""
+        return {key: value for key, value in asdict(self).items() if value}
 
 
 def _embeds_guidance(net: nn.Module) -> bool:

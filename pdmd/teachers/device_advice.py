@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 
-from pdmd.errors import warn
+from pdmd.io.console.once import log_once_per_command
 
 #: The first compute capability of NVIDIA's GPUs that has bfloat16 in hardware: that of Ampere.
 BFLOAT16_CAPABILITY = 8
@@ -13,7 +13,7 @@ BFLOAT16_CAPABILITY = 8
 def advise_on_device(
     device: str, dtype: str, use_gpu: str = "--device cuda", use_float32: str = "--dtype float32", quiet: bool = False
 ) -> None:
-    """Print a hint if a GPU stands idle, and a warning if the device emulates the dtype. `quiet` hides the hint.
+    """Print a hint if a GPU stands idle, or if the device emulates the dtype. `quiet` hides the first.
 
     `use_gpu` and `use_float32` are what the user has to add to this command or call.
     """
@@ -22,7 +22,7 @@ def advise_on_device(
     if device == "cpu" and not quiet and has_gpu():
         print(f"a GPU stands idle: add {use_gpu} to use it", file=sys.stderr)
     if dtype == "bfloat16" and emulates_bfloat16(device):
-        warn(
+        log_once_per_command(
             f"the {torch.cuda.get_device_name(device)} only emulates bfloat16, which may be slow or fail; add "
             f"{use_float32}, with which the weights take twice the memory"
         )

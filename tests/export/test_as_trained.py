@@ -95,8 +95,8 @@ def test_the_card_makes_pdmds_own_image_with_a_video_model(tmp_path):
 @pytest.mark.parametrize(
     ("name", "experts", "form", "way"),
     [
-        ("qwen-image", 2, "diffusers", "--format lora"),
-        ("wan2.1", 4, "diffusers", "--format lora"),
+        ("qwen-image", 2, "diffusers", "model card"),
+        ("wan2.1", 4, "diffusers", "model card"),
         ("wan2.2", 1, "lora", "--format diffusers"),
         ("wan2.2", 4, "diffusers", "model card"),
         ("wan2.2", 4, "lora", "model card"),
@@ -107,8 +107,8 @@ def test_experts_that_diffusers_would_lose_are_named_with_a_way_that_works(
     tiny, tmp_path, capsys, name, experts, form, way
 ):
     export(str(student_of(tiny(name), tmp_path / "student", experts)), tmp_path / "out", form)
-    warnings = [line for line in lines(capsys, "warning") if "diffusers" in line]
-    assert [way in line for line in warnings] == ([True] if way else [])
+    notes = [line for line in lines(capsys, "note") if "diffusers" in line]
+    assert [way in line for line in notes] == ([True] if way else [])
 
 
 @pytest.mark.parametrize("experts", [1, 2])
@@ -117,14 +117,15 @@ def test_a_second_unet_is_named(tmp_path, capsys, experts):
     nets = [teacher.network() for _ in range(experts)]
     teacher.write_student(nets, teacher.student_grid(time_grid(2, 1.0)), [0, experts - 1], tmp_path / "student")
     export(str(tmp_path / "student"), tmp_path / "out")
-    assert ["2 experts" in line for line in lines(capsys, "warning")] == [True] * (experts - 1)
+    assert ["2 experts" in line for line in lines(capsys, "note")] == [True] * (experts - 1)
 
 
 @pytest.mark.parametrize("dtype", ["float32", "bfloat16"])
-def test_an_export_in_float32_names_the_way_to_bfloat16(wan_folder, tmp_path, capsys, dtype):
+def test_an_export_in_float32_is_loaded_in_float32(wan_folder, tmp_path, dtype):
     out = export(str(student_of(wan_folder, tmp_path / "student")), tmp_path / "out", compute=Compute(dtype))
-    for text in capsys.readouterr().err, (out / "README.md").read_text():
-        assert ("--dtype bfloat16" in text) == (dtype == "float32")
+    card = (out / "README.md").read_text()
+    assert ("torch.bfloat16" in card) == (dtype == "bfloat16")
+    assert ("--dtype bfloat16" in card) == (dtype == "float32")
 
 
 @pytest.mark.parametrize("form", ["lora", "diffusers"])
@@ -145,7 +146,7 @@ def test_what_comfyui_leaves_out_of_the_teachers_lora_is_named(wan_folder, tmp_p
     table = load_teacher(str(base)).experts[0].scale_shift_table
     save_file({"scale_shift_table.diff": torch.ones_like(table)}, file)
     export(str(student_of(base, tmp_path / "student", lora=[str(file)])), tmp_path / "out", "lora")
-    assert any("ComfyUI" in line and "tables" in line for line in lines(capsys, "warning"))
+    assert any("ComfyUI" in line and "tables" in line for line in lines(capsys, "note"))
 
 
 def test_qwen_image_is_not_loaded_in_fp8_without_scales(tiny, tmp_path):
@@ -158,13 +159,12 @@ def test_the_card_converts_a_fine_tune_of_wan_for_comfyui(tiny, tmp_path, monkey
     monkeypatch.chdir(tmp_path)
     base = tiny("wan2.2")
     out = export(str(student_of(base, tmp_path / "student", experts=2)), tmp_path / "out", "lora")
-    (warning,) = lines(capsys, "warning")
+    assert not lines(capsys, "warning")
     program = re.search(r"^    from pathlib.*\n(    .*\n)+", (out / "README.md").read_text(), re.MULTILINE)
     exec(textwrap.dedent(program[0]), {"BASE": base})
     nodes = json.loads((out / "comfyui.json").read_text()).values()
     files = [node["inputs"]["unet_name"] for node in nodes if node["class_type"] == "UNETLoader"]
     for file, expert in zip(files, load_teacher(str(base)).experts, strict=True):
-        assert file in warning
         original = load_file(file)
         assert {"head.modulation", "blocks.0.modulation", "blocks.0.norm3.weight"} <= original.keys()
         assert not any(re.search(r"attn[12]|to_|net\.|condition_embedder|proj_out", name) for name in original)

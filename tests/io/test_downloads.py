@@ -105,7 +105,7 @@ def test_a_transient_error_is_retried(server, fault, tmp_path, monkeypatch, caps
     server.faults = [fault, fault]
     download_file(server.url, tmp_path / "net.pth", HASH)
     assert [file.read_bytes() for file in tmp_path.iterdir()] == [CONTENT]
-    assert f"warning: cannot get {server.url}" in capsys.readouterr().err
+    assert f"cannot get {server.url}" in capsys.readouterr().err
 
 
 def test_the_retries_end_and_leave_no_file(server, pauses, tmp_path) -> None:

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import csv
 import hashlib
+import io
 import json
 import os
 import re
+from decimal import Decimal
 from pathlib import Path
 
 import pandas as pd
@@ -106,10 +108,16 @@ def test_quotation_marks_between_tabs_are_text_unless_they_quote_a_cell(tmp_path
     assert texts(read_rows(tmp_path / "a.tsv")) == [prompt, "a cat, asleep"]
 
 
-def test_rows_that_stray_quotation_marks_join_are_named(tmp_path: Path, capsys) -> None:
+def test_rows_that_stray_quotation_marks_join_are_refused(tmp_path: Path) -> None:
     (tmp_path / "a.tsv").write_text('Prompt\tTopic\n"Hello on a wall\tx\na ruler of 12"\ty\n')
-    read_rows(tmp_path / "a.tsv")
-    assert "line 3: quotation marks join several rows" in capsys.readouterr().err
+    with pytest.raises(UserError, match="line 3: quotation marks join several rows"):
+        read_rows(tmp_path / "a.tsv")
+
+
+@pytest.mark.parametrize("name", ["a.toml", "a.yaml", "A.YML", "a.xml"])
+def test_the_lines_of_another_structured_format_are_no_prompts(name: str) -> None:
+    with pytest.raises(UserError, match=r"does not read .*one of \.txt, \.jsonl"):
+        parse_rows(b"width = 832\n", name)
 
 
 def test_an_inch_mark_in_a_short_row_is_text(tmp_path: Path) -> None:
@@ -215,6 +223,7 @@ def test_parquet_is_read(tmp_path: Path) -> None:
     [
         ("a.txt", "\ufeffA cat\nA dog", ["\ufeffA cat", "A dog"]),  # by the first release
         ("a.csv", "cat\ndog", ["cat", "dog"]),
+        ("a.toml", "# sizes\nwidth = 832", ["width = 832"]),  # by 0.17.0
         ("a.txt", "# people\nA cat --w 832", ["# people", "A cat --w 832"]),
         ("a.txt", "# people\nA cat --w 832", ["A cat"]),
         ("a.txt", "# people\nUn perro —de 3 años— corre", ["Un perro"]),  # by 0.2.0
@@ -443,3 +452,28 @@ def test_only_a_whole_number_is_an_id(id: str, expected: str | None) -> None:
     else:
         with pytest.raises(UserError, match="line 1: 'id'"):
             parse_prompts(content, "a.jsonl", "open", 0)
+
+
+def parquet_of(**columns) -> bytes:
+    import pyarrow
+    import pyarrow.parquet
+
+    content = io.BytesIO()
+    pyarrow.parquet.write_table(pyarrow.table(columns), content)
+    return content.getvalue()
+
+
+def test_parquet_is_read_in_its_other_types() -> None:
+    pyarrow = pytest.importorskip("pyarrow")
+    files = pyarrow.array(["cat.png", "dog.png"]).dictionary_encode()
+    for texts in [["a cat"], ["a dog"]], [b"a cat", b"a dog"]:
+        content = parquet_of(cap=texts, id=[Decimal(7), Decimal(8)], image=files)
+        prompts = parse_prompts(content, "a.parquet", "open", 0).prompts
+        assert [(p.id, p.text, p.image) for p in prompts] == [("7", "a cat", "cat.png"), ("8", "a dog", "dog.png")]
+
+
+@pytest.mark.parametrize(("texts", "refusal"), [([["a", "b"]], "has 2 values"), ([1], "type int"), ([], "is empty")])
+def test_parquet_without_one_text_in_each_row_is_refused(texts, refusal) -> None:
+    pytest.importorskip("pyarrow")
+    with pytest.raises(UserError, match=refusal):
+        parse_rows(parquet_of(caption=texts), "a.parquet")

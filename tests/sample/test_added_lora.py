@@ -21,7 +21,7 @@ from pdmd.teachers.sources.model_source import find_model
 from pdmd.train.students.origin import origin_of
 from tests.support import tiny_pipelines
 from tests.support.foreign_models import write_lora, write_settings
-from tests.support.random_students import write_student
+from tests.support.random_students import student_of, write_student
 from tests.support.short_settings import ONE_UPDATE
 from tests.support.tiny_pipelines import stock_latents, stock_noise
 
@@ -96,7 +96,7 @@ def test_an_export_knows_if_two_files_are_a_pair(tmp_path, capfd, name, count) -
 
 @pytest.mark.integration
 @pytest.mark.parametrize("guidance", [3.0, [4.0, 2.0]])
-def test_a_student_of_an_earlier_release_asks_its_teacher_about_pairs(tmp_path, capfd, guidance) -> None:
+def test_a_student_of_an_earlier_release_asks_its_teacher_about_pairs(tmp_path, guidance) -> None:
     """Once the teacher is gone, only two scales of guidance show that it had two transformers."""
     base = tiny_pipelines.wan_two(tmp_path / "base", guidance=guidance)
     files = [write_style(base, tmp_path / f"style-{seed}.safetensors", seed) for seed in range(2)]
@@ -108,13 +108,19 @@ def test_a_student_of_an_earlier_release_asks_its_teacher_about_pairs(tmp_path, 
     shutil.rmtree(base)
     is_pair = "transformers" in load_model(student, lora=files).identity["added_lora"]
     assert is_pair == isinstance(guidance, list)
-    assert ("every expert gets all LoRA files" in capfd.readouterr().err) != is_pair
+    if not is_pair:
+        halves = [
+            shutil.copy(file, tmp_path / f"{name}.safetensors")
+            for file, name in zip(files, ("high", "low"), strict=True)
+        ]
+        with pytest.raises(UserError, match=r"takes LoRAs in pairs.*--teacher"):
+            load_model(student, lora=halves)
 
 
-def test_pairs_must_be_complete(tiny, tmp_path, capfd) -> None:
+def test_pairs_must_be_complete(tiny, tmp_path) -> None:
     student = write_student(tiny("wan2.2"), 2, tmp_path / "student")
-    load_model(student, lora=write_style(tiny("wan2.2"), tmp_path / "dance_HIGH.safetensors"))
-    assert "dance_HIGH.safetensors goes to every expert" in capfd.readouterr().err
+    with pytest.raises(UserError, match="half of a pair"):
+        load_model(student, lora=write_style(tiny("wan2.2"), tmp_path / "dance_HIGH.safetensors"))
     with pytest.raises(UserError, match="two transformers and got 3 LoRA files"):
         load_model(student, lora=[write_style(tiny("wan2.2"), tmp_path / "style.safetensors")] * 3)
 
@@ -130,12 +136,12 @@ def lines_about(tmp_path, monkeypatch, capfd):
     """A function that returns what pdmd says of a model with LoRAs of these names, before it merges them."""
     monkeypatch.chdir(tmp_path)
 
-    def lines(model: object, loras: str) -> list[str]:
+    def lines(model: object, loras: str, **options: object) -> list[str]:
         files = [f"{name}.safetensors" for name in loras.split()]
         for file in files:
-            save_file({f"transformer.{LAYER}.lora_A.weight": torch.ones(RANK, 24)}, file)
+            save_file({f"transformer.{LAYER}.lora_A.weight": torch.ones(RANK, 24)}, file, {"name": file})
         capfd.readouterr()
-        resolve(find_model(str(model)).with_options(lora=files))
+        resolve(find_model(str(model)).with_options(lora=files, **options))
         return capfd.readouterr().err.replace(".safetensors", "").splitlines()
 
     return lines
@@ -155,7 +161,7 @@ def test_one_line_says_which_file_goes_to_which_expert(students, lines_about, lo
     assert f"high-noise expert gets {high}, and its low-noise expert {low}" in line
     assert re.findall(r"--lora (\S+)", line) == suggested.split()
     assert line.startswith("warning") == bool(suggested)
-    (line,) = lines_about(students["wan2.1"], loras)
+    (line,) = lines_about(students["wan2.1"], loras, lora_strength=1)
     assert line.startswith("every expert")
 
 
@@ -177,7 +183,44 @@ def test_a_student_as_a_base_says_that_its_experts_take_turns(students, tmp_path
 )
 def test_a_few_step_lora_on_a_student_is_warned_of(students, tiny, lines_about, lora, is_few_step) -> None:
     assert any("distilled already" in x for x in lines_about(students["wan2.1"], lora)) == is_few_step
-    assert not any("distilled already" in x for x in lines_about(tiny("wan2.1"), lora))
+    assert lines_about(students["wan2.1"], lora, lora_strength=1) == []
+    assert lines_about(tiny("wan2.1"), lora, steps=4, guidance=1, shift=5) == []
+
+
+@pytest.mark.parametrize(
+    ("options", "refusal"),
+    [
+        ({}, "state its --steps and --guidance"),
+        ({"steps": 4}, "state its --guidance"),
+        ({"steps": 4, "guidance": 1}, "--shift or --timesteps, or keep .* --scheduler UniPCMultistepScheduler"),
+    ],
+)
+@pytest.mark.parametrize("lora", ["Wan21_CausVid_rank32", "lightx2v_distill"])
+def test_an_unknown_few_step_lora_needs_its_settings(tiny, lines_about, lora, options, refusal) -> None:
+    with pytest.raises(UserError, match=refusal):
+        lines_about(tiny("wan2.1"), lora, **options)
+    assert lines_about(tiny("wan2.1"), lora, steps=4, guidance=1, scheduler="UniPCMultistepScheduler") == []
+
+
+def test_a_lora_that_would_count_twice_or_not_at_all_needs_a_strength(students, tiny, tmp_path) -> None:
+    base = tiny("wan2.1")
+    style, zero = (
+        write_style(base, tmp_path / "ink.safetensors"),
+        write_style(base, tmp_path / "z.safetensors", times=0),
+    )
+    copy = str(shutil.copy(style, tmp_path / "copy.safetensors"))
+    with_style = student_of(load_teacher(str(base), lora=[style]), tmp_path / "student")
+    for model, files, refusal in (
+        (with_style, [copy], "has that LoRA already"),
+        (base, [style, copy], "twice"),
+        (write_settings(tmp_path / "styled", base=str(base), lora=style), [style], "twice"),
+        (students["wan2.1"], [str(with_style / "expert_1.safetensors")], "distilled already"),
+        (base, [zero], "changes nothing"),
+    ):
+        source = find_model(str(model)).with_options(lora=files)
+        with pytest.raises(UserError, match=f"{refusal}.*state a --lora-strength"):
+            resolve(source, downloads=False)
+        assert resolve(source.with_options(lora_strength=1)).loras[-1] == files[-1]
 
 
 def test_other_distilled_models_warn_too_but_not_of_their_own_name(tiny, tmp_path, lines_about) -> None:
@@ -185,11 +228,13 @@ def test_other_distilled_models_warn_too_but_not_of_their_own_name(tiny, tmp_pat
     own_lora = write_style(tiny("wan2.1"), tmp_path / "causvid.safetensors")
     with_lora = write_settings(tmp_path / "fast", base=str(tiny("wan2.1")), lora=own_lora)
     for model, lora, count in (turbo, "lightx2v", 1), (turbo, "ink_wan_turbo", 0), (with_lora, "lightx2v", 1):
-        assert sum("distilled already" in line for line in lines_about(model, lora)) == count
+        assert (
+            sum("distilled already" in line for line in lines_about(model, lora, steps=4, guidance=1, shift=5)) == count
+        )
 
 
 @pytest.mark.integration
-def test_experts_as_files_keep_taking_turns_beside_a_lora(tiny, tmp_path, capfd) -> None:
+def test_experts_as_files_keep_taking_turns_beside_a_lora(tiny, tmp_path) -> None:
     """They were summed."""
     base = tiny("wan2.1")
     student, style = write_student(base, 2, tmp_path / "student"), write_style(base, tmp_path / "style.safetensors")
@@ -198,7 +243,6 @@ def test_experts_as_files_keep_taking_turns_beside_a_lora(tiny, tmp_path, capfd)
     in_settings = write_settings(tmp_path / "styled", base=str(student), lora=style, lora_strength=0.5)
     for model in load_model(base, lora=files, lora_strength=[1, 0.5, 1]), load_model(in_settings):
         torch.testing.assert_close(latents(model), expected, rtol=0, atol=1e-4)
-    assert "sum of its files" not in capfd.readouterr().err
 
 
 @pytest.mark.integration
@@ -250,5 +294,4 @@ def test_a_run_its_checkpoint_and_its_teacher_get_the_lora(tmp_path, cli, refuse
     out, err = capfd.readouterr()
     assert f"--lora applies only to {base}" in out + err
     assert "run-ink" not in out
-    load_model(tmp_path / "run", lora=tune)
-    assert "has it twice" in capfd.readouterr().err
+    assert "has that LoRA already" in refused("bench", "--model=run", f"--lora={tune}", "--dry-run")

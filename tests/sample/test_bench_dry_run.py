@@ -98,7 +98,7 @@ def sampled(cli) -> Callable[[str], dict[str, int]]:
         "--model=wan --timesteps=900,500 --scheduler=FlowMatchEulerDiscreteScheduler",
         f"--model=sd --lora={DMD2} --steps=2 --steps=4",
         "--model=sd --model=wan-call --scheduler=euler",
-        "--model=klein --model=qwen --guidance=4 --steps=2",
+        "--model=sd --model=qwen --guidance=4 --steps=2",
     ],
 )
 def test_the_rows_their_nfe_and_their_existing_samples_are_those_of_the_run(words, in_models, sampled, dry_run) -> None:

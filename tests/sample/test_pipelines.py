@@ -114,9 +114,8 @@ def test_two_experts_take_their_files_in_turn(tmp_path, capfd):
     pipeline.transformer_2.set_adapters(["a1", "a3"])
     model = load_model(str(folder), 3, 3.0, lora=list(map(str, files)))
     assert gap(model, wan_call(pipeline, num_inference_steps=3)) <= 1
-    assert "goes into" not in capfd.readouterr().err
-    load_model(str(folder), lora=list(map(str, sorted(files, key=lambda file: "low" in file.name.lower()))))
-    assert "style-HighNoise.safetensors goes into the transformer for low noise" in capfd.readouterr().err
+    with pytest.raises(UserError, match=r"style-HighNoise.* would go into the transformer for low noise"):
+        load_model(str(folder), lora=list(map(str, sorted(files, key=lambda file: "low" in file.name.lower()))))
 
 
 def test_guidance_that_is_not_the_cards_guidance_scale_is_explained(tmp_path, capfd):
@@ -149,16 +148,13 @@ def test_only_one_model_is_in_memory(sd, bench, tmp_path, monkeypatch):
     assert len(networks) == 3  # each is checked first, and the first is still there in its turn
 
 
-def test_a_call_that_changes_the_stated_shift_is_named(wan, tmp_path, capsys):
-    """Wan's own loop spaces the steps otherwise than its family. Both samplers are released, so both stay."""
+def test_a_call_that_changes_the_stated_shift_is_refused(wan, tmp_path):
+    """Wan's own loop spaces the steps otherwise than its family."""
     settings = {"base": str(wan), "steps": 4, "shift": 5}
     assert load_model(str(write_settings(tmp_path / "plain", **settings))).identity["shift"] == 5
-    assert "own loop" not in capsys.readouterr().err
     with_call = write_settings(tmp_path / "with-call", **settings, call={"max_sequence_length": 16})
-    assert load_model(str(with_call)).identity["shift"] == pytest.approx(3.36, abs=0.01)
-    assert "a shift of 5, which means the timesteps 1000 937.5 833.3 625, but" in " ".join(
-        capsys.readouterr().err.split()
-    )
+    with pytest.raises(UserError, match=r"a shift of 5, which means the timesteps 1000 937\.5 833\.3 625, but"):
+        load_model(str(with_call))
 
 
 def test_another_scheduler_keeps_a_flows_time_shift(wan, tmp_path):
@@ -293,8 +289,9 @@ def test_training_names_the_keys_that_only_sampling_follows(sd, tmp_path, capfd)
 
 def test_a_name_that_promises_few_steps_asks_for_them(sd, tmp_path, capfd):
     folder = write_settings(shutil.copytree(sd, tmp_path / "my-turbo"), **IMAGE, negative_prompt=None)
-    load_model(str(folder))
-    assert "seems to be made for few steps" in capfd.readouterr().err
-    load_model(str(folder), steps=2, guidance=0, negative_prompt="blurry")
-    (warning,) = [line for line in capfd.readouterr().err.splitlines() if line.startswith("warning")]
-    assert "its negative prompt has no effect" in warning
+    with pytest.raises(UserError, match="seems to be made for few steps; state its --steps and --guidance"):
+        load_model(str(folder))
+    with pytest.raises(UserError, match="leave out the negative prompt, or set a guidance above 1"):
+        load_model(str(folder), steps=2, guidance=0, negative_prompt="blurry")
+    load_model(str(folder), steps=2, guidance=0)
+    assert "warning" not in capfd.readouterr().err

@@ -132,13 +132,13 @@ def test_a_students_file_is_sampled_at_the_noise_levels_in_its_header(wan, run, 
     assert gap(load_model(str(wan), lora=file), load_model(str(run))) <= 1
     assert "warning" not in capfd.readouterr().err
     load_model(str(wan), lora=file, steps=8)
-    assert "student of 4 Euler steps without guidance, but is sampled otherwise" in capfd.readouterr().err
+    assert "was trained for 4 Euler steps without guidance" in capfd.readouterr().err
 
 
-def test_one_file_of_a_student_with_two_experts_is_named(wan, tmp_path, capfd) -> None:
+def test_one_file_of_a_student_with_two_experts_is_refused(wan, tmp_path) -> None:
     student = write_student(wan, 2, tmp_path / "student")
-    load_model(str(wan), lora=[str(student / "expert_1.safetensors")])
-    assert "give the student's folder in place of the model" in capfd.readouterr().err
+    with pytest.raises(UserError, match="give the student's folder in place of the model"):
+        load_model(str(wan), lora=[str(student / "expert_1.safetensors")])
 
 
 @pytest.mark.parametrize("order", [(1, 2), (3, 1, 4, 2)])
@@ -170,7 +170,7 @@ def test_a_dry_run_knows_the_samples_of_experts_with_a_stated_shift(wan, tmp_pat
 def test_samples_of_added_up_experts_are_not_reused(wan, tmp_path, cli, monkeypatch) -> None:
     """Version 0.12.0 made them from the same files and options."""
     student = write_student(wan, 2, tmp_path / "student")
-    files = [f"--lora={student}/expert_{k}.safetensors" for k in (1, 2)]
+    files = [*(f"--lora={student}/expert_{k}.safetensors" for k in (1, 2)), "--lora-strength=1"]
 
     def clip_in(out: str) -> np.ndarray:
         assert cli("bench", "--model", wan, *files, "--limit=1", f"--out={out}") == 0
@@ -207,23 +207,23 @@ def test_a_student_s_lora_files_keep_their_steps_in_onnx(wan, tmp_path, monkeypa
         torch.testing.assert_close(*(torch.load(folder / f"{name}.onnx") for folder in folders))
 
 
-def test_experts_under_another_scheduler_are_said_to_add_up(wan, tmp_path, cli, refused, capfd) -> None:
+def test_experts_under_another_scheduler_add_up_only_on_request(wan, tmp_path, cli, refused) -> None:
     student = write_student(wan, 2, tmp_path / "student")
     rest = ("--prompt", PROMPT, "--frames=1", "--scheduler=UniPCMultistepScheduler")
-    assert cli("sample", wan, *(f"--lora={student}/expert_{k}.safetensors" for k in (1, 2)), *rest) == 0
-    assert "the sum of its files at every step; give the student's folder in place of" in capfd.readouterr().err
+    both = "sample", wan, *(f"--lora={student}/expert_{k}.safetensors" for k in (1, 2)), *rest
+    assert "state a --lora-strength to give a transformer the sum of its files" in refused(*both)
+    assert cli(*both, "--lora-strength=1") == 0
     assert "name each file, or give" in refused("sample", wan, "--lora", student, *rest)
 
 
-@pytest.mark.parametrize(("stated", "used"), [([1.5, 0.5], [1.5, 0.5]), ([2, 1.5, 0.5], 0.5)])
-def test_no_strength_is_dropped_in_silence(wan, tmp_path, cli, capfd, stated, used) -> None:
+def test_no_strength_is_dropped(wan, tmp_path, cli, refused) -> None:
     """People write a strength after each file."""
     net = load_teacher(str(wan)).experts[0]
     files = [str(write_lora(tmp_path / f"{name}.safetensors", net, "transformer")) for name in "ab"]
-    options = [f"--lora={file}" for file in files] + [f"--lora-strength={strength}" for strength in stated]
+    options = [f"--lora={file}" for file in files] + ["--lora-strength=1.5", "--lora-strength=0.5"]
     assert cli("sample", wan, *options, "--prompt", PROMPT, "--frames=1", "--out=image.png") == 0
-    assert ("every LoRA gets the last --lora-strength, 0.5" in capfd.readouterr().err) == (used != stated)
-    (expected,) = load_model(str(wan), lora=files, lora_strength=used).generate([PROMPT], [0], 1)
+    assert "one for each" in refused("sample", wan, *options, "--lora-strength=2", "--prompt", PROMPT)
+    (expected,) = load_model(str(wan), lora=files, lora_strength=[1.5, 0.5]).generate([PROMPT], [0], 1)
     assert np.array_equal(read_video(tmp_path / "image.png").frames, expected)
 
 

@@ -21,8 +21,10 @@ from pdmd.benchmark.commands.benching.undistilled import untrained_rows
 from pdmd.benchmark.generate import generate
 from pdmd.benchmark.generating.generation import Generation
 from pdmd.benchmark.suites import MOTION, load_prompts
+from pdmd.errors import UserError
 from pdmd.media import write_png
-from pdmd.sample import load_model
+from pdmd.sample import load_model, load_source
+from pdmd.teachers.sources.model_source import find_model
 from tests.support import stock_pipelines
 from tests.support.foreign_models import DMD2, write_settings
 
@@ -68,7 +70,7 @@ def last_sample(calls: list[Call]) -> tuple[list[float], bool]:
 
 def printed_schedule(text: str) -> tuple[list[float], bool]:
     ((numbers, guidance),) = re.findall(r"^sampled \S+ at timesteps? ([\d. ]+), (.*)$", text, re.MULTILINE)
-    return [float(number) for number in numbers.split()], guidance == "with CFG"
+    return [float(number) for number in numbers.split()], guidance.startswith("with CFG")
 
 
 #: The words after `pdmd sample`, and what a warning must say; empty if there must be none.
@@ -79,27 +81,60 @@ ROUTES = {
     f"wan --shift=12 --scheduler={UNIPC}": "",
     f"wan --timesteps=1000,937.5,833.3,625 --scheduler={FLOW_EULER}": "",
     "wan --lora=Wan2.2-Lightning.safetensors": "",
-    f"wan --lora=Wan2.2-Lightning.safetensors --scheduler={FLOW_EULER}": "the timesteps 1000 937.5 833.3 625, but",
-    "wan --lora=my-turbo.safetensors --steps=4": "give the LoRA's --shift or --timesteps",
-    "wan --lora=my-turbo.safetensors --steps=4 --shift=3": "",
+    "wan --lora=my-turbo.safetensors --steps=4 --guidance=1 --shift=3": "",
     "wan --lora=style.safetensors --steps=4 --guidance=1": "give the LoRA's --shift or --timesteps",
     "wan --lora=style.safetensors": "",
     "wan --lora=student/expert_1.safetensors": "",
-    "wan-call --shift=5 --steps=4": "from its pipeline's own loop",
     "student": "",
     "FastWan": "",
     "FastWan --timesteps=1000,600": "",
     "sd": "",
     "sd --scheduler=euler": "",
-    "sd --guidance=0.5": "guidance 0.5, which has no effect",
     f"sd --lora={DMD2}": "",
     "ltx --timesteps=1000,900,500": "",
     "qwen": "",
     "klein --steps=4": "",
-    "klein --steps=4 --guidance=4": "guidance 4, which has no effect",
     "klein --guidance=4 --scheduler=euler --steps=2": "",
     "ddpm --steps=4 --seed=0": "has clip_sample",
 }
+#: Settings that the network would not get, and what the refusal says.
+REFUSED = {
+    f"wan --lora=Wan2.2-Lightning.safetensors --scheduler={FLOW_EULER}": "the timesteps 1000 937.5 833.3 625, but",
+    "wan --lora=my-turbo.safetensors --steps=4 --guidance=1": "give its --shift or --timesteps",
+    "wan-call --shift=5 --steps=4": "from its pipeline's own loop",
+    "sd --guidance=0.5": "guidance 0.5, which has no effect",
+    "klein --steps=4 --guidance=4": "guidance has no effect",
+}
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize("route", REFUSED)
+def test_settings_that_the_network_would_not_get_are_refused(route, in_models, cli, tmp_path, capfd) -> None:
+    assert cli("sample", *route.split(), "--prompt=a red fox") == 2
+    assert REFUSED[route] in capfd.readouterr().err
+    assert not list(tmp_path.glob("sample.*"))
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize("scheduler", [None, "euler"])
+@pytest.mark.parametrize("lora", ["my-turbo", "Wan2.2-Lightning"])
+def test_timesteps_take_the_same_euler_steps_as_their_shift(lora, scheduler, route_models) -> None:
+    source = find_model(str(route_models / "wan"))
+    source = source.with_options(lora=[str(route_models / f"{lora}.safetensors")], guidance=1, scheduler=scheduler)
+    by_shift = load_source(source.with_options(steps=4, shift=5.0))
+    by_timesteps = load_source(source.with_options(steps=4, timesteps=[1000, 937.5, 833.333, 625]))
+    first, second = (model.generate(["a red fox"], [0]).astype(int) for model in (by_shift, by_timesteps))
+    assert abs(first - second).max() <= 1
+
+
+@pytest.mark.parametrize("scheduler", ["euler", UNIPC])
+def test_the_schedule_says_when_the_expert_changes(scheduler, tiny) -> None:
+    model = load_model(tiny("wan2.2"), steps=6, scheduler=scheduler)
+    model.latents(["a red fox"], [0])
+    boundary = 1000 * json.loads((tiny("wan2.2") / "model_index.json").read_text())["boundary_ratio"]
+    step = 1 + sum(timestep >= boundary for timestep in model.schedule.timesteps)
+    assert model.schedule.stored["next_expert_at"] == [step]
+    assert f"the expert changes at step {step}" in str(model.schedule)
 
 
 @pytest.mark.integration
@@ -173,34 +208,41 @@ def test_the_latents_are_at_the_stated_levels(base, levels, route_models, tmp_pa
 
 @pytest.mark.integration
 @pytest.mark.parametrize(
-    ("keys", "steps", "warning"),
+    ("keys", "steps", "line"),
     [
         ({"call": {"sigmas": [14.6, 3, 0]}}, 2, ""),
         ({"call": {"sigmas": [14.6, 3, 0.03]}, "steps": 2}, 2, ""),
         ({"call": {"sigmas": [14.6, 3, 0]}, "steps": 3}, 3, "states 3 steps, but its pipeline takes only 2"),
-        ({"call": {"sigmas": [14.6, 3, 0.69]}, "steps": 2}, 2, "stops at its last sigma, 0.69"),
         ({"call": {"sigmas": [14.6, 3]}, "steps": 2}, 2, "adds the 0 at which the last step ends"),
         ({"timesteps": [999, 499]}, 2, ""),
         ({"timesteps": [999, 499], "scheduler": "HeunDiscreteScheduler"}, 2, ""),
     ],
 )
-def test_the_levels_of_a_noise_model_are_counted_as_in_diffusers(keys, steps, warning, route_models, tmp_path, capfd):
+def test_the_levels_of_a_noise_model_are_counted_as_in_diffusers(keys, steps, line, route_models, tmp_path, capfd):
     """Euler's last sigma only ends the last step, and Heun visits a timestep twice. The base's file states 3 steps."""
     keys = {"base": str(route_models / "sd"), "scheduler": "EulerDiscreteScheduler"} | keys
     model = load_model(write_settings(tmp_path / "fast", **keys))
     model.latents(["a red fox"], [0])
     assert (model.identity["steps"], len(set(model.schedule.timesteps))) == (steps, 2)
-    warnings = [line for line in capfd.readouterr().err.splitlines() if line.startswith("warning: ")]
-    assert [warning in line for line in warnings] == [True] * bool(warning), warnings
+    printed = capfd.readouterr().err
+    assert line in printed
+    assert "warning" not in printed
 
 
 @pytest.mark.integration
-@pytest.mark.parametrize(("scale", "guidance", "warns"), [(1, 4, True), (4, 1, True), (0, 1, False)])
-def test_a_guidance_scale_that_the_network_ignores_is_named(scale, guidance, warns, route_models, tmp_path, capfd):
-    """Qwen-Image's pipeline says so only in its log, which is hidden. The last case is as in FLUX.1-schnell's card."""
-    keys = {"guidance": guidance, "call": {"guidance_scale": scale}}
-    load_model(write_settings(tmp_path / "fast", base=str(route_models / "qwen"), **keys))
-    assert ("guidance_scale in its call has no effect" in capfd.readouterr().err) == warns
+def test_sigmas_that_leave_noise_are_refused(route_models, tmp_path) -> None:
+    keys = {"scheduler": "EulerDiscreteScheduler", "call": {"sigmas": [14.6, 3, 0.69]}, "steps": 2}
+    with pytest.raises(UserError, match=r"stops at its last sigma, 0\.69"):
+        load_model(write_settings(tmp_path / "fast", base=str(route_models / "sd"), **keys)).latents(["a fox"], [0])
+
+
+@pytest.mark.integration
+def test_a_guidance_scale_that_the_network_ignores_is_refused(route_models, tmp_path):
+    """Qwen-Image's pipeline says so only in its log, which is hidden. A scale of 0 is as in FLUX.1-schnell's card."""
+    base = str(route_models / "qwen")
+    load_model(write_settings(tmp_path / "off", base=base, guidance=1, call={"guidance_scale": 0}))
+    with pytest.raises(UserError, match="guidance_scale in its call has no effect"):
+        load_model(write_settings(tmp_path / "on", base=base, guidance=1, call={"guidance_scale": 4}))
 
 
 @pytest.mark.integration

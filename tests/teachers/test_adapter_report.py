@@ -12,7 +12,7 @@ from pdmd.errors import UserError
 from pdmd.io.console.once import one_command
 from pdmd.teachers import load_teacher
 from pdmd.teachers.adapters.adapter_files import WHOLE_FILE
-from pdmd.teachers.adapters.adapter_report import report
+from pdmd.teachers.adapters.adapter_report import is_zero, report
 from pdmd.teachers.adapters.fine_tune import identity_of, merge_file
 
 FILE = Path("mine.safetensors")
@@ -67,7 +67,7 @@ def test_the_printed_scale_is_the_merged_scale(capsys, tensors, header, scale, o
     nn.init.zeros_(net.layer.weight)
     merge_file(net, FILE, 1.0)
     assert net.layer.weight.unique().tolist() == [scale]
-    report(FILE, 1.0, WHOLE_FILE)
+    report(FILE, WHOLE_FILE)
     (line,) = capsys.readouterr().err.splitlines()
     assert f"rank 4, scale {scale}," in line
     assert origin in line
@@ -103,7 +103,7 @@ def test_a_lokr_of_whole_matrices_ignores_its_alpha(capsys, alpha):
     net = nn.ModuleDict({"layer": nn.Linear(4, 4)})
     nn.init.zeros_(net.layer.weight)
     merge_file(net, FILE, 1.0)
-    report(FILE, 1.0, WHOLE_FILE)
+    report(FILE, WHOLE_FILE)
     assert torch.equal(net.layer.weight, torch.kron(first, second))
     assert "warning" not in capsys.readouterr().err
 
@@ -115,21 +115,20 @@ def test_an_infinite_alpha_of_low_rank_factors_is_refused():
 
 
 @pytest.mark.parametrize(
-    ("tensors", "strength", "warns"),
+    ("tensors", "changes_nothing"),
     [
-        (factors(b=0), 1, True),
-        (factors() | {"layer.alpha": torch.tensor(0.0)}, 1, True),
-        ({"layer.diff": torch.zeros(3, 3)}, 1, True),
-        (factors(), 0, True),
-        (factors(b=0) | factors("other"), 1, False),
-        (factors(b=0) | {"layer.diff_b": torch.ones(3)}, 1, False),
-        ({"layer.weight": torch.zeros(3, 3)}, 1, False),
+        (factors(b=0), True),
+        (factors() | {"layer.alpha": torch.tensor(0.0)}, True),
+        ({"layer.diff": torch.zeros(3, 3)}, True),
+        (factors(b=0) | factors("other"), False),
+        (factors(b=0) | {"layer.diff_b": torch.ones(3)}, False),
+        ({"layer.weight": torch.zeros(3, 3)}, False),
     ],
 )
-def test_a_file_that_changes_nothing_is_named(capsys, tensors, strength, warns):
+def test_a_file_that_changes_nothing_is_named(capsys, tensors, changes_nothing):
     save_file(tensors, FILE)
-    report(FILE, strength, WHOLE_FILE)
-    assert ("changes nothing" in capsys.readouterr().err) == warns
+    report(FILE, WHOLE_FILE)
+    assert ("changes nothing" in capsys.readouterr().err) == is_zero(FILE) == changes_nothing
 
 
 def test_each_command_prints_the_line_once_unless_it_is_quiet(capsys):
@@ -137,8 +136,8 @@ def test_each_command_prints_the_line_once_unless_it_is_quiet(capsys):
     Path("adapter_config.json").write_text(json.dumps({"r": 4, "lora_alpha": 16}))
     for quiet in False, True, False:
         with one_command(quiet):
-            report(FILE, 1.0, WHOLE_FILE)
-            report(FILE, 0.5, WHOLE_FILE)
+            report(FILE, WHOLE_FILE)
+            report(FILE, WHOLE_FILE)
         assert capsys.readouterr().err.count("scale 4, from adapter_config.json") == (0 if quiet else 1)
 
 
@@ -157,3 +156,15 @@ def test_only_wan22_leaves_out_only_the_layers_for_the_image(tiny, capsys):
     ):
         with pytest.raises(UserError, match=f"has no layer {layer}"):
             load(model, layer, files)
+
+
+@pytest.mark.parametrize("layer", ["lora_unet__layer", "pipe.dit.layer", "layer"])
+def test_the_names_of_videox_fun_diffsynth_and_fastvideo_are_read(layer):
+    numbers = {f"{layer}.lora_alpha": torch.tensor([2.0]), f"{layer}.lora_rank": torch.tensor([4])}
+    tensors = factors(layer)
+    save_file(tensors | numbers, FILE)
+    net = nn.ModuleDict({"layer": nn.Linear(3, 3)})
+    before = net.layer.weight.detach().clone()
+    merge_file(net, FILE, 1.0)
+    a, b = tensors.values()
+    torch.testing.assert_close(net.layer.weight.detach() - before, 0.5 * b @ a)

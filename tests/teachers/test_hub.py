@@ -229,7 +229,7 @@ def test_the_cache_serves_only_if_it_has_all_that_is_needed(hub, wan_folder, tmp
     for status in 403, 404, 503:
         hub.faults = {"": status}
         assert load_teacher(MODEL).identity() == identity
-        assert re.search(f"warning: .*{status}.*using commit .* from the cache", capfd.readouterr().err)
+        assert re.search(f"{status}.*using commit .* from the cache", capfd.readouterr().err)
     monkeypatch.setattr(constants, "HF_HUB_OFFLINE", True)
     assert load_teacher(MODEL).identity() == identity
     assert "warning" not in capfd.readouterr().err
@@ -254,7 +254,7 @@ def test_a_cached_model_loads_although_the_proxy_cannot_be_used(hub, wan_folder,
         patch.setenv("http_proxy", hub.address.replace("http", "socks"))
         close_session()
         find_model(MODEL).downloaded()
-    assert re.search("warning: .*http_proxy.*from the cache", capfd.readouterr().err)
+    assert re.search("http_proxy.*from the cache", capfd.readouterr().err)
 
 
 @pytest.mark.integration

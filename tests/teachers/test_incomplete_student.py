@@ -7,6 +7,8 @@ import pytest
 from diffusers import DiffusionPipeline
 from huggingface_hub import constants
 
+from pdmd.errors import UserError
+from pdmd.sample.resolve import resolve
 from pdmd.teachers.sources.model_source import find_model
 from tests.support.random_students import write_student
 
@@ -18,18 +20,15 @@ def student(wan_folder, tmp_path):
     return write_student(wan_folder, 1, tmp_path / "student", kind="full")
 
 
-def test_a_student_without_its_own_files_gets_a_warning(student, tmp_path, capfd):
+def test_a_student_without_its_own_files_is_refused(student, tmp_path):
     assert find_model(str(student)).student
-    assert "student.json" not in capfd.readouterr().err
     shutil.copytree(student, tmp_path / "copy", ignore=shutil.ignore_patterns("student.json", "pdmd.json"))
     DiffusionPipeline.from_pretrained(tmp_path / "copy")  # the mark in its model_index.json does not disturb diffusers
-    find_model(str(tmp_path / "copy"))
-    assert "student.json" in capfd.readouterr().err
+    with pytest.raises(UserError, match=r"lacks its student\.json"):
+        resolve(find_model(str(tmp_path / "copy")))
 
 
-def test_the_caches_list_of_files_shows_what_a_student_of_an_earlier_version_lacks(
-    student, tmp_path, capfd, monkeypatch
-):
+def test_the_caches_list_of_files_shows_what_a_student_of_an_earlier_version_lacks(student, tmp_path, monkeypatch):
     """The layout is that of huggingface_hub's _tree_cache.py."""
     monkeypatch.setattr(constants, "HF_HUB_CACHE", str(tmp_path / "hub"))
     cache = tmp_path / "hub/models--someone--early-student"
@@ -44,5 +43,5 @@ def test_the_caches_list_of_files_shows_what_a_student_of_an_earlier_version_lac
     for name in "student.json", "pdmd.json", "README.md":
         (snapshot / name).unlink()
 
-    find_model("someone/early-student")
-    assert "hf download someone/early-student" in capfd.readouterr().err
+    with pytest.raises(UserError, match="hf download someone/early-student"):
+        resolve(find_model("someone/early-student"))

@@ -20,7 +20,7 @@ LAYER = "blocks.0.attn1.to_v"
 #: The files, those that the transformers for high and for low noise get, and what the user is warned of.
 CASES = [
     ("ink", "ink", "ink", ""),
-    ("ink_high", "ink_high", "ink_high", "half of a pair"),
+    ("ink_high ink_high", "ink_high", "ink_high", ""),
     ("ink_high ink_low", "ink_high", "ink_low", ""),
     ("ink anna", "ink", "anna", "give it twice"),
     ("ink ink anna anna", "ink anna", "ink anna", ""),
@@ -94,3 +94,19 @@ def test_each_command_warns_of_the_same_files(kind, given, high, low, warning, t
     if given == "ink anna":
         twice = files_of("ink ink anna anna")
         assert (",".join(twice) if kind in ("train", "dry run") else " --lora ".join(twice)) in warnings[0]
+
+
+@pytest.mark.parametrize(
+    ("given", "refusal"), [("ink_low", "half of a pair"), ("ink_low ink_high", "is for low noise")]
+)
+@pytest.mark.parametrize("kind", ["train", "bench", "student"])
+def test_no_file_goes_against_its_name(kind, given, refusal, tiny, student, cli, capfd) -> None:
+    files = files_of(given)
+    loras = [f"--lora={file}" for file in files]
+    commands = {
+        "train": ("train", "--teacher", tiny("wan2.2"), f"--set=teacher_lora={','.join(files)}", "--dry-run"),
+        "bench": ("bench", "--model", tiny("wan2.2"), *loras, "--dry-run"),
+        "student": ("sample", student, *loras, "--prompt=a red circle"),
+    }
+    assert cli(*commands[kind]) == 2
+    assert refusal in capfd.readouterr().err

@@ -16,7 +16,7 @@ from tests.support import tiny_pipelines
 from tests.support.short_settings import TINY, TINY_OPTIONS
 
 
-def test_other_files_fill_the_remaining_places_and_strengths_follow_their_files(tiny, tmp_path, monkeypatch, capsys):
+def test_other_files_fill_the_remaining_places_and_strengths_follow_their_files(tiny, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     for name, transformer in {"high": "transformer", "low": "transformer_2", "a": "", "b": ""}.items():
         header = {"grid": [1, 0], "boundaries": [], "steps_of_this_expert": [0], "base_transformer": transformer}
@@ -25,9 +25,6 @@ def test_other_files_fill_the_remaining_places_and_strengths_follow_their_files(
     assert by_transformer(two, ["low", "a", "b", "high"], [1, 2, 3, 4]) == (["high", "low", "a", "b"], [4, 1, 2, 3])
     assert by_transformer(two, ["a", "b", "high", "low"], 1.0)[0] == ["a", "b", "high", "low"]
     assert by_transformer(one, ["low", "high"], 1.0)[0] == ["low", "high"]
-    assert capsys.readouterr().err == ""
-    by_transformer(two, ["high", "high"], 1.0)
-    assert "goes into its other transformer" in capsys.readouterr().err
 
 
 @pytest.mark.long

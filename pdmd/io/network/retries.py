@@ -16,7 +16,7 @@ import time
 from collections.abc import Callable
 from typing import Any, TypeVar
 
-from pdmd.errors import causes, first_line, warn
+from pdmd.errors import causes, first_line, print_message
 
 Answer = TypeVar("Answer")
 
@@ -51,8 +51,8 @@ def is_transient(error: BaseException) -> bool:
 def with_retries(request: Callable[[], Answer], should_retry: Callable[[Exception], bool] = is_transient) -> Answer:
     """Return the result of `request`, which is repeated as long as it fails transiently.
 
-    It is repeated after each of the PAUSES, or after the time that the server asks for. Each wait is announced by a
-    warning. Raises the error of the last attempt.
+    It is repeated after each of the PAUSES, or after the time that the server asks for. Each wait is announced.
+    Raises the error of the last attempt.
     """
     waits: list[int] = []
     while True:
@@ -66,7 +66,7 @@ def with_retries(request: Callable[[], Answer], should_retry: Callable[[Exceptio
             if not should_retry(error) or len(waits) > most_retries or sum(waits) > LONGEST_WAIT:
                 raise
             reason = f", as the server asks (pdmd waits up to {LONGEST_WAIT} s)" if waits[-1] == asked else ""
-            warn(f"{first_line(error)}; retrying in {waits[-1]} s{reason}")
+            print_message(f"{first_line(error)}; retrying in {waits[-1]} s{reason}")
         time.sleep(waits[-1])
 
 

@@ -6,8 +6,8 @@ silently get a/net, and pdmd would measure the same code twice. That is a clash.
 
 After a file has run, `user_file` records which module each of its imports should get. `check_no_clash` compares that
 record with the modules that Python really uses. A clash is an error only if the file would reach the import. A
-repository often has a clashing import in a function that pdmd never calls, such as its training loop, and that gets a
-warning.
+repository often has a clashing import in a function that pdmd never calls, such as its training loop, and that is only
+logged.
 """
 
 from __future__ import annotations
@@ -21,7 +21,8 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-from pdmd.errors import UserError, warn_once
+from pdmd.errors import UserError
+from pdmd.io.console.once import log_once_per_command
 from pdmd.io.files import relative_path
 from pdmd.io.user_code.python_imports import (
     Import,
@@ -91,7 +92,7 @@ def user_file(
 def check_no_clash(new: UserFile, earlier: Sequence[UserFile]) -> None:
     """Raise UserError if the `new` file gets a wrong module, or if a deferred import of an `earlier` file will.
 
-    If the import stands in code that does not seem to run, such as a function that nothing calls, this only warns.
+    If the import stands in code that does not seem to run, such as a function that nothing calls, this only logs it.
     """
     imported_by_others: set[str] = set()
     names_to_check = [(new, list(new.modules))]
@@ -103,7 +104,7 @@ def check_no_clash(new: UserFile, earlier: Sequence[UserFile]) -> None:
     for file, names in names_to_check:
         clashes = _clashes_of(file, names, imported_by_others)
         if clashes:
-            _refuse_or_warn(file, clashes)
+            _refuse_or_log(file, clashes)
 
 
 def _clashes_of(file: UserFile, names: Sequence[str], imported_by_others: Set[str]) -> dict[str, Path]:
@@ -125,10 +126,10 @@ def _clashes_of(file: UserFile, names: Sequence[str], imported_by_others: Set[st
     return clashes
 
 
-def _refuse_or_warn(file: UserFile, clashes: Mapping[str, Path]) -> None:
+def _refuse_or_log(file: UserFile, clashes: Mapping[str, Path]) -> None:
     """Raise UserError if the file reaches an import of one of the `clashes`, which are as `_clashes_of` returns them.
 
-    An import that the file does not seem to reach gets a warning, because a library or a computed name may still call
+    An import that the file does not seem to reach is logged, because a library or a computed name may still call
     the function that holds the import.
     """
     reached = reached_modules(file.path, file.folders, file.called_functions)
@@ -139,7 +140,7 @@ def _refuse_or_warn(file: UserFile, clashes: Mapping[str, Path]) -> None:
                 f"two modules are called {name}: {path} needs {needed}, but would get {wrong}; rename one of them, "
                 "or for two models, run one pdmd bench for each model, into the same --out"
             )
-        warn_once(
+        log_once_per_command(
             f"two modules are called {name}: an import of {needed} would get {wrong} instead. {path} does not "
             "seem to reach that import; if it does, rename one of them"
         )

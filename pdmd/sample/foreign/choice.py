@@ -17,7 +17,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from pdmd.domains import domain_of
-from pdmd.errors import OptionError, UserError, warn
+from pdmd.errors import OptionError, UserError
+from pdmd.io.console.once import log_once_per_command
 from pdmd.sample.foreign import modular
 from pdmd.sample.foreign.fastwan import FastWanPipeline, FastWanScheduler
 from pdmd.sample.foreign.schedulers import is_plain_euler
@@ -31,6 +32,7 @@ from pdmd.teachers.sources.sampling import EULER, LEVELS, Layer, Origin, split_k
 #: The pipelines for which pdmd's Euler steps give the same samples, and can make them in batches. Wan's pipeline is not
 #: among them, because it spaces its steps differently.
 SAME_AS_EULER = ("QwenImagePipeline", "ZImagePipeline")
+FLOW_EULER = "FlowMatchEulerDiscreteScheduler"
 
 
 def sampler_of(source: ModelSource, values: Mapping[str, Any], public: PublicStudent | None) -> Layer:
@@ -59,12 +61,24 @@ def sampler_of(source: ModelSource, values: Mapping[str, Any], public: PublicStu
     if not pipeline_class(files.class_name):
         return euler  # the class is unknown; with EULER the model is loaded as a teacher, and that loader reports it
 
-    # For all others, the settings decide.
+    # For all others, the settings decide. A flow takes Euler steps at stated levels, as it does with a stated shift.
+    # pdmd's own steps cannot follow such levels, so it gets diffusers' scheduler.
+    if has_levels and scheduler is None and _has_solver_for_flows(source):
+        return Layer("for the stated levels", {"scheduler": FLOW_EULER})
+    if values.get("timesteps") and scheduler == EULER and not source.pipeline.predicts_noise:
+        return Layer("for the stated levels", {"scheduler": FLOW_EULER})
     if scheduler is not None or has_levels:
         return left_to_scheduler
     if values.get("shift"):
         return Layer("for the stated shift", euler.values)
     return euler if _defaults_to_euler(source, values) else left_to_scheduler
+
+
+def _has_solver_for_flows(source: ModelSource) -> bool:
+    """Return whether a flow's own scheduler is a solver of higher order, such as Wan's UniPC."""
+    model = source.pipeline
+    config = model.planned.scheduler if model.planned else model.files.config(SCHEDULER_CONFIG)
+    return bool(config.get("use_flow_sigmas"))
 
 
 def _defaults_to_euler(source: ModelSource, values: Mapping[str, Any]) -> bool:
@@ -141,9 +155,9 @@ def unpack_layer(pipeline_type: Any, layer: Layer, predicts_noise: bool) -> Laye
 
 
 def explain_guidance(name: str, pipeline_type: Any, values: Mapping[str, Any]) -> None:
-    """Warn if pdmd's setting `guidance` is not the same thing as the guidance_scale in the model's card."""
+    """Say if pdmd's setting `guidance` is not the same thing as the guidance_scale in the model's card."""
     guidance = values.get("guidance")
     if not isinstance(guidance, int | float):
         return
     if note := GuidanceConvention.of(pipeline_type).note(guidance, values.get("call") or {}):
-        warn(f"{name}: {note}")
+        log_once_per_command(f"{name}: {note}")

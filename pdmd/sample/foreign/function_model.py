@@ -17,9 +17,10 @@ from typing import Any
 import numpy as np
 import torch
 
-from pdmd.errors import UserError, explained, warn
+from pdmd.errors import UserError, explained
 from pdmd.io.arguments import as_request
 from pdmd.io.checksums import sha256
+from pdmd.io.console.once import log_once_per_command
 from pdmd.io.user_code.python_file import checking_imports, directory_of_calls, function_in, keeping_directory
 from pdmd.io.user_code.python_imports import sha256_with_imports
 from pdmd.media.pixels import as_pixels
@@ -141,8 +142,10 @@ class FunctionModel:
                 "follow that, or measure the diversity of its clips with --clips"
             )
         if len(pixels) > 1 and not self.states_fps:
-            warn(f"{self.name} states no frame rate, so its clips get {self.fps} a second; set one as make.fps = 24")
-            self.states_fps = True  # so that it warns only once
+            log_once_per_command(
+                f"{self.name} states no frame rate, so its clips get {self.fps} a second; set one as make.fps = 24"
+            )
+            self.states_fps = True  # so that it is said only once
         return pixels
 
 

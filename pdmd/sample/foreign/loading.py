@@ -22,8 +22,9 @@ from diffusers.models.autoencoders.vae import DiagonalGaussianDistribution
 from torch import Tensor, nn
 from torch.utils._pytree import tree_map, tree_map_only
 
-from pdmd.errors import UserError, explained, warn, without_logged_warnings
+from pdmd.errors import UserError, explained, without_logged_warnings
 from pdmd.io.checksums import cached_sha256, json_sha256
+from pdmd.io.console.once import log_once_per_command
 from pdmd.io.libraries.differences import dtype_option, todays_tokenizer_name
 from pdmd.sample.foreign import modular
 from pdmd.sample.model import OFFLOADED
@@ -155,7 +156,7 @@ def save_memory(pipeline: Any, device: torch.device, name: str) -> bool:
     if offload(pipeline, device, name):
         return True
     if enable_tiles(getattr(pipeline, "vae", None)):
-        warn(f"{name} has too little memory on {device}, so its samples are decoded in tiles")
+        log_once_per_command(f"{name} has too little memory on {device}, so its samples are decoded in tiles")
         return True
     return False
 
@@ -165,7 +166,7 @@ def offload(pipeline: Any, device: torch.device, name: str) -> bool:
     # diffusers keeps the hooks of an offloaded pipeline in `_all_hooks`.
     if not hasattr(pipeline, "enable_model_cpu_offload") or getattr(pipeline, "_all_hooks", None):
         return False
-    warn(OFFLOADED.format(name=name, device=device))
+    log_once_per_command(OFFLOADED.format(name=name, device=device))
     index = torch.cuda.current_device() if device.index is None else device.index  # diffusers would take cuda:0
     pipeline.enable_model_cpu_offload(device=torch.device("cuda", index))
     return True

@@ -18,6 +18,8 @@ from typing import Any
 import torch
 from torch import Tensor, nn
 
+from pdmd.errors import OptionError
+from pdmd.io.console.once import log_once_per_command
 from pdmd.sample.foreign.schedulers import subclass_with
 from pdmd.sample.schedule import (
     TRAINING_TIMESTEPS,
@@ -52,6 +54,8 @@ class Meter:
         self.timesteps: list[Any] = []
         #: How many latents went through a denoiser. A step with CFG counts two, whether in one batch or in two.
         self.calls = 0
+        #: The denoiser of each step, by the step's index.
+        self.net_of_step: dict[int, nn.Module] = {}
         self.first_call: Moment | None = None
         self.last_call: Moment | None = None
 
@@ -84,7 +88,8 @@ class Meter:
         if not (self.calls and self.timesteps):
             return None
         timesteps = [float(torch.as_tensor(t, device="cpu").max()) for t in self.timesteps]
-        return Schedule.of(timesteps, self.calls, self.denoisers)
+        experts = [self.denoisers.index(net) for net in self.net_of_step.values()]
+        return Schedule.of(timesteps, self.calls, self.denoisers, experts)
 
     @contextmanager
     def _noting_timesteps(self) -> Iterator[None]:
@@ -121,6 +126,7 @@ class Meter:
                 offloading.pre_forward(net)
             self.first_call = self._now()
         self.calls += _batch_size(args, kwargs)
+        self.net_of_step.setdefault(len(self.timesteps), net)
 
     def _after_call(self, net: nn.Module, args: Sequence[Any], output: Any) -> None:
         self.last_call = self._now()
@@ -137,20 +143,20 @@ def _batch_size(args: Sequence[Any], kwargs: Mapping[str, Any]) -> int:
 # The settings that a pipeline has accepted and then not followed
 
 
-def differences(settings: SamplingSettings, schedule: Schedule, is_flow: bool) -> list[str]:
-    """Return a message for each way in which the schedule differs from the settings.
-
-    The caller puts the model's name in front of each message, as in "states 4 steps, but its pipeline takes only 3".
-    """
-    messages = [_timestep_difference(settings, schedule, is_flow), _guidance_difference(settings, schedule)]
-    return [message for message in messages if message]
+def check_schedule(name: str, settings: SamplingSettings, schedule: Schedule, is_flow: bool) -> None:
+    """Raise UserError if the model `name` has not followed its stated noise levels or guidance."""
+    if difference := _timestep_difference(settings, schedule, is_flow) or _guidance_difference(settings, schedule):
+        raise OptionError(f"{name} {difference}")
+    if len(schedule.timesteps) < settings.steps:
+        log_once_per_command(
+            f"{name} states {settings.steps} steps, but its pipeline takes only {len(schedule.timesteps)}"
+        )
 
 
 def _timestep_difference(settings: SamplingSettings, schedule: Schedule, is_flow: bool) -> str:
     """Describe the first way in which the timesteps miss the settings, or return "" if there is none.
 
-    The checks are, in order: the stated timesteps or sigmas, noise that is left at the end, the number of steps, and
-    the time shift.
+    The checks are, in order: the stated timesteps or sigmas, noise that is left at the end, and the time shift.
     """
     stated, timesteps = settings.timesteps, schedule.timesteps
     if not stated and settings.sigmas and is_flow:
@@ -162,7 +168,7 @@ def _timestep_difference(settings: SamplingSettings, schedule: Schedule, is_flow
     if settings.sigmas and not is_flow and settings.sigmas[-1] > MAX_FINAL_SIGMA:
         return f"stops at its last sigma, {settings.sigmas[-1]:g}, so noise remains; end the sigmas with 0"
     if len(timesteps) < settings.steps:
-        return f"states {settings.steps} steps, but its pipeline takes only {len(timesteps)}"
+        return ""  # the pipeline has its own number of steps, for which the shift means other timesteps
     shift = effective_shift(vars(settings))
     if is_flow and shift and not follows_shift(distinct, settings.steps, shift):
         advice = f"state them with --timesteps, or use --scheduler {EULER}"
@@ -171,10 +177,10 @@ def _timestep_difference(settings: SamplingSettings, schedule: Schedule, is_flow
 
 
 def _guidance_difference(settings: SamplingSettings, schedule: Schedule) -> str:
-    """Describe CFG that nobody asked for, or a stated guidance that has no effect. Returns "" if all is well."""
+    """Describe a stated guidance that has no effect. Returns "" if all is well."""
     has_cfg = schedule.guidance == GuidanceKind.CFG
-    if not uses_guidance(settings.guidance):
-        return "states no guidance, but its pipeline takes several passes for a step" if has_cfg else ""
+    if not uses_guidance(settings.guidance) or "guidance" not in settings.requested.values:
+        return ""
     # A guidance-distilled network takes a scale as an input, which comes from the pipeline's `guidance_scale`. In a
     # pipeline that also has `true_cfg_scale`, the stated guidance goes there instead, and so misses that input.
     sets_embedded_scale = GuidanceConvention.of(settings.requested.pipeline_class).argument == "guidance_scale"

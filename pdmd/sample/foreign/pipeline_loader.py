@@ -16,7 +16,8 @@ from typing import Any
 
 import torch
 
-from pdmd.errors import OptionError, UserError, explained, warn, without_logged_warnings
+from pdmd.errors import OptionError, UserError, explained, without_logged_warnings
+from pdmd.io.console.once import log_once_per_command
 from pdmd.sample.foreign import modular
 from pdmd.sample.foreign.fastwan import FastWanScheduler
 from pdmd.sample.foreign.loading import (
@@ -44,7 +45,7 @@ from pdmd.teachers.interface import CONFIGURATION
 from pdmd.teachers.load_pipeline import hide_bars
 from pdmd.teachers.sources.kinds import call_parameters, length_argument
 from pdmd.teachers.sources.lora_files import lora_file
-from pdmd.teachers.sources.model_files import SETTINGS_FILE, Settings
+from pdmd.teachers.sources.model_files import SETTINGS_FILE
 from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder
 from pdmd.teachers.sources.published import with_overrides
@@ -53,6 +54,7 @@ from pdmd.teachers.sources.sampling import (
     LEVELS,
     RequestedSettings,
     SamplingSettings,
+    negative_prompt_refusal,
     uses_guidance,
 )
 
@@ -90,7 +92,7 @@ def load_pipeline_model(source: ModelSource, requested: RequestedSettings, compu
     pipeline.set_progress_bar_config(disable=True)
     move_to(pipeline, torch.device(compute.device), name)
     if any("audio" in part or "vocoder" in part for part in files.parts):
-        warn(f"{name} also makes sound, which pdmd neither saves nor measures")
+        log_once_per_command(f"{name} also makes sound, which pdmd neither saves nor measures")
     return PipelineModel(pipeline, source, name, settings, compute, identity)
 
 
@@ -179,7 +181,7 @@ def _with_final_zero(settings: SamplingSettings, scheduler: Any, name: str) -> S
         return settings
     if not stops_at_last_sigma(scheduler, sigmas):
         return settings
-    warn(f"{name} has {steps} sigmas for {steps} steps, so pdmd adds the 0 at which the last step ends")
+    log_once_per_command(f"{name} has {steps} sigmas for {steps} steps, so pdmd adds the 0 at which the last step ends")
     return replace(settings, sigmas=[*sigmas, 0.0])
 
 
@@ -199,24 +201,6 @@ def _set_guidance(pipeline: Any, name: str, settings: SamplingSettings) -> None:
             raise OptionError(f"{name}: {type(pipeline).__name__} takes no guidance; leave it out")
         for part, guider in guiders.items():
             setattr(pipeline, part, guider)
-    _warn_of_ignored_scale(pipeline, name, settings)
-    if requested.get("negative_prompt") and not uses_guidance(settings.guidance):
-        warn(f"{name} samples without guidance, so its negative prompt has no effect; set a guidance above 1")
-
-
-def _warn_of_ignored_scale(pipeline: Any, name: str, settings: Settings) -> None:
-    """Warn if `call` has a `guidance_scale` that the network ignores.
-
-    Some pipelines, such as Qwen-Image's, do CFG with the argument `true_cfg_scale`. Their `guidance_scale` is only an
-    input for a guidance-distilled network, and a network with `guidance_embeds=False` ignores it.
-
-    There is no warning if the user wants no guidance anyway: both that scale and the setting `guidance` turn it off.
-    """
-    scale = (settings.call or {}).get("guidance_scale")
-    if scale is None:
-        return
-    configs = [getattr(net, "config", {}) for net in denoisers(pipeline)]
-    is_ignored = any(config.get("guidance_embeds") is False for config in configs)
-    if is_ignored and (uses_guidance(scale) or uses_guidance(settings.guidance)):
-        advice = 'to set its CFG, use --guidance or the key "guidance"'
-        warn(f"{name} is not guidance-distilled, so the guidance_scale in its call has no effect; {advice}")
+    has_option = "negative_prompt" in requested.sampling_only and requested.get("negative_prompt")
+    if has_option and not uses_guidance(settings.guidance):  # the pipeline's default, which `resolve` does not know
+        raise negative_prompt_refusal(name)

@@ -3,7 +3,7 @@
     pixels = model.generate(["a red fox"], seeds=[0])  # uint8 (n, frames, H, W, 3)
 
 The pipeline runs its own loop, and makes one sample at a time. `PipelineModel` turns pdmd's settings into the arguments
-of that call, and seeds it. It also watches the call, to count and time the network's passes and to warn of settings
+of that call, and seeds it. It also watches the call, to count and time the network's passes and to refuse settings
 that the pipeline has ignored. If the pipeline also makes audio, that is neither saved nor measured.
 """
 
@@ -20,7 +20,7 @@ import torch
 from PIL import Image
 from torch import Tensor, nn
 
-from pdmd.errors import OptionError, UserError, during, explained, first_line, warn, without_logged_warnings
+from pdmd.errors import OptionError, UserError, during, explained, first_line, without_logged_warnings
 from pdmd.io.arguments import as_request
 from pdmd.io.console.progress import Update
 from pdmd.io.modes import sampling_modes
@@ -28,7 +28,7 @@ from pdmd.media.pixels import as_pixels
 from pdmd.sample.foreign.loading import (
     save_memory,
 )
-from pdmd.sample.foreign.meter import Meter, differences
+from pdmd.sample.foreign.meter import Meter, check_schedule
 from pdmd.sample.foreign.noise import starting_from
 from pdmd.sample.foreign.schedulers import is_flow, passes_levels
 from pdmd.sample.model import warn_of_shape
@@ -198,7 +198,7 @@ class PipelineModel:
     def _metered(self, stopwatch: Stopwatch | None) -> Iterator[None]:
         """Count and time the network calls of the sample that is made in this block.
 
-        After the first sample, warn of any settings that the pipeline has not followed.
+        After the first sample, raise UserError if the pipeline has not followed a setting. Only a call shows that.
         """
         scheduler = getattr(self.pipeline, "scheduler", None)
         meter = Meter(denoisers(self.pipeline), scheduler, stopwatch)
@@ -207,8 +207,7 @@ class PipelineModel:
         is_first = self.schedule is None
         self.network_calls, self.schedule = meter.calls or None, meter.schedule
         if is_first and self.schedule:
-            for difference in differences(self.settings, self.schedule, is_flow(scheduler)):
-                warn(f"{self.name} {difference}")
+            check_schedule(self.name, self.settings, self.schedule, is_flow(scheduler))
 
     def _call(self, prompt: str, seed: int, frames: int | None, images: References | None, output_type: str) -> Any:
         """Call the pipeline for one sample, and return its first output. `output_type` is "np" or "latent"."""

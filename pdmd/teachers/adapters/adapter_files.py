@@ -27,7 +27,6 @@ from peft.utils.other import get_pattern_key
 from safetensors import safe_open
 from torch import Tensor
 
-from pdmd.errors import warn
 from pdmd.io.console.once import log_once_per_command
 from pdmd.io.files import parse_json
 from pdmd.teachers.sources.headers import first_and_count
@@ -36,7 +35,8 @@ from pdmd.teachers.sources.quantised import dequantised
 #: The prefixes that training tools put before a transformer's layer names. A tool whose prefix ends in "_" also writes
 #: the dots in the name as underscores, as in "lora_unet_blocks_0_ffn".
 PREFIX = re.compile(
-    r"(base_model\.model\.)?(model\.)?(transformer(_2)?\.|unet\.|diffusion_model\.|lora_(unet|transformer)_|lycoris_)?"
+    r"(base_model\.model\.)?(model\.|pipe\.)?"
+    r"(transformer(_2)?\.|unet\.|diffusion_model\.|(?<=pipe\.)dit2?\.|lora_(unet|transformer)__?|lycoris_)?"
 )
 #: What compiled, distributed and checkpointed networks add to the names of their layers.
 WRAPPER = re.compile(r"(_orig_mod|_fsdp_wrapped_module|_checkpoint_wrapped_module)[._]|(?<![^.])module\.")
@@ -49,7 +49,7 @@ KEY = re.compile(
 #: Other tools' names for roles -> the names that this file uses.
 ALIASES = {
     "lora_down": "lora_A", "lora.down": "lora_A", "lora_up": "lora_B", "lora.up": "lora_B", "w_norm": "diff",
-    "b_norm": "diff_b", "lora_magnitude_vector": "dora_scale",
+    "b_norm": "diff_b", "lora_magnitude_vector": "dora_scale", "lora_alpha": "alpha",
 }  # fmt: skip
 #: The kinds of adapters that can be merged.
 KINDS = "LoRA", "DoRA", "LoHa", "LoKr"
@@ -104,7 +104,7 @@ def read_changes(
 
     The changes are computed one layer at a time, because together they are as large as the model. Layers keep the
     file's names, without the prefix of the tool that wrote it. Raises ValueError if the file contains anything
-    unsupported, and warns of tensors that have no effect.
+    unsupported, and names the tensors that have no effect.
     """
     scale = scale_of(file, reading)
     with safe_open(file, "pt") as opened:
@@ -118,6 +118,7 @@ def read_changes(
             continue
         by_role = {role: x.float() for role, x in stored.items()}
         alpha = by_role.pop("alpha", None)
+        by_role.pop("lora_rank", None)  # FastVideo stores it, although the factors' shape shows it
         # Trainers store an alpha even for a LoKr of two whole matrices, which has no use for one. ai-toolkit's is
         # 9999999999, which is infinite in float16.
         is_whole_lokr = "lokr_w1" in by_role and "lokr_w2" in by_role
@@ -130,7 +131,9 @@ def read_changes(
     if lokr_alphas:
         log_once_per_command(f"LoRA {file}: a LoKr of whole matrices does not use {first_and_count(lokr_alphas)}")
     if unused_alphas:
-        warn(f"{file}: no effect of {first_and_count(unused_alphas)}, because an alpha scales only low-rank factors")
+        log_once_per_command(
+            f"{file}: no effect of {first_and_count(unused_alphas)}, because an alpha scales only low-rank factors"
+        )
 
 
 @dataclass(frozen=True)

@@ -5,7 +5,7 @@
 The scale is usually alpha / rank, but training tools state alpha in different places, or not at all. adapter_files.py
 decides that, and this file only puts its `Scale` into words. The line is a warning if the scale is in doubt.
 
-Further warnings say that the file changes nothing, or that layers are left out. Only the file is read, so a dry run
+Further lines say that the file changes nothing, or that layers are left out. Only the file is read, so a dry run
 prints the same lines. A tensor's "role" says what it is to its layer, such as "lora_A" or "alpha".
 """
 
@@ -45,32 +45,39 @@ EXPLANATIONS = {
 }
 
 
-def report(file: Path, strength: float, reading: Reading) -> None:
-    """Print the file's line and its warnings. Raises the errors of `read_changes` if the file cannot be read."""
+def report(file: Path, reading: Reading) -> None:
+    """Print the file's lines. Raises the errors of `read_changes` if the file cannot be read."""
     layers = keys_by_layer(file)
     left_out = [layer for layer in layers if reading.skips(layer)]
     merged = {layer: keys for layer, keys in layers.items() if layer not in left_out}
     scale = scale_of(file, reading)
     _report_scale(scale, merged)
     if left_out:
-        warn_once_per_command(
+        log_once_per_command(
             f"LoRA {file} has Wan2.1's layers for the input image, which Wan2.2 lacks; leaving out "
             f"{first_and_count(left_out)}"
         )
-    if not strength:
-        warn_once_per_command(f"LoRA {file} changes nothing at a strength of 0")
-    elif merged and all(_changes_nothing(file, keys, scale.of_layer(layer)) for layer, keys in merged.items()):
+    if merged and all(_changes_nothing(file, keys, scale.of_layer(layer)) for layer, keys in merged.items()):
         is_dora = any("dora_scale" in keys for keys in merged.values())
-        warn_once_per_command(
+        log_once_per_command(
             f"LoRA {file} changes nothing{' but the magnitudes of DoRA' if is_dora else ''}: its update is zero in "
             "every layer; check the training that saved it, or give another file"
         )
     elif not merged:
-        warn_once_per_command(f"LoRA {file} changes nothing, since all its layers are left out; give another file")
+        log_once_per_command(f"LoRA {file} changes nothing, since all its layers are left out; give another file")
 
 
-def warn_of_other_training(file: Path, pipeline: Any, clip_skip: int | None) -> None:
-    """Warn if a Stable Diffusion adapter was trained with other settings than those that the pipeline samples with.
+def is_zero(file: Path) -> bool:
+    """Return whether a file changes no weight, as if it was saved before any training. Raises as `report` does."""
+    layers, scale = keys_by_layer(file), scale_of(file)
+    for layer, keys in layers.items():
+        if "dora_scale" in keys or not _changes_nothing(file, keys, scale.of_layer(layer)):
+            return False
+    return bool(layers)
+
+
+def report_other_training(file: Path, pipeline: Any, clip_skip: int | None) -> None:
+    """Say if a Stable Diffusion adapter was trained with other settings than those that the pipeline samples with.
 
     This is not an error, because people often use an adapter on another model than the one it was trained on.
     """
@@ -81,15 +88,15 @@ def warn_of_other_training(file: Path, pipeline: Any, clip_skip: int | None) -> 
     scheduler = pipeline.scheduler.config
     prediction = scheduler.get("prediction_type", "epsilon")
     if training.prediction not in (None, prediction):
-        warn_once_per_command(
+        log_once_per_command(
             f"{file} was trained with prediction type {training.prediction}, and its base has {prediction}"
         )
     if training.zero_snr and not scheduler.get("rescale_betas_zero_snr"):
-        warn_once_per_command(f"{file} was trained with zero terminal SNR, and its base is sampled without")
+        log_once_per_command(f"{file} was trained with zero terminal SNR, and its base is sampled without")
     is_xl = "text_encoder_2" in pipeline.components  # SDXL is always trained on the second last layer
     # Both numbers count the skipped layers, as diffusers does. The "clip skip" that users know is one higher.
     if training.clip_skip not in (0, clip_skip) and not is_xl:
-        warn_once_per_command(
+        log_once_per_command(
             f"{file} was trained with clip skip {training.clip_skip + 1}; to sample it so, its base needs "
             f'"call": {{"clip_skip": {training.clip_skip}}} in a {SETTINGS_FILE} (docs/pipelines.md)'
         )
@@ -101,7 +108,13 @@ def _report_scale(scale: Scale, layers: Collection[str]) -> None:
         log_once_per_command(f"LoRA {scale.file}: no low-rank factors, so it has no rank and needs no alpha")
         return
     figures = f"LoRA {scale.file}: rank {_range(ranks.values())}, scale {_range(list(map(scale.of_layer, ranks)))}"
-    if doubt := _doubt_about(scale):
+    if scale.origin is ScaleOrigin.EARLIER_TRAINING:
+        ignored = scale.peft_config or f"{_as_text(scale.stated)} in its header"
+        log_once_per_command(
+            f"{figures}, as in the earlier training, which did not use {ignored}; only a new run, without start_from, "
+            "uses it"
+        )
+    elif doubt := _doubt_about(scale):
         warn_once_per_command(f"{figures}, {doubt}")
     else:
         explanation = EXPLANATIONS[scale.origin].format(peft_config=scale.peft_config, stated=_as_text(scale.stated))
@@ -110,9 +123,6 @@ def _report_scale(scale: Scale, layers: Collection[str]) -> None:
 
 def _doubt_about(scale: Scale) -> str:
     """Return why a scale may be wrong, and what to do; "" if there is no doubt."""
-    if scale.origin is ScaleOrigin.EARLIER_TRAINING:
-        ignored = scale.peft_config or f"{_as_text(scale.stated)} in its header"
-        return f"as in the earlier training, which did not use {ignored}; only a new run, without start_from, uses it"
     if scale.has_doubtful_header:
         return f"a guess, since its header has {_as_text(scale.stated)}; correct it with {STRENGTH_OPTIONS}"
     if scale.is_of_peft and scale.origin in (ScaleOrigin.UNSTATED, ScaleOrigin.FOLDED):

@@ -28,10 +28,9 @@ from torch import nn
 
 from pdmd.errors import UserError, first_line, out_of_memory
 from pdmd.io.checksums import sha256
-from pdmd.io.console.once import warn_once_per_command
 from pdmd.io.libraries.requirements import require
 from pdmd.teachers.adapters.adapter_files import WHOLE_FILE, ParameterChange, Reading, Scale, read_changes, scale_of
-from pdmd.teachers.adapters.adapter_report import report, warn_of_other_training
+from pdmd.teachers.adapters.adapter_report import is_zero, report, report_other_training
 from pdmd.teachers.adapters.layer_names import (
     PROGRAMS,
     TEXT_ENCODER,
@@ -41,7 +40,7 @@ from pdmd.teachers.adapters.layer_names import (
     Targets,
     image_layers_that_wan22_lacks,
 )
-from pdmd.teachers.adapters.lora_routing import receivers, warn_if_named_for_other
+from pdmd.teachers.adapters.lora_routing import receivers
 from pdmd.teachers.adapters.student_header import by_steps, by_transformer
 from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.runtime.fused_lora import is_merge_rounded_away
@@ -67,7 +66,7 @@ def merge(
     """Merge adapter files into a pipeline's denoisers and text encoders, and return what changed for each denoiser.
 
     Several denoisers take the files in turn, but a single file goes to all of them. `name` is the model's name in
-    messages, and `settings` are its sampling settings, which only serve for a warning. If the pipeline belongs to a
+    messages, and `settings` are its sampling settings, which only serve for a message. If the pipeline belongs to a
     `teacher`, that teacher loads and changes the text encoders, since it may not keep them in memory.
 
     The files may use the layer names of any of the PROGRAMS. Raises UserError if any part of a file does not fit.
@@ -75,13 +74,13 @@ def merge(
     readings = {Path(file): reading_of(Path(file), pipeline, name, recorded) for file in files}
     fine_tunes = _merge_denoisers(pipeline, denoisers, files, strength, name, readings)
     for file, file_strength in _with_strengths(files, strength):
-        warn_of_other_training(file, pipeline, (settings.call or {}).get("clip_skip"))
+        report_other_training(file, pipeline, (settings.call or {}).get("clip_skip"))
         if changes_encoders(file):
             encoder_changes = _merge_encoders(pipeline, file, file_strength, name, teacher, readings[file])
             for fine_tune in fine_tunes:  # all denoisers share the encoders
                 fine_tune.add(FineTune({}, {}, encoder_changes))
         with _errors_as_misfit(file, name):
-            report(file, file_strength, readings[file])
+            report(file, readings[file])
     return fine_tunes
 
 
@@ -163,7 +162,6 @@ def _merge_denoisers(
     routes = receivers(files, len(denoisers), name)
     fine_tunes = [FineTune({}, {}) for _ in denoisers]
     for (file, file_strength), indices in zip(_with_strengths(files, strength), routes, strict=True):
-        warn_if_named_for_other(file, indices, len(denoisers))
         for k in indices:
             denoiser = denoisers[k]
             change = FineTune({}, {})
@@ -335,11 +333,11 @@ def reading_of(file: Path, pipeline: Any, name: str, recorded: RecordedLoras | N
 
 
 def _training_ignored(scale: Scale, recorded: RecordedLoras | None) -> bool:
-    """Return whether a file states a scale that the `recorded` training did not use. Warns if the record cannot say."""
+    """Return whether a file states a scale that the `recorded` training did not use. Logs if the record cannot say."""
     if recorded is None:
         return False
     if scale.peft_config:
-        recorded.warn_if_unrecorded(scale.file, scale.peft_config)
+        recorded.report_if_unrecorded(scale.file, scale.peft_config)
         return recorded.ignored_peft_config(scale.file)
     return bool(scale.header_alpha) and recorded.ignored_header_alpha(scale.file)
 
@@ -347,21 +345,18 @@ def _training_ignored(scale: Scale, recorded: RecordedLoras | None) -> bool:
 # Checks without merging, for a dry run
 
 
-def report_planned(
-    loras: Sequence[str], strength: Strength, pipeline: Any, name: str, recorded: RecordedLoras | None
-) -> None:
-    """Print in a dry run what `merge` would print about the LoRAs that are on this machine."""
-    for index, lora in enumerate(loras):
-        file = local_lora_file(lora)
-        if file is None:
-            continue
-        strengths = strength if isinstance(strength, Sequence) else [strength] * len(loras)
-        file_strength = strengths[index] if index < len(strengths) else 1.0  # the real run refuses too few strengths
-        try:
-            with _errors_as_misfit(file, name):
-                report(file, file_strength, reading_of(file, pipeline, name, recorded))
-        except UserError as error:
-            warn_once_per_command(str(error))
+def report_planned(loras: Sequence[str], pipeline: Any, name: str, recorded: RecordedLoras | None) -> None:
+    """Print in a dry run what `merge` would print about the LoRAs that are on this machine. Raises UserError if one of
+    them cannot be read."""
+    for file in filter(None, map(local_lora_file, loras)):
+        with _errors_as_misfit(file, name):
+            report(file, reading_of(file, pipeline, name, recorded))
+
+
+def changes_nothing(file: Path, name: str) -> bool:
+    """Return whether a file leaves every weight of the model `name` as it is. Raises UserError if it is unreadable."""
+    with _errors_as_misfit(file, name):
+        return is_zero(file)
 
 
 def check_fit(pipeline: Any, denoisers: Sequence[nn.Module], files: Sequence[str], name: str) -> None:

@@ -6,7 +6,7 @@ pipeline that is sampled, and for its students, whose experts each descend from 
     one file       both transformers get it
     several files  they are pairs, so the transformers take them in turn: high, low, high, low
 
-A file's name never changes where it goes. But if the names suggest that the user meant something else, pdmd warns.
+A file's name never changes where it goes. But a file that would go against its name or its header is refused.
 """
 
 from __future__ import annotations
@@ -16,9 +16,9 @@ import shlex
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from pdmd.errors import OptionError, UserError, warn
+from pdmd.errors import OptionError, UserError
 from pdmd.io.console.once import log_once_per_command, warn_once_per_command
-from pdmd.teachers.adapters.student_header import by_transformer, read_header
+from pdmd.teachers.adapters.student_header import TRANSFORMERS, by_transformer, read_header
 from pdmd.teachers.sources.lora_files import Loras, local_lora_file, short_name
 from pdmd.teachers.sources.model_source import ModelSource
 
@@ -42,34 +42,28 @@ def receivers(files: Sequence[str], transformer_count: int, model_name: str) -> 
     return [[index % transformer_count] for index in range(len(files))]
 
 
-def warn_if_named_for_other(file: Path, transformers: Sequence[int], transformer_count: int) -> None:
-    """Warn if a file of a pair goes to one transformer, although its name says that it is for the other."""
-    if transformer_count != len(EXPERTS) or len(transformers) > 1:
-        return
-    expert, other_expert = EXPERTS[transformers[0]], EXPERTS[1 - transformers[0]]
-    if experts_in_name(file) == {other_expert}:
-        warn(f"{file} goes into the transformer for {expert} noise; give the files as HIGH, LOW, HIGH, LOW")
-
-
 def report_routing(source: ModelSource, loras: Loras, as_options: Callable[[Loras], list[str]]) -> None:
     """Say where the files go in a model that has two transformers, or descends from them.
 
-    This is a warning if a single file seems to be half of a pair, or if the two files of a pair may be unrelated.
-    `as_options` spells the suggested files for the user's command. Raises UserError if a pair is incomplete.
+    This is a warning if the two files of a pair may be unrelated. `as_options` spells the suggested files for the
+    user's command. Raises UserError if a pair is incomplete, or if a file would go against its name or its header.
     """
     if not loras.files:
         return
-    if all(map(is_file_of_expert, loras.files)):  # their headers choose the transformers
-        loras = Loras(*by_transformer(source, loras.files, loras.strength))
+    if any(map(is_file_of_expert, loras.files)) and all(map(local_lora_file, loras.files)):
+        loras = Loras(*by_transformer(source, loras.files, loras.strength))  # their headers choose the transformers
     files = loras.files
     routes = list(zip(files, receivers(files, len(EXPERTS), source.name), strict=True))
     if len(files) == 1:
         if is_half_of_pair(files[0]):
-            advice = "if it is half of a pair, give both files, as HIGH, LOW"
-            warn_once_per_command(f"{files[0]} goes to every expert; {advice}")
-        else:
-            log_once_per_command(f"every expert of {source.name} gets {files[0]}")
+            twice = shlex.join(as_options(Loras([files[0], files[0]])))
+            raise OptionError(
+                f"{files[0]} seems to be half of a pair, but both transformers of {source.name} would get it; give "
+                f"both files, as HIGH, LOW, or if it is for both, give it twice: {twice} (docs/models.md)"
+            )
+        log_once_per_command(f"every expert of {source.name} gets {files[0]}")
         return
+    _check_order(files)
 
     high = " + ".join(file for file, transformers in routes if 0 in transformers)
     low = " + ".join(file for file, transformers in routes if 1 in transformers)
@@ -85,6 +79,27 @@ def report_routing(source: ModelSource, loras: Loras, as_options: Callable[[Lora
     strength = [loras.strengths[index] for index in order] if isinstance(loras.strength, Sequence) else loras.strength
     options = shlex.join(as_options(Loras([files[index] for index in order], strength)))
     warn_once_per_command(f"{routing}; to apply a file to every expert, give it twice: {options}")
+
+
+def _check_order(files: Sequence[str]) -> None:
+    """Raise UserError if a file of a pair is meant for the other transformer. A file that stands twice is for both."""
+    for index, name in enumerate(files):
+        expert, other_expert = EXPERTS[index % 2], EXPERTS[1 - index % 2]
+        partner = files[index ^ 1]
+        if _meant_for(name) == {other_expert} and Path(name) != Path(partner):
+            raise OptionError(
+                f"{name} is for {other_expert} noise, but would go into the transformer for {expert} noise; give the "
+                "files as HIGH, LOW, HIGH, LOW, or rename a file whose name misleads"
+            )
+
+
+def _meant_for(name: str) -> set[str]:
+    """Return the words of EXPERTS for the transformers that a LoRA's header or else its name speaks of."""
+    file = local_lora_file(name)
+    header = read_header(file) if file else None
+    if header and header.base_transformer in TRANSFORMERS:
+        return {EXPERTS[TRANSFORMERS.index(header.base_transformer)]}
+    return experts_in_name(Path(name)) or experts_in_name(Path(short_name(name)))
 
 
 def as_sampling_options(loras: Loras) -> list[str]:
@@ -103,7 +118,7 @@ def as_training_options(loras: Loras) -> list[str]:
 
 def is_half_of_pair(name: str) -> bool:
     """Return whether a LoRA is named for one transformer, or is one of the experts of a pdmd student."""
-    return len(experts_in_name(Path(short_name(name)))) == 1 or is_file_of_expert(name)
+    return is_file_of_expert(name) or len(_meant_for(name)) == 1
 
 
 def experts_in_name(file: Path) -> set[str]:

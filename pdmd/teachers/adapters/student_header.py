@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from pdmd.errors import UserError, warn_once
+from pdmd.errors import UserError
 from pdmd.io.files import parse_json
 from pdmd.io.strict import read
 from pdmd.teachers.sources.lora_files import Strength, lora_file
@@ -71,18 +71,18 @@ def by_transformer(source: ModelSource, loras: Sequence[str], strength: Strength
     has_all_strengths = not isinstance(strength, Sequence) or len(strength) == len(loras)
     if len(loras) % 2 or not has_all_strengths:  # a mistake, which is reported later, when the files are merged
         return list(loras), strength
-    order = _alternating_order(loras, source.name)
+    order = _alternating_order(loras)
     if isinstance(strength, Sequence):
         strength = [strength[index] for index in order]
     return [loras[index] for index in order], strength
 
 
-def _alternating_order(loras: Sequence[str], model_name: str) -> list[int]:
+def _alternating_order(loras: Sequence[str]) -> list[int]:
     """Return the indices of the LoRAs in a new order. Its even places are for `transformer`, the odd for the other.
 
     A student's file gets a place of the transformer that its header names, and keeps its present place if it can. The
     other files fill the remaining places in their order. For example, a file for `transformer_2` that is followed by a
-    file without a header gives [1, 0]. Warns of a file whose transformer has no place left.
+    file without a header gives [1, 0].
     """
     headers = [read_header(lora_file(name)) for name in loras]
     places = range(len(loras))
@@ -96,8 +96,6 @@ def _alternating_order(loras: Sequence[str], model_name: str) -> list[int]:
             index_at_place[index] = index
         elif free:
             index_at_place[free[0]] = index
-        else:
-            warn_once(f"{loras[index]} is for the {transformer} of {model_name}, but goes into its other transformer")
     unplaced = [index for index in range(len(loras)) if index not in index_at_place.values()]
     for place in places:
         if place not in index_at_place:

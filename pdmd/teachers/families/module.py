@@ -29,6 +29,7 @@ from pdmd.errors import OptionError, UserError, explained
 from pdmd.flow import guide, x0_from_velocity
 from pdmd.flow_model import CHANNELS, FlowModel
 from pdmd.io.checksums import json_sha256
+from pdmd.io.console.once import log_once_per_command
 from pdmd.io.modes import ordinary_modes
 from pdmd.media.pixels import as_pixels
 from pdmd.teachers.families.module_calls import Caller, described
@@ -127,7 +128,8 @@ class ModuleTeacher(Teacher):
         try:
             return convention_warning(self.model, self.caller.dtype, self.experts[0], _unwrapped(cond), self.device)
         except torch.OutOfMemoryError:  # the test's batch may be larger than any that the user asks for
-            return f"there is too little memory to test the convention of {self.name}, so look at its samples"
+            log_once_per_command(f"there is too little memory to test the convention of {self.name}")
+            return ""
 
     @torch.no_grad()
     def projected_velocity(self, net: nn.Module) -> list[float]:

@@ -36,6 +36,7 @@ from pdmd.domains import domain_of
 from pdmd.errors import OptionError, UserError
 from pdmd.flow import guide, shift_of
 from pdmd.io.checksums import json_sha256
+from pdmd.io.console.once import log_once_per_command
 from pdmd.io.console.progress import Update
 from pdmd.teachers.interface import CONFIGURATION, Compute, Images, Prompts, TokenLimit
 from pdmd.teachers.runtime.embeddings import Embeddings, Rows, Text, on_cpu
@@ -324,8 +325,12 @@ class PipelineTeacher(Runner):
     def turn_guidance_off(self) -> None:
         self.guidance, self.guidance_by_expert = 1.0, [1.0] * len(self.guidance_by_expert)
 
-    def differences(self) -> list[str]:
-        """Return a warning for each setting that differs from its default, but has no effect."""
+    def check_parity(self) -> None:
+        """Name the settings that have no effect. Tests compare a family with its pipeline, so nothing else is due."""
+        self._report_unused(self._unused_settings())
+
+    def _unused_settings(self) -> list[str]:
+        """Return a sentence for each setting that differs from its default, but has no effect."""
         defaults = self.defaults(self.pipeline)
         sentences = []
         is_guided = any(scale != 1 for scale in self.guidance_by_expert)
@@ -334,7 +339,11 @@ class PipelineTeacher(Runner):
             sentences.append("negative_prompt has no effect without guidance; set guidance above 1")
         if defaults.frames == 1 and self.fps != defaults.fps:
             sentences.append("fps has no effect, because it makes images")
-        return [f"teacher {self.name}: {sentence}" for sentence in sentences]
+        return sentences
+
+    def _report_unused(self, sentences: Sequence[str]) -> None:
+        for sentence in sentences:
+            log_once_per_command(f"teacher {self.name}: {sentence}")
 
     def unprompted(self, n: int) -> Any:
         """Return the negative prompt's condition, repeated for n samples."""

@@ -26,9 +26,9 @@ from pdmd.teachers.sources.headers import (
     QUANTISATION_MARK,
     SPARSE_GATE,
     first_and_count,
+    report_unused,
     scales_in,
     tensor_files,
-    warn_of_unused,
 )
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder, chosen_weights, variant
 from pdmd.teachers.sources.quantised import read_weight
@@ -115,7 +115,7 @@ def round_stochastically(net: nn.Module, folder: Path) -> None:
 
 
 def complete_network(net: Any, files: Sequence[Path]) -> None:
-    """Finish loading a network that diffusers has read from these files: apply scales, and warn of unused tensors.
+    """Finish loading a network that diffusers has read from these files: apply scales, and report unused tensors.
 
     Raises ValueError if weights are missing, or if the network would be wrong without the unused tensors.
     """
@@ -190,7 +190,7 @@ def _check_unused(class_name: str, names: Collection[str], stored: Mapping[str, 
         )
     if unused and stored:
         first_file = next(iter(stored.values()))
-        warn_of_unused(first_file.parent, unused)
+        report_unused(first_file.parent, unused)
 
 
 def missing_weights_message(names: Sequence[str]) -> str:

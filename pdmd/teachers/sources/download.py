@@ -6,7 +6,7 @@ These files are enough to know what the model is, so pdmd can refuse a model bef
     snapshot.download(folder.weights)  # later, if the model is really loaded
 
 A "snapshot" is one commit of a repository: the names of its files, and its folder in the hub's cache. If the hub fails,
-the cached files are used, with a warning.
+the cached files are used.
 
 A `PipelineFolder` describes the model's folder: `names` are its files, `index` is its model_index.json, and `parts` are
 the components that this index names, such as "vae". A "student" is a few-step model that pdmd has trained.
@@ -19,8 +19,9 @@ from collections.abc import Collection
 from functools import partial
 from pathlib import Path
 
-from pdmd.errors import UserError, warn, warn_once
+from pdmd.errors import UserError
 from pdmd.io.checksums import SUMS, listed_in
+from pdmd.io.console.once import log_once_per_command
 from pdmd.io.files import parse_json
 from pdmd.io.network import hub
 from pdmd.teachers.sources.headers import NEEDS_SPARSE_ATTENTION, SPARSE_GATE
@@ -60,7 +61,7 @@ def small_files(name: str, pin: str = "") -> tuple[hub.Snapshot, PipelineFolder]
         snapshot = None
     if snapshot is None:  # outside the `except`, or a new error would have that 404 as its cause
         # The recorded checksums will show later whether this is still the same model.
-        warn(f"the hub no longer has {pinned_name}; trying {name} as it is now")
+        log_once_per_command(f"the hub no longer has {pinned_name}; trying {name} as it is now")
         return small_files(name)
 
     try:
@@ -116,7 +117,7 @@ def _fall_back_on_cache(
         return None
 
     if not hub.is_offline():
-        warn(f"{error}; using commit {snapshot.commit[:8]} from the cache")
+        log_once_per_command(f"{error}; using commit {snapshot.commit[:8]} from the cache")
     return snapshot, folder
 
 
@@ -134,11 +135,11 @@ def _is_cached_whole(name: str) -> bool:
 # A model that another program has downloaded
 
 
-def warn_of_missing_own_files(name: str, files: PipelineFolder) -> None:
-    """Warn if a model should have a student.json or a pdmd.json, but was downloaded without it.
+def check_own_files(name: str, files: PipelineFolder) -> None:
+    """Raise UserError if a model should have a student.json or a pdmd.json, but was downloaded without it.
 
-    diffusers' `from_pretrained` leaves these files out. pdmd then takes the model for an ordinary pipeline, and samples
-    it with the steps and CFG of its family.
+    diffusers' `from_pretrained` leaves these files out. pdmd would take the model for an ordinary pipeline, and
+    sample it with the steps and CFG of its family.
     """
     expected = set(_listed_in_cache(files.path))
     if files.index.get(STUDENT_MARK):  # pdmd writes this key into the model_index.json of its students
@@ -150,7 +151,7 @@ def warn_of_missing_own_files(name: str, files: PipelineFolder) -> None:
         advice = "copy that file from the original model"
     else:
         advice = f"get all its files where there is a network: hf download {hub.split(name)[0]}"
-    warn_once(f"{name} lacks its {missing[0]}, so it gets the steps and CFG of an ordinary pipeline; {advice}")
+    raise UserError(f"{name} lacks its {missing[0]}, which has its steps and its guidance; {advice}")
 
 
 def _listed_in_cache(folder: Path) -> list[str]:

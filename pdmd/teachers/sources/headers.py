@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from pdmd.errors import warn_once
+from pdmd.io.console.once import log_once_per_command
 
 #: The names of tensors that only tell other tools how to compute in eight bits. pdmd computes in 16 or 32 bits.
 QUANTISATION_MARK = re.compile(r"(^|\.)(scaled_fp8|scale_input|input_scale|comfy_quant)$")
@@ -81,8 +81,8 @@ def has_scales(files: Iterable[Path]) -> bool:
     return bool(scales_in(tensor_files(files)))
 
 
-def warn_of_unused(place: Path, names: Iterable[str]) -> None:
-    warn_once(f"{place} has tensors that are not used: {first_and_count(names)}")
+def report_unused(place: Path, names: Iterable[str]) -> None:
+    log_once_per_command(f"{place} has tensors that are not used: {first_and_count(names)}")
 
 
 @dataclass(frozen=True)

@@ -15,7 +15,8 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
-from pdmd.errors import OptionError, UserError, warn
+from pdmd.errors import OptionError, UserError
+from pdmd.io.console.once import log_once_per_command
 from pdmd.io.files import refuse_pointers, with_home
 from pdmd.io.network import hub
 from pdmd.io.strict import Range
@@ -113,7 +114,7 @@ def _snapshot_with_lora(repository: str, file: str | None) -> hub.Snapshot:
         if cached is None or not any(name in cached.files for name in acceptable):
             raise
         if not hub.is_offline():
-            warn(f"{error}; using commit {cached.commit[:8]} from the cache")
+            log_once_per_command(f"{error}; using commit {cached.commit[:8]} from the cache")
         return cached
 
 

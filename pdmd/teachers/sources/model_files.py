@@ -21,7 +21,8 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Annotated, Any, Literal
 
-from pdmd.errors import UserError, first_line, warn_once
+from pdmd.errors import UserError, first_line
+from pdmd.io.console.once import log_once_per_command
 from pdmd.io.files import decode, parse_json
 from pdmd.io.strict import CountOr0, Range, check, read
 from pdmd.teachers.sources.lora_files import STRENGTHS, located_loras
@@ -260,7 +261,7 @@ def read_overrides(folder: Path) -> dict[str, Any]:
         raise UserError(f"{path} cannot be read: {first_line(error)}") from error
     if not isinstance(content, dict):
         raise UserError(f"{path} is damaged: it is not a JSON object")
-    json.loads(text, object_pairs_hook=partial(_warn_of_repeated_keys, path))
+    json.loads(text, object_pairs_hook=partial(_report_repeated_keys, path))
     overrides: dict[str, Any] = {}
     try:
         for key, value in content.items():
@@ -275,12 +276,14 @@ def read_overrides(folder: Path) -> dict[str, Any]:
     return overrides
 
 
-def _warn_of_repeated_keys(path: Path, pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-    """Return the JSON object with these keys and values, and warn of each value that a later value overrides."""
+def _report_repeated_keys(path: Path, pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+    """Return the JSON object with these keys and values, and name each value that a later value overrides."""
     content = dict(pairs)
     for key, value in pairs:
         if value != content[key]:
-            warn_once(f"{path} has {key!r} twice, so pdmd ignores {value!r} and uses {content[key]!r}; keep only one")
+            log_once_per_command(
+                f"{path} has {key!r} twice, so pdmd ignores {value!r} and uses {content[key]!r}; keep only one"
+            )
     return content
 
 

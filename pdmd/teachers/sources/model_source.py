@@ -31,7 +31,7 @@ from pathlib import Path
 from shlex import quote
 from typing import Any
 
-from pdmd.errors import MissingModuleError, OptionError, UserError, explained, warn
+from pdmd.errors import MissingModuleError, OptionError, UserError, explained
 from pdmd.flow_model import FlowModel
 from pdmd.io.checksums import SUMS, check_student, listed_in
 from pdmd.io.files import refuse_pointers, with_home
@@ -48,7 +48,7 @@ from pdmd.teachers.sources.built_in import (
     SHIPPED,
     is_built_in,
 )
-from pdmd.teachers.sources.download import small_files, warn_of_missing_own_files
+from pdmd.teachers.sources.download import small_files
 from pdmd.teachers.sources.kinds import TAKES_IMAGE, is_variance_preserving, length_argument, pipeline_class
 from pdmd.teachers.sources.lora_files import check_lora
 from pdmd.teachers.sources.model_files import (
@@ -726,7 +726,6 @@ def _require_for_hub_id(name: str) -> None:
 
 def _source_in_folder(name: str, spec: str, files: PipelineFolder) -> ModelSource:
     """Return the model in a folder whose small files are on the disk, with its student.json and pdmd.json read."""
-    warn_of_missing_own_files(name, files)
     student = read_student(files.path) if STUDENT_FILE in files.names else None
     kind = _kind_of(files, student)
     takes_settings = kind == PIPELINE and (files.index or student)
@@ -736,15 +735,12 @@ def _source_in_folder(name: str, spec: str, files: PipelineFolder) -> ModelSourc
     if settings.get("image") and ti2v.is_ti2v(files):
         files, settings = ti2v.from_image(files), ti2v.other_settings(settings)
     if student and student.lora:
-        student = _with_stated_size(student, settings, files.path)
+        student = _with_stated_size(student, settings)
     return ModelSource(name, spec, kind, files, student, settings, layers=(Layer(Origin.OWN_FILE, sampling),))
 
 
-def _with_stated_size(student: StudentFile, settings: Mapping[str, Any], folder: Path) -> StudentFile:
-    """Return a LoRA student with the size that the pdmd.json in its folder states. Warn of any other setting there."""
-    unused = [key for key in settings if key not in SIZE_KEYS]
-    if unused:
-        warn(f"{folder / SETTINGS_FILE} can change only a student's size, so its {' and '.join(unused)} is not used")
+def _with_stated_size(student: StudentFile, settings: Mapping[str, Any]) -> StudentFile:
+    """Return a LoRA student with the size that the pdmd.json in its folder states."""
     size = {key: value for key, value in settings.items() if key in SIZE_KEYS}
     if not size:
         return student

@@ -184,7 +184,7 @@ def recognise_public_student(model: str, pipeline_class: str, loras: Sequence[st
             return student
     if pipeline_class == FASTWAN_PIPELINE:
         return FASTWAN
-    folder = as_on_hub(Path(model.partition("@")[0])).name
+    folder = _as_published(model.partition("@")[0]).name
     for student in PUBLIC_STUDENTS:
         is_usable_model = not student.loras and not student.obstacle
         if is_usable_model and re.search(student.pattern, folder, re.IGNORECASE):
@@ -197,12 +197,17 @@ def _recognised_lora(lora: str) -> PublicStudent | None:
 
     These names may also state the number of steps, as in Qwen-Image-Lightning-8steps.
     """
-    folder_and_file = "/".join(as_on_hub(Path(lora)).parts[-2:])
+    folder_and_file = "/".join(_as_published(lora).parts[-2:])
     for student in PUBLIC_STUDENTS:
         if student.loras and re.search(student.pattern, folder_and_file, re.IGNORECASE):
             steps = re.search(r"(?<![\d.])([1-9]\d?)steps", folder_and_file)
             return replace(student, in_name={"steps": int(steps[1])}) if steps else student
     return None
+
+
+def _as_published(path: str) -> Path:
+    """Return a path with the model's name as its makers spell it. ModelScope's cache writes each dot as ___."""
+    return as_on_hub(Path(path.replace("___", ".")))
 
 
 def student_of(base: str) -> PublicStudent | None:

@@ -22,7 +22,7 @@ from pathlib import Path
 from typing import Any
 
 from pdmd.io.checksums import cached_sha256
-from pdmd.io.console.once import warn_once_per_command
+from pdmd.io.console.once import log_once_per_command
 from pdmd.teachers.sources.lora_files import Strength
 
 #: The key in the identity of LoRA files that has the alphas that were taken from headers, by each file's checksum.
@@ -88,9 +88,9 @@ class RecordedLoras:
     def ignored_peft_config(self, file: Path) -> bool:
         return self.applies_to(file) and self.peft_configs is PeftConfigs.UNUSED
 
-    def warn_if_unrecorded(self, file: Path, peft_config: Path) -> None:
+    def report_if_unrecorded(self, file: Path, peft_config: Path) -> None:
         if self.applies_to(file) and self.peft_configs is PeftConfigs.UNKNOWN:
-            warn_once_per_command(
+            log_once_per_command(
                 f"{file} is scaled by {peft_config}, which the earlier training has not recorded; if that training "
                 "lacked it, move it away to get the same teacher"
             )
@@ -98,7 +98,7 @@ class RecordedLoras:
     def in_order(self, files: Sequence[str], strength: Strength, denoiser_count: int) -> tuple[Sequence[str], Strength]:
         """Return the files and their strengths in the recorded order, or unchanged if they are not the recorded files.
 
-        Several denoisers take the files in turn. Warns if the given order would put a file into another denoiser.
+        Several denoisers take the files in turn. Says if the given order would put a file into another denoiser.
         """
         checksums = [cached_sha256(Path(file)) for file in files]
         has_all_strengths = not isinstance(strength, Sequence) or len(strength) == len(files)
@@ -117,7 +117,7 @@ class RecordedLoras:
         shares = [slice(first, None, denoiser_count) for first in range(denoiser_count)]
         changes_denoiser = any(sorted(checksums[share]) != sorted(self.checksums[share]) for share in shares)
         if changes_denoiser:
-            warn_once_per_command(
+            log_once_per_command(
                 f"teacher_lora keeps the order that the training began with, {','.join(files)}; to give its files to "
                 "other transformers, start a new run"
             )

@@ -27,6 +27,7 @@ from typing import TYPE_CHECKING, Any
 
 from pdmd.errors import UserError, explained, warn_once
 from pdmd.io.checksums import cached_sha256, json_sha256
+from pdmd.io.console.once import log_once_per_command
 from pdmd.io.files import cache_folder, parse_json, refuse_pointers, whole_folder, write_text
 from pdmd.io.libraries.differences import dtype_option
 from pdmd.teachers.sources.download import small_files
@@ -35,10 +36,10 @@ from pdmd.teachers.sources.headers import (
     QUANTISATION_MARK,
     first_and_count,
     open_tensors,
+    report_unused,
     scales_in,
     stated_training,
     tensor_files,
-    warn_of_unused,
 )
 from pdmd.teachers.sources.pipeline_folder import CONVERTED
 
@@ -99,7 +100,7 @@ ARCHITECTURES = (
 def converted(file: Path) -> Path:
     """Return the folder of a checkpoint's pipeline, and convert the checkpoint first unless the cache has it.
 
-    Warns of the tensors and settings in the file that the pipeline does not use. Raises UserError if the file is not a
+    Names the tensors and settings in the file that the pipeline does not use. Raises UserError if the file is not a
     supported checkpoint, if its U-Net has more layers than its base's, or if the configuration cannot be downloaded.
     """
     checkpoint = read_checkpoint(file)
@@ -117,9 +118,11 @@ def converted(file: Path) -> Path:
             "folder in diffusers' format"
         )
     if unused:
-        warn_of_unused(file, unused)
+        report_unused(file, unused)
     for sentence in checkpoint.sampling.warnings:
         warn_once(sentence)
+    for sentence in checkpoint.sampling.notes:
+        log_once_per_command(sentence)
     return folder
 
 
@@ -311,13 +314,15 @@ class CheckpointSampling:
     scheduler  the options in which its scheduler differs from the base model's
     marked     the part of `scheduler` that the file's marks state. Earlier versions of pdmd followed only this part
     clip_skip  how many of CLIP's last layers are skipped
-    warnings   about what the checkpoint states and pdmd does not follow
+    warnings   about a noise schedule or a prediction type that the checkpoint may need, and pdmd cannot follow
+    notes      about what else it states in vain
     """
 
     scheduler: dict[str, object]
     marked: dict[str, object]
     clip_skip: int
     warnings: list[str]
+    notes: list[str]
 
 
 def read_sampling(file: Path, opened: Any, is_xl: bool) -> CheckpointSampling:
@@ -329,7 +334,7 @@ def read_sampling(file: Path, opened: Any, is_xl: bool) -> CheckpointSampling:
     metadata = opened.metadata() or {}
     marked = _marked_options(names, metadata)
     scheduler = dict(marked)
-    warnings: list[str] = []
+    notes: list[str] = []
 
     # Collect what the header and the .yaml state.
     training = stated_training(metadata)
@@ -342,7 +347,7 @@ def read_sampling(file: Path, opened: Any, is_xl: bool) -> CheckpointSampling:
         with explained(f"cannot read {config}, which configures {file.name}"):
             params = _entry(_read_yaml(config), "model", "params")
             if not isinstance(params, dict):
-                warnings.append(f"{config} is not used, because it has no model.params")
+                notes.append(f"{config} is not used, because it has no model.params")
                 continue
             predictions.append(_prediction(params))
             zero_snr = zero_snr or "ZeroSNR" in str(params.get("denoiser_config"))
@@ -353,12 +358,14 @@ def read_sampling(file: Path, opened: Any, is_xl: bool) -> CheckpointSampling:
     # to detect zero terminal SNR, and to warn of an unusual schedule that no .yaml describes.
     last_alpha = _last_alpha(opened) if "alphas_cumprod" in names else LAST_ALPHA
     yaml_has_schedule = scheduler != marked  # so far, only a .yaml's schedule can have been added to the marks
+    known = None, "epsilon", "v_prediction", "sample"
+    unfollowed = [f"the prediction type {name!r}" for name in predictions if name not in known]
     if last_alpha < ZERO_SNR:
         zero_snr = True
     elif not math.isclose(last_alpha, LAST_ALPHA, rel_tol=0.1) and not yaml_has_schedule:
-        warnings.append(f"{file} stores a noise schedule of its own in alphas_cumprod, and is sampled with its base's")
+        unfollowed.append("a noise schedule of its own in alphas_cumprod")
+    warnings = [f"{file} states {what}, but is sampled like its base" for what in unfollowed]
 
-    warnings += _unknown_prediction_warnings(file, predictions)
     # The first prediction type other than noise wins, because merged models often keep a stale "epsilon".
     for prediction in predictions:
         if prediction in ("v_prediction", "sample"):
@@ -368,16 +375,11 @@ def read_sampling(file: Path, opened: Any, is_xl: bool) -> CheckpointSampling:
     if zero_snr and not predicts_noise:
         scheduler["rescale_betas_zero_snr"] = True
     elif zero_snr and not marked:  # with the mark `ztsnr`, `scheduler` has the option already
-        warnings.append(f"{file} was trained with zero terminal SNR, and is sampled without, because it predicts noise")
+        notes.append(f"{file} was trained with zero terminal SNR, and is sampled without, because it predicts noise")
 
     if is_xl and clip_skip > 1:
-        warnings.append(f"{file} states clip skip {clip_skip + 1}, but SDXL is trained and sampled with clip skip 2")
-    return CheckpointSampling(scheduler, marked, 0 if is_xl else clip_skip, warnings)
-
-
-def _unknown_prediction_warnings(file: Path, predictions: list[str | None]) -> list[str]:
-    unknown = [name for name in predictions if name not in (None, "epsilon", "v_prediction", "sample")]
-    return [f"{file} is said to predict {prediction!r}, which pdmd does not know" for prediction in unknown]
+        notes.append(f"{file} states clip skip {clip_skip + 1}, but SDXL is trained and sampled with clip skip 2")
+    return CheckpointSampling(scheduler, marked, 0 if is_xl else clip_skip, warnings, notes)
 
 
 def _marked_options(tensor_names: set[str], metadata: dict[str, str]) -> dict[str, object]:

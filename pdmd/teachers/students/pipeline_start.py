@@ -43,7 +43,7 @@ def from_files(files: Sequence[str], teacher: Teacher, experts: Sequence[nn.Modu
         file = Path(files[0] if len(files) == 1 else files[k])
         reading = reading_of(file, teacher.pipeline, teacher.name)
         _apply_change(teacher, net, _read_change(teacher, net, file, reading))
-        report(file, 1.0, reading)
+        report(file, reading)
 
 
 def from_model(teacher: PipelineTeacher, source: ModelSource, net: nn.Module, level: float) -> None:

@@ -29,6 +29,7 @@ from pdmd.teachers.adapters.lora_routing import as_training_options, report_rout
 from pdmd.teachers.frame_rate import frame_rate_warning
 from pdmd.teachers.load import check_sampling_keys
 from pdmd.teachers.optional_inputs import empty_inputs_note
+from pdmd.teachers.sources.download import check_own_files
 from pdmd.teachers.sources.lora_files import Loras, lora_paths
 from pdmd.teachers.sources.model_source import ModelSource, find_model
 from pdmd.teachers.sources.name_checks import check_name
@@ -145,9 +146,7 @@ def check_without_weights(source: ModelSource, config: Config, has_begun: bool, 
         _check_start(config)
         if Path(config.start_from).is_dir():  # a model on the hub is not examined
             source = with_loras_of_start(source, config)
-    report_planned(
-        config.lora_files, config.teacher_lora_strength, teacher.pipeline, teacher.name, source.recorded_loras
-    )
+    report_planned(config.lora_files, teacher.pipeline, teacher.name, source.recorded_loras)
     if not has_begun:
         _check_prompts(config, teacher)
         check_steps(config, teacher)
@@ -156,6 +155,7 @@ def check_without_weights(source: ModelSource, config: Config, has_begun: bool, 
 
 def describe_teacher(config: Config, teacher: Teacher, source: ModelSource) -> None:
     """Tell the user of a new run which transformer gets which LoRA, and which of the pipeline's inputs stay empty."""
+    check_own_files(source.name, source.files)
     if len(teacher.bounds) == 1:  # the boundary between two transformers
         report_routing(source, Loras(config.lora_files), as_training_options)
     if note := empty_inputs_note(teacher):

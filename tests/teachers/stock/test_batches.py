@@ -73,13 +73,12 @@ def test_a_network_that_mixes_up_its_batch_gets_single_samples(stock, monkeypatc
     expected = expected.guided(*batch_of(expected))
     monkeypatch.setattr(kind, "forward", with_first_timestep)
     teacher = load_teacher(str(stock("sd15")))
-    (warning,) = teacher.differences()
-    assert "takes one sample at a time, which is slower: its network's output differs by" in warning
+    assert not teacher.joins_samples
     assert_close(teacher.guided(*batch_of(teacher)), expected)
 
 
 def test_large_samples_are_not_joined(stock, monkeypatch):
-    """They would gain nothing, so that needs no warning."""
+    """They would gain nothing."""
     monkeypatch.setattr(batches, "LARGEST_JOINED_LATENT", 16)
     teacher = load_teacher(str(stock("sd15")))
     batch, calls = batch_of(teacher), counted_calls(teacher)

@@ -57,7 +57,7 @@ def test_every_setting_is_tried():
 
 @pytest.mark.integration
 @pytest.mark.parametrize("name", ["flux1", *(pytest.param(name, marks=pytest.mark.long) for name in ("sdxl", "ltx"))])
-def test_any_one_setting_changes_the_teacher_or_is_named(stock, name):
+def test_any_one_setting_changes_the_teacher_or_is_named(stock, name, capsys):
     folder, rng = stock(name), random.Random(name)
     call = json.loads((folder / "pdmd.json").read_text())["call"]
     changes = {key: {key: rng.choice(values)} for key, values in SETTINGS.items()}
@@ -65,19 +65,20 @@ def test_any_one_setting_changes_the_teacher_or_is_named(stock, name):
         changes[key] = {"call": call | {key: rng.choice(values)}}
     unchanged = behaviour(load_teacher(str(folder), settings={"steps": 2}))
     for key, change in changes.items():
+        capsys.readouterr()
         try:
             teacher = load_teacher(str(folder), settings={"steps": 2} | change)
         except UserError as error:
             is_named, is_changed = key in str(error), False
         else:
-            is_named, is_changed = key in " ".join(teacher.differences()), behaviour(teacher) != unchanged
+            is_named, is_changed = key in capsys.readouterr().err, behaviour(teacher) != unchanged
         assert is_named != is_changed, change
 
 
-def test_a_negative_prompt_without_guidance_is_named(stock):
-    (warning,) = load_teacher(str(stock("flux1")), negative_prompt="blurry").differences()
-    assert warning == "teacher flux1: negative_prompt has no effect without guidance; set guidance above 1"
-    assert load_teacher(str(stock("flux1")), 2.0, negative_prompt="blurry").differences() == []
+def test_a_negative_prompt_without_guidance_is_named(stock, capsys):
+    for guidance in None, 2.0:
+        load_teacher(str(stock("flux1")), guidance, negative_prompt="blurry")
+        assert ("negative_prompt has no effect without guidance" in capsys.readouterr().err) == (guidance is None)
 
 
 @pytest.mark.integration

@@ -278,8 +278,8 @@ def _plan_pipeline(model: PlannedModel) -> PlannedModel:
 def _report_loras(model: PlannedModel, pipeline: Any) -> None:
     """Report on the model's LoRAs as loading them would. `pipeline` has no weights, and is None if none was built."""
     own, added = model.requested.own_loras, model.requested.added_loras
-    report_planned(own.files, own.strength, pipeline, model.name, model.source.recorded_loras)
-    report_planned(added.files, added.strength, pipeline, model.name, None)
+    report_planned(own.files, pipeline, model.name, model.source.recorded_loras)
+    report_planned(added.files, pipeline, model.name, None)
 
 
 def _source_for_teacher(source: ModelSource, requested: RequestedSettings) -> ModelSource:

@@ -36,6 +36,7 @@ from pdmd.distributed import processes
 from pdmd.distributed.sharding import is_sharded
 from pdmd.errors import OptionError, UserError, first_line
 from pdmd.flow import shift_of
+from pdmd.io.console.once import log_once_per_command
 from pdmd.io.console.progress import Update
 from pdmd.io.files import parse_json
 from pdmd.teachers.families.pipeline import PipelineTeacher
@@ -89,8 +90,6 @@ class StockTeacher(PipelineTeacher):
         self.guidance_off = 1.0
         #: Whether the samples of a batch go through the network together. `check_parity` decides that.
         self.joins_samples = False
-        #: The warnings that `check_parity` has collected.
-        self.warnings: list[str] = []
         self.first_frames = bool(settings.image)
         self.several_references = takes_several_references(self.pipeline_class)
         self.noise_order = arguments.noise_order_of(self.pipeline_class)
@@ -187,18 +186,17 @@ class StockTeacher(PipelineTeacher):
         Raises UserError with the reason if the teacher and the pipeline differ. It also raises if the settings try to
         weaken a LoRA with diffusers' `scale` argument, since that has no effect on a LoRA merged into the weights.
         """
-        has_merged_lora = bool(self.merged)
-        if has_merged_lora:
-            problem = arguments.lora_scale_problem(self.settings)
-            if problem:
+        if problem := arguments.lora_scale_problem(self.settings):
+            if self.merged:
                 raise UserError(f"teacher {self.name}: {problem}")
+            self._report_unused([problem])
         settings = replace(self.settings, guidance=float(self.guidance_by_expert[0]))
         with refusing(self.name, self.pipeline):
             # The teacher's networks (`movable`) wait on the CPU, to make room for the text encoders.
             with offloaded(self.movable, self.device), self.encoders_on_device():
                 self._adopt(survey(self.loop(), settings, self._denoise_beside_encoders))
                 condition = self._check_steps()
-                self.warnings = [f"teacher {self.name}: {sentence}" for sentence in unused_settings(self.survey)]
+                self._report_unused(unused_settings(self.survey))
                 self.joins_samples = self._takes_batches([self.survey.example, condition])
             self._follow_untouched_pipeline(condition)
 
@@ -229,7 +227,7 @@ class StockTeacher(PipelineTeacher):
     def _follow_untouched_pipeline(self, condition: Condition) -> None:
         """Make both loops round their numbers as the pipeline does with its own scheduler and precision.
 
-        The loops are also checked against that pipeline. If it cannot be run, they stay as they are, with a warning.
+        The loops are also checked against that pipeline. If it cannot be run, they stay as they are.
         """
         dtype = getattr(torch, self.compute.dtype)
         loops = {}
@@ -238,7 +236,7 @@ class StockTeacher(PipelineTeacher):
                 trial = sample_untouched(loop, condition, dtype)
             except Exception as error:  # a pipeline can raise any kind of error, and may still work with Euler steps
                 reason = first_line(error)
-                self.warnings.append(f"teacher {self.name} could not be checked with its own scheduler: {reason}")
+                log_once_per_command(f"teacher {self.name} could not be checked with its own scheduler: {reason}")
                 return
             check_no_explosion(loop, condition, trial)
             loops[loop.name] = with_same_conditions(loop, condition, trial, dtype)
@@ -257,9 +255,7 @@ class StockTeacher(PipelineTeacher):
             with self._encoders_offloaded(), self.hold(net):
                 for loop in self._loops:
                     batches.check_batch(loop, partial(self._denoise, net), conditions, self.compute.dtype)
-        except Exception as error:  # a network can raise any kind of error, and may lack the memory for two samples
-            reason = first_line(error)
-            self.warnings.append(f"teacher {self.name} takes one sample at a time, which is slower: {reason}")
+        except Exception:  # a network can raise any kind of error, and may lack the memory for two samples
             return False
         return True
 
@@ -268,14 +264,6 @@ class StockTeacher(PipelineTeacher):
         """The guided and the unguided loop. Without guidance they are the same loop, which is listed once."""
         guided, unguided = self.survey.guided, self.survey.unguided
         return [guided] if guided is unguided else [guided, unguided]
-
-    def differences(self) -> list[str]:
-        """Return the warnings of `check_parity`, and one more if the settings use diffusers' `scale` for a LoRA."""
-        problem = arguments.lora_scale_problem(self.settings)
-        warnings = list(self.warnings)
-        if problem:
-            warnings.append(f"teacher {self.name}: {problem}")
-        return warnings
 
     def loop(self) -> Loop:
         """Return a bare loop for the pipeline. The survey then adds the arguments of the call."""

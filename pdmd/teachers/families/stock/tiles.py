@@ -12,7 +12,7 @@ from typing import Any
 import torch
 from torch import Tensor
 
-from pdmd.errors import warn
+from pdmd.io.console.once import log_once_per_command
 
 #: Latents with more elements are always decoded in tiles. This is just above Wan's clip of 81 frames of 480 x 832.
 UNTILED_ELEMENTS = 2**21
@@ -36,5 +36,5 @@ def in_tiles_if_needed(vae: Any, latent: Tensor, decode: Callable[[], Tensor]) -
         if not enable_tiles(vae):
             raise
     torch.cuda.empty_cache()  # outside the except block, whose traceback keeps the tensors alive
-    warn("the GPU has no room to decode a whole sample, so samples are decoded in tiles")
+    log_once_per_command("the GPU has no room to decode a whole sample, so samples are decoded in tiles")
     return decode()
