@@ -254,7 +254,7 @@ def test_a_small_lora_survives_bfloat16_or_is_warned_of(tmp_path, capfd) -> None
     after, before = (model.teacher.experts[0].get_submodule(LAYER).weight.float() for model in models)
     change = change_by(style)
     assert ((after - before) * change).sum() / change.square().sum() == pytest.approx(1, abs=0.35)
-    assert load_model(student, lora=style).teacher.warns_of_autocast
+    assert load_model(student, lora=style).teacher.needs_float32
 
 
 @pytest.mark.long

@@ -12,7 +12,7 @@ from pdmd.errors import UserError
 from pdmd.io.console.once import one_command
 from pdmd.teachers import load_teacher
 from pdmd.teachers.adapters.adapter_files import WHOLE_FILE
-from pdmd.teachers.adapters.adapter_report import is_zero, report
+from pdmd.teachers.adapters.adapter_report import report
 from pdmd.teachers.adapters.fine_tune import identity_of, merge_file
 
 FILE = Path("mine.safetensors")
@@ -128,7 +128,7 @@ def test_an_infinite_alpha_of_low_rank_factors_is_refused():
 def test_a_file_that_changes_nothing_is_named(capsys, tensors, changes_nothing):
     save_file(tensors, FILE)
     report(FILE, WHOLE_FILE)
-    assert ("changes nothing" in capsys.readouterr().err) == is_zero(FILE) == changes_nothing
+    assert ("changes nothing" in capsys.readouterr().err) == changes_nothing
 
 
 def test_each_command_prints_the_line_once_unless_it_is_quiet(capsys):

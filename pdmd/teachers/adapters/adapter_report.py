@@ -67,15 +67,6 @@ def report(file: Path, reading: Reading) -> None:
         log_once_per_command(f"LoRA {file} changes nothing, since all its layers are left out; give another file")
 
 
-def is_zero(file: Path) -> bool:
-    """Return whether a file changes no weight, as if it was saved before any training. Raises as `report` does."""
-    layers, scale = keys_by_layer(file), scale_of(file)
-    for layer, keys in layers.items():
-        if "dora_scale" in keys or not _changes_nothing(file, keys, scale.of_layer(layer)):
-            return False
-    return bool(layers)
-
-
 def report_other_training(file: Path, pipeline: Any, clip_skip: int | None) -> None:
     """Say if a Stable Diffusion adapter was trained with other settings than those that the pipeline samples with.
 

@@ -30,7 +30,7 @@ from pdmd.errors import UserError, first_line, out_of_memory
 from pdmd.io.checksums import sha256
 from pdmd.io.libraries.requirements import require
 from pdmd.teachers.adapters.adapter_files import WHOLE_FILE, ParameterChange, Reading, Scale, read_changes, scale_of
-from pdmd.teachers.adapters.adapter_report import is_zero, report, report_other_training
+from pdmd.teachers.adapters.adapter_report import is_all_zero, report, report_other_training
 from pdmd.teachers.adapters.layer_names import (
     PROGRAMS,
     TEXT_ENCODER,
@@ -144,7 +144,7 @@ def add_loras(teacher: PipelineTeacher, loras: Loras) -> None:
     teacher.added_lora = added_identity(loras)
     if teacher.compute.dtype == "float32":  # note if a caller's autocast would round the merged changes away
         for nets, change in zip(nets_by_transformer, changes, strict=True):
-            teacher.warns_of_autocast |= bool(nets) and is_merge_rounded_away(nets[0], change.factors)
+            teacher.needs_float32 |= bool(nets) and is_merge_rounded_away(nets[0], change.factors)
 
 
 # Merging one file after another
@@ -356,7 +356,7 @@ def report_planned(loras: Sequence[str], pipeline: Any, name: str, recorded: Rec
 def changes_nothing(file: Path, name: str) -> bool:
     """Return whether a file leaves every weight of the model `name` as it is. Raises UserError if it is unreadable."""
     with _errors_as_misfit(file, name):
-        return is_zero(file)
+        return is_all_zero(file)
 
 
 def check_fit(pipeline: Any, denoisers: Sequence[nn.Module], files: Sequence[str], name: str) -> None:

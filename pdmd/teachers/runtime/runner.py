@@ -62,7 +62,7 @@ class Runner(Teacher):
     for_sharding = False
     #: True if the float32 weights have a merged LoRA whose changes are so small that a caller's bfloat16 autocast would
     #: round much of them away. `call` then turns that autocast off.
-    warns_of_autocast = False
+    needs_float32 = False
 
     def set_experts(self, experts: Sequence[nn.Module], bounds: Sequence[float]) -> None:
         """Set the experts and the boundaries between them, and give each expert its guidance scale.
@@ -220,7 +220,7 @@ class Runner(Teacher):
                 # Autocast's cache would keep a copy of all trained weights until the end of the call.
                 half = getattr(torch, self.compute.dtype)
                 stack.enter_context(torch.autocast(self.device.type, half, cache_enabled=False))
-            elif self.warns_of_autocast:
+            elif self.needs_float32:
                 stack.enter_context(torch.autocast(self.device.type, enabled=False))
             if self.compute.offload and torch.is_grad_enabled():
                 stack.enter_context(save_on_cpu(pin_memory=self.device.type == "cuda"))
