@@ -54,7 +54,7 @@ PAPERS_LAUNCHER = (
 #: What is replaced in every command, because tests have little time and no package index.
 REPLACED = {
     PAPERS_LAUNCHER: "pdmd",
-    "lr=5e-5 --set generator_steps=720": "lr=5e-5 --set generator_steps=6",
+    "lr=9e-5 --set generator_steps=720": "lr=9e-5 --set generator_steps=6",
     "--processes 8": "--processes 2",
     "--nproc-per-node 8": "--standalone --nproc-per-node 2",
     "pip install nox && nox": "nox --no-venv --no-install",

@@ -14,7 +14,7 @@ SHORTER = "--set sizes=[480x832] --set frames=81"
 COMMANDS = {
     "wan": f"train --teacher {WAN}",
     "wan_on_8": f"train --teacher {WAN} --gpus 8",
-    "wan_trial": f"train --teacher {WAN} --set generator_steps=4 --set ema=0",
+    "wan_trial": f"train --teacher {WAN} --set generator_steps=4",
     "wan_49": f"train --teacher {WAN} --set frames=49 --set generator_steps=720",
     "wan_full": f"train --teacher {WAN} --student full",
     "wan_keep": f"train --teacher {WAN} --set keep=9",

@@ -7,11 +7,9 @@ from __future__ import annotations
 
 import inspect
 import re
-import textwrap
 from dataclasses import replace
 
 from pdmd.config import Config, make_config
-from pdmd.recipes.compat import COMPLETE_RECIPE_KEYS
 
 HEAD = """# Settings of `pdmd train`
 
@@ -46,17 +44,12 @@ Your file changes only the settings that it names, and `--set` overrides the fil
 teacher's recipe. The example's values suit `pans`, so for another teacher, keep only the lines that you mean to change.
 To take the other settings from another built-in recipe, begin the file with a line such as `extends = "paper"`.
 
-{exception}
-
-A pipeline that makes images is trained with `trajectory` by default, a method without a critic. If you name no method
-but change a setting of the critic, the phases, the pool or the warm start, pdmd trains with `phased` instead. For
-example, Z-Image with `--set fake_rank=8` trains with `phased`.
+A pipeline that makes images is trained with `trajectory` by default, a method without a critic. To change a setting of the
+critic or the warm start there, also name a method that has a critic, as in `--method phased --set fake_rank=8`.
 
 The tables have the defaults for a large model such as Wan2.1. Other kinds of teachers, and the built-in teachers, have
 [other recipes](methods.md#recipes). A dash means that the method or the teacher decides.
 """
-EXCEPTION = """A file can also replace the teacher's recipe altogether, and take nothing from it. For that, leave out
-`extends`, and set all of these keys: {}."""
 HEADING = re.compile(r"    # == (.+) ==")
 INTRODUCTION = re.compile(r"    # (.+)")
 DESCRIPTION = re.compile(r"    #: (.+)")
@@ -92,8 +85,7 @@ def _lines_by_heading() -> dict[str, list[str]]:
 def page() -> str:
     """Return the whole page as Markdown."""
     defaults = replace(make_config(teacher="wan2.1-14b"), teacher=make_config().teacher)
-    exception = EXCEPTION.format(", ".join(f"`{key}`" for key in COMPLETE_RECIPE_KEYS))
-    text = HEAD.format(exception=textwrap.fill(exception, 120))
+    text = HEAD
     for heading, settings in sections().items():
         text += f"\n## {heading}\n\n{_introduction(heading)}\n\n"
         text += "| setting | default | what it does |\n| --- | --- | --- |\n"
