@@ -40,7 +40,6 @@ from pathlib import Path
 from typing import Any
 
 from pdmd.benchmark.results.provenance import record as provenance
-from pdmd.benchmark.results.provenance import without_home
 from pdmd.errors import check_known
 from pdmd.io.console.command import run_command
 from pdmd.io.files import write_text
@@ -133,7 +132,6 @@ def _empty_report(planned_parts: int) -> dict[str, Any]:
     hardware = gpu_lines[0].partition(",")[0] if gpu_lines else "cpu"
     name = re.sub(r"[^a-z0-9]+", "-", hardware.lower()) + "-" + time.strftime("%Y%m%d-%H%M")
     return provenance() | {
-        "command": without_home(shlex.join(["python", "-m", "pdmd.gpu_test", *sys.argv[1:]])),
         "name": name,
         "command": shlex.join(["python", "-m", MODULE, *sys.argv[1:]]),
         "gpus": gpu_lines,

@@ -13,17 +13,17 @@ from pdmd.benchmark.suites import suites_for
 
 
 @pytest.mark.integration
-def test_a_student_keeps_its_speed_and_its_caveats_when_it_is_measured_again(tmp_path, monkeypatch) -> None:
+def test_a_student_keeps_its_speed_and_its_stale_mark_when_it_is_measured_again(tmp_path, monkeypatch) -> None:
     monkeypatch.chdir(tmp_path)
     (base,) = pdmd.bench("motion", ["pans"], "earlier", limit=2, flow="dis-2", quiet=True)
     (student,) = pdmd.bench("motion", ["pans"], "today", limit=2, quiet=True)
     student.with_name("stale.txt").write_text("out of memory")
     comparison = pdmd.compare(base, student, quiet=True)
     assert comparison.speedup
-    assert "from an earlier run" in " ".join(comparison.caveats)
+    assert "stale" in comparison.summary[0]
 
     student.with_name("stale.txt").unlink()
-    assert "from an earlier run" not in " ".join(pdmd.compare(base, student, quiet=True).caveats)
+    assert "stale" not in pdmd.compare(base, student, quiet=True).summary[0]
     assert report_on([base, student], Path("report"))[1]
     accept(Path("baseline"), base, "first")
     accepted = accept(Path("baseline"), student, "second", allow_undecided=True)
