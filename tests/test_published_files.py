@@ -15,8 +15,11 @@ import torch
 from safetensors.torch import load_file, save_file
 
 import pdmd
+from pdmd.__main__ import main
+from pdmd.benchmark.render.formats import public_text
 from pdmd.export import onnx_graphs
 from tests.support import tiny_pipelines
+from tests.support.moving_squares import clips
 from tests.support.random_students import write_fine_tune, write_student
 from tests.support.short_settings import TINY_OPTIONS
 
@@ -95,3 +98,59 @@ def test_an_export_finds_its_teacher_or_says_how_to_name_it(cli, refused, tmp_pa
     assert cli(*sample, "--teacher=models/wan") == 0
     teacher.rename(tmp_path / "shared/wan")
     assert cli(*sample) == 0
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize("place", [f"{USER}/project", "job"])
+def test_baselines_pages_comments_and_junit_files(tmp_path, monkeypatch, place) -> None:
+    """Every path is absolute, and the job may run outside of the home."""
+    data, job = tmp_path / "my_data & more", tmp_path.parent / place
+    prompts = ["a castle", "a dog", "a fox", "a ship"]
+    base, student = clips(data / "base", 2, prompts), clips(data / "student", 1, prompts)
+    (student / "a fox.mp4").write_bytes(b"damaged")
+    (data / "prompts.txt").write_text("\n".join(prompts))
+    (data / "gates.toml").write_text("[gate.sharpness]\nmargin = 0.3\n")
+    gates, public = f"--gates={data}/gates.toml", job / "public"
+    job.mkdir()
+    monkeypatch.chdir(job)
+
+    def run(*words: object) -> None:
+        monkeypatch.setattr("sys.argv", ["pdmd", *map(str, words)])
+        with pytest.raises(SystemExit) as stop:
+            main()
+        assert stop.value.code in (None, 0, 1)
+
+    def outputs(name: str) -> list[str]:
+        return [f"--markdown={public}/{name}.md", f"--html={public}/{name}.html", f"--junit={public}/{name}.xml"]
+
+    run("bench", "--media", base, "--media", student, "--prompts", data / "prompts.txt", gates, "--out", job / "bench")
+    run("compare", public / "baseline", job / "bench/base", "--accept", "--reason=first")
+    run("compare", public / "baseline", job / "bench/student", gates, *outputs("verdict"))
+    run("compare", base, student, "--same-seed", *outputs("same-seed"))
+    run("compare", public / "baseline", job / "bench/student", gates, "--accept", "--reason=slower")
+    assert len(list(public.glob("*.*"))) == 6
+    assert private_files(public, *job.glob("bench/**/report.*")) == []
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ("{home}/project/bench/base, in {home}/project", "bench/base, in ."),
+        ("pdmd bench --media '{home}/my clips' --out={home}/x", "pdmd bench --media '~/my clips' --out=~/x"),
+        ("{home}2/my clips/deleted/a cat.mp4 is damaged", "a cat.mp4 is damaged"),
+        ("/imagine a cat/dog at 24/1 fps, a / b, https://example.org/tmp/a", None),
+    ],
+)
+def test_paths_are_shortened_and_other_text_stays(tmp_path, monkeypatch, text, expected) -> None:
+    (tmp_path / "project").mkdir()
+    Path(f"{tmp_path}2/my clips").mkdir(parents=True)
+    monkeypatch.setenv("HOME", str(tmp_path))
+    monkeypatch.chdir(tmp_path / "project")
+    assert public_text.public(text.format(home=tmp_path)) == (expected or text)
+
+
+@pytest.mark.parametrize("program", ["evaluate.py", "evaluate/__main__.py"])
+def test_a_result_does_not_record_the_arguments_of_the_users_own_program(tmp_path, monkeypatch, program) -> None:
+    monkeypatch.setattr("sys.argv", [str(tmp_path / program), "--token", TOKEN])
+    pdmd.results(clips(tmp_path / "clips", 1, ["a castle"]), out=tmp_path / "bench", quiet=True)
+    assert private_files(*tmp_path.glob("bench/**/re*.*")) == []

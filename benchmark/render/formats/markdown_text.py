@@ -9,9 +9,8 @@ import html
 import re
 from collections.abc import Iterable, Sequence
 
-from pdmd.errors import visible
-
 from .markup import split_commands
+from .public_text import public
 
 #: The start of anything that GitHub turns into a link or a notification: @name, mail and web addresses, issues.
 #: An empty HTML comment after the match prevents that, and is invisible.
@@ -24,7 +23,7 @@ def escape(text: str) -> str:
     The text then has no effect as markup, HTML, mathematics or a link, and does not notify the people or issues that it
     seems to name.
     """
-    text = re.sub(r"([\\`*_{}\[\]#!|<>&~$])", r"\\\1", visible(" ".join(text.split())))
+    text = re.sub(r"([\\`*_{}\[\]#!|<>&~$])", r"\\\1", public(" ".join(text.split())))
     return AUTOLINK.sub(r"\g<0><!-- -->", text)
 
 
@@ -33,7 +32,7 @@ def code(text: str) -> str:
     longest_run = max(map(len, re.findall("`+", text)), default=0)
     fence = "`" * (longest_run + 1)
     space = " " if longest_run else ""
-    return f"{fence}{space}{visible(text)}{space}{fence}"
+    return f"{fence}{space}{public(text)}{space}{fence}"
 
 
 def with_code(text: str) -> str:
@@ -53,5 +52,5 @@ def grid(head: Sequence[object], rows: Iterable[Sequence[object]]) -> str:
 
 def folded(heading: str, body: str) -> str:
     """Return a collapsed section, whose Markdown `body` only shows once the plain text `heading` is clicked."""
-    text = AUTOLINK.sub(r"\g<0><!-- -->", html.escape(visible(heading)))
+    text = AUTOLINK.sub(r"\g<0><!-- -->", html.escape(public(heading)))
     return f"<details><summary>{text}</summary>\n\n{body}\n\n</details>"

@@ -18,12 +18,12 @@ from urllib.parse import quote
 
 from markupsafe import Markup, escape
 
-from pdmd.errors import visible
 from pdmd.io.files import relative_path
 
 from ...judging.checks import FAILED, PASSED, UNDECIDED, word
 from ...metrics.table import spec, title
 from . import charts
+from .public_text import public
 
 if TYPE_CHECKING:
     from jinja2 import Environment
@@ -77,7 +77,7 @@ def _environment() -> Environment:
         lstrip_blocks=True,
     )
     env.filters |= {
-        "visible": visible,
+        "visible": public,
         "isolated": isolated,
         "with_code_blocks": with_code_blocks,
         "metric_title": title,
@@ -105,7 +105,7 @@ def split_commands(text: str) -> tuple[list[tuple[str, str]], str]:
 def isolated(value: object) -> Markup:
     """Return untrusted text as HTML. It is escaped, its control characters are made visible, and right-to-left script
     in it does not change the direction of the text around it."""
-    return Markup("<bdi>{}</bdi>").format(escape(visible(value)))
+    return Markup("<bdi>{}</bdi>").format(escape(public(value)))
 
 
 def with_code_blocks(text: str) -> Markup:
@@ -113,7 +113,7 @@ def with_code_blocks(text: str) -> Markup:
     suggestions, rest = split_commands(text)
     html = Markup("")
     for words, command in suggestions:
-        html += Markup('{}: <code class="command">{}</code>').format(isolated(words), visible(command))
+        html += Markup('{}: <code class="command">{}</code>').format(isolated(words), public(command))
     return html + isolated(rest) if rest else html
 
 

@@ -16,12 +16,12 @@ from typing import Any, ClassVar, Generic, TypeVar
 
 from rich.console import Console
 
-from pdmd.errors import visible
 from pdmd.io.console.terminal import print_for_people, width_for_tables
 
 from ...judging.checks import FAILED, NOT_MEASURED, PASSED, UNDECIDED, CheckedResult, Statement
 from . import findings, markup
 from .findings import Findings
+from .public_text import public
 
 Result = TypeVar("Result", bound=CheckedResult[Any])
 #: Markdown and JUnit XML get this check for an undecided verdict, so that they agree with the exit code.
@@ -161,4 +161,4 @@ def _junit_root(suites: Sequence[ET.Element]) -> ET.Element:
 
 def _xml(text: str) -> str:
     """Return a text with its control characters made visible, and any other character that XML forbids replaced."""
-    return NOT_XML.sub("\ufffd", visible(text))
+    return NOT_XML.sub("\ufffd", public(text))

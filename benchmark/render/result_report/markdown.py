@@ -6,6 +6,7 @@ begins with the overview, and ends with links to the single reports.
 
 from __future__ import annotations
 
+import os
 import shlex
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
@@ -224,10 +225,20 @@ def next_command(saved: Sequence[SavedResult], folder: Path, overview: Overview 
     folders = list(dict.fromkeys(entry.path.parent for entry in saved if entry.items))
     if len(folders) < 2:
         return ""
-    paths = [relative_path(path, folder) for path in folders[:2]]
+    paths = [_path_from(folder, path) for path in folders[:2]]
     paths = [f"./{path}" if path.startswith("-") else path for path in paths]  # so that none looks like an option
-    gates = ["--gates", relative_path(Path(overview.gates), folder)] if overview and overview.gates else []
+    gates = ["--gates", _path_from(folder, Path(overview.gates))] if overview and overview.gates else []
     return shlex.join(["pdmd", "compare", *paths, *gates])
+
+
+def _path_from(folder: Path, path: Path) -> str:
+    """Return a path for a command that runs in the report's `folder`.
+
+    A distant path stays absolute, so that `public` shortens it. The way there, such as ../../home/ann, may name a user.
+    """
+    folder, path = Path(os.path.abspath(folder)), Path(os.path.abspath(path))
+    are_in_working_folder = folder.is_relative_to(Path.cwd()) and path.is_relative_to(Path.cwd())
+    return relative_path(path, folder) if are_in_working_folder or path.is_relative_to(folder.parent) else str(path)
 
 
 def facts(result: Result) -> dict[str, str]:

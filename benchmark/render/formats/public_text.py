@@ -1,0 +1,61 @@
+"""Prepares text for pages, Markdown and JUnit files, which people publish.
+
+Such a text may quote any path that the user has typed, and an absolute path often has a user's name in it. The terminal
+keeps the whole paths.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+
+from pdmd.errors import visible
+
+#: A path begins a word. So there is none in "runs/a", "24/1" or "https://example.org".
+WORD_START = r"(?<![\w.:/\\~-])"
+ROOT = re.compile(rf"{WORD_START}(?:/|[A-Za-z]:[\\/])")
+SEPARATOR = re.compile(r"[\\/]")
+#: Further folders of a path, which may have been deleted.
+FOLDERS = re.compile(r"(?:[^\s\\/]+[\\/])*")
+
+
+def public(value: object) -> str:
+    """Return a value as text without this machine's absolute paths, and with its control characters made visible.
+
+    A path in the working folder becomes relative, a path in the home folder begins with ~, and any other path becomes
+    its last name. Only the disk tells a path from other text, so a prompt such as "/imagine a cat/dog" stays as it is.
+    """
+    text = str(value)
+    if not ROOT.search(text):
+        return visible(text)
+    known = {os.path.expanduser("~"): "~", os.getcwd(): "."}
+    for folder in sorted(known, key=len, reverse=True):  # either may lie in the other
+        text = _with_short_name(text, folder, known[folder])
+    return visible(_without_folders(text))
+
+
+def _with_short_name(text: str, folder: str, name: str) -> str:
+    """Return a text with `name` in place of a folder. The name "." is left out before a separator."""
+    if folder == os.path.dirname(folder):  # every path is in the root
+        return text
+    start = WORD_START + re.escape(folder)
+    if name == ".":
+        text = re.sub(rf"{start}[\\/]", "", text)
+    return re.sub(rf"{start}(?![\w-]|\.\w)", name, text)
+
+
+def _without_folders(text: str) -> str:
+    """Return a text with each absolute path cut to its last name."""
+    pieces, position = [], 0
+    while root := ROOT.search(text, position):
+        end = root.end()
+        for separator in SEPARATOR.finditer(text, root.end()):  # a folder's name may have spaces
+            if not os.path.isdir(text[root.start() : separator.end()]):
+                break
+            end = separator.end()
+        is_path = end > root.end()
+        pieces.append(text[position : root.start() if is_path else end])
+        position = end
+        if is_path and (further := FOLDERS.match(text, end)):
+            position = further.end()
+    return "".join(pieces) + text[position:]
