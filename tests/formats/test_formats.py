@@ -85,7 +85,7 @@ def write_two_folders() -> None:
 
 
 def student_of(model: Path, *settings: str) -> np.ndarray:
-    pdmd("train", "--teacher", model, *SHORT_RUN, *settings, "--out=run")
+    pdmd("train", "--teacher", model, "--method=phased", *SHORT_RUN, *settings, "--out=run")
     pdmd("export", "run", "whole", "--dtype=float32")
     weights = load_file("whole/transformer/diffusion_pytorch_model.safetensors")
     return np.concatenate([weights[name].ravel() for name in sorted(weights)])

@@ -44,8 +44,9 @@ Your file changes only the settings that it names, and `--set` overrides the fil
 teacher's recipe. The example's values suit `pans`, so for another teacher, keep only the lines that you mean to change.
 To take the other settings from another built-in recipe, begin the file with a line such as `extends = "paper"`.
 
-A pipeline that makes images is trained with `trajectory` by default, a method without a critic. To change a setting of the
-critic or the warm start there, also name a method that has a critic, as in `--method phased --set fake_rank=8`.
+A pipeline that makes images is trained with `trajectory` by default, a method without a critic. To change a
+setting of the critic or the warm start there, also name a method that has a critic, as in
+`--method phased --set fake_rank=8`.
 
 The tables have the defaults for a large model such as Wan2.1. Other kinds of teachers, and the built-in teachers, have
 [other recipes](methods.md#recipes). A dash means that the method or the teacher decides.

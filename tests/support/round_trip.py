@@ -41,22 +41,22 @@ def pdmd(*words: object) -> None:
     assert not stop.value.code, words
 
 
-def write_prompts(folder: Path) -> Path:
-    """A file of prompts with images, which a teacher without images ignores."""
+def write_prompts(folder: Path, column: str = "file_name") -> Path:
+    """A data set's prompts with their images, which a teacher without images ignores."""
     folder.mkdir(parents=True, exist_ok=True)
     rows = []
     for i, text in enumerate(PROMPTS[:2]):
         Image.fromarray(picture(i)).save(folder / f"{i}.png")
-        rows.append(json.dumps({"text": text, "image": f"{i}.png"}))
+        rows.append(json.dumps({"text": text, column: f"{i}.png"}))
     (folder / "prompts.jsonl").write_text("\n".join(rows))
     return folder / "prompts.jsonl"
 
 
-def train(teacher: Path | str, out: Path, *settings: str, method: str | None = None) -> Path:
+def train(teacher: Path | str, out: Path, *settings: str, method: str = "phased") -> Path:
     """Train a short run, and return its folder."""
     prompts = write_prompts(out.parent / "prompts")
     options = [f"--set={setting}" for setting in (*SHORT_RUN, f"prompts={prompts}", *settings)]
-    pdmd("train", "--teacher", teacher, "--out", out, *options, *(["--method", method] if method else []))
+    pdmd("train", "--teacher", teacher, "--out", out, *options, "--method", method)
     return out
 
 

@@ -125,7 +125,9 @@ def test_the_example_in_the_manual_is_a_whole_family(tmp_path, monkeypatch):
     assert model.generate(PROMPTS[:1], [0]).shape == (1, 9, 64, 96, 3)
 
 
-METHODS = [("dmd", ()), ("few-step", ()), ("sgts", ()), ("tdm", ()), ("trajectory", ()), ("phased", ("phases=4",))]
+#: The third of four phases spans the boundary of the tiny Wan2.2.
+FOUR_PHASES = ("phases=4", "student_experts=false")
+METHODS = [("dmd", ()), ("few-step", ()), ("sgts", ()), ("tdm", ()), ("trajectory", ()), ("phased", FOUR_PHASES)]
 TRAINED = [
     *((name, "phased", ()) for name in ("wan2.2", "wan2.2-i2v", "qwen-image")),
     *(pytest.param(name, *method, marks=pytest.mark.slow) for name in tiny_pipelines.FAMILIES for method in METHODS),

@@ -57,7 +57,7 @@ def test_a_first_frame_is_cropped_at_its_centre_and_not_stretched():
 def test_a_resumed_run_is_the_whole_run_and_its_student_has_the_first_size(cli, tiny, tmp_path, capfd, family):
     """It stops in the second phase, whose pools are renewed only by the steps of their own size."""
     write_png(tmp_path / "frame.png", stock_pipelines.picture(0))
-    (tmp_path / "prompts.jsonl").write_text(json.dumps({"text": "a red circle", "image": "frame.png"}))
+    (tmp_path / "prompts.jsonl").write_text(json.dumps({"text": "a red circle", "file_name": "frame.png"}))
     settings = SIZES, "frames=9", "pool=2", "early_steps=1", "image_every=3", "prompts=prompts.jsonl"
     command = "train", "--teacher", tiny(family), *TINY_OPTIONS, *(f"--set={setting}" for setting in settings)
     assert cli(*command, "--set=generator_steps=7", "--out=whole") == 0

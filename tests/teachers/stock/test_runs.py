@@ -152,7 +152,7 @@ def first_frames_of(result: Path) -> dict:
 
 @pytest.mark.long
 def test_the_diversity_suite_takes_the_images_that_its_prompts_name(stock, tmp_path):
-    run, prompts = train(stock("kontext"), tmp_path / "run"), write_prompts(tmp_path / "edits")
+    run, prompts = train(stock("kontext"), tmp_path / "run"), write_prompts(tmp_path / "edits", "image")
     out = tmp_path / "bench"
     pdmd(
         "bench",
