@@ -39,11 +39,13 @@ def test_a_lora_that_changes_nothing_is_refused(train, refused, wan_folder, tmp_
     assert "changes nothing" in refused(*train("teacher_lora=zero.safetensors"))
 
 
-def test_a_trigger_that_no_prompt_has_is_refused_unless_the_strength_is_stated(train, cli, refused, wan_folder):
-    (file,) = write_fine_tune(wan_folder, Path("lora"))
-    save_file(load_file(file), "mine.safetensors", {"modelspec.trigger_phrase": "ohwx, Purple"})
-    Path("with.txt").write_text("a red circle\na purple square\n")
-    Path("without.txt").write_text("a red circle\n")
+def test_a_trigger_that_no_prompt_has_is_refused_unless_the_strength_is_stated(
+    train, cli, refused, wan_folder, tmp_path
+):
+    (file,) = write_fine_tune(wan_folder, tmp_path / "lora")
+    save_file(load_file(file), tmp_path / "mine.safetensors", {"modelspec.trigger_phrase": "ohwx, Purple"})
+    (tmp_path / "with.txt").write_text("a red circle\na purple square\n")
+    (tmp_path / "without.txt").write_text("a red circle\n")
     lora = "teacher_lora=mine.safetensors"
     assert "ohwx" in refused(*train(lora))
     assert "ohwx" in refused(*train(lora, "prompts=without.txt"))
@@ -54,7 +56,7 @@ def test_a_trigger_that_no_prompt_has_is_refused_unless_the_strength_is_stated(t
 def test_a_dry_run_has_a_line_for_the_file_and_a_line_for_pdmds_prompts(cli, capfd, wan_folder, tmp_path):
     (file,) = write_fine_tune(wan_folder, tmp_path / "lora")
     assert cli("train", "--teacher", wan_folder, *TINY_OPTIONS, f"--set=teacher_lora={file}", "--dry-run") == 0
-    about_file, about_prompts = [line for line in capfd.readouterr().err.splitlines() if "LoRA" in line]
+    about_prompts, about_file = [line for line in capfd.readouterr().err.splitlines() if "LoRA" in line]
     assert about_file.startswith(f"LoRA {file}: rank 3, scale 1")
     assert "--set prompts=" in about_prompts
     assert "warning" not in about_prompts
