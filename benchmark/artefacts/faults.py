@@ -223,7 +223,7 @@ _ROWS = (
     Fault(
         MISSING,
         "are missing",
-        advice='make the missing samples, or accept them with allow = ["missing"] above the gates in --gates FILE',
+        advice='make what is missing, or accept that with allow = ["missing"] at the top of a file for --gates',
         is_root_cause=True,
         cause=MISSING,
         pair_advice="make the sample again, or add --allow missing",

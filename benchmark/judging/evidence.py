@@ -64,10 +64,10 @@ class Check(Statement):
     def gains_from_more_prompts(self) -> bool:
         """Whether more prompts could decide this check if it is undecided."""
         match self.evidence:
+            case MissingSamples() | NotJudged():
+                return False
             case Outcome() | Count() | TooEarly():
                 return True
-            case NotJudged():
-                return False
             case _:
                 assert_never(self.evidence)
 

@@ -446,11 +446,10 @@ def check_suite(gates: Gates, suite: str) -> None:
 def required_metrics(gates: Gates) -> list[str]:
     """Return the metrics that a result must have so that these gates can be judged.
 
-    Nothing is required for optional gates, for the default gate on `fidelity`, which only the built-in worlds have, or
-    for the gates on what the samples show (CONTENT).
+    Nothing is required for optional gates, or for the gates on what the samples show (CONTENT).
 
     No single result has a value for a metric such as "dinov3_likeness", which compares the embeddings of two results.
     So the list has the metric whose measurement stores these embeddings instead, here "dinov3_similarity".
     """
-    names = [gate.metric for gate in gates.asked_for if not gate.optional and gate.metric not in CONTENT]
+    names = [gate.metric for gate in gates.gates if not gate.optional and gate.metric not in CONTENT]
     return [MISSING_REASON_FROM.get(name, name) for name in names]

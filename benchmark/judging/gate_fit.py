@@ -114,7 +114,10 @@ def unjudged_gates(gates: Gates, aligned: Aligned) -> dict[str, str]:
         # Dropping a metric must not get a student past its gate, even if the gate is optional.
         could_have_it = availability.student_could_have_it and not availability.lacks_network
         student_dropped_it = availability.only_in_base and could_have_it
-        if lacks_subjects and not gate.optional:
+        # Of a metric's two gates for the flow's estimators, the user has asked for the one that the base has.
+        is_named = gates.mentions(gate.metric) and not gates.settings_for(gate.metric).get("optional")
+        is_required = not gate.optional or (is_named and availability.in_base)
+        if lacks_subjects and is_required:
             has_earlier_marks = bool(aligned.results.with_incomparable_subjects)
             reasons[gate.metric] = MARKED_AS_BLANK if has_earlier_marks else availability.why_unpaired
         elif availability.why_incomparable:
@@ -122,6 +125,6 @@ def unjudged_gates(gates: Gates, aligned: Aligned) -> dict[str, str]:
         elif student_dropped_it or (is_one_sided and not gate.optional):
             cause = f" ({availability.why_lacking})" if availability.why_lacking else ""
             reasons[gate.metric] = availability.why_one_sided() + cause
-        elif not gate.optional and gates.mentions(gate.metric) and gate.metric not in compared:
+        elif is_named and is_required and gate.metric not in compared:
             reasons[gate.metric] = availability.why_unpaired or "no pair of samples has a value for it"
     return reasons

@@ -34,7 +34,7 @@ INK, OIL = "ink.safetensors", "oil.safetensors"
 AS_TEACHER = {"euler_shift": 3.0}
 AS_STUDENT = {"student": True, "euler_shift": 5.0, "steps": 4, "guidance": 1.0}
 #: The only gate, which `slow` passes.
-LOOSE_GATES = "[gate.optical_flow_dis]\nmargin = 0.9\n"
+LOOSE_GATES = 'extends = "none"\n[gate.optical_flow_dis]\nmargin = 0.9\n'
 #: Enough for any tiny model.
 CARD_BYTES = 1e9
 

@@ -38,7 +38,7 @@ def compare(cli) -> Callable[..., dict[str, Any]]:
         code = cli("compare", *words, "--json=answer.json")
         assert code in (0, 1)
         answer = read_json("answer.json")
-        assert code == (answer["verdict"] == "failed")
+        assert code == (answer["verdict"] != "passed")
         return answer
 
     return run
@@ -267,18 +267,29 @@ def one_pair() -> tuple[str, str]:
 
 
 @pytest.mark.parametrize("sides", ["one_pair", "two_sets"])
-def test_fail_if_undecided(sides: str, cli, request) -> None:
+def test_allow_undecided(sides: str, cli, request) -> None:
     """The files for CI agree with the exit code, in each kind of comparison that can be undecided."""
     words = *request.getfixturevalue(sides), "--json=answer.json", "--junit=answer.xml", "--markdown=answer.md"
-    for options, code in ([], 0), (["--fail-if-undecided"], 1):
+    for options, code in ([], 1), (["--fail-if-undecided"], 1), (["--allow-undecided"], 0):
         assert cli("compare", *words, *options) == code
         assert read_json("answer.json")["verdict"] == "undecided"
         assert len(ElementTree.parse("answer.xml").findall(".//failure")) == code
-        assert Path("answer.md").read_text(encoding="utf-8").count("--fail-if-undecided") == code
+        assert Path("answer.md").read_text(encoding="utf-8").count("has not passed") == code
 
 
-def test_fail_if_undecided_lets_a_passed_student_pass(cli) -> None:
-    assert cli("compare", "base", "slow", "--gates=loose.toml", "--fail-if-undecided") == 0
+def test_allow_undecided_lets_no_failed_student_pass(cli) -> None:
+    assert cli("compare", "base", "slow", "--allow-undecided") == 1
+
+
+def test_report_only(cli) -> None:
+    assert cli("compare", "base", "slow", "--report-only", "--json=answer.json") == 0
+    assert read_json("answer.json")["verdict"] == "failed"
+
+
+def test_allow_swapped(compare, refusal, cli) -> None:
+    assert cli("compare", "baseline", "base", "--accept", "--reason=the first") == 0
+    assert "--allow-swapped" in refusal("slow", "baseline")
+    assert change_of(compare("slow", "baseline", "--allow-swapped"), FLOW)["kept"]["share"] > 1
 
 
 @pytest.mark.parametrize(

@@ -42,7 +42,8 @@ probe_every = 0
 checkpoint_every = 1
 keep = 9
 """
-GATES = """suite = "motion"
+GATES = """extends = "none"
+suite = "motion"
 level = 0.9
 
 [gate.optical_flow_dis]

@@ -70,7 +70,7 @@ def decisions(comparison: Any) -> dict[str, Any]:
         if check.status in WORST_FIRST:
             marks = [getattr(check, mark, False) for mark in ("would_fail", "is_repeat")]  # a pair's check has neither
             checks.append([check.name, check.status, check.decides, *marks, causes])
-    return {"verdict": comparison.verdict, "exit code": comparison.exit_code(), "checks": checks}
+    return {"verdict": comparison.verdict, "checks": checks}
 
 
 if __name__ == "__main__":

@@ -15,7 +15,7 @@ from ...results.saved import key_of
 from ...samples.manifest import MAX_DAMAGED_SHARE
 from ...stats import ROUNDING, sign_test
 from ..align.aligned_results import AlignedResults
-from ..checks import FAILED
+from ..checks import FAILED, UNDECIDED
 from ..evidence import Check, MissingSamples, count_check
 
 
@@ -38,10 +38,11 @@ class Gap:
 
 
 def check_missing(results: AlignedResults) -> tuple[Check, ...]:
-    """Return one failed check that counts what the student lacks, or no check if it lacks little or nothing.
+    """Return one check that counts what the student lacks, or no check if it lacks little or nothing.
 
-    A student may lack up to MAX_DAMAGED_SHARE of the base's material. But it must have every prompt, and if pdmd has
-    made its samples, all of them must be readable.
+    A student fails if it lacks a whole prompt, or has unreadable samples. It is undecided if it only lacks seeds or
+    frames, or has samples of another size. Up to MAX_DAMAGED_SHARE of the base's material may be lacking in these ways,
+    and as many of another tool's files may be unreadable.
     """
     student = results.student
     gaps: list[Gap] = []
@@ -51,10 +52,14 @@ def check_missing(results: AlignedResults) -> tuple[Check, ...]:
         total += len(expected)
         gaps += _gaps_in(prompt, expected, results)
 
+    tolerated = MAX_DAMAGED_SHARE * total + ROUNDING
     lacks_prompt = any(gap.prompt not in student.by_prompt for gap in gaps)
-    has_own_unreadable = not student.is_from_another_tool and any(gap.lack is Lack.UNREADABLE for gap in gaps)
-    lacks_too_much = sum(gap.share for gap in gaps) > MAX_DAMAGED_SHARE * total + ROUNDING
-    if not (lacks_prompt or has_own_unreadable or lacks_too_much):
+    unreadable = sum(gap.lack is Lack.UNREADABLE for gap in gaps)
+    if lacks_prompt or unreadable > (tolerated if student.is_from_another_tool else 0):
+        status = FAILED
+    elif sum(gap.share for gap in gaps) > tolerated:
+        status = UNDECIDED
+    else:
         return ()
     lacks = {gap.lack for gap in gaps}
     count = MissingSamples(
@@ -67,7 +72,7 @@ def check_missing(results: AlignedResults) -> tuple[Check, ...]:
         prompts=tuple(dict.fromkeys(gap.prompt for gap in gaps)),
         p=sign_test(len(gaps), 0),
         notable=True,
-        status=FAILED,
+        status=status,
     )
     return (count_check(count),)
 

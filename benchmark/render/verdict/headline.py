@@ -17,7 +17,16 @@ from typing import assert_never
 
 from ...judging.checks import FAILED, PASSED, UNDECIDED, word
 from ...judging.comparison import Change, Comparison
-from ...judging.evidence import Check, Count, MeasuredGate, NotJudged, SpeedGate, TooEarly, UnmeasuredGate
+from ...judging.evidence import (
+    Check,
+    Count,
+    MeasuredGate,
+    MissingSamples,
+    NotJudged,
+    SpeedGate,
+    TooEarly,
+    UnmeasuredGate,
+)
 from ...metrics.table import plain_title
 from ..formats.markup import COMMAND
 from ..result_report.summary import counted
@@ -339,6 +348,8 @@ def _undecided_with_count(
 
 def _endings_after_count(check: Check, count: Count, answer: SuiteAnswer, comparison: Comparison) -> list[str]:
     """Return the ways to end a reason that quotes a count, the fullest first."""
+    if isinstance(count, MissingSamples):  # there is nothing to look at
+        return []
     # An artefact has its own `advice` only if more prompts would not help.
     more_prompts_cannot_decide = check.blocks_pass and count.fault.advice
     if more_prompts_cannot_decide:

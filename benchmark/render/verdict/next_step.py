@@ -20,7 +20,7 @@ from typing import assert_never
 
 from pdmd.errors import listed
 
-from ...artefacts.faults import DAMAGED, ENGINE_ADVICE
+from ...artefacts.faults import DAMAGED, ENGINE_ADVICE, MISSING
 from ...judging.checks import FAILED, UNDECIDED
 from ...judging.comparison import Comparison
 from ...judging.evidence import (
@@ -114,6 +114,8 @@ def _after_failure(comparison: Comparison, max_remedies: int | None) -> str:
 def _diagnosis(cause: Check, comparison: Comparison, max_remedies: int | None) -> str:
     """Say what a loss or an artefact means for the student, and what to try. Returns "" if nothing is known."""
     fault = cause.count.fault if cause.count else None
+    if cause.name == MISSING and comparison.results.other_format:
+        return sentences.INCLUDE_PAIRS.format(advice=comparison.results.format_advice)
     if fault and fault.advice:
         return _with_engine_advice(fault.advice, comparison) if fault.name == DAMAGED else fault.advice
     advice = remedy(cause.name, comparison.results.student.result, max_remedies)

@@ -100,9 +100,9 @@ def test_motion_gained_by_breaking_up_is_no_gain(old, tmp_path) -> None:
     values["optical_flow_dis"] = 1.5 * values["optical_flow_dis"]
     values["fidelity"] = np.maximum(values["fidelity"] - 0.25, 0)
     gates = tmp_path / "g.toml"
-    gates.write_text("[gate.optical_flow_dis]\nmargin = 0.2\n")  # fidelity comes along
+    gates.write_text("[gate.optical_flow_dis]\nmargin = 0.2\n")
     comparison = compare(old, write(tmp_path / "new", values), gates)
-    assert status(comparison) == {"fidelity": FAILED, "prompt_match": NOT_MEASURED, "optical_flow_dis": "passed"}
+    assert (status(comparison)["fidelity"], status(comparison)["optical_flow_dis"]) == (FAILED, "passed")
     answer = json.loads(ComparisonReporter(comparison).json())["answer"]
     assert answer.endswith(sentences.ARTEFACT_CAVEAT)
     assert "its motion cannot be judged" in answer  # as the headline says
@@ -294,7 +294,7 @@ def test_gates_that_do_not_fit_are_one_clear_line(old, tmp_path) -> None:
         return str(caught.value)
 
     assert "did you mean 'optical_flow_dis'" in says("[gate.optical_flow_diss]\nmargin = 0.1\n")
-    assert "nothing to compare" in says("[gate.lpips]\nmargin = 0.1\noptional = true\n")
+    assert "nothing to compare" in says('extends = "none"\n[gate.lpips]\nmargin = 0.1\noptional = true\n')
     assert "for the suite 'diversity'" in says("suite = 'diversity'\n[gate.fidelity]\nmargin = 0.1\n")
     own = write(tmp_path / "own", flow(1), "mine")
     with pytest.raises(UserError, match="no default gates for the suite 'mine'"):
@@ -395,10 +395,10 @@ def test_undecided_is_one_word_for_people_and_programs(tmp_path) -> None:
     said = [tmp_path / name for name in ("c.md", "c.xml", "c.json")]
     options = "--markdown", said[0], "--junit", said[1], "--json", said[2]
     code, text = run("compare", old, new, *options)
-    assert code == 0
+    assert code == 1
     assert text.startswith("motion: b against a: undecided: its motion looks fine (91 % kept), but 9 prompts")
     assert re.search("What to do: .* --seeds \\d", text)
-    assert run("compare", old, new, "--fail-if-undecided")[0] == 1
+    assert run("compare", old, new, "--allow-undecided")[0] == 0
     assert "undecided" in said[0].read_text().splitlines()[0]
     assert "undecided" in ET.fromstring(said[1].read_bytes()).find(".//skipped[@message]/..").find("skipped").get(
         "message"
@@ -413,7 +413,7 @@ def test_two_prompts_get_no_interval_that_decides(tmp_path) -> None:
     sides = [write(tmp_path / str(i), metrics | {"optical_flow_dis": x}) for i, x in enumerate(([5, 0.02], [0.02, 2]))]
     (tmp_path / "g.toml").write_text("level = 0.999\n[gate.optical_flow_dis]\nmargin = 0.2\n")
     code, text = run("compare", *sides, "--gates", tmp_path / "g.toml", "--json", tmp_path / "c.json")
-    assert code == 0
+    assert code == 1
     assert "An interval needs 4 prompts or more." in text
     for change in json.loads((tmp_path / "c.json").read_text())["changes"]:
         assert change["judged"]["interval"] is None
@@ -475,7 +475,7 @@ def test_accept_keeps_the_history_and_needs_no_comparable_baseline(old, tmp_path
         accept(tmp_path / "base", write(tmp_path / "other", flow(1), "diversity"), "why")
     with pytest.raises(UserError, match="both the baseline"):
         accept(tmp_path / "base", tmp_path / "base", "why")
-    (tmp_path / "g.toml").write_text("[gate.fidelity]\n")
+    (tmp_path / "g.toml").write_text("[gate.lpips]\n")
     with pytest.raises(UserError, match="margin is missing"):
         accept(tmp_path / "base", second, "why", tmp_path / "g.toml")
     assert [e["reason"] for e in schema.load(tmp_path / "base" / "result.json").provenance["accepted"]] == [

@@ -122,8 +122,9 @@ def test_the_advice_for_a_cache_allows_for_a_lost_frame(cli) -> None:
 def test_the_advice_for_a_cache_does_not_excuse_a_truncated_clip(cli) -> None:
     write_sides(np.s_[:], 16)
     write_video(Path(STUDENT, f"{NAMES[0]}.mp4"), drifted(0)[:-4], 16)
-    (options,) = re.findall("add (--same-seed .+); otherwise", next_step(pdmd.compare("base", STUDENT, quiet=True)))
-    assert cli("compare", "base", f"./{STUDENT}", *options.split()) == 1
+    comparison = pdmd.compare("base", STUDENT, quiet=True)
+    assert "1 of 3 clips lack frames" in comparison.summary[0]
+    assert "--same-seed" not in next_step(comparison)
 
 
 @needs_ffmpeg

@@ -34,7 +34,7 @@ def test_videos_of_one_frame_may_state_different_frame_rates(cli, tmp_path, capf
     for side, rates in ("base", (8, 8, 8)), ("student", (24, 24, 30)):
         for seed, animal in enumerate(("crane", "lynx", "otter")):
             write_video(tmp_path / side / f"a {animal}.mp4", tiles(seed)[None], rates[seed])
-    code = cli("compare", "base", "student")
+    code = cli("compare", "base", "student", "--allow-undecided")
     said = "".join(capfd.readouterr())
     assert code == 0, said
     assert "student against base" in said

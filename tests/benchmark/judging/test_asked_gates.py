@@ -76,10 +76,10 @@ def test_a_job_is_green_only_if_its_gate_was_judged(results: Path, base: str, st
         assert not is_comparable
         return
     if is_comparable:
-        assert comparison.exit_code() == 0
+        assert comparison.passed
         assert comparison.statuses.get("glow") == ("passed" if is_asked else None)
     elif is_asked and not is_new_metric:
-        assert comparison.exit_code() == 1
+        assert not comparison.passed
     elif is_asked and student != "none":
         cause = wording.MEASURED_WITHOUT.format(side="base")
         assert wording.NOT_JUDGED.format(metric="glow", cause=cause) in comparison.caveats

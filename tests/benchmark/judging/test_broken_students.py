@@ -14,7 +14,7 @@ import pytest
 from pdmd.benchmark.artefacts.faults import detectors
 from pdmd.benchmark.judging.checks import FAILED, PASSED
 from pdmd.benchmark.judging.evidence import Outcome
-from pdmd.benchmark.judging.gate_files import default_gates, read_gates
+from pdmd.benchmark.judging.gate_files import default_gates, extended, read_gates
 from pdmd.benchmark.judging.gates import decide
 from pdmd.benchmark.judging.paired_tests import PairedValues
 from pdmd.benchmark.metrics.table import spec
@@ -36,6 +36,7 @@ def against_whole(student: str, suite: str) -> dict[str, Outcome]:
     the noise differs, by those for two models."""
     whole, other = recorded("whole", suite), recorded(student, suite)
     gates = default_gates(suite) if "noise" in student else read_gates(BASELINES / suite / "gates.toml")
+    gates = extended(gates, suite, whole)
     pairs = {metric: PairedValues(metric, spec(metric).direction, whole[metric], other[metric]) for metric in whole}
     return {outcome.metric: outcome for outcome in decide(gates, pairs, {}) if outcome.metric in pairs}
 

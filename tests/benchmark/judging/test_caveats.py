@@ -84,7 +84,7 @@ def test_thumbnails_alone_cannot_pass_the_default_gates(gates: str | None) -> No
     Path("gates.toml").write_text(gates or "")
     swap_seeds("student")
     comparison = compare(gates=gates and "gates.toml")
-    assert (comparison.verdict, comparison.exit_code(), comparison.exit_code(True)) == ("undecided", 0, 1)
+    assert (comparison.verdict, bool(comparison)) == ("undecided", False)
     assert "thumbnails" in comparison.summary[0]
     assert "LPIPS" in next_step(comparison)
     assert not advised_seeds(comparison)
@@ -147,10 +147,27 @@ def test_prompts_without_values_are_counted() -> None:
     assert "1 of 6 prompts" in only_caveat(compare())
 
 
-def test_diversity_needs_seeds() -> None:
+def test_diversity_needs_seeds_if_somebody_has_asked_for_it() -> None:
     images("base", seeds=1)
     images("student", 0.99, seeds=1)
+    assert compare().passed  # any two folders of images get this suite
     assert "seeds" in only_caveat(compare())
+    asked = pdmd.compare("base", "student", suite="diversity", out="out", quiet=True)
+    assert asked.verdict == compare(*RESULTS).verdict == "undecided"
+    assert "--names" in next_step(asked)
+
+
+@pytest.mark.parametrize(("prompts", "verdict"), [(1, "passed"), (2, "undecided"), (6, "undecided")])
+def test_seeds_that_the_student_lacks_count_as_missing_beyond_a_twentieth(prompts: int, verdict: str) -> None:
+    images("base", seeds=4)
+    images("student", 0.99, seeds=4)
+    for animal in ANIMALS[:prompts]:
+        Path("student", f"{animal}_seed3.png").unlink()
+    comparison = compare()
+    assert comparison.verdict == verdict
+    assert (f"{prompts} of 24 images are missing" in comparison.summary[0]) == (verdict == "undecided")
+    Path("gates.toml").write_text('allow = ["missing"]')
+    assert compare(*RESULTS, gates="gates.toml").passed
 
 
 def test_a_baseline_without_sharpness_passes_and_says_so() -> None:
@@ -177,10 +194,13 @@ def test_a_failed_benchmark_marks_its_earlier_result_until_it_succeeds(cli) -> N
     Path("student").rename("away")
     command = "bench", "--suite", "diversity", "--media", "student", "--out", "out"
     assert cli(*command) == 2
-    assert says(only_caveat(compare(*RESULTS)), wording.STALE_RESULT, side="student")
-    assert says(only_caveat(compare(*reversed(RESULTS))), wording.STALE_RESULT, side="base")
+    for side, results in ("student", RESULTS), ("base", RESULTS[::-1]):
+        comparison = compare(*results)
+        assert comparison.verdict == "undecided"
+        assert says(comparison.summary[0], wording.STALE_RESULT, side=side)
+    assert cli("compare", *RESULTS, "--same-seed") == 2
     Path("away").rename("student")
-    assert not compare().caveats
+    assert compare().passed
 
 
 def test_a_model_that_does_not_load_marks_its_earlier_result(cli) -> None:
@@ -190,17 +210,17 @@ def test_a_model_that_does_not_load_marks_its_earlier_result(cli) -> None:
     content["generation"]["model"] |= {"kind": "student", "path": "runs/night/student"}
     file.write_text(json.dumps(content))
     assert cli("bench", "--suite", "diversity", "--model", "runs/night", "--out", "out") == 2
-    assert "runs/night" in only_caveat(compare(*RESULTS))
+    assert "runs/night" in next_step(compare(*RESULTS))
 
 
 def test_junit_and_comment_agree_with_the_exit_code(cli) -> None:
     images("base", prompts=2)
     images("student", 0.99, prompts=2)
     command = "compare", "base", "student", "--junit", "ci.xml", "--markdown", "ci.md", "--json", "ci.json"
-    for code, options in enumerate([(), ("--fail-if-undecided",)]):
+    for code, options in (1, ()), (1, ("--fail-if-undecided",)), (0, ("--allow-undecided",)):
         assert cli(*command, *options) == code
         assert ElementTree.parse("ci.xml").getroot().get("failures") == str(code)
-        assert Path("ci.md").read_text("utf-8").count("--fail-if-undecided") == code
+        assert Path("ci.md").read_text("utf-8").count("has not passed") == code
     shutil.rmtree("student")
     assert cli(*command) == 2
     assert not list(Path().glob("ci.*"))
@@ -280,11 +300,11 @@ def test_no_line_below_the_headline_repeats_it() -> None:
     assert not any(FAULTS["bright"].description in line for line in findings.answers)
 
 
-def test_too_bright_fails_like_too_dark_except_under_a_user_s_gates() -> None:
+def test_too_bright_fails_like_too_dark_unless_the_gates_start_from_none() -> None:
     images("base", 0.3)
     assert "bright" in compare().failed
     assert "dim" in compare("student", "base").failed
-    Path("gates.toml").write_text("allow = []\n[gate.pictures_alike]\nmargin = 0.2\n")
+    Path("gates.toml").write_text('extends = "none"\nallow = []\n[gate.pictures_alike]\nmargin = 0.2\n')
     assert compare(gates="gates.toml").statuses["bright"] == "passed"
 
 
@@ -297,7 +317,7 @@ def test_too_bright_fails_like_too_dark_except_under_a_user_s_gates() -> None:
 )
 def test_a_user_s_metric_is_judged_alike_without_its_program(metric: MetricSpec, margin: float) -> None:
     images("student", 0.7)
-    Path("gates.toml").write_text(f"[gate.glow]\nmargin = {margin}\n")
+    Path("gates.toml").write_text(f'extends = "none"\n[gate.glow]\nmargin = {margin}\n')
     with mock.patch.dict(METRICS, glow=replace(metric, version=int(10 * margin))):
         with_program = compare(gates="gates.toml")
     assert with_program.failed == ["glow"]

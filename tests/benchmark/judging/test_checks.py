@@ -24,7 +24,7 @@ from tests.support.film_clips import folder, swapped
 from tests.support.result_folders import flow, write
 from tests.support.wording import count_of
 
-WIDE_MARGIN = "[gate.sharpness]\nmargin = 0.999"
+WIDE_MARGIN = 'extends = "none"\n[gate.sharpness]\nmargin = 0.999'
 
 
 @pytest.fixture(autouse=True)
@@ -128,7 +128,7 @@ def test_the_first_baseline_and_the_gate_on_speed_have_rows(tmp_path) -> None:
 
 def test_the_headline_names_a_count_that_the_gates_switch_off() -> None:
     comparison = compared(swapped, WIDE_MARGIN)
-    assert comparison.exit_code(fail_if_undecided=True) == 0
+    assert comparison.passed
     for text in comparison.summary[0], ComparisonReporter(comparison).page().partition("<h1>")[2]:
         assert wording.GATES_ALLOW in text
     assert wording.GATES_ALLOW not in compared(swapped).summary[0]

@@ -124,7 +124,7 @@ def test_a_gate_is_off_against_the_first_baseline_too_and_the_history_says_so(tm
         (f"{EXTENDS}margin = 0.1", "move it below"),
         (f"{EXTENDS}gate.sharpness = false", "enabled = false"),
         (f"{EXTENDS}[gate.sharpness]\nmargin = 1", "enabled = false"),
-        ("[gate.sharpness]\nenabled = false", "no gate is left.*extends"),
+        ('extends = "none"\n[gate.sharpness]\nenabled = false', "there is no gate"),
     ],
 )
 def test_a_refused_file_is_told_what_to_write(text: str, advice: str) -> None:

@@ -1,8 +1,8 @@
-"""A comparison says where the gates that applied may not be the gates that the user meant."""
+"""A gates file changes only what it names, and a comparison says where other gates applied than the user may think."""
 
 from __future__ import annotations
 
-import json
+import shutil
 from pathlib import Path
 
 import numpy as np
@@ -11,13 +11,13 @@ import pytest
 import pdmd
 from pdmd.benchmark.features.weights_sources import RELEASED_TRUNKS
 from pdmd.benchmark.judging.comparison import Comparison
-from pdmd.benchmark.render.comparison_report.comparison_reporter import ComparisonReporter
-from pdmd.benchmark.render.formats.markdown_text import escape
+from pdmd.errors import UserError
 from pdmd.media import write_video
 from tests.support.panning_clips import picture
 from tests.support.result_folders import write
 
 EXTENDS = 'extends = "default"\n'
+NONE = 'extends = "none"\n'
 DIS_GATE = "[gate.optical_flow_dis]\nmargin = {}\noptional = true\n"
 RAFT_GATE = "[gate.optical_flow]\nmargin = {}\noptional = true\n"
 VALUES = np.linspace(0.5, 0.9, 20)
@@ -34,6 +34,8 @@ def judged(text: str, suite: str = "motion", provenance: dict | None = None, **k
     def add_provenance(content: dict) -> None:
         content["provenance"] |= provenance or {}
 
+    for side in "base", "student":
+        shutil.rmtree(side, ignore_errors=True)
     write(Path("base"), dict.fromkeys(kept, VALUES), suite, add_provenance)
     write(Path("student"), {name: share * VALUES for name, share in kept.items()}, suite, add_provenance)
     Path("mine.toml").write_text(text)
@@ -44,29 +46,31 @@ def caveats_with(comparison: Comparison, *words: str) -> list[str]:
     return [caveat for caveat in comparison.caveats if all(word in caveat for word in words)]
 
 
-def test_a_file_that_hides_a_failure_keeps_its_verdict_and_every_format_says_so() -> None:
-    comparison = judged(DIS_GATE.format(0.1), optical_flow_dis=0.99, sharpness=0.5)
-    assert comparison.passed
-    (caveat,) = caveats_with(comparison, "default gates", "sharpness", "extends")
-    reporter = ComparisonReporter(comparison)
-    assert caveat in json.loads(reporter.json())["caveats"]
-    assert escape(caveat) in reporter.markdown()
-    assert caveat in str(comparison)
+def test_a_file_keeps_the_default_gates_unless_it_starts_from_none() -> None:
+    kept = {"optical_flow_dis": 0.99, "sharpness": 0.5}
+    assert judged(DIS_GATE.format(0.1), **kept).failed == ["sharpness"]
+    assert judged(NONE + DIS_GATE.format(0.1), **kept).passed
 
 
-@pytest.mark.parametrize(
-    ("text", "words"),
-    [
-        (RAFT_GATE.format(0.1) + DIS_GATE.format(0.2), ("looser margin 0.2", "your 0.1")),
-        (RAFT_GATE.format(0.1) + "[gate.sharpness]\nmargin = 0.3", ("optical_flow was not judged", "extends")),
-        ("[gate.sharpness]\nmargin = 0.05\nsmall_frames_margin = 0.15", ("looser margin 0.15", "small_frames_margin")),
-        (EXTENDS + "[gate.imaging_quality]\nmargin = 0.01", ("imaging_quality was not judged",)),
-    ],
-)
-def test_a_margin_that_did_not_apply_is_named(text: str, words: tuple[str, ...]) -> None:
-    comparison = judged(text, optical_flow_dis=0.86, sharpness=0.9)
-    assert comparison.passed
-    assert caveats_with(comparison, *words)
+@pytest.mark.parametrize("first_line", ["", NONE])
+def test_a_gate_on_the_flow_holds_for_the_other_estimator(first_line: str) -> None:
+    comparison = judged(f"{first_line}[gate.optical_flow]\nmargin = 0.1", optical_flow_dis=0.86, sharpness=1.0)
+    assert comparison.failed == ["optical_flow_dis"]
+
+
+@pytest.mark.parametrize("metric", ["imaging_quality", "prompt_match", "fidelity", "content", "subject_motion"])
+def test_a_gate_that_the_user_names_is_required_unless_it_is_optional(metric: str) -> None:
+    gate = f"[gate.{metric}]\nmargin = 0.01\n"
+    with pytest.raises(UserError, match=f"neither result has '{metric}'"):
+        judged(gate, optical_flow_dis=0.99, sharpness=1.0)
+    assert judged(f"{gate}optional = true", optical_flow_dis=0.99, sharpness=1.0).passed
+
+
+@pytest.mark.parametrize("suite", ["motion", "motion-i2v", "camera"])
+def test_no_student_passes_without_the_main_metric_of_its_suite(suite: str) -> None:
+    assert judged("", suite, sharpness=0.99).verdict == "undecided"
+    turned_off = "[gate.optical_flow]\nenabled = false\n[gate.camera_followed]\nenabled = false"
+    assert judged(turned_off, suite, sharpness=0.99).passed
 
 
 @pytest.mark.parametrize(
@@ -89,15 +93,15 @@ def test_a_widened_margin_names_the_relative_margin_that_still_fails() -> None:
     assert caveats_with(comparison, "0.105", "your 0.5", "relative_margin")
 
 
-def test_the_camera_is_not_judged_by_a_file_without_its_gate() -> None:
-    comparison = judged("[gate.sharpness]\nmargin = 0.35", "camera", camera_followed_dis=0.1, sharpness=1.0)
-    assert caveats_with(comparison, "not judged", "camera_followed")
+@pytest.mark.parametrize(("kept", "verdict"), [(-1.0, "failed"), (0.1, "failed"), (0.85, "passed")])
+def test_a_camera_that_moves_the_wrong_way_fails(kept: float, verdict: str) -> None:
+    assert judged("", "camera", camera_followed_dis=kept, sharpness=1.0).verdict == verdict
 
 
 @pytest.mark.parametrize("trunk", ["vgg", "alex"])
 def test_a_pass_by_vgg_is_called_lenient(trunk: str) -> None:
     checksum = next(start for start, name in RELEASED_TRUNKS.items() if name == trunk)
-    comparison = judged("[gate.lpips]\nmargin = 0.035", provenance={"lpips": {"sha256": checksum}}, lpips=0.99)
+    comparison = judged(NONE + "[gate.lpips]\nmargin = 0.035", provenance={"lpips": {"sha256": checksum}}, lpips=0.99)
     assert bool(caveats_with(comparison, "VGG-16")) == (trunk == "vgg")
 
 

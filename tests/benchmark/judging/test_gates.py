@@ -58,7 +58,9 @@ def test_a_student_that_loses_over_15_percent_of_any_base_s_lpips_fails(base: fl
 
 
 def test_a_file_without_a_relative_margin_keeps_its_absolute_margin() -> None:
-    outcome = lpips_outcome(gate_files.parse_gates("[gate.lpips]\nmargin = 0.035", "g.toml"), 0.07, kept=0.67)
+    outcome = lpips_outcome(
+        gate_files.parse_gates('extends = "none"\n[gate.lpips]\nmargin = 0.035', "g.toml"), 0.07, kept=0.67
+    )
     assert (outcome.status, outcome.margin) == (PASSED, 0.035)
 
 
@@ -73,18 +75,12 @@ def test_a_relative_margin_is_in_the_unit_of_a_metric_whose_losses_are_shares() 
     assert outcome.margin == 0.1
 
 
-def test_a_file_is_read_and_fidelity_comes_along(tmp_path) -> None:
+def test_a_file_that_starts_from_no_gates_has_only_its_own(tmp_path) -> None:
     path = tmp_path / "g.toml"
-    path.write_text('level = 0.9\n[gate.lpips]\nmargin = 0.1\nrequire = "non-inferior"\n')
-    gates = gate_files.read_gates(path)
+    path.write_text('extends = "none"\nlevel = 0.9\n[gate.lpips]\nmargin = 0.1\nrequire = "non-inferior"\n')
+    gates = gate_files.extended(gate_files.read_gates(path), "diversity", ["lpips"])
     assert gates.level == 0.9
-    companions = (
-        Gate("fidelity", gate_files.COMPANION_MARGIN),
-        Gate("prompt_match", gate_files.COMPANION_MARGIN, optional=True),
-    )
-    assert gates.gates == (*companions, Gate("lpips", 0.1, NON_INFERIOR))
-    path.write_text("[gate.fidelity]\nmargin = 0.2\n[gate.lpips]\nmargin = 0.1\n")
-    assert Gate("fidelity", 0.2) in gate_files.read_gates(path).gates
+    assert gates.gates == (Gate("lpips", 0.1, NON_INFERIOR),)
     with pytest.raises(UserError, match=pattern(wording.UNREADABLE_GATES, file=tmp_path / "none.toml")):
         gate_files.read_gates(tmp_path / "none.toml")
 
@@ -98,8 +94,8 @@ def out_of_range(key: str, value: int) -> str:
     [
         ("[gate.lpips\nmargin = 1", "not TOML"),
         ("", "there is no gate"),
-        ("[gate]\n", "there is no gate"),
-        ("[gate.lpips]\n", "margin is missing"),
+        ('extends = "none"\n[gate]\n', "there is no gate"),
+        ('extends = "none"\n[gate.lpips]\n', "margin is missing"),
         ("[gate.lpips]\nmargin = 0\n", out_of_range("margin", 0) + ": more than 0 and less than 1"),
         ("[gate.lpips]\nmargin = 1\n", out_of_range("margin", 1) + ": more than 0 and less than 1"),
         ("[gate.lpips]\nmargin = 0.1\nrelative_margin = 15\n", out_of_range("relative_margin", 15)),

@@ -11,15 +11,20 @@ from pathlib import Path
 
 import pytest
 
+import pdmd
+from pdmd.benchmark.compare.accept import accept
 from pdmd.benchmark.judge import judge
 from pdmd.benchmark.judging.align.values import align, align_saved
-from pdmd.benchmark.judging.checks import FAILED, PASSED, worst
+from pdmd.benchmark.judging.checks import FAILED, PASSED, exit_code, worst
 from pdmd.benchmark.judging.comparison import Comparison
 from pdmd.benchmark.judging.evidence import Outcome
-from pdmd.benchmark.judging.gate_files import default_gates
+from pdmd.benchmark.judging.gate_files import default_gates, parse_gates
 from pdmd.benchmark.judging.gates import decide
 from pdmd.benchmark.metrics.motion.subject_motion import ACROSS, CAMERA_X, CAMERA_Y
+from pdmd.benchmark.render.comparison_report.comparison_reporter import ComparisonReporter
+from pdmd.benchmark.render.verdict.headline import headline_of
 from pdmd.benchmark.results.saved import SavedResult
+from pdmd.errors import UserError
 from tests.scripts.real_corrections import EXCERPTS_ARCHIVE, EXCERPTS_TABLE, guessed_percent
 from tests.scripts.real_results import ARCHIVE
 from tests.scripts.real_students import REPORT, paired_values
@@ -156,6 +161,42 @@ def test_a_subject_that_runs_along_with_the_camera_gains_nothing_by_an_error(by_
     aligned = align_saved(with_share_across(0.04), with_share_across(0.16), same_noise=True)
     subjects = next(values for values in aligned.values if values.metric == "subject_motion")
     assert subjects.losses.loss == pytest.approx(0, abs=0.1)
+
+
+def test_a_file_that_only_tightens_the_sharpness_still_fails_the_lost_motion(by_raft: dict[str, Comparison]) -> None:
+    results = by_raft["mogan-wan/dmd"].results
+    gates = parse_gates("[gate.sharpness]\nmargin = 0.3", "gates.toml")
+    assert "optical_flow" in judge(align_saved(results.base, results.student, same_noise=True), gates).failed
+
+
+def test_a_probable_loss_on_a_part_of_the_prompts_is_not_green(by_raft: dict[str, Comparison]) -> None:
+    results = by_raft["mogan-wan/dmd"].results
+    ids = [prompt for prompt in results.base.by_prompt if prompt.startswith("videojam")]
+    comparison = judge(align_saved(results.base.with_prompts(ids), results.student.with_prompts(ids), same_noise=True))
+    assert len(ids) == 27
+    assert not comparison
+    assert exit_code([comparison.verdict]) == 1
+    assert "<failure" in ComparisonReporter(comparison).junit()
+
+
+@pytest.mark.parametrize(("prompts", "missing", "status"), [(38, 21, "undecided"), (20, 39, "failed")])
+def test_every_clip_that_a_student_lacks_is_counted(
+    by_raft: dict[str, Comparison], prompts: int, missing: int, status: str
+) -> None:
+    """The student has only the first seed of some prompts."""
+    results = by_raft["mogan-wan/mogan"].results
+    student = results.student.with_first_seeds(1).with_prompts(list(results.student.by_prompt)[:prompts])
+    comparison = judge(align_saved(results.base, student, same_noise=True))
+    assert comparison.statuses["missing"] == status
+    assert f"{missing} of 59 clips are missing" in str(headline_of(comparison))
+
+
+def test_an_accepted_baseline_is_refused_as_the_student(by_raft: dict[str, Comparison], tmp_path: Path) -> None:
+    results = by_raft["mogan-wan/dmd"].results
+    accept(tmp_path / "baseline", results.base.path, "the teacher")
+    with pytest.raises(UserError, match=r"swapped.*--allow-swapped"):
+        pdmd.compare(results.student.path, tmp_path / "baseline")
+    assert pdmd.compare(results.student.path, tmp_path / "baseline", allow_swapped=True).base.model == "dmd"
 
 
 def test_the_report_has_today_s_verdicts_by_raft(by_raft: dict[str, Comparison]) -> None:

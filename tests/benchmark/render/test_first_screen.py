@@ -183,9 +183,8 @@ def test_an_unreadable_clip_is_reported_once_and_the_report_keeps_the_rest(resul
     of_metrics = " ".join([*findings.answers, *findings.notes])
     for terminal in of_models, of_metrics:
         assert terminal.count("clip3") == 1
-        assert not says(terminal, wording.PROMPTS_NOT_JUDGED)
     for report in markdown, reporter.markdown():
-        assert says(report, wording.PROMPTS_NOT_JUDGED, count=1, total=8)
+        assert "1 of 8 clips cannot be read" in report
 
 
 def test_a_share_is_not_capped_and_no_line_repeats_it(tmp_path) -> None:

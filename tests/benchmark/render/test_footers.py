@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-import json
 import shlex
+from contextlib import nullcontext
 from dataclasses import asdict
 from pathlib import Path
 
@@ -12,12 +12,12 @@ import pytest
 
 import pdmd
 from pdmd.benchmark.judge import judge_all
-from pdmd.benchmark.judging.base import with_base_first
+from pdmd.benchmark.judging.base import compare_command, with_base_first
 from pdmd.benchmark.judging.gate_files import read_gates
 from pdmd.benchmark.render.result_report.terminal import TIMES_LEFT_OUT, show_results
-from pdmd.benchmark.render.verdict.sentences import STAYS_GREEN
 from pdmd.benchmark.report import overview_of as overview_from_verdicts
 from pdmd.benchmark.samples.speed import Speed
+from pdmd.errors import UserError
 from tests.support import wording
 from tests.support.overviews import overview_of, screen
 from tests.support.result_folders import N, flow, write
@@ -63,65 +63,34 @@ def in_empty_folder(tmp_path, monkeypatch) -> None:
         (WAN | LORA, WAN, 4, False),  # a style
     ],
 )
-def test_only_a_teacher_after_its_student_is_called_swapped(first, second, second_nfe: int, is_swapped: bool) -> None:
+def test_only_a_teacher_after_its_student_is_refused(first, second, second_nfe: int, is_swapped: bool) -> None:
     fast, slow = result("fast", first, motion=0.7), result("slow", second, second_nfe)
-    comparison = pdmd.compare(fast, slow)
-    assert comparison.passed
-    assert (wording.SWAPPED in comparison.summary[0]) == is_swapped
-    assert any(caveat.endswith(": pdmd compare slow fast") for caveat in comparison.caveats) == is_swapped
-    assert wording.SWAPPED not in str(pdmd.compare(slow, fast))
+    with pytest.raises(UserError, match=wording.SWAPPED) if is_swapped else nullcontext():
+        assert pdmd.compare(fast, slow).passed
+    assert pdmd.compare(fast, slow, allow_swapped=True).passed
+    assert pdmd.compare(slow, fast).failed
 
 
-def test_the_command_that_was_meant_can_be_pasted_and_fails_the_student(cli, capfd) -> None:
-    student = result("a student with a long name, after 12000 updates", STUDENT, motion=0.45)
-    teacher = result("wan", WAN, 80)
-    Path("gates.toml").write_text('extends = "default"')
-    assert cli("compare", "baseline", teacher, "--accept", "--reason", "the teacher") == 0
-    capfd.readouterr()
-    assert cli("compare", student, "baseline", "--gates", "gates.toml", "--json", "answer.json") == 0
-    printed = capfd.readouterr().out
-    assert says(printed, wording.TEACHER_OF, teacher="wan", student=student.name)
-    assert wording.SWAPPED in json.loads(Path("answer.json").read_text())["caveats"][0]
-    (command,) = [line for line in printed.splitlines() if line.startswith("    pdmd ")]
-    assert shlex.split(command) == ["pdmd", "compare", "baseline", student.name, "--gates", "gates.toml"]
-    assert "What to do: make the teacher wan the base" in printed  # its motion is suspiciously high, so undecided
-    assert cli(*shlex.split(command)[1:]) == 1
-
+def test_the_command_that_repeats_a_swapped_verdict_says_that_it_is_meant(cli) -> None:
+    student, teacher = result("fast", STUDENT, motion=0.7), result("wan", WAN, 80)
     results = with_base_first([student, teacher], student)  # as with --base
-    lines = screen(overview_from_verdicts(results, judge_all(results)), width=50)
-    assert f"    pdmd compare wan {shlex.quote(student.name)}" in lines
+    assert cli(*shlex.split(compare_command(*results.values()))[1:]) == 0
 
 
-@pytest.mark.parametrize(
-    ("mean", "spread", "is_probable"), [(0.83, 0.3, True), (0.87, 0.3, False), (0.4, 0.1, False), (1.0, 0.0, False)]
-)
-def test_a_probable_loss_says_that_the_job_stays_green(cli, capfd, mean, spread, is_probable: bool) -> None:
-    teacher = result("wan", WAN, 80)
-    student = result("fast", STUDENT, motion=mean * (1 + spread * np.resize([1, -1], N)))
-    code = cli("compare", teacher, student, "--markdown", "comment.md")
-    printed = capfd.readouterr().out
-    assert ("probably lost" in printed) == (STAYS_GREEN in printed) == is_probable
-    assert ("stays green" in Path("comment.md").read_text()) == is_probable
-    assert (f"- {STAYS_GREEN}" in map(str.rstrip, screen(overview_of(teacher, student)))) == is_probable
-    if is_probable:
-        assert code == 0
-        assert cli("compare", teacher, student, "--fail-if-undecided") == 1
-        for accepted in teacher, student:
-            assert cli("compare", "baseline", accepted, "--accept", "--reason", "faster") == 0
-        assert STAYS_GREEN not in capfd.readouterr().out
+def test_a_probable_loss_is_not_green_and_the_last_line_says_why(cli, capfd) -> None:
+    sides = result("wan", WAN, 80), result("fast", STUDENT, motion=0.83 * (1 + 0.3 * np.resize([1, -1], N)))
+    assert cli("compare", *sides) == 1
+    out, err = capfd.readouterr()
+    assert "probably lost" in out
+    assert err.splitlines()[-1].endswith("fast: undecided")
+    assert cli("compare", *sides, "--allow-undecided") == 0
 
 
-def test_a_pass_has_one_footer_however_many_models_pass() -> None:
+def test_a_pass_leaves_a_doubt_about_its_times_to_the_report() -> None:
     students = [result(name, STUDENT, motion=0.95, waiting=0.5) for name in ("first", "second")]
-    undistilled = result("euler", WAN | {"untrained": True}, 16, motion=0.9)
-    overview = overview_of(result("wan", WAN, 80), *students)
-    lines = screen(overview, width=72)
-    last_row = max(index for index, line in enumerate(lines) if line.startswith("second "))
-    assert lines[last_row + 1].startswith(wording.NOT_CHECKED + wording.UNCHECKED_RAFT)
-    assert lines[-1].strip() == "pdmd doctor --fetch raft"
+    lines = screen(overview_of(result("wan", WAN, 80), *students), width=72)
     assert not any(line.startswith("- ") for line in lines)
     assert says(Path("report/report.md").read_text(), wording.UNRELIABLE_TIME)
-    assert " ".join(screen(overview_of(Path("wan"), *students, undistilled), width=300)).count("RAFT") == 1
 
 
 @pytest.mark.parametrize("base", [WAN, STUDENT])

@@ -120,4 +120,4 @@ def test_suggested_commands_run_as_they_are_shown(make_renderer, tmp_path, cli, 
     assert capsys.readouterr().out.splitlines()[0] == load_prompts(MOTION, "sprites").prompts[0].text
 
     in_the_report = (tmp_path / "report.md").read_text().split("`")[-2]
-    assert cli(*shlex.split(in_the_report)[1:]) == 0
+    assert cli(*shlex.split(in_the_report)[1:]) == 1  # it is undecided

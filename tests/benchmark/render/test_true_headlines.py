@@ -179,7 +179,7 @@ def test_missing_frames_and_prompts_come_before_the_number_of_prompts() -> None:
     assert says(str(headline_of(compared(base, short))), wording.LACK_FRAMES, count=5, total=5)
     folder("cropped", lambda frames: frames[:, :, :160], 5)
     folder("cropped", unchanged, 1)
-    assert says(str(headline_of(compared(base, "cropped"))), wording.PROMPTS_NOT_JUDGED, count=4, total=5)
+    assert "4 of 5 clips have another size or frame rate" in str(headline_of(compared(base, "cropped")))
 
 
 def test_a_tiny_value_keeps_its_digits_and_a_metric_without_a_diagnosis_gets_advice() -> None:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import re
 import shutil
-import warnings
 from pathlib import Path
 
 import cv2
@@ -51,11 +50,10 @@ def test_damaged_pairs_do_not_pass_even_if_the_samples_are_gone(change, images: 
     assert "decoder" in next_step(comparison)
 
 
-def test_a_user_s_gates_get_no_new_gate_and_an_old_baseline_names_what_it_lacks() -> None:
+def test_gates_that_start_from_none_count_no_damage_and_an_old_baseline_names_what_it_lacks() -> None:
     sides = folder("base", images=True), folder("student", swapped, images=True)
-    with pytest.warns(UserWarning, match="every comparison is true"):
-        assert compared(*sides)
-    Path("gates.toml").write_text("allow = []\n[gate.sharpness]\nmargin = 0.9")
+    assert not compared(*sides)
+    Path("gates.toml").write_text('extends = "none"\nallow = []\n[gate.sharpness]\nmargin = 0.9')
     assert compared(*sides, gates="gates.toml").passed
     Path("results/base/signatures.npz").write_text("damaged")
     with pytest.raises(UserError, match=r"signatures\.npz"):
@@ -80,11 +78,11 @@ def test_one_ruined_image_of_six_is_named_on_the_screen(cli, capsys) -> None:
 
 
 def test_missing_frames_reach_the_summary_and_junit() -> None:
-    """The example is the shortest clip, and not the first."""
+    """A clip that has lost a single frame does not count."""
     folder("student", lambda x: x[:-4])
     comparison = compared(folder("base"), folder("student", lambda x: x[:-1], count=1))
     for text in str(comparison), ComparisonReporter(comparison).junit():
-        assert "4 of 4 clips lack frames (13 instead of 17)" in text
+        assert "3 of 4 clips lack frames" in text
 
 
 @pytest.mark.integration
@@ -307,12 +305,6 @@ def test_a_baseline_without_git_lfs_only_gets_a_caveat() -> None:
         "version https://git-lfs.github.com/spec/v1\noid sha256:00\nsize 9\n"
     )
     assert "signatures.npz is only a Git LFS pointer" in str(compared("results/base", "results/student"))
-
-
-def test_asserting_a_failed_comparison_fails_if_warnings_are_errors() -> None:
-    comparison = compared(folder("base", images=True), folder("student", swapped, images=True))
-    with warnings.catch_warnings(action="error"), pytest.raises(UserWarning, match="every comparison is true"):
-        assert comparison
 
 
 def test_clips_with_a_rounded_frame_rate_are_counted_but_are_not_the_same_sample() -> None:

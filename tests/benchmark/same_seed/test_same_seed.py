@@ -243,12 +243,10 @@ def test_no_sample_is_dropped_in_silence() -> None:
     assert pdmd.compare("base", "new", same_seed=True, allow="missing", quiet=True).failed == [FILMS[0].name]
 
 
-def test_a_sample_without_a_reference_is_named_and_keeps_the_released_exit_code(cli, capsys) -> None:
+def test_a_sample_without_a_reference_is_named(cli, capsys) -> None:
     sides = folder("base", count=2, images=True), folder("new", unchanged, count=3, images=True)
-    assert cli("compare", *sides, "--same-seed", "--fail-if-undecided") == 0
-    out, err = capsys.readouterr()
-    assert FILMS[2].stem in out
-    assert "--fail-if-undecided has no effect" in err
+    assert cli("compare", *sides, "--same-seed") == 0
+    assert FILMS[2].stem in capsys.readouterr().out
 
 
 @pytest.mark.parametrize(("allow", "code", "tag"), [([], 1, "failure"), (["--allow=missing"], 0, "skipped")])

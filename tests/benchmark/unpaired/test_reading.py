@@ -34,7 +34,7 @@ def as_sets(cli, tmp_path):
     """A function that compares two sides as sets, and returns the JSON."""
 
     def compare(base: object, student: object) -> dict:
-        assert cli("compare", base, student, "--as=sets", "--json=answer.json") == 0
+        assert cli("compare", base, student, "--as=sets", "--allow-undecided", "--json=answer.json") == 0
         return json.loads((tmp_path / "answer.json").read_text())
 
     return compare
@@ -100,7 +100,7 @@ def test_the_other_arrays_of_an_npz_are_named(tmp_path, as_sets, cli, capfd):
     np.savez(tmp_path / "a.npz", images(0))
     np.savez(tmp_path / "b.npz", images(1), images(2, 8), more=images(3, 8))
     np.savez(tmp_path / "small.npz", images(1, 8), images(2, 8), images(3, 8))
-    assert cli("compare", "a.npz", "b.npz") == 0
+    assert cli("compare", "a.npz", "b.npz", "--allow-undecided") == 0
     assert "more, arr_1, because only one array counts" in " ".join(capfd.readouterr().out.split())
     assert cli("compare", "a.npz", "small.npz") == 2
     assert "Left out: arr_1, arr_2" in capfd.readouterr().err

@@ -42,7 +42,7 @@ def test_the_action_fails_a_worse_unconditional_student_against_an_accepted_one(
     jsonschema.validate(json.loads((tmp_path / "bench/good/good/result.json").read_text()), schema)
 
     assert cli("compare", "baseline", "bench/good", "--accept", "--reason", "the first") == 0
-    assert cli("compare", "baseline", "bench/good/good", "--fail-if-undecided") == 0
+    assert cli("compare", "baseline", "bench/good/good") == 0
     done = act(base="baseline", student="bench/ruined")
     assert (done.code, done.outputs["verdict"]) == (1, "failed"), done.log
     assert done.outputs["summary"].startswith("unconditional: ruined against good: FAILED: its kernel distance rose")

@@ -180,7 +180,7 @@ def test_unrelated_folders_are_compared_as_sets(cli, tmp_path, encoder, capfd):
     folder_of(tmp_path / "base", "apple", 90, 1)
     folder_of(tmp_path / "same", "quince", 70, 2)
     folder_of(tmp_path / "narrow", "cherry", 70, 3, colours=2)
-    assert cli("compare", "base", "narrow", "--json", "a.json", "--junit", "a.xml", "--markdown", "a.md") == 0
+    assert cli("compare", "base", "narrow", "--json", "a.json", "--junit", "a.xml", "--markdown", "a.md") == 1
     said = capfd.readouterr().out
     assert "not paired" in said
     assert "the sets differ by more than chance" in said
@@ -198,7 +198,7 @@ def test_unrelated_folders_are_compared_as_sets(cli, tmp_path, encoder, capfd):
     assert (tmp_path / "bench/diversity/compare-sets.html").exists()
     assert cli("compare", "base", "narrow", "--as", "set") == 2
     assert not (tmp_path / "bench/diversity/compare-sets.html").exists()
-    assert cli("compare", "base", "same", "--fail-if-undecided") == 1
+    assert cli("compare", "base", "same", "--allow-undecided") == 0
     assert "no clear difference" in str(pdmd.compare(tmp_path / "base", tmp_path / "same"))
 
 
@@ -273,7 +273,7 @@ def test_a_set_has_one_line_that_fits_columns(cli, tmp_path, encoder, monkeypatc
     folder_of(tmp_path / "base", "photo", 60, 1)
     folder_of(tmp_path / "student", "drawn", 60, 2)
     monkeypatch.setenv("COLUMNS", str(columns))
-    assert cli("compare", "base", "student", "--as", "sets") == 0
+    assert cli("compare", "base", "student", "--as", "sets") == 1
     _, row, next_row, *_ = capfd.readouterr().out.partition("─")[2].splitlines()
     assert len(row) <= columns
     assert (" to " in row) == has_intervals
