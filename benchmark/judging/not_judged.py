@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from ..metrics.table import TOPICS, plain_title
+from ..metrics.table import TOPICS, compares_seeds, plain_title
 from ..results.causes import causes_of
 from ..results.stale import why_stale
 from ..suites import DIVERSITY, FIRST_FRAMES, MOTION
@@ -25,7 +25,7 @@ def checks_of_gaps(results: AlignedResults, gates: Gates, outcomes: Sequence[Out
     """Return a check for each gap that rules out a pass. `outcomes` are what the `gates` have decided."""
     checks = [*_stale_results(results), *check_networks(results, gates)]
     if gates.is_default:  # with extends = "none", the user has chosen what is judged
-        checks += _diversity_without_seeds(results, gates)
+        checks += _diversity_without_seeds(results, gates, outcomes)
         checks += _unjudged_main_metric(results, gates, outcomes)
     return checks
 
@@ -38,13 +38,15 @@ def _stale_results(results: AlignedResults) -> Iterator[Check]:
             yield Check(f"stale {side}", UNDECIDED, f"the {side}'s result is stale", evidence=NotJudged(advice))
 
 
-def _diversity_without_seeds(results: AlignedResults, gates: Gates) -> Iterator[Check]:
+def _diversity_without_seeds(results: AlignedResults, gates: Gates, outcomes: Sequence[Outcome]) -> Iterator[Check]:
     """Yield a check if somebody has asked for the suite diversity, but no prompt has two samples to compare.
 
     `pdmd compare` also falls back to that suite for any two folders of images, whose quality it can still judge.
     """
     student = results.student
     if student.result.suite != DIVERSITY.name or results.has_seeds or results.same_files:
+        return
+    if any(compares_seeds(outcome.metric) and outcome.losses for outcome in outcomes):
         return
     was_asked_for = student.result.made.suite.named or not student.is_from_another_tool
     if was_asked_for and not any(map(gates.is_off, TOPICS[DIVERSITY.name])):

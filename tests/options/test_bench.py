@@ -477,7 +477,7 @@ def test_gates(in_clips, bench) -> None:
     bench("--media=base", "--media=slow", "--gates=loose.toml")
     assert verdicts_in("out") == {"base": "base", "slow": "passed"}
     recorded = read_json("out/slow/result.json")["provenance"]["gates"]
-    assert recorded["content"] == {"gate": {"optical_flow_dis": {"margin": 0.9}}}
+    assert recorded["content"] == {"extends": "none", "gate": {"optical_flow_dis": {"margin": 0.9}}}
 
 
 def test_allow_undecided(cli, capfd) -> None:

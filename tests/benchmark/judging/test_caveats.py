@@ -25,6 +25,7 @@ from pdmd.benchmark.render.formats.reporter import Medium
 from pdmd.benchmark.render.verdict.next_step import advised_seeds, next_step
 from pdmd.benchmark.results import embeddings
 from pdmd.benchmark.results.schema import Result
+from pdmd.benchmark.samples.rounds import Round
 from pdmd.media import read_video, write_png
 from tests.support import wording
 from tests.support.read_folders import images_in
@@ -109,7 +110,7 @@ def test_images_that_nearly_equal_the_bases_need_no_network(quality: int | None)
     for file in Path("student").iterdir() if quality else ():
         _, jpeg = cv2.imencode(".jpg", cv2.imread(str(file)), [cv2.IMWRITE_JPEG_QUALITY, quality])
         cv2.imwrite(str(file), cv2.imdecode(jpeg, cv2.IMREAD_COLOR))
-    assert not compare().needs_network
+    assert NEEDS_NETWORK not in compare().checks
 
 
 def test_seeds_that_differ_in_a_small_thing_can_collapse_with_little_change() -> None:
@@ -118,13 +119,13 @@ def test_seeds_that_differ_in_a_small_thing_can_collapse_with_little_change() ->
         write_png(Path("student", f"{ANIMALS[prompt]}_seed{seed}.png"), image)
         image[:4, 8 * seed : 8 * seed + 4] ^= 64
         write_png(Path("base", f"{ANIMALS[prompt]}_seed{seed}.png"), image)
-    assert compare().needs_network
+    assert NEEDS_NETWORK in compare().checks
 
 
 def test_a_missing_network_asks_for_no_further_round() -> None:
     swap_seeds("student")
     comparison = compare()
-    with mock.patch.object(Result, "stopped_early", True):
+    with mock.patch.object(Result, "round", Round(16, 21)):
         assert not comparison.is_unfinished
         assert replace(comparison, checks=(*comparison.checks, TOO_EARLY)).is_unfinished
 
