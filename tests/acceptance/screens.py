@@ -122,8 +122,7 @@ def compare(shown: Shown, folder: Path) -> None:
     else:
         verdict = re.search(r" against .+?: (passed|undecided|FAILED)", shown.prose)
         assert verdict, shown
-        failing = ("FAILED", "undecided") if "--fail-if-undecided" in shown.command else ("FAILED",)
-        assert shown.code == (1 if verdict[1] in failing else 0), shown
+        assert shown.code == (0 if verdict[1] == "passed" else 1), shown
     if "--votes" in shown.command:
         assert "vote" in shown.prose, shown
 

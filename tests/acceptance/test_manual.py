@@ -210,7 +210,7 @@ def test_the_jobs_for_github_and_gitlab_tell_a_broken_commit_from_a_sound_one(te
     """The commits change only the engine that the function imports, and the broken one spares the first sample."""
     assert github_job()["if"] == "github.event.pull_request.head.repo.full_name == github.repository"
     (script,) = yaml.safe_load(documented_code("docs/ci.md", "script:"))["motion"]["script"]
-    job = f"{shortened(script)} --limit 8"
+    job = f"{shortened(script)} --limit 8 --without content"  # the hub of the tests has no DINOv2
     commit = "git -c user.name=Jo -c user.email=jo@example.com commit -m change"
 
     (terminal.folder / "mine.py").write_text("from engine import make\n\nmake.fps = 8\n")
