@@ -378,8 +378,11 @@ class AlignedResults:
         """Whether both results were measured on the same files.
 
         Usually the checksums decide. If an older result has none, all values that both results have must be equal.
+        The base's further seeds do not count if the student's rounds have not reached them.
         """
         base, student = self.rows
+        if self.student.result.round and self.base.by_prompt.keys() == self.student.by_prompt.keys():
+            base = {key: row for key, row in base.items() if key in student}
         if not base or base.keys() != student.keys():
             return False
         rows = [*base.values(), *student.values()]

@@ -71,7 +71,7 @@ def test_all_suites_count(cli, capfd) -> None:
     assert "sprites-1-steps (diversity): " in line
 
 
-def test_a_missing_baseline_gets_the_commands_that_make_it(cli, refused, tmp_path) -> None:
+def test_a_missing_baseline_gets_the_commands_that_make_it(cli, refused, capfd, tmp_path) -> None:
     (tmp_path / "mine.py").write_text(PANNING_MODEL.format(speed=11))
     options = "--model=mine.py:make", "--limit=4", "--flow=dis-2", "--without=content"
     job = "bench", "--base", "my baseline", *options, "--junit=gates.xml", "--until-decided"
@@ -80,6 +80,7 @@ def test_a_missing_baseline_gets_the_commands_that_make_it(cli, refused, tmp_pat
     for command in measure, accept:
         assert cli(*shlex.split(command)[1:]) == 0
     assert cli(*job) == 0
+    assert "it is unchanged" in capfd.readouterr().out  # although the job has needed only one of the four seeds
 
 
 def test_without_a_model_it_judges_the_newest_run_against_its_teacher(cli, capfd) -> None:
