@@ -68,8 +68,6 @@ BASELINES = Path("reports/baselines")
 
 #: The quickstart's students, by their method.
 QUICKSTART_STUDENTS = {"sgts": "SGTS", "phased": "Phased DMD"}
-#: The quickstart's seeds for each prompt. With one seed, the gate of Phased DMD is undecided (reports/speed).
-QUICKSTART_SEEDS = 6
 #: What the study on the length of training adds to the quickstart's result.
 EARLY_SGTS = (
     "That lead depends on the length of training: SGTS loses motion as it trains, and if it is tuned and stopped "
@@ -479,7 +477,7 @@ def print_quickstart(session: nox.Session, out: Path) -> None:
 def quickstart(session: nox.Session) -> None:
     """The paper's result in minutes: on the toy `pans`, Phased DMD keeps more motion than SGTS, which fails its gate.
 
-    Each model makes six clips for each prompt. `-- --seeds 1` is faster, but usually leaves Phased DMD undecided.
+    Each model makes up to four clips for each prompt. `-- --seeds 1` is faster, but leaves Phased DMD undecided.
     `-- --fetch` measures with RAFT, and one clip for each prompt. `--set KEY=VALUE` goes to both trainings, and other
     arguments go to `pdmd bench`. A second run reuses the students and their clips.
     """
@@ -498,8 +496,8 @@ def quickstart(session: nox.Session) -> None:
     options = ["--suite=motion", "--with-teacher", *(f"--model={run}" for run in runs.values()), f"--out={out}"]
     options += [] if wants_raft else ["--flow=dis-3"]  # also where RAFT's weights are cached
     has_seeds = any(argument.startswith("--seeds") for argument in for_bench)
-    if not (has_seeds or wants_raft):  # RAFT would take hours for that many clips
-        options.append(f"--seeds={QUICKSTART_SEEDS}")
+    if wants_raft and not has_seeds:  # RAFT would take hours for more clips
+        options.append("--seeds=1")
     options += ["--batch-size=55", "--report-only", *for_bench]  # large batches are faster for the built-in model
     # Only the progress is shown. The table is in the report.
     session.run("pdmd", "bench", *options, env={} if wants_raft else ENV, stdout=subprocess.DEVNULL, stderr=sys.stderr)

@@ -547,23 +547,30 @@ def test_every_figure_of_a_benchmark(words: str, dry_run, tmp_path) -> None:
     write_settings(tmp_path / "fast", base=WAN_14B.name, steps=4, guidance=1)
     screen = dry_run("bench", *words.split())
 
-    # Each suite has a table, with a section for the first round and one for all prompts.
+    # Each suite has a table, with a section for the first round and one for all prompts. If verdicts on motion
+    # may add seeds, a third section has the most.
+    most_seeds = {"motion": 4} if "--suite=all" in words else {}
     assert re.findall(r"^(\w+), on one H100", screen, re.MULTILINE) == list(suites)
     total_flops, sample_bytes = {}, 0
     for name, suite in suites.items():
         table = screen.partition(f"{name}, on one")[2]
-        sections = {"first round, 16 prompts": 16} if suite.prompts > 16 else {}
-        for column, (title, prompts) in enumerate((sections | {f"all {suite.prompts} prompts": suite.prompts}).items()):
+        whole = f"all {suite.prompts} prompts", suite.prompts * suite.seeds
+        sections = [("first round, 16 prompts", 16 * suite.seeds), whole] if suite.prompts > 16 else [whole]
+        if most_seeds:
+            sections.append(
+                ("at most, with 4 seeds", suite.prompts * most_seeds[name]) if name in most_seeds else whole
+            )
+        for column, (title, samples) in enumerate(sections):
             for row, (wan, nfe) in models.items():
                 sample = wan if suite.has_clips else replace(wan, frames=1)
-                flops = prompts * suite.seeds * nfe * sample.forward_flops
+                flops = samples * nfe * sample.forward_flops
                 seconds = seconds_on("H100", flops, dtype)
-                expected = nfe, prompts * suite.seeds, 0, seconds, dollars_on("H100", seconds)
+                expected = nfe, samples, 0, seconds, dollars_on("H100", seconds)
                 for cell, value in zip(cells_of(table.partition(title)[2], row), expected, strict=True):
                     assert shows(cell, value), (name, title, row)
                 total_flops[column] = total_flops.get(column, 0) + flops
-                if prompts == suite.prompts:
-                    sample_bytes += prompts * suite.seeds * 3 * sample.frames * math.prod(sample.pixels)
+                if column == len(sections) - 1:
+                    sample_bytes += samples * 3 * sample.frames * math.prod(sample.pixels)
 
     # The totals are the sums over all suites and models.
     assert "at least" not in screen

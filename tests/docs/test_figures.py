@@ -155,7 +155,8 @@ def training_of(needs: dict) -> Training:
 
 def benchmark_of(screen: str) -> Benchmark:
     """Return the figures on a dry run's screen."""
-    time, unit, dollars = re.search(r"^  H100 .* (\S+) (min|h|days) +(\S+)$", screen, re.MULTILINE).groups()
+    of_all_prompts = r"^  H100 +\S+ \w+ +\S+ +(\S+) (min|h|days) +(\S+)"  # after the first round's time and price
+    time, unit, dollars = re.search(of_all_prompts, screen, re.MULTILINE).groups()
     samples = re.search(r"before compression: (\S+) GB", screen)[1]
     return Benchmark(float(time) * {"min": 1 / 60, "h": 1, "days": 24}[unit], float(dollars), float(samples))
 

@@ -140,14 +140,14 @@ def test_wan_is_priced_by_the_trainers_estimate_without_a_gpu_or_a_download(dry_
         assert not hub.requests
     (h100,) = [gpu for gpu in read_gpus() if gpu.name == "H100"]
     hours = 100 * find_size(WAN).forward_flops() / (h100.bfloat16 * 1e12 * h100.utilisation) / 3600
-    for section, samples in ("first round", 16), ("all", 220):
+    for section, samples in ("first round", 16), ("all", 220), ("at most", 880):
         nfe, count, _, _, dollars = table_of(printed, section)[Path(WAN).name]
         assert (nfe, int(count)) == ("100", samples)
         assert float(dollars) == pytest.approx(samples * hours * h100.price, abs=0.01)
     assert f"{WAN} (28.9 GB, or half that in bfloat16)" in printed
     assert "low_noise_model.safetensors (size unknown)" in printed
     assert re.search(r"the downloads: [\d.]+ GB, plus those of unknown size", printed)
-    assert f"before compression: {2 * 220 * 81 * 480 * 832 * 3 / GB:.1f} GB" in printed
+    assert f"before compression: {2 * 880 * 81 * 480 * 832 * 3 / GB:.1f} GB" in printed
 
 
 def test_readme_has_the_disk_space_that_the_dry_runs_state(dry_run, tmp_path) -> None:
@@ -170,7 +170,7 @@ def test_the_manual_has_the_cost_of_readmes_commands(suite, dry_run, tmp_path) -
     with serving(tmp_path / "hub"):
         printed = dry_run(f"--suite {suite} --model=student --with-teacher")
     teacher, student = table_of(printed).values()
-    hours, dollars = re.findall(r"^  H100 .* (\S+) h +(\S+)$", printed, re.MULTILINE)[0]
+    hours, dollars = re.findall(r"^  H100 +\S+ \w+ +\S+ +(\S+) h +(\S+)", printed, re.MULTILINE)[0]
     row = f"| `{suite}` | {teacher[1]} | {teacher[3]} | {student[3]} | {float(dollars):.0f} |"
     assert row in (ROOT / "docs/models.md").read_text(encoding="utf-8")
     assert hours in re.findall(r"The two benchmarks .*", (ROOT / "README.md").read_text(encoding="utf-8"))[0]

@@ -75,7 +75,8 @@ def test_undecided_tells_a_good_model_from_a_probable_loss(tmp_path) -> None:
     assert says(about_good, wording.TOO_FEW_PROMPTS, count=4)
     assert 30 <= int(says(about_bad, wording.PROBABLY_LOST)["percent"]) < 40
     assert says(about_bad, wording.TOO_FEW_PROMPTS, count=8)
-    assert says(about_bad, wording.TRY_SEEDS)
+    assert not says(about_bad, wording.TRY_SEEDS)  # seeds do not reduce the scatter between a few prompts
+    assert says(str(headline_of(compared(tmp_path / "large", 100, 0.8, 0.3))), wording.TRY_SEEDS, seeds=4)
 
 
 @pytest.mark.parametrize(
