@@ -35,6 +35,9 @@ VISIBLE_SHARE = 0.1
 #: The fewest prompts that get an interval. With fewer, all prompts lose too often by chance.
 MIN_PROMPTS = 4
 MAX_GAIN = 1e6  # as a factor: keeps the intervals of very uneven prompts finite
+#: A mean over seeds that has missed the base's rare fast clips has too small a loss, and too little scatter to show it.
+#: So its upper tail is multiplied by this factor, which was chosen to keep the rate of wrong passes (reports/gates).
+SKEWED_TAIL = 0.6
 
 
 @dataclass(frozen=True)
@@ -338,6 +341,11 @@ class RatioOfMeans(Difference):
     @property
     def weights(self) -> np.ndarray:
         return self.first
+
+    def interval(self, tails: tuple[float, float]) -> Interval:
+        lower, upper = tails
+        interval = super().interval((lower, upper * SKEWED_TAIL if self.halves else upper))
+        return replace(interval, level=1 - lower - upper)
 
     @staticmethod
     def as_loss(drop: float) -> float:
