@@ -1,4 +1,4 @@
-"""Conflicting settings are resolved as in 0.8.0, so that no model gets other samples, and each names its origin."""
+"""Conflicting settings are resolved as recorded, so that no model gets other samples, and each names its origin."""
 
 from contextlib import chdir
 from pathlib import Path
@@ -17,7 +17,7 @@ ORIGINS = {
     "wan --lora=run/student/expert_1.safetensors": ["4 steps, no guidance, noise levels 1 ", "0 (the LoRA's header)"],
     "wan --steps=2 file.call.num_inference_steps=7": ["2 steps (your options)", "Overridden: 7 steps (your pdmd.json)"],
     "wan --steps=2 --steps=3": ["3 steps (your options)", "Overridden: 6 steps (the model's pdmd.json)\nwan-3"],
-    "wan --guidance=1 --negative-prompt=red --scheduler=euler": ["; negative prompt 'red' (your options)\n"],
+    'wan --guidance=1 file.negative_prompt="red" --scheduler=euler': ["; negative prompt 'red' (your pdmd.json)\n"],
     "sd --lora=dmd2_sdxl_4step.safetensors --steps=2": ["; 4 steps, timesteps 999 749 499 249 (official settings)\n"],
     "sd own.call.clip_skip=1 file.call.eta=0.5": ["eta=0.5 (your pdmd.json). Overridden: clip_skip=1 (the model's"],
     "FastWan file.shift=2": ["Overridden: shift 2 (your pdmd.json)"],
