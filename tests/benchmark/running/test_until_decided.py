@@ -197,13 +197,13 @@ def test_two_ranks_stop_together(baseline, whole, tmp_path) -> None:
 def test_a_run_that_cannot_be_judged_is_refused_before_any_sample(baseline, tmp_path) -> None:
     other_suite, unknown_metric = tmp_path / "suite.toml", tmp_path / "metric.toml"
     other_suite.write_text('suite = "diversity"\n[gate.lpips]\nmargin = 0.1\n')
-    unknown_metric.write_text("[gate.optical_flow]\nmargin = 0.1\n")
+    unknown_metric.write_text("[gate.words_right]\nmargin = 0.1\n")
     refusals = {
         "needs a model to judge against": {},
         "or a stored result": {"base": tmp_path / "absent"},
         "number of prompts differs, 40 .* 36 .*--until-decided": {"base": baseline, "limit": 36},
         "are for the suite 'diversity'": {"base": baseline, "gates": other_suite},
-        "there is a gate for 'optical_flow'": {"base": baseline, "gates": unknown_metric},
+        "there is a gate for 'words_right'": {"base": baseline, "gates": unknown_metric},
     }
     for message, settings in refusals.items():
         model = Renderer()
