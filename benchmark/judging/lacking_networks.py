@@ -31,7 +31,7 @@ def check_networks(results: AlignedResults, gates: Gates) -> list[Check]:
     if not names:
         return []
 
-    titles = ", ".join(SOURCES[name].name for name in names)
+    titles = " and ".join(SOURCES[name].name for name in names)
     if lacking.isdisjoint(base.unavailable):
         sides = "the student"
     elif lacking.isdisjoint(student.unavailable):

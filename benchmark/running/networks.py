@@ -161,8 +161,11 @@ def _load_network(name: str, request: Request, fetched: Path | UserError | None,
     """
     is_users_file = name in request.weights
     if isinstance(fetched, UserError):
-        if is_users_file or (name == "raft" and request.insists_on_raft):
+        if is_users_file:
             raise fetched
+        if name == "raft" and request.insists_on_raft:
+            option = "--flow raft" if request.flow else "--dynamic-degree vbench"
+            raise UserError(f"{option}: {fetched}") from fetched
         warn_of_failure(name, str(fetched))
         return NetworkError(str(fetched))
     fatal_errors = [UserError] if is_users_file else []

@@ -128,7 +128,7 @@ NOT_ESTIMATES = {
     },
     "the size of a download or an installation": {
         "README.md": ["downloads 230 MB"],
-        "docs/commands.md": ["They take 1.5 GB", "17 GB"],
+        "docs/commands.md": ["take 272 MB for motion and 1.7 GB for diversity", "17 GB"],
         "docs/install.md": ["then takes 2 GB", "takes 0.5 GB"],
         "docs/weights.md": ["downloads 553 MB"],
     },

@@ -57,6 +57,8 @@ def embedded(tmp_path, monkeypatch) -> list[bytes]:
             return super().embed(images)
 
     monkeypatch.setattr(dino, "Dinov2", lambda path, device: Encoder(path, device, lambda stage: None))
+    monkeypatch.setattr(weights, "USUAL", {"dinov2"})
+    monkeypatch.setattr("pdmd.benchmark.running.networks.fetch_missing", lambda *_: {})
     monkeypatch.setattr(weights, "find", lambda name, *_: tmp_path if name == "dinov2" else None)
     return frames
 
