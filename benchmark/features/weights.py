@@ -197,7 +197,8 @@ def _out_of_reach(sources: Mapping[str, WeightsSource]) -> dict[str, UserError]:
             continue
         server = urljoin(source.address, "/") if source.address else hub.address()
         if has_hub and hub.is_offline():
-            errors[name] = UserError(_cannot_fetch(name, source, "HF_HUB_OFFLINE is set"))
+            reason = f"HF_HUB_OFFLINE is set; online, {fetch_command(name)} gets them"
+            errors[name] = UserError(_cannot_fetch(name, source, reason))
         elif is_silent_server(server):
             reason = f"no answer within {PATIENCE} s, but {fetch_command(name)} waits longer"
             errors[name] = UserError(_cannot_fetch(name, source, reason))

@@ -130,6 +130,7 @@ def answer_all(file: Path) -> None:
         patch("pdmd.benchmark.suites.parse_prompts", first_prompts),
         patch("pdmd.benchmark.run.make_results", stop_before_measuring),
         patch("pdmd.benchmark.compare.same_seed.check_all", stop_before_checking),
+        patch("pdmd.benchmark.compare.pairs_or_sets.check_in_reach", create=True),
         patch("pdmd.benchmark.compare.pairs_or_sets.load", side_effect=Stopped({"suite": ["as sets"]})),
     ):
         for case in json.loads(Path("cases.json").read_text()):

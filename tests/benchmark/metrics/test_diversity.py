@@ -126,8 +126,7 @@ def test_clips_are_read_whole_and_compared_by_their_middle_frames(tmp_path, make
     similar = pair_mean(cosines(Pixels().embed(np.stack(middles))))
     assert score(read_media(path.parent, "diversity"), SCORER).prompts[0].values["dinov3_similarity"] == similar
     (missing,) = (m for m in made.missing if m.metric == "dinov3_similarity")
-    assert missing.command.endswith(" --fetch")
-    assert missing.command.endswith(f" && {again}")
+    assert missing.command == f"{again} --fetch"
 
 
 @pytest.mark.integration
