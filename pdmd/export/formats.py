@@ -27,7 +27,7 @@ from pdmd.teachers.sources.model_files import CARD
 from pdmd.teachers.sources.model_source import ModelSource, find_model
 from pdmd.teachers.sources.name_checks import check_name
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder
-from pdmd.teachers.sources.run_layout import CHECKPOINT_NAME, CHECKPOINTS, STUDENT, names_checkpoint
+from pdmd.teachers.sources.run_layout import CHECKPOINT_NAME, STUDENT, names_checkpoint, newest_checkpoint
 from pdmd.teachers.sources.sampling import EULER
 from pdmd.train.students.trained import find_trained
 
@@ -83,15 +83,11 @@ def check(spec: str, to: Path, form: str) -> None:
 
 def _check_is_finished(name: str) -> None:
     """Raise UserError for a run that has only checkpoints. Its later experts may not have been trained at all."""
-    path = Path(name)
-    if not names_checkpoint(name) or CHECKPOINT_NAME.fullmatch(path.name):
-        return
-    folder = path if path.absolute().name == CHECKPOINTS else path / CHECKPOINTS
-    newest = max(entry for entry in folder.glob("step-*") if CHECKPOINT_NAME.fullmatch(entry.name))
-    raise UserError(
-        f"{name} is not a finished student; finish the run with pdmd train --resume, or name the checkpoint to export, "
-        f"such as {newest}"
-    )
+    if names_checkpoint(name) and not CHECKPOINT_NAME.fullmatch(Path(name).name):
+        raise UserError(
+            f"{name} is not a finished student; finish the run with pdmd train --resume, or name the checkpoint to "
+            f"export, such as {newest_checkpoint(Path(name))}"
+        )
 
 
 def _prepare(source: ModelSource, form: str, compute: Compute, format_is_stated: bool) -> Export:

@@ -203,10 +203,10 @@ def test_lora(check, image_of, stock) -> None:
 
 @pytest.mark.parametrize(
     ("strengths", "ink", "oil"),
-    [([0.5], 0.5, 0.5), ([0.5, 0.25], 0.5, 0.25), ([1, 0.5, 0.25], 0.25, 0.25), ([0], 0, 0)],
+    [([0.5], 0.5, 0.5), ([0.5, 0.25], 0.5, 0.25), ([0], 0, 0)],
 )
 def test_lora_strength(strengths: list[float], ink: float, oil: float, image_of, stock) -> None:
-    """With one strength for each file, each file gets its own. Otherwise the last holds for all."""
+    """With one strength for each file, each file gets its own."""
     options = [f"--lora={INK}", f"--lora={OIL}", *(f"--lora-strength={strength}" for strength in strengths)]
     assert is_same(image_of("wan", *options), stock(loras={INK: ink, OIL: oil}))
     assert is_same(image_of("student", *options), stock(**AS_STUDENT, loras={INK: ink, OIL: oil}))

@@ -23,6 +23,7 @@ from pdmd.benchmark.running.first_frames import attach
 from pdmd.benchmark.suites import SUITES, load_prompts
 from pdmd.config import Config, make_config
 from pdmd.media import read_video
+from pdmd.teachers.sources.run_layout import newest_checkpoint
 from tests.released.record import ARCHIVES
 from tests.released.store import counting_trainer, module_teacher
 
@@ -82,7 +83,8 @@ def test_a_run_continues_to_the_same_student(stored, cli):
 
 def test_a_checkpoint_is_a_model(stored, cli):
     """The run is unfinished, but its first expert is."""
-    assert cli("export", "run", "now", "--format=lora") == 0
+    assert cli("export", "run", "now", "--format=lora") == 2
+    assert cli("export", newest_checkpoint(stored / "run"), "now", "--format=lora") == 0
     now, then = (load_file(stored / folder / "expert_1.safetensors") for folder in ("now", "lora"))
     assert now.keys() == then.keys()
     assert all(np.array_equal(now[name], then[name]) for name in then)

@@ -135,7 +135,7 @@ def test_what_is_no_whole_checkpoint_is_refused(stopped, refused, tmp_path):
     assert "is incomplete" in refused("sample", "run/checkpoints/step-000002")
     shutil.move(stopped / "checkpoints/step-000001", tmp_path)
     assert "without its run" in refused("sample", "step-000001")
-    assert "pdmd export run DIR" in refused("train", "--teacher=run")
+    assert "pdmd export run/checkpoints/step-000003 DIR" in refused("train", "--teacher=run")
 
 
 @pytest.mark.long

@@ -69,6 +69,7 @@ from pdmd.teachers.sources.recorded_loras import RecordedLoras
 from pdmd.teachers.sources.run_layout import (
     model_folder,
     names_checkpoint,
+    newest_checkpoint,
     run_of_checkpoint,
 )
 from pdmd.teachers.sources.sampling import LEVELS, Layer, Origin, merge_layers, split_keys
@@ -653,9 +654,10 @@ def _find(name: str, pin: str) -> ModelSource:
     if is_built_in(name):
         return _built_in_module(name)
     if names_checkpoint(name):
+        checkpoint = quote(str(newest_checkpoint(path)))
         raise UserError(
             f"{name} is not a finished student; to train it further, name its teacher and add --set "
-            f"start_from={quote(name)}; for other uses, export it: pdmd export {quote(name)} DIR"
+            f"start_from={quote(name)}; for other uses, export it: pdmd export {checkpoint} DIR"
         )
     if not path.exists():
         return _find_on_hub(name, pin)

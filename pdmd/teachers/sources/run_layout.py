@@ -59,6 +59,14 @@ def names_checkpoint(name: str) -> bool:
     return any(CHECKPOINT_NAME.fullmatch(entry.name) for entry in (run / CHECKPOINTS).glob("step-*"))
 
 
+def newest_checkpoint(path: Path) -> Path:
+    """Return the checkpoint that a message suggests for a path of which `names_checkpoint` is true."""
+    if CHECKPOINT_NAME.fullmatch(path.name):
+        return path
+    folder = path / CHECKPOINTS if (path / "config.json").is_file() else path
+    return max(entry for entry in folder.glob("step-*") if CHECKPOINT_NAME.fullmatch(entry.name))
+
+
 def run_of_checkpoint(checkpoint: Path) -> Path:
     """Return the folder of the run that a checkpoint lies in."""
     return Path(os.path.normpath(checkpoint / ".." / ".."))

@@ -66,7 +66,7 @@ def test_two_experts_take_turns_in_the_stock_pipeline(stock, tmp_path, monkeypat
     student = load_model(str(run))
     assert len(student.experts) == 2
     assert difference(student, run_card(run / "student", stock(name), student.teacher.pipeline_class)) < 1e-4
-    pdmd("export", run, tmp_path / "whole")
+    pdmd("export", run, tmp_path / "whole", "--format=diffusers")
     assert card_code(tmp_path / "whole") is None, "the stock pipeline would use only the first expert"
     whole = load_model(str(tmp_path / "whole"))
     torch.testing.assert_close(whole.latents(PROMPTS[:1], [0]), student.latents(PROMPTS[:1], [0]), rtol=0, atol=1e-3)
