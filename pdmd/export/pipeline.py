@@ -13,7 +13,6 @@ import json
 import shutil
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
-from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -35,7 +34,7 @@ from pdmd.teachers.sources.headers import scales_in, tensor_files
 from pdmd.teachers.sources.model_files import CARD, MERGED
 from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.pipeline_folder import chosen_weights
-from pdmd.teachers.sources.quantised import read_weight
+from pdmd.teachers.sources.quantised import WeightReader
 from pdmd.teachers.students.pipeline_students import save_pipeline
 from pdmd.teachers.students.publishing import clean_configurations, without_teachers_path
 
@@ -200,6 +199,6 @@ def _weight_reader(net: Any, folder: Path) -> Callable[[str], Tensor]:
     stored = tensor_files(folder / name for name in file_names)
     has_all_weights = net.state_dict().keys() <= stored.keys()
     if has_all_weights:
-        return partial(read_weight, stored=stored, scales=scales_in(stored))
+        return WeightReader(stored, scales_in(stored)).read
     # The files have an older format, which diffusers converts while it loads the whole network.
     return load_network(type(net), folder).state_dict().__getitem__

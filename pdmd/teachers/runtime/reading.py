@@ -31,7 +31,7 @@ from pdmd.teachers.sources.headers import (
     tensor_files,
 )
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder, chosen_weights, variant
-from pdmd.teachers.sources.quantised import read_weight
+from pdmd.teachers.sources.quantised import WeightReader
 
 #: The name of a pipeline's autoencoder, which always runs in float32.
 AUTOENCODER = "vae"
@@ -108,10 +108,10 @@ def round_stochastically(net: nn.Module, folder: Path) -> None:
     This is for files that have a LoRA merged into their weights. diffusers rounds to the nearest bfloat16 as it loads
     them, which loses most of a small LoRA.
     """
-    stored = tensor_files(_weight_files(folder))
+    reader = WeightReader(tensor_files(_weight_files(folder)), {})
     for name, p in net.named_parameters():
         if p.dtype == torch.bfloat16:
-            p.data = round_merged_weight(read_weight(name, stored, {}).float(), p.dtype)
+            p.data = round_merged_weight(reader.read(name).float(), p.dtype)
 
 
 def complete_network(net: Any, files: Sequence[Path]) -> None:
@@ -174,9 +174,10 @@ def complete_encoder(encoder: nn.Module, files: Sequence[Path], loading_info: Ma
 def _apply_scales(stored: Mapping[str, Path], get_parameter: Callable[[str], nn.Parameter]) -> set[str]:
     """Give each parameter that is stored with a scale its true value. Return the names of the scales' tensors."""
     scales = scales_in(stored)
+    reader = WeightReader(stored, scales)
     for name in scales:
         p = get_parameter(name)
-        p.data = read_weight(name, stored, scales).to(p)
+        p.data = reader.read(name).to(p)
     return set(scales.values())
 
 

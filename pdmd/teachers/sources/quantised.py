@@ -9,6 +9,7 @@ from __future__ import annotations
 import math
 from collections.abc import Mapping
 from pathlib import Path
+from typing import Any
 
 import torch
 from safetensors import safe_open
@@ -18,6 +19,7 @@ from pdmd.teachers.sources.headers import QUANTISATION_MARK, scales_in
 
 #: The usual side of a block of weights that share one scale. The last block of a row or column may be shorter.
 BLOCK = 128
+BYTES_PER_OPENING = 2**23
 
 
 def scaled(x: Tensor, scale: Tensor) -> Tensor:
@@ -49,18 +51,36 @@ def _block_side(size: int, blocks: int) -> int:
     return BLOCK
 
 
-def read_weight(name: str, stored: Mapping[str, Path], scales: Mapping[str, str]) -> Tensor:
-    """Read the tensor `name`, and multiply it by its scale if it has one.
+class WeightReader:
+    """Reads tensors by name, and multiplies each by its scale if it has one.
 
     `stored` has the file of each tensor, as from `tensor_files`. `scales` has the names of the scales, as from
     `scales_in`.
+
+    Opening a file parses the entries of all its tensors, so a file stays open for the next tensors. But what was read
+    from an open file stays in memory, so the file is opened anew after BYTES_PER_OPENING.
     """
 
-    def read(key: str) -> Tensor:
-        with safe_open(stored[key], "pt") as file:
-            return file.get_tensor(key)
+    def __init__(self, stored: Mapping[str, Path], scales: Mapping[str, str]) -> None:
+        self.stored, self.scales = stored, scales
+        self._path: Path | None = None
+        self._file: Any = None
+        self._bytes_read = 0
 
-    return scaled(read(name), read(scales[name])) if name in scales else read(name)
+    def read(self, name: str) -> Tensor:
+        x = self._tensor(name)
+        return scaled(x, self._tensor(self.scales[name])) if name in self.scales else x
+
+    def _tensor(self, name: str) -> Tensor:
+        if self._path != self.stored[name]:
+            self._path, self._bytes_read = self.stored[name], 0
+            self._file = safe_open(self._path, "pt")
+        x: Tensor = self._file.get_tensor(name)
+        self._bytes_read += x.nbytes
+        if self._bytes_read > BYTES_PER_OPENING:
+            self._path = self._file = None
+        # x is a view of the file, and would keep its neighbours in memory. That matters only if x is small.
+        return x if x.nbytes > BYTES_PER_OPENING else x.clone()
 
 
 def dequantised(tensors: Mapping[str, Tensor]) -> dict[str, Tensor]:

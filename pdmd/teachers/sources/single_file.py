@@ -271,22 +271,23 @@ def _left_out(original: Path, converted: Sequence[Path], dtype: str, preferred_p
     """
     import torch
 
-    from pdmd.teachers.sources.quantised import read_weight
+    from pdmd.teachers.sources.quantised import WeightReader
 
     precision = getattr(torch, dtype)
     original_tensors = tensor_files([original])
     unmatched: Counter[tuple[int, int]] = Counter()  # the fingerprints of the converted tensors
     for file in converted:
-        converted_tensors = tensor_files([file])
-        for name in converted_tensors:
-            unmatched[_fingerprint(read_weight(name, converted_tensors, {}).to(precision))] += 1
+        reader = WeightReader(tensor_files([file]), {})
+        for name in reader.stored:
+            unmatched[_fingerprint(reader.read(name).to(precision))] += 1
 
     # A quantised file also has the scales of its weights and other marks of quantisation. These do not count as lost.
     scales = scales_in(original_tensors)
     weights = [name for name in original_tensors.keys() - scales.values() if not QUANTISATION_MARK.search(name)]
+    reader = WeightReader(original_tensors, scales)
     lost = []
     for name in sorted(weights, key=lambda name: (not name.startswith(preferred_prefixes), name)):
-        x = read_weight(name, original_tensors, scales).to(precision)
+        x = reader.read(name).to(precision)
         is_fused_qkv = ".in_proj_" in name
         needed = Counter(map(_fingerprint, x.chunk(3) if is_fused_qkv else [x]))
         if all(unmatched[fingerprint] >= count for fingerprint, count in needed.items()):
