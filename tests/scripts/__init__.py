@@ -15,7 +15,7 @@ To measure a report's figures:
     the artefacts  viewer_check, labelled_pairs, sliding_stills
     the metrics    dis_against_raft, subject_motion, slowed_clips
     real students  real_students, real_corrections, raft_on_noise, sound_draws
-    speed          overhead, metric_speed, pair_speed
+    speed          overhead, metric_speed, pair_speed, input_sizes
     the methods    paper_tables, training_length/, time_shift/, pans_diversity, image_diversity, saved_students
     training       validation_warnings, vector_recipe, tiny_sd_student, pipeline_table
 """
