@@ -462,7 +462,7 @@ def test_processes_with_one_cache_share_the_encoding(tmp_path, caches):
             print(json.dumps({"text": "a red circle" + " left" * i, "image": f"{i}.png"}), file=file)
 
     def encode(cache: str) -> None:
-        settings = *SMALL, f"prompts={tmp_path / 'prompts.jsonl'}", f"embeddings={tmp_path / cache}"
+        settings = *SMALL, "prompt_count=6", f"prompts={tmp_path / 'prompts.jsonl'}", f"embeddings={tmp_path / cache}"
         prepare(make_config("phased", str(teacher), None, settings))
 
     def count_files(folder: Path) -> None:

@@ -21,6 +21,8 @@ SMALL = (
     "checkpoint_every=2 keep=9"
 ).split()
 LORA = ("student=lora", "student_rank=2")
+#: The second of three phases spans the boundary of the teacher.
+WARM_THREE_PHASES = ("phases=3", "warm_start=1", "student_experts=false")
 #: name -> method, teacher, settings. The teacher `wan`, in the folder that `start` gets, has two experts.
 RUNS = {
     "mixture": ("phased", "mixture", (*SMALL, "batch=16", "pool=31", "ema=0.5", "lr=1e-4")),
@@ -34,7 +36,7 @@ RUNS = {
         "wan",
         (*SMALL, *LORA, "fake=lora", "fake_rank=2", "pool=5", "checkpointing=true", "accumulate=2", "context={size}"),
     ),
-    "warm": ("phased", "wan", (*SMALL, *LORA, "fake=lora", "fake_rank=2", "pool=4", "phases=3", "warm_start=1")),
+    "warm": ("phased", "wan", (*SMALL, *LORA, "fake=lora", "fake_rank=2", "pool=4", *WARM_THREE_PHASES)),
     "experts": ("sgts", "wan", (*SMALL, *LORA, "fake_experts=true", "fake=full", "student_experts=true", "ema=0.5")),
     "full-experts": ("sgts", "wan", (*SMALL, "student=full", "fake=full", "student_experts=true", "probe_every=4")),
     "sizes": ("phased", "wan", (*SMALL, *LORA, "pool=4", "generator_steps=6", "sizes=[32x32,16x48]", "image_every=3")),
