@@ -72,8 +72,8 @@ COMMANDS = {
     "bench": [f"{OF_FOLDERS} --json numbers.json", OF_MODELS],
     "report": ["report bench/diversity/base bench/diversity/student"],
     "compare": [
-        "compare base student",
-        f"compare baseline bench/diversity/student {ANSWERS} --html ci.html",
+        "compare base student --report-only",
+        f"compare baseline bench/diversity/student {ANSWERS} --html ci.html --report-only",
         "compare baseline bench/diversity/student --accept --reason better --report-only",
     ],
     "history": ["history baseline"],
@@ -156,13 +156,13 @@ def make_runs() -> None:
 
 
 def make_results() -> None:
-    works("compare base student")
+    works("compare base student --report-only --report-only")
     for line in f"{OF_FOLDERS} --json numbers.json", f"{OF_FOLDERS} --out bench/march", OF_MODELS:
         works(line)
     for reason in "first", "second":
         works(f"compare baseline bench/diversity/base --accept --reason {reason} --allow-undecided")
     works("compare baselines/student bench/diversity/student --accept --reason first")
-    works(f"compare baseline bench/diversity/student {ANSWERS} --html ci.html")
+    works(f"compare baseline bench/diversity/student {ANSWERS} --html ci.html --report-only")
     pdmd.bench("diversity", ["sprites"], "sampled", limit=1, **QUICKLY)
     left, right = (sha256(Path(side, "cat_seed0.png"))[:16] for side in ("base", "student"))
     votes = [{"left": left, "right": right, "choice": "left"}]
@@ -387,7 +387,7 @@ def test_optional_gates_of_which_none_can_be_measured_are_refused_before_measuri
     assert type_in("compare", "base", "student", "--gates", "optional.toml", "--out", "anew") == 2
     assert changes(before, files_here(), []) == ["optional.toml is new"]
     Path("optional.toml").write_text(gates.replace("sharpnes", "sharpness"))
-    works("compare base student --gates optional.toml --out anew")
+    works("compare base student --gates optional.toml --out anew --report-only")
 
 
 def test_a_comparison_with_nothing_to_vote_on_writes_no_answer(before: Files) -> None:
@@ -396,7 +396,7 @@ def test_a_comparison_with_nothing_to_vote_on_writes_no_answer(before: Files) ->
 
 
 def test_two_outputs_in_one_file_are_named(before: Files, capfd) -> None:
-    works("compare base student --markdown both --json both")
+    works("compare base student --markdown both --json both --report-only")
     assert says(
         capfd.readouterr().err, wording.OUTPUTS_COLLIDE, option="--json", other_option="--markdown", file="both"
     )
