@@ -6,6 +6,7 @@ on the rest could flatter the student.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 
@@ -77,7 +78,7 @@ def check_missing(results: AlignedResults) -> tuple[Check, ...]:
     return (count_check(count),)
 
 
-def _expected_samples(base_rows: list[ItemRow], results: AlignedResults) -> list[ItemRow]:
+def _expected_samples(base_rows: Sequence[ItemRow], results: AlignedResults) -> list[ItemRow]:
     """Return the base's samples of one prompt that the student should have too."""
     student = results.student
     if student.result.round:  # pdmd's own rounds have decided how many seeds the student gets
