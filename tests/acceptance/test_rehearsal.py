@@ -162,7 +162,7 @@ def machine(tmp_path, monkeypatch, cli, model_folder, judge) -> Iterator[Machine
 
 
 def readme_bench(suite: str) -> str:
-    return documented("README.md", f"--suite {suite}", "--device cuda")
+    return documented("README.md", f"--suite {suite}", "--device cuda") + " --fetch"
 
 
 @pytest.mark.acceptance
