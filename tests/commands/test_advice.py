@@ -128,14 +128,11 @@ def test_a_damaged_log_is_moved_out_of_the_run(type_in, tmp_path):
     assert type_in("train --resume --out run --set generator_steps=5")[0] == 0
 
 
-@pytest.mark.integration
-def test_the_mixture_says_that_it_takes_no_prompts(type_in, tmp_path):
+def test_the_mixture_refuses_prompts(type_in, tmp_path):
     (tmp_path / "p.txt").write_text("a cat\n")
     code, message = type_in(f"{FOUR_UPDATE_RUN} --set prompts=p.txt")
-    assert code == 0
+    assert code == 2
     assert says(message, wording.NO_PROMPTS)
-    code, message = type_in(f"{FOUR_UPDATE_RUN} --out again")
-    assert (code, "prompts" in message) == (0, False)
 
 
 def test_the_advised_number_of_long_prompts_ends_the_warning():

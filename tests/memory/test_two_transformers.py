@@ -10,8 +10,8 @@ from tests.support.simulation.card import card
 
 SHORT = "batch=2 accumulate=2 generator_steps=2 prompt_count=2 probe_every=0 ema=0 student_rank=2 lr=1e-2".split()
 RUNS = {
-    "one network": ["method=trajectory"],
-    "two networks": ["method=trajectory", "student_experts=true"],
+    "one network": ["method=trajectory", "student_experts=false"],
+    "two networks": ["method=trajectory"],
     "a warm start": ["method=phased", "warm_start=4", "generator_steps=6", "fits=0", "pool=0", "steps=2"],
 }
 

@@ -114,7 +114,7 @@ def test_first_frames_are_not_kept_in_memory(folder, pairs, tmp_path, monkeypatc
         rows.append(json.dumps({"text": f"a {'red ' * (i % 2)}circle", "image": f"{i}.png"}))
     pairs.write_text("\n".join(rows))
     teacher = load_teacher(str(folder), embeddings=tmp_path / "embeddings")
-    config = make_config("phased", str(folder), None, (*SHORT, f"prompts={pairs}"))
+    config = make_config("phased", str(folder), None, (*SHORT, "prompt_count=8", f"prompts={pairs}"))
     monkeypatch.setattr(
         "pdmd.teachers.families.wan_i2v.PIXELS_AT_ONCE", 1
     )  # clips of usual size are encoded one by one
