@@ -12,7 +12,7 @@ SHORT = "batch=2 accumulate=2 generator_steps=2 prompt_count=2 probe_every=0 ema
 RUNS = {
     "one network": ["method=trajectory", "student_experts=false"],
     "two networks": ["method=trajectory"],
-    "a warm start": ["method=phased", "warm_start=4", "generator_steps=6", "fits=0", "pool=0", "steps=2"],
+    "a warm start": ["method=phased", "warm_start=4", "generator_steps=6", "fits=0", "pool=0", "steps=2", "shift=3"],
 }
 
 
