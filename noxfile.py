@@ -516,6 +516,7 @@ def measure_demo(session: nox.Session, suite: str, runs: list[Path], arguments: 
     # At 4 NFE, four steps without CFG follow the prompts better than two steps with it.
     rows = [*(f"--model={run}" for run in runs), "--untrained-calls=4", "--untrained-solver=unguided"]
     options = [f"--suite={suite}", *rows, f"--out={folder}", f"--batch-size={batch_size}", "--report-only"]
+    options += ["--seeds=1"] if suite == "motion" else []  # further seeds would take several times as long
     session.run("pdmd", "bench", *options, *arguments, env={} if "--fetch" in arguments else ENV)
     files = [f"--{kind}={folder / 'regression'}.{end}" for kind, end in REPORTS.items()]
     sides = str(folder / "sprites"), str(folder / "demo")
