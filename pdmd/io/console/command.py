@@ -29,7 +29,7 @@ from pdmd.io.console.once import one_command
 from pdmd.io.files import with_home
 from pdmd.io.libraries.installed import is_before
 from pdmd.io.libraries.requirements import missing_module
-from pdmd.io.network.mirror import HUB, NO_TOKEN, is_mirror
+from pdmd.io.mirror import HUB, NO_TOKEN, is_mirror
 from pdmd.version import __version__
 
 if TYPE_CHECKING:

@@ -2,7 +2,6 @@
 
 hub.py           the Hugging Face hub: commits, downloads and the cache
 hub_failures.py  what the hub's errors mean
-mirror.py        keeps the user's token from a mirror of the hub
 download.py      downloads a file from any other server
 retries.py       repeats the requests of both after transient errors
 proxies.py       names a proxy or a certificate that is at fault

@@ -16,8 +16,8 @@ from urllib.parse import urlsplit
 
 from pdmd.errors import causes, first_line
 from pdmd.io.libraries.differences import has_answer, hub_uses_requests, server_message
+from pdmd.io.mirror import NO_TOKEN, token_argument
 from pdmd.io.network.file_formats import FILTER_ADVICE
-from pdmd.io.network.mirror import NO_TOKEN, token_argument
 from pdmd.io.network.proxies import HTTPX, REQUESTS, Client, proxy_fault, setup_fault
 from pdmd.io.network.retries import is_transient
 

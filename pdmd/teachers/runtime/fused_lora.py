@@ -7,7 +7,7 @@ the adapter has no effect.
 `FusedLinear` instead passes the adapter's output into the base layer's matrix product, which sums in float32 and rounds
 only once (reports/lora). An output far below the layer's bias is still partly lost, and convolutions are not fused.
 
-An adapter that is merged into the weights can be rounded away too. `is_rounded_away` detects that, for a warning.
+An adapter that is merged into the weights can be rounded away too. `is_rounded_away` detects that.
 """
 
 from __future__ import annotations

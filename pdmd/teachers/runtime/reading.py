@@ -182,8 +182,8 @@ def _apply_scales(stored: Mapping[str, Path], get_parameter: Callable[[str], nn.
 
 
 def _check_unused(class_name: str, names: Collection[str], stored: Mapping[str, Path]) -> None:
-    """Warn of the unused tensors with these names. Raises ValueError if one of them should have changed the weights."""
-    # A quantisation mark only says how to compute in eight bits. pdmd computes in 16 or 32, so it needs no warning.
+    """Report the unused tensors with these names. Raises ValueError if one of them should have changed the weights."""
+    # A quantisation mark only says how to compute in eight bits. pdmd computes in 16 or 32, so it needs no message.
     unused = [name for name in names if not QUANTISATION_MARK.search(name)]
     if needed := [name for name in unused if CHANGES_WEIGHTS.search(name)]:
         raise ValueError(

@@ -179,7 +179,7 @@ class StockTeacher(PipelineTeacher):
     def check_parity(self) -> None:
         """Survey the pipeline, and check that the teacher takes the same steps as the pipeline.
 
-        This also sets the teacher up. It stores the survey, collects warnings about settings without effect, and
+        This also sets the teacher up. It stores the survey, names the settings without effect, and
         decides whether samples are batched. So it is called again when the size changes, or when guidance is turned
         off.
 

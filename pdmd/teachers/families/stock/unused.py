@@ -4,7 +4,7 @@ A pipeline accepts many arguments that it then ignores, such as a negative promp
 pipeline is run once for each changed argument, with that argument set back to its default. If the denoiser gets exactly
 the same calls as before, the argument has no effect. Random outputs stand in for the denoiser.
 
-The result is a list of warnings, such as "negative_prompt has no effect without guidance". The `Survey` has the user's
+The result is a list of sentences, such as "negative_prompt has no effect without guidance". The `Survey` has the user's
 settings, and a `Loop` that calls the pipeline with them.
 """
 
