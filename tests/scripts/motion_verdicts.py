@@ -171,6 +171,11 @@ def sampled(suite: np.ndarray, draws: np.ndarray) -> np.ndarray:
 # The verdict
 
 
+def part_of(round: Round, order: np.ndarray) -> tuple[np.ndarray, slice]:
+    """Return the index of a round's clips in an array (PROMPTS, seeds). The rounds take the prompts in this `order`."""
+    return np.sort(order[: round.prompts]), slice(round.seeds or None)
+
+
 def paired(metric: str, clips: np.ndarray, gain: np.ndarray | None = None) -> PairedValues:
     """Return the values of these clips (prompts, seeds, 2) as a comparison has them. `gain` is that of the contrast."""
     prompts, seeds, _ = clips.shape
@@ -222,8 +227,8 @@ class Rest:
         """The rows of the whole comparison. Sharpness has two, and so has the flow."""
         return len(self.clips) + len(UNMEASURED) + 3
 
-    def status(self, gates: Gates, round: Round) -> str:
-        part = np.s_[: round.prompts, : round.seeds or None]
+    def status(self, gates: Gates, order: np.ndarray, round: Round) -> str:
+        part = part_of(round, order)
         values = []
         for metric, clips in self.clips.items():
             values.append(paired(metric, clips[part], self.gain[part] if metric == SHARPNESS else None))
@@ -239,11 +244,10 @@ class Rest:
 
 
 def run(
-    flows: np.ndarray, status_of_rest: Callable[[Round], str], rows: int, gates: Gates, rounds: Sequence[Round]
+    flows: Mapping[Round, np.ndarray], status_of_rest: Callable[[Round], str], rows: int, gates: Gates
 ) -> tuple[str, int]:
-    """Return the verdict on these `flows` (PROMPTS, seeds, 2), and how many clips each model has made for it."""
-    for round in rounds:
-        clips = flows[: round.prompts, : round.seeds or None]
+    """Return the verdict on the rounds' `flows` (prompts, seeds, 2), and how many clips each model has made for it."""
+    for round, clips in flows.items():
         verdict = worst([status_of_gates(for_round(gates, round), [paired(FLOW, clips)], rows), status_of_rest(round)])
         if verdict == FAILED or (verdict == PASSED and round.may_pass):
             break
@@ -263,9 +267,12 @@ def simulate(
             flows = published.flow.suite(rng)
             suites = {case: with_loss(flows, *case) for case in cases}
         rest, draws = Rest.drawn(published, seeds, rng), rng.random((PROMPTS, seeds))
-        status_of_rest = cache(partial(rest.status, gates))  # the same for all cases
+        order = np.random.default_rng(number).permutation(PROMPTS)
+        status_of_rest = cache(partial(rest.status, gates, order))  # the same for all cases
         for case, suite in suites.items():
-            results[case].append(run(np.exp(sampled(suite, draws)), status_of_rest, rest.rows, gates, rounds))
+            clips = np.exp(sampled(suite, draws))
+            by_round = {round: clips[part_of(round, order)] for round in rounds}
+            results[case].append(run(by_round, status_of_rest, rest.rows, gates))
     return results
 
 
