@@ -422,5 +422,5 @@ def _compile_blocks(net: Any) -> None:
     torch._dynamo.config.recompile_limit = RECOMPILE_LIMIT
     # Gradient checkpointing must recompute a block with the graph that its forward pass ran. That holds only if Dynamo
     # does not reorder its graphs by their last use (PyTorch's issue 166926).
-    torch._C._dynamo.eval_frame._set_lru_cache(False)
+    torch._C._dynamo.eval_frame._set_lru_cache(False)  # type: ignore[attr-defined]
     net.compile_repeated_blocks()
