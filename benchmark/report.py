@@ -17,7 +17,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from pdmd.errors import UserError, visible, warn
+from pdmd.errors import UserError, note, visible
 from pdmd.io.markers import COMPARISON
 from pdmd.io.outputs import write_output
 
@@ -108,7 +108,7 @@ def write_joint_report(
 def _write_tables(tables: Mapping[str, str], out: Path, own_tables: Collection[Path]) -> None:
     """Write the tables, which are given by file name, and remove an earlier table that gets no successor.
 
-    A table that cannot be written, as when a folder has its name, only gives a warning.
+    A table that cannot be written, as when a folder has its name, only gives a note.
     """
     for name in TABLES:
         try:
@@ -118,9 +118,9 @@ def _write_tables(tables: Mapping[str, str], out: Path, own_tables: Collection[P
                 file = beside_users if usual in own_tables else usual
                 write_output(file, tables[name], kind="")  # the text has its marker already
                 if file.name != name:
-                    warn(f"{out / name} has your own content, so it stays, and pdmd's table is {file}")
+                    note(f"{out / name} has your own content, so it stays, and pdmd's table is {file}")
         except UserError as error:
-            warn(str(error))
+            note(str(error))
 
 
 def write_comparison(

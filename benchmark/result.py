@@ -27,7 +27,7 @@ from .results.stored_user_metrics import USER_CODE, record_of
 from .samples.sample_folder import SampleFolder
 from .samples.speed import SPEED
 from .scoring import world
-from .scoring.failures import check_anything_measured, warn_of_failures
+from .scoring.failures import check_anything_measured, note_failures
 from .scoring.items import Scored, embeddings_of, items_csv, prompts_csv
 from .scoring.scorer import Scorer
 
@@ -39,7 +39,7 @@ def make_result(folder: SampleFolder, scorer: Scorer, scored: Scored, out: Path,
     nothing could be measured; items.csv then has the reason for each file.
     """
     check_anything_measured(folder, scorer, scored, out)
-    warn_of_failures(folder, scored)
+    note_failures(folder, scored)
     encoder = scorer.world_encoder(folder)
     is_base = out == base
     # Only the samples of a built-in toy domain, such as `sprites`, have an encoder. Their distance to the base's

@@ -204,6 +204,11 @@ def warn_once(text: str) -> None:
     warn(text)
 
 
+def note(text: str) -> None:
+    """Print what pdmd has done or left out, if no result suffers from it. A warning is for what pdmd only suspects."""
+    print_message(f"note: {text}")
+
+
 def print_message(line: str) -> None:
     """Print an error, a warning or a note on standard error. It is wrapped in a terminal, and stays one line in a pipe
     or a file, where people search for it."""

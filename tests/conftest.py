@@ -213,6 +213,10 @@ def cli(tmp_path, monkeypatch) -> Callable[..., int]:
     return run
 
 
+#: How the lines begin that a command may print before it refuses.
+BEFORE_ERRORS = "warning: ", "note: ", "sampling ", "LoRA "
+
+
 @pytest.fixture
 def refused(tmp_path, cli, capfd) -> Callable[..., str]:
     """A function that runs a command which must fail with one line besides any warnings, exit code 2 and no new
@@ -224,7 +228,7 @@ def refused(tmp_path, cli, capfd) -> Callable[..., str]:
         code = cli(*words)
         out, err = capfd.readouterr()
         assert code == 2, out + err
-        line, *more = [line for line in err.splitlines() if not line.startswith(("warning: ", "sampling ", "LoRA "))]
+        line, *more = [line for line in err.splitlines() if not line.startswith(BEFORE_ERRORS)]
         assert not more, err
         assert line.startswith("pdmd: ")
         after = set(tmp_path.rglob("*"))

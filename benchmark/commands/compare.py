@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from pdmd.commands import shared_options as shared
-from pdmd.errors import UserError, check_known, visible, warn
+from pdmd.errors import UserError, check_known, note, visible
 from pdmd.io.console.terminal import log
 from pdmd.io.files import is_device, named_files
 from pdmd.io.outputs import check_output, json_output
@@ -242,7 +242,7 @@ def compare(
             raise UserError("--as sets and samples from the same seed measure no flow; leave out --flow")
         _check_options(as_, names, accept, reason)
         _check_paths({"--markdown": markdown, "--html": html, "--blind": blind, "--junit": junit}, accept)
-        _warn_of_shared_files({"--markdown": markdown, "--junit": junit, "--json": json, "--html": html})
+        _check_distinct_files({"--markdown": markdown, "--junit": junit, "--json": json, "--html": html})
         ballots = read_ballots(votes) if votes else None
         outputs = Outputs(markdown, pages, blind, junit, write_json, allow_undecided)
 
@@ -327,14 +327,14 @@ def _check_paths(files: dict[str, Path | None], accept: bool) -> None:
             check_output(option, path)
 
 
-def _warn_of_shared_files(files: dict[str, Path | None]) -> None:
-    """Warn if two options name one file. `files` are in the order in which they are written."""
+def _check_distinct_files(files: dict[str, Path | None]) -> None:
+    """Raise UserError if two options name one file."""
     written: dict[str, str] = {}
     for option, path in files.items():
         if path and not is_device(path):
             place = os.path.abspath(path)
             if place in written:
-                warn(f"{option} replaces what {written[place]} writes to {path}; name two files to keep both")
+                raise UserError(f"{option} would replace what {written[place]} writes to {path}; name two files")
             written[place] = option
 
 
@@ -398,7 +398,7 @@ def _report_same_seed(pairs: SameSeedComparison, outputs: Outputs, page: Path | 
     except UserError as error:
         if outputs.pages.html:
             raise
-        warn(f"there is no page: {error}")  # a read-only checkout must not change the verdict
+        note(f"there is no page: {error}")  # a read-only checkout must not change the verdict
 
 
 def _report_sets(sets: SetComparison, outputs: Outputs) -> None:

@@ -17,7 +17,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from pdmd.errors import UserError, warn
+from pdmd.errors import UserError, note
 from pdmd.io.markers import COMPARISON, ownership_of
 from pdmd.io.outputs import remove_output
 
@@ -119,7 +119,7 @@ def removing_pages_on_error(sides: Sequence[Path], out: Path | None, suite: str 
             for folder in _result_folders(sides, out, suite):
                 remove_answers(_pages_of(sides, folder))
         except (UserError, OSError) as error:  # it must not hide the comparison's own error
-            warn(f"an earlier page may remain: {error}")
+            note(f"an earlier page may remain: {error}")
         raise
 
 

@@ -18,7 +18,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from pdmd.errors import warn
+from pdmd.errors import note
 
 from ..features.dis import flow_named
 from ..features.weights_sources import SOURCES
@@ -149,7 +149,7 @@ def warn_for_sides(sides: Sides, settings: Mapping[str, Any]) -> None:
         warn_of_ignored_weights(sides.request.weights, used)
     if settings.get("fetch") or settings.get("weights"):
         for path in stored:
-            _warn_of_missing_networks(read_saved(path), settings)
+            _note_missing_networks(read_saved(path), settings)
 
 
 def warn_for_results(paths: Sequence[Path], settings: Mapping[str, Any]) -> None:
@@ -174,8 +174,8 @@ def warn_for_accept(new: Path, settings: Mapping[str, Any]) -> None:
         warn_of_settings(without_satisfied(settings, [read_saved(new)]), ACCEPT)
 
 
-def _warn_of_missing_networks(saved: SavedResult, settings: Mapping[str, Any]) -> None:
-    """Warn if --fetch or --weights gives the folder a metric, such as LPIPS, that the stored result `saved` lacks.
+def _note_missing_networks(saved: SavedResult, settings: Mapping[str, Any]) -> None:
+    """Say if --fetch or --weights gives the folder a metric, such as LPIPS, that the stored result `saved` lacks.
 
     The comparison cannot use such a metric. Optical flow is skipped, since the stored result chooses its estimator.
     """
@@ -188,7 +188,7 @@ def _warn_of_missing_networks(saved: SavedResult, settings: Mapping[str, Any]) -
             options = {name: settings[name] for name in ("weights", "fetch") if settings.get(name)}
             problem = f"no effect on the stored result {saved.path.parent}, which lacks {metric}"
             names = " and ".join(map(option_name, options))
-            warn(f"{names} will have {problem}; {_how_to_measure_again([saved], options)}")
+            note(f"{names} will have {problem}; {_how_to_measure_again([saved], options)}")
             return
 
 

@@ -18,7 +18,7 @@ from pathlib import Path
 from shlex import quote
 from typing import Any
 
-from pdmd.errors import UserError, warn
+from pdmd.errors import UserError, note, warn
 from pdmd.io.checksums import json_sha256
 from pdmd.io.files import identity_without_path, parse_json
 from pdmd.io.libraries.installed import SAMPLING, version_of
@@ -144,13 +144,13 @@ def earlier_result(out: Path) -> Result | None:
 
 
 def _set_samples_aside(out: Path, previous: Mapping[str, Any], record: Mapping[str, Any]) -> None:
-    """Move the samples in `out`, which `previous` describes, into earlier/ with their result. Warn of what differs in
+    """Move the samples in `out`, which `previous` describes, into earlier/ with their result. Say what differs in
     the new `record`."""
     # An existing folder is used again if it has no samples, as after an interrupted move.
     place = free_place(out / EARLIER / _series_name(previous), may_go=lambda place: not (place / "media").exists())
     _move_samples_and_result(out, place)
     changes = differences(_what_decides(previous), _what_decides(record))
-    warn(f"{out} had other samples: {listed(changes)}; they are now in {place}; {way_back(changes)}")
+    note(f"{out} had other samples: {listed(changes)}; they are now in {place}; {way_back(changes)}")
 
 
 def _bring_back(out: Path, place: Path) -> None:
@@ -176,13 +176,13 @@ def _move_samples_and_result(folder: Path, to: Path) -> None:
 
 def set_aside(out: Path, patterns: Sequence[str], name: str, what: str) -> None:
     """Move the files in `out` that match the glob `patterns` into a new folder earlier/NAME. `what` describes the files
-    in the warning. Raises UserError if they cannot be moved."""
+    in the message. Raises UserError if they cannot be moved."""
     entries = _matching_paths(out, patterns)
     if not entries:
         return
     place = free_place(out / EARLIER / name)
     move_aside({entry: place / entry.name for entry in entries})
-    warn(f"{out} had {what}; see {place}")
+    note(f"{out} had {what}; see {place}")
 
 
 def _matching_paths(folder: Path, patterns: Sequence[str]) -> list[Path]:

@@ -22,7 +22,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from pdmd.errors import UserError, warn
+from pdmd.errors import UserError, note
 from pdmd.io.checksums import digest
 from pdmd.io.console.terminal import log
 from pdmd.io.files import PART, identity_without_path, parse_json, temporary_path, write_text
@@ -265,7 +265,7 @@ def _follow_edited_list(generation: Generation, out: Path, wanted: Mapping[str, 
     if with_other_seed and seeds_followed_position and previous.suite.seeds == list(generation.suite.seeds):
         prompts = count(len(with_other_seed), "unchanged prompt")
         or_option = ", or always give --seed" if generation.suite.only_samples else ""
-        warn(
+        note(
             f"{generation.prompts.file}: {prompts} moved to another line and will be sampled again, since a prompt's "
             f"seed follows its position; to avoid that, add or delete lines only at the end{or_option}"
         )

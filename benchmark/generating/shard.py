@@ -12,7 +12,7 @@ from datetime import timedelta
 from functools import partial
 from typing import Any
 
-from pdmd.errors import UserError, warn
+from pdmd.errors import UserError, note
 
 BARRIER_TIMEOUT = timedelta(days=30)  # other ranks may have hours of clips left to make
 
@@ -70,7 +70,7 @@ def own_shard(generates: bool = True, device: str = "cpu") -> Shard:
                 if device == "cpu":  # hide the GPUs, because the machine may have fewer of them than processes
                     os.environ["CUDA_VISIBLE_DEVICES"] = ""
                 return _connected_shard()
-        warn(f"{failure}, so only rank 0 measures; to measure alone at once, unset WORLD_SIZE")
+        note(f"{failure}, so only rank 0 measures; to measure alone at once, unset WORLD_SIZE")
     return Shard(int(os.environ["RANK"]))  # not connected: its count is 1, so any rank but 0 has nothing to do
 
 

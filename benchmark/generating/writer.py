@@ -22,7 +22,7 @@ from typing import Self
 
 import numpy as np
 
-from pdmd.errors import first_line, warn
+from pdmd.errors import first_line, note
 from pdmd.io.checksums import digest
 from pdmd.io.outputs import keeping_earlier
 from pdmd.media import write_png, write_video
@@ -79,10 +79,10 @@ class SampleWriter:
         except Exception as failed_write:
             if error is None:
                 raise
-            # The block is already ending with `error`, which must not be replaced. So a failed write is only a warning,
+            # The block is already ending with `error`, which must not be replaced. So a failed write is only a note,
             # and needs none if it is that very error.
             if failed_write is not error:
-                warn(first_line(failed_write))
+                note(first_line(failed_write))
         finally:
             self._stop.set()
             self._thread.shutdown()

@@ -18,7 +18,7 @@ from collections.abc import Collection, Sequence
 from pathlib import Path
 from urllib.parse import quote, unquote_to_bytes
 
-from pdmd.errors import UserError, warn
+from pdmd.errors import UserError, note
 from pdmd.io.markers import CSV_MARKER_COLUMN, TEXT_MARKER, ends_with_marker, is_file, ownership_of
 from pdmd.io.outputs import remove_output
 
@@ -60,7 +60,7 @@ def remove_joint_report(file: Path) -> None:
     written_by_pdmd = ownership_of(page).kind and ownership_of(report).kind  # only pdmd's own files have a `kind`
     if written_by_pdmd and link in report.read_text("utf-8", "replace"):
         delete_reports(report.parent)
-        warn(f"deleted the earlier {page} and report.md; their results are kept, and pdmd report shows them again")
+        note(f"deleted the earlier {page} and report.md; their results are kept, and pdmd report shows them again")
 
 
 def dropped_rows_note(out: Path, files: Sequence[Path]) -> str:

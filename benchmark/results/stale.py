@@ -15,7 +15,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-from pdmd.errors import OptionError, UserError, causes, first_line, visible, warn
+from pdmd.errors import OptionError, UserError, causes, first_line, note, visible
 from pdmd.io.checksums import file_state
 from pdmd.io.files import write_text
 from pdmd.io.markers import NUMBERS
@@ -143,7 +143,7 @@ def _same_place(recorded_path: Path, typed_path: str) -> bool:
 
 
 def _mark(file: Path, error: Exception, json: Path | None, is_joint: bool) -> None:
-    """Write stale.txt beside a result, and delete the outputs with its old verdict. A failure only gives a warning."""
+    """Write stale.txt beside a result, and delete the outputs with its old verdict. A failure only gives a note."""
     try:
         write_text(file.with_name(STALE), f"{visible(without_folders(first_line(error)))}\n")
         if is_joint:
@@ -151,4 +151,4 @@ def _mark(file: Path, error: Exception, json: Path | None, is_joint: bool) -> No
         if json:
             remove_output(json, NUMBERS)
     except (UserError, OSError) as failure:
-        warn(f"{file} and its reports are from an earlier run: {failure}")
+        note(f"{file} and its reports are from an earlier run: {failure}")

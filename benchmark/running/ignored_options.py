@@ -42,7 +42,7 @@ def warn_of_ignored(table: Table, given: Iterable[str], cases: Iterable[Case], a
     for case in cases:
         ignored = ignored_in(table, remaining, case)
         if ignored:
-            _warn([option_name(name) for name in ignored], case.reason, advice or case.advice)
+            warn_of_no_effect([option_name(name) for name in ignored], case.reason, advice or case.advice)
         remaining = [name for name in remaining if name not in ignored]
 
 
@@ -54,7 +54,7 @@ def warn_of_ignored_weights(given: Iterable[str], used: Collection[str | None]) 
     """Name the networks of --weights that are not among the `used` networks."""
     unused = [f"--weights {name}" for name in given if name not in used]
     if unused:
-        _warn(unused, "no metric of this command needs such a network")
+        warn_of_no_effect(unused, "no metric of this command needs such a network")
 
 
 def option_name(name: str) -> str:
@@ -70,6 +70,6 @@ def measures_flow(suite: Suite) -> bool:
     return any(spec(name).of_flow for name in suite.metrics)
 
 
-def _warn(options: list[str], reason: str, advice: str = "") -> None:
+def warn_of_no_effect(options: list[str], reason: str, advice: str = "") -> None:
     verb, pronoun = ("has", "it") if len(options) == 1 else ("have", "them")
     warn(f"{', '.join(options)} {verb} no effect, since {reason}; {advice or f'leave {pronoun} out'}")

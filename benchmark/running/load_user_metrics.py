@@ -18,15 +18,16 @@ import math
 import sys
 import uuid
 from collections.abc import Callable, Sequence
+from contextlib import chdir
 from dataclasses import replace
 from pathlib import Path
 from types import ModuleType
 from typing import Any
 
-from pdmd.errors import UserError, suggest, warn
+from pdmd.errors import UserError, note, suggest
 from pdmd.io.checksums import json_sha256, sha256
 from pdmd.io.user_code.function_name import FUNCTION_NAME
-from pdmd.io.user_code.python_file import keeping_directory, run_file
+from pdmd.io.user_code.python_file import run_file
 from pdmd.io.user_code.python_imports import sha256_with_imports, users_imports
 
 from ..features.weights_sources import SOURCES
@@ -121,13 +122,9 @@ def _cache_key(file: Path, checksum: str, code: MetricCode, imported_before: Seq
 
 
 def _load(file: Path, wanted_names: Sequence[str]) -> ModuleType:
-    """Run a file of metrics. Warns if it leaves the job in another working directory."""
-    job_directory = Path.cwd()
-    with keeping_directory(file):
-        module = run_file(file, wanted_names)
-    if Path.cwd() != job_directory:
-        warn(f"{file} changes the working directory to {Path.cwd()}; give all other paths as absolute paths too")
-    return module
+    """Run a file of metrics. If it changes the working directory, change back, or relative paths would go astray."""
+    with chdir(Path.cwd()):
+        return run_file(file, wanted_names)
 
 
 def _with_declarations(code: MetricCode, metric: Any) -> MetricCode:
@@ -230,7 +227,7 @@ def _checked_spec(metric: Any, name: str, source: str) -> MetricSpec:
             raise UserError(f"{source}: its margin must be a number above 0, not {metric.margin!r}")
         check_margin(f"of {source}", name, metric.margin, metric.max_margin)
     if metric.title or metric.ends:
-        warn(f"{source}: reports show it under its name, and do not use `title` or `ends`")
+        note(f"{source}: reports show it under its name, and do not use `title` or `ends`")
     return metric
 
 

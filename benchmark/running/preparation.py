@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 
 from pdmd.domains import domain_of
-from pdmd.errors import UserError, first_line, out_of_memory, suggest, warn, without_logged_warnings
+from pdmd.errors import UserError, first_line, note, out_of_memory, suggest, warn, without_logged_warnings
 from pdmd.io.console.terminal import log
 from pdmd.io.modes import ordinary_modes
 
@@ -71,7 +71,7 @@ def prepare_run(
             networks |= try_networks(request, networks)
         check_weights(request, folders, networks, gates)
         check_gated_metrics(request, networks, folders)
-        warn_of_single_samples(request, folders)
+        note_single_samples(request, folders)
         _warn_of_unused_files(request)
     if shares_gpu(request):
         networks = lasting_failures(networks)
@@ -186,10 +186,10 @@ def _planned_folder(request: Request, model: Model) -> SampleFolder:
 
 
 def _check_user_metrics(request: Request, scorer: Scorer, media: SampleFolder) -> None:
-    """Warn of each of the user's own metrics, from --metric, that cannot be measured on a folder.
+    """Name each of the user's own metrics, from --metric, that cannot be measured on a folder.
 
     Raises UserError instead if the metric has a margin, since its gate could not be judged. A metric that is meant for
-    another suite, such as one of flow in a suite of images, always just warns.
+    another suite, such as one of flow in a suite of images, is only named.
     """
     measured_user_metrics = [metric.user for metric in scorer.metrics_for(media)]
     for metric in request.metrics:
@@ -199,7 +199,7 @@ def _check_user_metrics(request: Request, scorer: Scorer, media: SampleFolder) -
         is_for_other_suite = metric.spec.of_seeds if scorer.scores_clips else metric.spec.of_flow
         if metric.spec.margin and not is_for_other_suite:
             raise UserError(f"{problem}; its gate could not be judged, so leave it out")
-        warn(problem)
+        note(problem)
 
 
 def _why_unfit(metric_spec: MetricSpec, request: Request) -> str:
@@ -215,14 +215,14 @@ def _why_unfit(metric_spec: MetricSpec, request: Request) -> str:
     )
 
 
-def warn_of_single_samples(request: Request, folders: Sequence[SampleFolder]) -> None:
-    """Warn of each folder in which the suite finds no seeds to compare."""
+def note_single_samples(request: Request, folders: Sequence[SampleFolder]) -> None:
+    """Name each folder in which the suite finds no seeds to compare."""
     if not request.reports:  # the request is part of a comparison, which reports the matching itself
         return
     for media in folders:
         if request.suite.compares_seeds and not media.has_seeds:
             advice = 'use --names, as in "{prompt}_sample{seed}", or "{prompt}/*" with a subfolder for each prompt'
-            warn(f"{media.name}: no two files are known to share a prompt, so no seeds are compared; {advice}")
+            note(f"{media.name}: no two files are known to share a prompt, so no seeds are compared; {advice}")
 
 
 def _warn_of_unused_files(request: Request) -> None:

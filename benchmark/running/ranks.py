@@ -11,7 +11,7 @@ from __future__ import annotations
 from contextlib import suppress
 from dataclasses import replace
 
-from pdmd.errors import warn
+from pdmd.errors import note
 from pdmd.io.console.progress import Update, no_progress
 
 from ..features.optional import NetworkError
@@ -50,13 +50,13 @@ def score_on_all_ranks(media: SampleFolder, scorer: Scorer, shard: Shard, progre
 
 def _ranks_like_the_first(media: SampleFolder, scorer: Scorer, shard: Shard) -> list[int]:
     """Return the ranks that have the same networks and libraries as rank 0, and so would measure the same numbers. Rank
-    0 warns if there are others."""
+    0 says if there are others."""
     dinov2 = scorer.content_encoder
     own_setup = [scorer.provenance(media), dinov2.provenance() if dinov2 else None, provenance.packages()]
     setups = shard.gather(own_setup)
     ranks = [rank for rank, setup in enumerate(setups) if setup == setups[0]]
     if shard.rank == 0 and len(ranks) < len(setups):
-        warn(
+        note(
             f"only {len(ranks)} of {len(setups)} processes measure {media.name}; the others lack a network of rank 0, "
             "or have other files of weights or other versions of libraries"
         )

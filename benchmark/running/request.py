@@ -17,7 +17,7 @@ from itertools import cycle
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from pdmd.errors import UserError, check_known, check_number, warn
+from pdmd.errors import UserError, check_known, check_number, note, warn
 from pdmd.io.console.terminal import log
 from pdmd.io.files import check_place, readable_name
 from pdmd.media import CODEC, Codec
@@ -238,8 +238,8 @@ class Request:
         for name, folder in zip(self.media_names, folders, strict=True):
             inventory = folder.inventory  # which files are samples, and why the others were left out
             assert inventory, "the folders are those of match_media"
-            for warning in inventory.warnings:
-                warn(warning)
+            for remark in inventory.notes:
+                note(remark)
             line = f"{name}: {inventory.summary()}"
             if with_matching:
                 line += f"; {how_matched(folder)}"

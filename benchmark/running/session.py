@@ -26,7 +26,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from pdmd.domains import domain_of
-from pdmd.errors import UserError, during, warn
+from pdmd.errors import UserError, during, note
 from pdmd.io.console.progress import Update, add_joint_bar, no_progress, progress_bars
 from pdmd.io.console.terminal import log
 from pdmd.io.files import lock_folder
@@ -148,7 +148,7 @@ class Session:
         if is_idle:
             return []
         if shard.rank == 0:
-            self._warn_of_replaced_results(work)
+            self._note_replaced_results(work)
         self._unload_models(work)
         shard.wait()  # until rank 0 has written the manifests, which list each model's samples
         if not self.all_ranks_have_networks:
@@ -259,11 +259,11 @@ class Session:
         if sentence := raft_time(flops, self.request.device):
             log_above_bars(f"{sentence} Clips that it has measured before take no time.")
 
-    def _warn_of_replaced_results(self, work: Work) -> None:
-        """Warn if a round with few prompts is about to replace a complete result from an earlier command.
+    def _note_replaced_results(self, work: Work) -> None:
+        """Say if a round with few prompts is about to replace a complete result from an earlier command.
 
         For example, a first round of 16 prompts overwrites a result of all 220, which a table or a comparison may still
-        need. The warning is given only for students, which here means all models but the base.
+        need. The note is given only for students, which here means all models but the base.
         """
         for name, round in work.models.items():
             if round is None or not round.is_early:
@@ -272,4 +272,4 @@ class Session:
             if is_first_of_student and sum(map(bool, self.models.sampled_seeds(name))) >= round.planned:
                 replaced = f"has a result of all {round.planned} prompts, which the rounds replace"
                 advice = "to get it back without sampling, repeat the command without --until-decided"
-                warn(f"{self.request.out / name} {replaced}; {advice}")
+                note(f"{self.request.out / name} {replaced}; {advice}")

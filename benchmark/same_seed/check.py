@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import numpy as np
 
-from pdmd.errors import UserError, check_known, listed, warn
+from pdmd.errors import UserError, check_known, listed, note
 from pdmd.media import Clip, Frames
 from pdmd.media.compression import compression_of
 from pdmd.media.picture import check_picture
@@ -360,7 +360,7 @@ def _compressed_like(reference: Frames, new: Frames) -> np.ndarray | None:
     try:
         return compress(new)
     except UserError as error:  # the first verdict stands
-        warn(f"the reference's compression may explain the difference, but cannot be repeated: {error}")
+        note(f"the reference's compression may explain the difference, but cannot be repeated: {error}")
         return None
 
 

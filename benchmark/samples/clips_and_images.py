@@ -75,11 +75,11 @@ def inventory_of_clips(top: Directory, base_files: Collection[str] = ()) -> Inve
 
     # An earlier pdmd has measured the base with its pieces. Without the student's pieces, they would count as missing.
     inventory = _clips_among(top, base_files)
-    warning = (
+    note = (
         f"the pieces that VBench-Long has cut, such as {top.path / piece_of_base}, count as further clips, because the "
         "base was measured with such pieces; to leave them out, measure the base again"
     )
-    return replace(inventory, warnings=[*inventory.warnings, warning])
+    return replace(inventory, notes=[*inventory.notes, note])
 
 
 def _clips_among(top: Directory, base_files: Collection[str]) -> Inventory:
@@ -118,14 +118,14 @@ def _clips_among(top: Directory, base_files: Collection[str]) -> Inventory:
 
     names = [folder.name for folder in frame_folders] + [file.name for file in clip_files]
     frozen = frozenset(file.name for file in stills if file in clip_files)
-    warnings = []
+    notes = []
     misread = next((frame for frame in frames if frame in base_files), None)
     if misread:
-        warnings.append(
+        notes.append(
             f"{top.path / misread} is a frame of a moving clip, but the base has a frozen clip of that name; if the "
             "base's files are frames too, measure it again"
         )
-    return Inventory("clip", _as_samples(names), frames, _in_order(left_out, top), frozen, warnings)
+    return Inventory("clip", _as_samples(names), frames, _in_order(left_out, top), frozen, notes)
 
 
 def inventory_of_images(top: Directory, base_files: Collection[str] = (), keeps_previews: bool = False) -> Inventory:

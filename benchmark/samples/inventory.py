@@ -86,7 +86,7 @@ class Inventory:
               sample's file may be a folder of frames, and a manifest may list a sample whose file is missing
     frames    for each frame, the file of its sample, which is the frame's folder
     frozen    the samples that are single images, and count as clips that stand still
-    warnings  what the user has to know about the whole folder, such as that its sampling is unfinished
+    notes     what the user has to know about the whole folder, such as that its sampling is unfinished
     reworded  whether a manifest above the folder words the prompts otherwise than the base's, and so is not used
     """
 
@@ -95,7 +95,7 @@ class Inventory:
     frames: Mapping[str, str] = field(default_factory=dict)
     left_out: Sequence[LeftOut] = ()
     frozen: frozenset[str] = frozenset()
-    warnings: Sequence[str] = ()
+    notes: Sequence[str] = ()
     reworded: bool = False
 
     @property

@@ -125,8 +125,8 @@ def inventory_by_manifest(top: Directory, manifests: Manifests, kind: SampleKind
         else:
             left_out.append(repeats.get(file) or _why_unlisted(file))
     left_out += _other_seeds_set_aside(manifests)
-    warnings = [manifests.unfinished] if manifests.unfinished else []
-    return Inventory(kind, manifests.samples, frames, left_out, warnings=warnings)
+    notes = [manifests.unfinished] if manifests.unfinished else []
+    return Inventory(kind, manifests.samples, frames, left_out, notes=notes)
 
 
 def _other_seeds_set_aside(manifests: Manifests) -> list[LeftOut]:
@@ -207,8 +207,8 @@ def with_recorded_prompts(inventory: Inventory, manifests: Manifests) -> Invento
             samples.append(Sample(sample.id, sample.prompt, sample.seed, file))
         else:
             dropped.append(LeftOut(file, EARLIER_SAMPLE, f"shows an earlier text of the prompt {sample.id}"))
-    warnings = [manifests.unfinished] if manifests.unfinished else []
-    return replace(inventory.with_samples(samples, dropped), warnings=warnings)
+    notes = [manifests.unfinished] if manifests.unfinished else []
+    return replace(inventory.with_samples(samples, dropped), notes=notes)
 
 
 def knows_only_by_name(stored_samples: Sequence[Sample], files: Collection[str]) -> bool:

@@ -34,7 +34,7 @@ from typing import Any, TypeVar
 
 import numpy as np
 
-from pdmd.errors import UserError, first_line, out_of_memory, warn_once
+from pdmd.errors import UserError, first_line, note, out_of_memory, warn_once
 from pdmd.io.user_code.python_file import checking_imports
 from pdmd.media import Frames
 
@@ -161,21 +161,20 @@ class UserMetric:
     # score.py calls these two once it has measured a whole folder.
 
     def warn_of_inputs(self, items: Sequence[Item]) -> None:
-        """Warn if the formula has read a prompt that was not known, or has got only the middle frames of clips."""
+        """Warn if the formula has read a prompt that was not known. Also say if it has got only middle frames."""
         # `watching_prompt` has noted 1 if the formula read an empty prompt, and 0 if it read the file's name instead.
         lacked_prompt = {item.facts.get(self.name + LACKED_PROMPT) for item in items}
-        if 1 in lacked_prompt:
-            warn_once(f"{self.source} reads the prompt, but got an empty one; {NAME_THE_PROMPTS}")
-        elif 0 in lacked_prompt:
-            warn_once(f"{self.source} gets each file's name as its prompt; if that is wrong, {NAME_THE_PROMPTS}")
+        if lacked_prompt & {0, 1}:
+            got = "an empty one" if 1 in lacked_prompt else "each file's name instead"
+            warn_once(f"{self.source} reads the prompt, but got {got}; {NAME_THE_PROMPTS}")
         if self.spec.of_seeds and any(item.frames > 1 for item in items):
-            warn_once(f"{self.source} gets the middle frame of each clip; only of_sample gets whole clips")
+            note(f"{self.source} gets the middle frame of each clip; only of_sample gets whole clips")
 
     def check_has_values(self, name: str, groups: Sequence[PromptScore]) -> None:
         """Raise MetricError if the formula has given no value for any readable sample. `name` is the metric's name in
         the result.
 
-        Two cases get only a warning:
+        Two cases get only a note:
 
         - The metric needs prompts and got none, and it has no margin. It then cannot fail a comparison, so its missing
           values cannot hide a failure.
@@ -197,9 +196,9 @@ class UserMetric:
         if lacks_prompts:
             if self.spec.margin:
                 raise MetricError(f"{problem}; {NAME_THE_PROMPTS}")
-            warn_once(f"{problem}; {NAME_THE_PROMPTS}")
+            note(f"{problem}; {NAME_THE_PROMPTS}")
         elif is_blank:
-            warn_once(f"{problem}; that sample is blank")
+            note(f"{problem}; that sample is blank")
         else:
             raise MetricError(f"{problem}; it must return a number")
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
-from pdmd.errors import UserError, warn
+from pdmd.errors import UserError, note
 from pdmd.io.files import write_text
 
 from ..features.weights import can_run
@@ -55,12 +55,12 @@ def _why_nothing(scored: Scored, tried: Sequence[str], scorer: Scorer, is_genera
     return f"nothing could be measured: {', '.join(reasons)}; {advice}"
 
 
-def warn_of_failures(folder: SampleFolder, scored: Scored) -> None:
-    """Warn of each metric whose optional network has failed on some samples, and give the first cause."""
+def note_failures(folder: SampleFolder, scored: Scored) -> None:
+    """Name each metric whose optional network has failed on some samples, and give the first cause."""
     reasons: dict[str, list[str]] = {}
     for item in scored.items:
         for metric, reason in item.problems.items():
             if isinstance(reason, NetworkProblem):
                 reasons.setdefault(metric, []).append(reason)
     for metric, failed in reasons.items():
-        warn(f"{failed[0]}; {folder.name} lacks {metric} in {len(failed)} of {len(scored.items)} samples")
+        note(f"{failed[0]}; {folder.name} lacks {metric} in {len(failed)} of {len(scored.items)} samples")

@@ -18,7 +18,7 @@ import cv2
 import numpy as np
 from PIL import Image, ImageOps
 
-from pdmd.errors import UserError, listed, warn
+from pdmd.errors import UserError, listed, note
 from pdmd.io.console.progress import Update
 from pdmd.media import read_video
 from pdmd.media.kinds import IMAGES
@@ -106,7 +106,7 @@ def input_signatures(clips: Sequence[Item], images: Mapping[str, Path]) -> dict[
         try:
             image = Image.fromarray(read_video(images[clip.id]).frames[0])
         except UserError as error:
-            warn(f"{error}; the first frame of {clip.file} is compared with the base's instead")
+            note(f"{error}; the first frame of {clip.file} is compared with the base's instead")
             continue
         signatures[INPUT + clip.sha256] = _signature_at_size_of(clip, image).as_text()
     return signatures
@@ -131,7 +131,7 @@ def _signature_at_size_of(clip: Item, image: Image.Image) -> Signature:
 
 
 def with_inputs(media: SampleFolder, folder: Path) -> SampleFolder:
-    """Return `media`, a folder of another tool's clips, with each clip's input image looked up in `folder`. Warn of the
+    """Return `media`, a folder of another tool's clips, with each clip's input image looked up in `folder`. Name the
     clips that have none.
 
     An image is named like its clip or like its prompt's id. For example, the clip cat.mp4 of prompt m001 takes cat.png,
@@ -149,5 +149,5 @@ def with_inputs(media: SampleFolder, folder: Path) -> SampleFolder:
         else:
             lacking.append(sample.file)
     if lacking:
-        warn(f"{folder} has no image named like {listed(lacking)}; such clips are held against the base's first frame")
+        note(f"{folder} has no image named like {listed(lacking)}; such clips are held against the base's first frame")
     return replace(media, inputs=inputs)

@@ -13,7 +13,6 @@ from typing import Any, TypeVar
 
 import numpy as np
 
-from pdmd.errors import warn
 from pdmd.media import Frames, frame_files, read_through, read_video
 from pdmd.media.pixels import as_pixels, samples_of
 
@@ -32,7 +31,7 @@ def measure_clip(clip: Any, measure: Callable[[Frames, Fraction | None], T], mov
     """
     if is_file(clip):
         if frame_files(Path(clip)) and videos_come_first(list_folder(Path(clip))):
-            warn(f"{clip} has videos, but its numbered images are measured as one clip; name the file of a video")
+            raise ValueError(f"{clip} has videos and numbered images; name a video, or a folder with only the frames")
         return read_through(Path(clip), lambda video: measure(video, video.fps), moving)
     return measure(_pixels(clip, "the clip"), None)
 

@@ -6,7 +6,7 @@ refused unless the user has stated its format. There is one function for each fo
 
 from __future__ import annotations
 
-from pdmd.errors import UserError, print_message
+from pdmd.errors import UserError, note
 from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.sources.model_files import StudentFile
 from pdmd.teachers.students.comfyui import has_workflow, left_out_by_comfyui, published_files
@@ -22,11 +22,11 @@ def announce_lora(teacher: PipelineTeacher, student: StudentFile) -> None:
     assert student.lora
     if obstacle := obstacle_in_diffusers(teacher, student, student.lora.on):
         way = "--format diffusers merges them into the model" if holds_all_experts(teacher, student) else USE_THE_CARD
-        _note(f"diffusers cannot use these files, because {obstacle}; {way}")
+        note(f"diffusers cannot use these files, because {obstacle}; {way}")
     if has_workflow(teacher, student):
         _announce_comfyui(teacher, stated_name(student.teacher))
         if teacher.in_lightx2v and not has_one_expert_per_transformer(teacher, student.lora.on):
-            _note(NO_LIGHTX2V)
+            note(NO_LIGHTX2V)
     _announce_fine_tune(student)
 
 
@@ -50,7 +50,7 @@ def check_unet(student: StudentFile, format_is_stated: bool) -> None:
 def _check_extra_experts(pipeline: str, student: StudentFile, format_is_stated: bool, works_as_lora: bool) -> None:
     problem = f"diffusers' {pipeline} has no place for all {student.expert_count} experts of this student"
     if format_is_stated:
-        _note(f"{problem}; {USE_THE_CARD}")
+        note(f"{problem}; {USE_THE_CARD}")
         return
     as_lora = "--format lora for files that work in diffusers, or " if works_as_lora else ""
     raise UserError(f"{problem}; add {as_lora}--format diffusers for a folder that needs the program in its model card")
@@ -58,15 +58,11 @@ def _check_extra_experts(pipeline: str, student: StudentFile, format_is_stated: 
 
 def _announce_comfyui(teacher: PipelineTeacher, base_name: str) -> None:
     if any("fp8" in file for file in published_files(base_name)):
-        _note('comfyui.json loads the base in FP8; for the precision of training, choose a 16-bit file in "Base model"')
+        note('comfyui.json loads the base in FP8; for the precision of training, choose a 16-bit file in "Base model"')
     if left_out := left_out_by_comfyui(teacher):
-        _note(f"ComfyUI would leave out what teacher_lora changes in {left_out}; {USE_THE_CARD}")
+        note(f"ComfyUI would leave out what teacher_lora changes in {left_out}; {USE_THE_CARD}")
 
 
 def _announce_fine_tune(student: StudentFile) -> None:
     if fine_tune := student.teacher.get("fine_tune"):
-        _note(f"the export includes the teacher's LoRA ({', '.join(fine_tune['files'])}), so do not apply it again")
-
-
-def _note(text: str) -> None:
-    print_message(f"note: {text}")
+        note(f"the export includes the teacher's LoRA ({', '.join(fine_tune['files'])}), so do not apply it again")

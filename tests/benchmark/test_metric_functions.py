@@ -127,6 +127,14 @@ def test_the_advice_for_a_layout_helps() -> None:
     assert np.array_equal(frames_of(as_tensor(CLIP).transpose(0, 1).swapaxes(0, 1)), CLIP)
 
 
+def test_a_folder_of_videos_and_numbered_images_is_not_taken_for_one_clip(tmp_path) -> None:
+    for number in range(3):
+        write_png(tmp_path / f"{number}.png", CLIP[number])
+        write_video(tmp_path / f"{number}.mp4", CLIP, 8)
+    with pytest.raises(UserError, match="has videos and numbered images; name a video"):
+        pdmd.optical_flow_dis(tmp_path)
+
+
 def test_no_clip_is_taken_for_one_frame(tmp_path) -> None:
     first, *others = map(Image.fromarray, CLIP)
     first.save(tmp_path / "clip.gif", save_all=True, append_images=others)

@@ -395,8 +395,9 @@ def test_a_comparison_with_nothing_to_vote_on_writes_no_answer(before: Files) ->
     assert not Path("same.md").exists()
 
 
-def test_two_outputs_in_one_file_are_named(before: Files, capfd) -> None:
-    works("compare base student --markdown both --json both --report-only")
+def test_two_outputs_in_one_file_are_refused(before: Files, capfd) -> None:
+    assert type_in("compare", "base", "student", "--markdown", "both", "--json", "both") == 2
+    assert not Path("both").exists()
     assert says(
         capfd.readouterr().err, wording.OUTPUTS_COLLIDE, option="--json", other_option="--markdown", file="both"
     )

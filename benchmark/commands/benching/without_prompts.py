@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from pdmd import teachers
-from pdmd.errors import UserError, check_number, print_message, visible
+from pdmd.errors import UserError, check_number, note, visible
 from pdmd.io.files import check_place, named_files
 from pdmd.io.modes import ordinary_modes
 from pdmd.teachers import compute_in, faster_dtype
@@ -151,7 +151,7 @@ def _check_options(options: Options, names: Sequence[str], kind: str, case: Case
     if refused:
         raise UserError(f"{names[0]} is {kind}: leave out {', '.join(refused)}")
     if len(options.steps or ()) > 1:
-        print_message(f"note: models {kind} make no sweep; only --steps {options.last_steps} is used")
+        note(f"models {kind} make no sweep; only --steps {options.last_steps} is used")
     warn_of_ignored(ignored.IGNORED, changed, [case])
 
 

@@ -22,7 +22,7 @@ from functools import cache, partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from pdmd.errors import UserError, listed, visible, warn
+from pdmd.errors import UserError, listed, note, visible
 from pdmd.io.console.terminal import log
 from pdmd.media import Size
 
@@ -93,7 +93,7 @@ def pair_and_check(
     # Reading a format means decoding the file, so all pairs are read only if a spot check finds a mismatch.
     spot_check_passes = all(base.fits(student) for base, student in some_format_pairs(table, formats))
     if not spot_check_passes:
-        warn(pair_checks.check_formats(pair_checks.format_pairs(table, formats), sample_folders))
+        note(pair_checks.check_formats(pair_checks.format_pairs(table, formats), sample_folders))
     return to_measure
 
 

@@ -58,7 +58,7 @@ class OnlyCountersError(NoPairsError):
 
 
 def check_formats(pairs: FormatPairs, folders: Sequence[Path]) -> str:
-    """Return a warning if some pairs differ in size or frame rate, and an empty string if none does.
+    """Return a note if some pairs differ in size or frame rate, and an empty string if none does.
 
     Raises OtherFormatError if all pairs differ.
     """

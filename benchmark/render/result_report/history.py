@@ -16,7 +16,7 @@ from itertools import chain, groupby
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from pdmd.errors import UserError, suggest, visible, warn
+from pdmd.errors import UserError, note, suggest, visible
 from pdmd.io.outputs import write_output, write_plot
 from pdmd.io.strict import read
 
@@ -49,7 +49,7 @@ ACCEPTED_COLOUR, LINE_COLOUR = "#1a7f37", "#2f6feb"
 def histories(paths: Iterable[Path]) -> dict[str, list[Point]]:
     """Read all results in these folders, and return their points in order, by suite.
 
-    A result that stopped early is left out with a warning. Raises UserError if there is no result, or if one is
+    A result that stopped early is left out with a note. Raises UserError if there is no result, or if one is
     damaged.
     """
     by_suite: dict[str, dict[tuple[str, str], Point]] = {}
@@ -62,7 +62,7 @@ def histories(paths: Iterable[Path]) -> dict[str, list[Point]]:
             results += [(file, loaded) for loaded in schema.load_all(file)]
         for file, loaded in results:
             if loaded.stopped_early:
-                warn(f"{file} is left out, since it stopped after {loaded.round}; {schema.HOW_TO_COMPLETE}")
+                note(f"{file} is left out, since it stopped after {loaded.round}; {schema.HOW_TO_COMPLETE}")
                 continue
             for point in _points(loaded, file):
                 known = by_suite.setdefault(loaded.suite, {})

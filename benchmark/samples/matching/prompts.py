@@ -155,7 +155,7 @@ def _match_manifests_above(
 ) -> tuple[Inventory, Match | None]:
     """Way 4: return the inventory of a folder media/ with the prompts that are recorded `above` it, and its match.
 
-    There is no match, and the inventory gets a warning, if the manifests do not fit the files or the user's prompts.
+    There is no match, and the inventory gets a note, if the manifests do not fit the files or the user's prompts.
     Nor is there a match if the recorded prompts are worded otherwise than the `base_prompts` of the folder to compare
     with. Prompts that differ would stop the comparison, whereas the file names can still be paired.
     """
@@ -172,11 +172,11 @@ def _match_manifests_above(
         if in_one_set or not wanted.prompt_file:
             return recorded, in_one_set or _with_own_prompts(recorded.samples, wanted.domain, domain_above)
         problem = f"has other prompts than {wanted.prompt_file}"
-    warning = (
+    note = (
         f"the files in {above.folder / 'media'} are matched by their names alone, since the manifest in the folder "
         f"above {problem}; to use that manifest, name {above.folder}"
     )
-    return replace(inventory, warnings=[warning]), None
+    return replace(inventory, notes=[note]), None
 
 
 def _with_own_prompts(rows: Sequence[Sample], domain: str | None, default_domain: str) -> Match:

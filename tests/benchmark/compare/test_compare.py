@@ -262,7 +262,7 @@ def test_models_steps_guidance_and_commit_may_differ_and_a_prompt_be_unknown(old
         (lambda f: (f / "result.json").write_text((f / "result.json").read_text()[:900]), "not valid JSON"),
         (lambda f: edit(f, put("schema_version"), 99), "upgrade pdmd"),
         (lambda f: (f / "result.json").write_text("[]"), "no schema_version"),
-        (lambda f: (f / "result.json").unlink(), "cannot read the result"),
+        (lambda f: (f / "result.json").unlink(), "has no video"),
         (lambda f: (f / "items.csv").unlink(), "a result needs this file"),
         (lambda f: (f / "items.csv").write_text("id,seed\n"), "no column 'prompt'"),
         (lambda f: (f / "items.csv").write_bytes((f / "items.csv").read_bytes()[:-30]), "cut short"),

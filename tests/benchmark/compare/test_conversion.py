@@ -142,7 +142,7 @@ def test_if_only_some_pairs_fit_the_remedy_comes_before_measuring_and_again_afte
     write_video(Path(STUDENT, f"{NAMES[0]}.mp4"), drifted(0), 24)
     comparison = pdmd.compare("base", STUDENT)
     warning = capsys.readouterr().err.splitlines()[1]
-    assert warning.startswith("warning: 1 of 3 pairs will be left out")
+    assert warning.startswith("note: 1 of 3 pairs will be left out")
     assert next_step(comparison).endswith(warning[warning.index("convert ") :])
     assert any(note.startswith("1 pair is left out for another size") for note in comparison.notes)
 

@@ -395,6 +395,14 @@ def test_objects_and_partials_are_metrics_and_run_without_gradients() -> None:
     assert "the base has other code for channel" in " ".join(pdmd.compare("red/base", "blue/student").caveats)
 
 
+def test_relative_paths_keep_their_meaning_if_a_file_changes_the_directory() -> None:
+    job, file = Path.cwd(), Path("scorer/run.py").absolute()
+    file.parent.mkdir()
+    file.write_text("import os; os.chdir('scorer')\ndef seven(sample): return 7")
+    assert student_value(compared(f"{file}:seven"), "seven") == 7
+    assert Path.cwd() == job
+
+
 def test_a_file_may_change_the_directory_and_import_from_its_package() -> None:
     Path("scorers/colour").mkdir(parents=True)
     for name, code in ("__init__", ""), ("colour/__init__", ""), ("units", "WHITE = 255"):

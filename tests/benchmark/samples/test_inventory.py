@@ -266,7 +266,7 @@ def test_media_with_files_from_elsewhere_is_read_by_names_as_ever_and_with_a_war
     write(tmp_path / "out" / "media" / "p009-8.mp4", clip(0, ".mp4"))
     inventory = match(tmp_path / "out" / "media", MOTION).inventory
     assert len(inventory.samples) == 4
-    assert "does not list all" in inventory.warnings[0]
+    assert "does not list all" in inventory.notes[0]
 
 
 def test_an_interrupted_sampling_gives_its_samples_and_says_that_it_is_unfinished(tmp_path, sample, monkeypatch):
@@ -275,7 +275,7 @@ def test_an_interrupted_sampling_gives_its_samples_and_says_that_it_is_unfinishe
     for folder in tmp_path / "out", tmp_path / "out" / "media":
         media = match(folder, MOTION)
         assert [row.prompt for row in media.samples] == PROMPTS[:2]
-        assert "unfinished, with 2 of 3 samples" in media.inventory.warnings[0]
+        assert "unfinished, with 2 of 3 samples" in media.inventory.notes[0]
     for part in (tmp_path / "out").glob("manifest-*.jsonl"):
         part.write_text('{"id": "p0')  # the process was killed in its first line
     with pytest.raises(UserError, match="unfinished, with 0 of 3"):
@@ -301,4 +301,4 @@ def test_a_sampling_that_lacks_only_some_seeds_is_unfinished(tmp_path, sample) -
     assert sample("out", "--seed", "0", "--seed", "1") == 0
     manifest = tmp_path / "out" / "manifest.jsonl"
     manifest.write_text("".join(manifest.read_text().splitlines(keepends=True)[:4]))
-    assert "4 of 6 samples" in match(tmp_path / "out", MOTION).inventory.warnings[0]
+    assert "4 of 6 samples" in match(tmp_path / "out", MOTION).inventory.notes[0]

@@ -129,4 +129,4 @@ def test_pieces_stay_with_a_warning_if_a_stored_base_has_them(tmp_path) -> None:
     write_clips(tmp_path, "fox.mp4", piece)
     inventory = read_folders([tmp_path], [Sample("fox", "", 0, piece)])[tmp_path].inventory("clip")
     assert inventory.files == ["fox.mp4", piece]
-    assert "measure the base again" in inventory.warnings[0]
+    assert "measure the base again" in inventory.notes[0]

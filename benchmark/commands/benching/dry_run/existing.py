@@ -17,7 +17,7 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
-from pdmd.errors import UserError, warn
+from pdmd.errors import UserError, note
 from pdmd.io.records import Difference, differences
 from pdmd.media import read_video
 from pdmd.teachers.adapters.fine_tune import added_identity, identity_of
@@ -66,19 +66,19 @@ def existing_samples(generation: Generation, model: PlannedModel, request: Reque
         length = request.suite.frames or model.frames
         if samples and _has_shape(folder / samples[0].file, length, model) and _has_weights(identity, model):
             return Counter(sample.id for sample in samples)
-    _warn_of_other_samples(request.out / model.name, generation, model, request)
+    _note_other_samples(request.out / model.name, generation, model, request)
     return Counter()
 
 
-def _warn_of_other_samples(folder: Path, generation: Generation, model: PlannedModel, request: Request) -> None:
-    """Warn if the samples in a model's folder would be set aside, as far as their settings tell."""
+def _note_other_samples(folder: Path, generation: Generation, model: PlannedModel, request: Request) -> None:
+    """Say if the samples in a model's folder would be set aside, as far as their settings tell."""
     record = record_in(folder)
     if record is None or not any(folder.glob("media/[!.]*")):
         return
     batch_size = _batch_size(record, generation, model, request)
     changes = _other_settings(record, model) + differences(record["media"], {"batch_size": batch_size}, ["batch_size"])
     if changes:
-        warn(f"{folder} has other samples, which would be set aside: {listed(changes)}; {way_back(changes)}")
+        note(f"{folder} has other samples, which would be set aside: {listed(changes)}; {way_back(changes)}")
 
 
 def _batch_size(record: Mapping[str, Any], generation: Generation, model: PlannedModel, request: Request) -> int:
