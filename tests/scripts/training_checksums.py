@@ -27,6 +27,7 @@ from tests.support import stock_pipelines, tiny_pipelines
 SHORT = dict(generator_steps=8, batch=4, pool=8, ema=0.5, probe_every=3, checkpoint_every=2, keep=100)
 PIPELINE = dict(prompt_count=4, accumulate=2, dtype="float32", probe_every=0)
 LORA = dict(student="lora", fake="lora", student_rank=4, fake_rank=4)
+EVEN_SPLIT = dict(student_experts=False, fake_experts=True)
 TINY_TEACHERS = {
     "wan2.2": tiny_pipelines.MODELS["wan2.2"],
     "unet": tiny_pipelines.unconditional,
@@ -43,7 +44,7 @@ CASES = {method: ("mixture", method, {}) for method in METHODS} | {
     "pool": ("mixture", "phased", dict(phases=4, pool_refresh=None)),
     "two-networks": ("mixture", "sgts", dict(boundary=2)),
     "two-networks-path": ("mixture", "path", dict(boundary=2)),
-    "two-experts": ("wan2.2", "phased", PIPELINE | dict(fake_experts=True, t_floor=0.875, probe_every=4)),
+    "two-experts": ("wan2.2", "phased", PIPELINE | EVEN_SPLIT | dict(t_floor=0.875, probe_every=4)),
     "two-experts-warm": ("wan2.2", "sgts", PIPELINE | dict(student_experts=True, fake_experts=True, warm_start=2)),
     "reuse-sample": ("mixture", "sgts", dict(reuse_sample=True, fake_samples="stopped", accumulate=3)),
     "no-critic-updates": ("mixture", "phased", dict(fits=0, weight="paper")),
@@ -55,7 +56,7 @@ CASES = {method: ("mixture", method, {}) for method in METHODS} | {
     "resume-lora": ("sprites", "phased", PIPELINE | LORA | dict(stops=[4, 5])),
     "extend": ("mixture", "phased", dict(extend=12)),
     "two-processes": ("sprites", "phased", PIPELINE | dict(processes=2, warm_start=2, probe_every=4)),
-    "two-processes-lora": ("wan2.2", "phased", PIPELINE | dict(processes=2, context=2, fake_experts=True)),
+    "two-processes-lora": ("wan2.2", "phased", PIPELINE | EVEN_SPLIT | dict(processes=2, context=2)),
 }
 
 
