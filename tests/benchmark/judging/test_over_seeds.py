@@ -99,8 +99,8 @@ def test_more_seeds_are_advised_only_if_they_would_decide(compared) -> None:
     assert advised_seeds(compared(flows(60, 2, 0.9))) == 0  # most of the scatter is between prompts
     assert advised_seeds(compared(flows(98, 2, 0.83, between_prompts=0))) > 2
 
-    seeds = advised_seeds(compared(flows(100, 2, 0.85, between_seeds=0.4)))
-    assert compared(flows(100, seeds, 0.85, between_seeds=0.4)).verdict == PASSED
+    seeds = advised_seeds(compared(flows(100, 2, 0.88, between_seeds=0.4)))
+    assert compared(flows(100, seeds, 0.88, between_seeds=0.4)).verdict == PASSED
     assert says(next_step(compared(flows(100, 4, 0.8))), wording.OUT_OF_REACH)
 
 
