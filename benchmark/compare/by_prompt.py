@@ -64,6 +64,8 @@ def compare_sides(
     """
     user_metrics = checked_metrics(settings["metrics"], student) if settings.get("metrics") else ()
     settings["metrics"] = user_metrics
+    if is_result(student) and not is_result(base) and not allow_swapped:
+        _refuse_swapped(None, read_saved(student))
     sides = pair([base, student], gates, same_noise, folders=folders, **settings)
     warn_for_sides(sides, settings)
     if sides.request and sides.request.prompts:
@@ -72,9 +74,8 @@ def compare_sides(
     waived = networks_waived_by(settings.get("without", ()), settings.get("flow"))
     options = NetworkOptions(settings.get("weights") or {}, settings.get("device") or "cpu", waived)
     aligned = align(base_result, student_result, same_noise, options)
-    reason = why_swapped(aligned.results.base, aligned.results.student)
-    if reason and not allow_swapped:
-        raise UserError(f"the sides are swapped, since {reason}; name the base first, or add --allow-swapped")
+    if not allow_swapped:  # a folder of samples shows only now which model has made it
+        _refuse_swapped(aligned.results.base, aligned.results.student)
     comparison = judge(aligned, gates, ballots)
 
     measured = {parse_name(name).quantity for name in user_metrics_of(aligned.results.student.result)}
@@ -88,6 +89,11 @@ def compare_sides(
             "pdmd bench --until-decided, and give both commands the same base and --gates"
         )
     return with_summary(comparison)
+
+
+def _refuse_swapped(base: SavedResult | None, student: SavedResult) -> None:
+    if reason := why_swapped(base, student):
+        raise UserError(f"the sides are swapped, since {reason}; name the base first, or add --allow-swapped")
 
 
 def checked_metrics(metrics: Any, *students: Path) -> tuple[Any, ...]:

@@ -100,14 +100,14 @@ def _has_recorded_weights(result: Result, recorded: Mapping[str, Any]) -> bool:
     return (has_same_checksum or has_same_name) and _lora_checksums(model) == _lora_checksums(recorded)
 
 
-def why_swapped(base: SavedResult, student: SavedResult) -> str:
+def why_swapped(base: SavedResult | None, student: SavedResult) -> str:
     """Say how the records show that the sides are swapped, so that a loss would count as a gain. Returns "" if they do
-    not. An accepted baseline is always meant as a base."""
-    if base.result.is_baseline:
+    not. An accepted baseline is always meant as a base. `base` is None if it has not been measured yet."""
+    if base and base.result.is_baseline:
         return ""
     if student.result.is_baseline:
         return f"{student.path.parent} is an accepted baseline"
-    if is_teacher_of(student.result, base.result):
+    if base and is_teacher_of(student.result, base.result):
         return f"{student.result.model} is the teacher of {base.result.model}"
     return ""
 
