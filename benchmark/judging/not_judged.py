@@ -8,9 +8,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from pdmd.errors import listed
+
+from ..artefacts.faults import MISSING
 from ..metrics.table import TOPICS, compares_seeds, plain_title
 from ..results.causes import causes_of
 from ..results.stale import why_stale
+from ..samples.manifest import MAX_DAMAGED_SHARE
+from ..stats import ROUNDING
 from ..suites import DIVERSITY, FIRST_FRAMES, MOTION
 from .align.aligned_results import AlignedResults
 from .checks import NOT_MEASURED, UNDECIDED
@@ -24,6 +29,7 @@ BETWEEN_SEEDS = "diversity between seeds"
 def checks_of_gaps(results: AlignedResults, gates: Gates, outcomes: Sequence[Outcome]) -> list[Check]:
     """Return a check for each gap that rules out a pass. `outcomes` are what the `gates` have decided."""
     checks = [*_stale_results(results), *check_networks(results, gates)]
+    checks += _samples_without_partner(results, gates)
     if gates.is_default:  # with extends = "none", the user has chosen what is judged
         checks += _diversity_without_seeds(results, gates, outcomes)
         checks += _unjudged_main_metric(results, gates, outcomes)
@@ -36,6 +42,20 @@ def _stale_results(results: AlignedResults) -> Iterator[Check]:
         if error := why_stale(saved.path):
             advice = f"benchmark the {side} again; its last benchmark ended with: {error}"
             yield Check(f"stale {side}", UNDECIDED, f"the {side}'s result is stale", evidence=NotJudged(advice))
+
+
+def _samples_without_partner(results: AlignedResults, gates: Gates) -> Iterator[Check]:
+    """Yield a check if the base lacks more than a few of the files that another tool has made for the student. They may
+    be the student's only bad samples, or its newest."""
+    if not results.student.is_from_another_tool or gates.allows(MISSING):
+        return
+    _, student = results.rows
+    _, paired = results.in_both(*results.rows)
+    unpaired = [row["file"] for key, row in student.items() if key not in paired]
+    if len(unpaired) > MAX_DAMAGED_SHARE * len(student) + ROUNDING:
+        text = f"{len(unpaired)} of its {len(student)} {results.sample_noun} have no partner in the base"
+        advice = f"give the base its partners for {listed(unpaired)}, or take these files out of the student's folder"
+        yield Check("samples without a partner", UNDECIDED, text, evidence=NotJudged(advice))
 
 
 def _diversity_without_seeds(results: AlignedResults, gates: Gates, outcomes: Sequence[Outcome]) -> Iterator[Check]:

@@ -35,13 +35,14 @@ from ...artefacts.signature import Signature
 from ...results import signatures
 from ...samples.black import is_black
 from ...samples.preview import evenly
+from ...stats import ROUNDING
 from ...suites import FIRST_FRAMES
 from ..align.aligned_results import AlignedResults, ReadSignature
 from ..checks import FAILED, PASSED, UNDECIDED, Caveat, worst
 from ..evidence import Check, count_check
 from ..gate_files import Gates
 from .artefact_counts import count_of
-from .count_rules import decide_majority
+from .count_rules import ALLOWED_RISE, decide_majority
 from .harmless_changes import changed_cells, shared_parts, stuck_cells, with_things_in_place, with_tone_of
 
 #: The causes of damage that are ignored here, because the gates on motion judge them.
@@ -55,7 +56,8 @@ CLOSE = 0.75  # the median similarity of caches and quantised models exceeds thi
 #: Damage is measured as a multiple of the limits in same_sample.py, which only allow for another GPU kernel. A good
 #: cache changes more: its median pair reaches 1.2, whereas swapped colours or a flash reach 4. So there are two levels:
 #: - Damage above TOLERANCE is "mild". If most pairs have it, the verdict is undecided.
-#: - Damage above GROSS_TOLERANCE is "gross". If most pairs have it, the verdict is failed.
+#: - Damage above GROSS_TOLERANCE is "gross". If most pairs have it, the verdict is failed. If several pairs have
+#:   it, and more than ALLOWED_RISE of all, the verdict is undecided.
 TOLERANCE, GROSS_TOLERANCE = 1.7, 3.0
 
 
@@ -423,8 +425,10 @@ class StoredPairs:
 
         is_gross = severities > GROSS_TOLERANCE
         status = decide_majority(is_gross, self.gates)
-        if status != FAILED and decide_majority(severities > 0, self.gates) != PASSED:
-            status = UNDECIDED  # mild damage cannot fail a model, but it keeps the model from passing
+        most_may_be_mild = decide_majority(severities > 0, self.gates) != PASSED
+        several_are_gross = is_gross.sum() > 1 and is_gross.mean() > ALLOWED_RISE + ROUNDING
+        if status != FAILED and (most_may_be_mild or several_are_gross):
+            status = UNDECIDED
         is_notable = status != PASSED or is_gross.mean() >= 1 / 4  # the verdict's headline mentions a notable count
         description = f"{FAULTS[fault_name].description} ({cause_words})"
         count = count_of(fault_name, description, severities, self.results, status, is_notable)

@@ -284,9 +284,12 @@ def _undecided(comparison: Comparison) -> Headline:
     if leading:
         check, count = leading
         return _undecided_with_count(check, count, estimates, comparison)
-    if estimates:
+    has_worrying_loss = bool(estimates) and estimates[0].concern >= Concern.POSSIBLE
+    if has_worrying_loss or (estimates and not comparison.not_judged):
         return _undecided_with_estimate(estimates, comparison)
-    return Headline(UNDECIDED, _without_estimate(open_checks(comparison), comparison), _remarks(comparison))
+    reason = _without_estimate(comparison.not_judged or open_checks(comparison), comparison)
+    remarks = [remark for remark in _remarks(comparison) if remark.text not in reason]
+    return Headline(UNDECIDED, reason, [*remarks, *_also_undecided(estimates)])
 
 
 def _undecided_with_estimate(estimates: Sequence[LossEstimate], comparison: Comparison) -> Headline:

@@ -137,9 +137,14 @@ def test_a_baseline_without_contrast_still_compares_and_says_so() -> None:
     assert wording.CONTRAST_NOT_COMPARED in only_caveat(compare(*RESULTS))
 
 
-def test_prompts_that_the_base_lacks_are_counted() -> None:
-    images("base", prompts=4)
-    assert "2 of 6 prompts" in only_caveat(compare())
+@pytest.mark.parametrize(("prompts", "seeds", "unpaired"), [(4, 3, 6), (6, 1, 12)])
+def test_files_that_the_base_lacks_rule_out_a_pass_unless_they_are_allowed(prompts, seeds, unpaired: int) -> None:
+    images("base", prompts=prompts, seeds=seeds)
+    comparison = compare()
+    assert comparison.verdict == "undecided"
+    assert f"{unpaired} of its 18 images have no partner" in comparison.summary[0]
+    Path("gates.toml").write_text('allow = ["missing"]')
+    assert compare(*RESULTS, gates="gates.toml").passed
 
 
 def test_prompts_without_values_are_counted() -> None:
