@@ -8,8 +8,6 @@ from typing import Annotated
 
 import typer
 
-from pdmd.io.console.terminal import log
-
 UNDECIDED_HELP = "Exit with code {} for an undecided verdict, or with {}.  [--fail-if-undecided]"
 FailIfUndecided = Annotated[
     bool, typer.Option("--fail-if-undecided/--allow-undecided", help=UNDECIDED_HELP.format(1, 0), show_default=False)
@@ -24,6 +22,8 @@ ReportOnly = Annotated[
 
 def exit_unless_passed(verdicts: Mapping[str, str], allow_undecided: bool, report_only: bool) -> None:
     """End the command with exit code 1 if a student has not passed, and say which. `verdicts` are by student."""
+    from pdmd.io.console.terminal import log
+
     from ..judging.checks import exit_code, word
 
     reasons = []

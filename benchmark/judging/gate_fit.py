@@ -58,7 +58,7 @@ def check_gates(gates: Gates, results: AlignedResults) -> None:
     asked_for = gates.asked_for
 
     for gate in gates.gates:
-        if gate.optional or gate.metric in available:
+        if gate.optional or not available.isdisjoint(for_each_estimator(gate.metric)):
             continue
         error_in_measuring = results.availability(gate.metric).why_student_failed
         if error_in_measuring or gate in asked_for:
@@ -126,5 +126,5 @@ def unjudged_gates(gates: Gates, aligned: Aligned) -> dict[str, str]:
             cause = f" ({availability.why_lacking})" if availability.why_lacking else ""
             reasons[gate.metric] = availability.why_one_sided() + cause
         elif is_named and is_required and gate.metric not in compared:
-            reasons[gate.metric] = availability.why_unpaired or "no pair of samples has a value for it"
+            reasons[gate.metric] = availability.why_unpaired or "the two results have no pair of its values"
     return reasons

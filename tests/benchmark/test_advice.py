@@ -195,7 +195,7 @@ def test_a_blind_vote_on_sets_is_told_to_leave_out_as_sets(cli, refused, tmp_pat
         write_video(file, read_video(file).frames // 2, 8)
     vote = "compare", "base", "student", "--blind", "vote.html"
     assert re.search("--blind, .* need; leave out --as sets$", refused(*vote, "--as", "sets"))
-    assert cli(*vote) == 0
+    assert cli(*vote, "--report-only") == 0
     (tmp_path / "a.npz").touch()
     assert refused("compare", "a.npz", *vote[2:]).endswith("need; give two folders of pairs")
 

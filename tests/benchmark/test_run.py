@@ -183,7 +183,7 @@ def test_a_plain_run_says_how_to_measure_the_same_model_again(renderer, tmp_path
     made = schema.load(tmp_path / "bench" / "motion" / "sprites" / "result.json")
     again = "pdmd bench --limit 1 --quiet --model sprites"
     assert made.provenance["command"] == again
-    assert made.missing[0].command.endswith(f" && {again}")
+    assert made.missing[0].command == f"{again} --fetch"
 
 
 @pytest.mark.integration

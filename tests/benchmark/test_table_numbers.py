@@ -437,7 +437,7 @@ def test_a_row_without_an_interval_has_the_counts_of_both_sides(tmp_path):
         write(tmp_path / "base", {"fidelity": base}),
         write(tmp_path / "new", {"fidelity": student}, rows=damage_two),
     )
-    comparison = judge(align(*folders), parse_gates("[gate.fidelity]\nmargin = 0.07", "mine.toml"))
+    comparison = judge(align(*folders), parse_gates('extends = "none"\n[gate.fidelity]\nmargin = 0.07', "mine.toml"))
     ((count,), (fidelity,)) = tables.check_rows(comparison), tables.table_rows(comparison)
     assert numbers_in(" ".join(count.cells[1:])) == [0, 2, +2, 12]
     assert fidelity.means == pytest.approx((base[2:].mean(), student[2:].mean()))

@@ -125,11 +125,11 @@ def test_model(check) -> None:
     assert list(verdicts_in("out")) == ["wan", "student"]
 
 
-def test_without_a_model_the_newest_run_is_measured(bench) -> None:
+def test_without_a_model_the_newest_run_and_its_teacher_are_measured(bench) -> None:
     shutil.copytree("student", "runs/mine/student")
     Path("runs/mine/config.json").write_text("{}")
     bench("--limit=1")
-    assert rows_in("out") == ["mine"]
+    assert rows_in("out") == ["wan", "mine"]
 
 
 def test_teacher(orphan: str, check, refused) -> None:

@@ -163,12 +163,13 @@ def other_seeds(cli) -> tuple[str, str]:
     return "seed-1", "seed-2"
 
 
-def test_other_noise(other_seeds, compare, refusal) -> None:
+def test_other_noise(other_seeds, compare, refusal, cli) -> None:
     assert "--other-noise" in refusal(*other_seeds)
     assert change_of(compare(*other_seeds, "--other-noise"), FLOW)["n"] == 2
     results = [f"bench/motion/{name}" for name in other_seeds]
     assert "seeds" in refusal(*results)
-    assert change_of(compare(*results, "--other-noise", "--accept", "--reason=new", "--report-only"), FLOW)["n"] == 2
+    assert cli("compare", *results, "--other-noise", "--accept", "--reason=new", "--report-only", "--json=a.json") == 0
+    assert change_of(read_json("a.json"), FLOW)["n"] == 2
 
 
 # The check from the same seed

@@ -276,7 +276,7 @@ def test_settings_gates_and_manifests_are_read_as_people_save_them(tmp_path: Pat
     assert decode(save("a\n\nmüde\n")) == "a\n\nmüde\n"
     assert parse_toml(save('a = 1\nb = "ü"\n')) == parse_json(save('{"a": 1,\n"b": "ü"}\n')) == {"a": 1, "b": "ü"}
     path.write_bytes(save("[gate.optical_flow]\nmargin = 0.1\n"))
-    assert read_gates(path).gates[-1].margin == 0.1
+    assert read_gates(path).user_settings == {"optical_flow": {"margin": 0.1}}
     path.write_bytes(save('{"id": "a", "seed": 0, "file": "ü.mp4", "prompt": ""}\n\n'))
     assert [sample.file for sample in read_manifest(path)] == ["ü.mp4"]
 

@@ -42,8 +42,7 @@ probe_every = 0
 checkpoint_every = 1
 keep = 9
 """
-GATES = """extends = "none"
-suite = "motion"
+GATES = """suite = "motion"
 level = 0.9
 
 [gate.optical_flow_dis]

@@ -116,7 +116,12 @@ def test_fidelity_is_gated_unless_neither_result_has_it(tmp_path) -> None:
     assert comparison.passed
     assert status(comparison)["fidelity"] == NOT_MEASURED
     assert any("look at them" in note for note in table_notes.background(comparison))
-    assert status(compare(write(tmp_path / "c", flow(1)), new))["fidelity"] == FAILED  # the old one has it
+
+    def record_lack(content: dict) -> None:
+        content["missing"] = [{"metric": "fidelity", "reason": "its prompts are not known", "command": ""}]
+
+    without = write(tmp_path / "d", values, change=record_lack)
+    assert status(compare(write(tmp_path / "c", flow(1)), without))["fidelity"] == FAILED  # the base has it
 
 
 @pytest.mark.parametrize(

@@ -127,7 +127,9 @@ def test_content_tells_wrong_prompts_from_collapse(results, tmp_path) -> None:
     rows = [[*items[0]], *([*(row | {"sha256": "0" * 64}).values()] for row in items)]  # other pictures
     (tmp_path / "one" / "items.csv").write_text(csv_text(rows))
     students = results | {"one": tmp_path / "one"}
-    failed = {name: {*compare(results["base"], students[name]).failed} & {*CONTENT} for name in students}
+    failed = {}
+    for name, student in students.items():
+        failed[name] = {*compare(results["base"], student, allow_swapped=True).failed} & {*CONTENT}
     assert failed == {
         "base": set(),
         "redraw": set(),
@@ -151,6 +153,7 @@ class Colours:
         return (colours / np.linalg.norm(colours, axis=1, keepdims=True)).astype(np.float32)
 
 
+@pytest.mark.usefixtures("usual_networks")
 def test_the_network_sees_each_picture_once(tmp_path, monkeypatch) -> None:
     rng, encoder = np.random.default_rng(0), Colours()
     monkeypatch.setattr(scorers, "load", lambda name, *_: encoder if name == "dinov2" else None)
@@ -218,7 +221,8 @@ def test_a_baseline_keeps_its_embeddings(results, tmp_path) -> None:
         (tmp_path / "baseline" / name).unlink()  # as of an older pdmd
     old = outcomes(compare(tmp_path / "baseline", results["astray"]))
     assert old["dinov3_likeness"] == old["content"] == NOT_MEASURED
-    (reason,) = [o.reason for o in compare(results["base"], tmp_path / "baseline").outcomes if "likeness" in o.metric]
+    swapped = compare(results["base"], tmp_path / "baseline", allow_swapped=True)
+    (reason,) = [o.reason for o in swapped.outcomes if "likeness" in o.metric]
     assert "dinov3.npz is missing" in reason
 
 

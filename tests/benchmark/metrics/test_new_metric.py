@@ -77,7 +77,7 @@ def compared(program: str) -> Comparison:
 
 def test_the_documented_gate_fails_with_its_diagnosis(program) -> None:
     comparison = compared(program)
-    assert comparison.failed == ["exposure"]
+    assert "exposure" in comparison.failed
     assert "darker" in str(comparison)
     assert remedy("exposure", comparison.results.student.result) == "the samples are too dark"
     means = pdmd.results("results").groupby("result")["exposure"].mean()

@@ -127,14 +127,11 @@ def test_pure_pans_get_no_row_and_a_gate_that_was_asked_for_says_why(tmp_path: P
 
     required = compare(tmp_path, "base", "student", f'suite = "motion"\n[gate.{METRIC}]\nmargin = 0.1')
     assert [outcome.reason for outcome in required.outcomes if outcome.status == "failed"] == [NO_SUBJECT]
-    optional = compare(tmp_path, "base", "student", 'extends = "default"\n[gate.subject_motion]\nmargin = 0.1')
-    assert any(NO_SUBJECT in caveat for caveat in optional.caveats)
+    assert compare(tmp_path, "base", "student", "[gate.subject_motion]\noptional = true").verdict == comparison.verdict
 
 
-def test_a_gates_file_that_does_not_extend_the_defaults_keeps_its_verdict(tmp_path: Path) -> None:
-    comparison = compared(tmp_path, PAN, SLOW, 'suite = "motion"\n[gate.optical_flow_dis]\nmargin = 0.2')
-    assert comparison.passed
-    assert any("subject motion" in caveat for caveat in comparison.caveats)
+def test_a_gates_file_that_starts_from_no_gates_has_none_on_the_subjects(tmp_path: Path) -> None:
+    assert compared(tmp_path, PAN, SLOW, 'extends = "none"\n[gate.optical_flow_dis]\nmargin = 0.2').passed
 
 
 def test_a_stored_base_without_the_metric_is_compared_as_before(tmp_path: Path, monkeypatch) -> None:
@@ -154,10 +151,11 @@ def test_a_stored_base_without_the_metric_is_compared_as_before(tmp_path: Path, 
         assert not any("subject" in caveat for caveat in comparison.caveats)
         assert comparison.newer_than_base == ("subject_motion",)
 
-    # A user who sets the gate is told once why it is skipped, although the file names only RAFT's metric.
-    gated = compare(tmp_path, "out/base", "anew/student", 'extends = "default"\n[gate.subject_motion]\nmargin = 0.1')
+    # A user who sets an optional gate is told once why it is skipped, although the file names only RAFT's metric.
+    gated = compare(tmp_path, "out/base", "anew/student", "[gate.subject_motion]\noptional = true")
     about_subjects = [caveat for caveat in gated.caveats if caveat.startswith(("subject", "the gate on subject"))]
     assert about_subjects == ["subject motion (DIS) was not judged (the base was measured without it)"]
+    assert compare(tmp_path, "out/base", "anew/student", "[gate.subject_motion]").failed == ["subject_motion"]
 
 
 def test_a_users_metric_of_the_same_name_keeps_working(tmp_path: Path) -> None:

@@ -148,7 +148,7 @@ def test_many_students_leave_the_first_screen_to_the_one_that_failed(results, tm
     sound = [shutil.copytree(results / "sound", tmp_path / name) for name in "abcde"]
     page = reports(tmp_path / "out", results / "teacher", *sound, results / "frozen")[0]
     tally, answer = re.findall(r'class="answer"><bdi>(.*)</bdi>', page)
-    first_three = ", ".join(f"sound ({folder})" for folder in sound[:3])
+    first_three = ", ".join(f"sound ({folder.name})" for folder in sound[:3])
     assert tally == wording.TALLY.format(failed="frozen", passed=first_three, more=2)
     assert says(opening_of(page), wording.IN_MODEL, model="frozen")
     assert 'aria-label="frozen"' in opening_of(page)

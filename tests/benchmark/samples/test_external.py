@@ -352,7 +352,7 @@ def test_without_prompts_each_file_is_an_item(odd, tmp_path) -> None:
     assert (made.metric("optical_flow_dis").n, made.expected) == (4, 6)
     assert not made.metric("optical_flow_dis").comparable_with_paper
     assert "prompts of these files are not known" in next(m.reason for m in made.missing if m.metric == "fidelity")
-    assert all(m.command.endswith(provenance.command()) for m in made.missing if m.metric != "fidelity")
+    assert all(m.command.startswith(provenance.command()) for m in made.missing if m.metric != "fidelity")
     assert "no prompts: each file is an item of its own" in (tmp_path / "out" / "report.md").read_text()
 
 

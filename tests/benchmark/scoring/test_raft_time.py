@@ -18,7 +18,7 @@ def test_a_suite_of_wan_takes_days_on_a_cpu_and_minutes_on_a_gpu(monkeypatch) ->
     assert of_clip == pytest.approx((80 + 40) * 480 * 832 * PIXEL_FLOPS)  # VBench also pairs every second frame
     assert raft_flops(2, 64, 64, None) == raft_flops(2, 128, 128, None)  # small frames are upscaled
     assert " days for these clips on 1 CPU core; --device cuda " in raft_time(220 * of_clip, "cpu")
-    assert " min for these clips on one " in raft_time(220 * of_clip, "cuda:1")
+    assert " min for these clips on one " in raft_time(4 * 220 * of_clip, "cuda:1")
     assert raft_time(of_clip, "cuda") == raft_time(0, "cpu") == ""
 
 
