@@ -20,7 +20,6 @@ import typer
 
 from pdmd.commands import shared_options as shared
 from pdmd.errors import UserError, check_known, note, visible
-from pdmd.io.console.terminal import log
 from pdmd.io.files import is_device, named_files
 from pdmd.io.outputs import check_output, json_output
 
@@ -342,6 +341,8 @@ def _check_distinct_files(files: dict[str, Path | None]) -> None:
 def _accept(baseline: Path, new: Path, reason: str, outputs: Outputs, **options: Any) -> Comparison | None:
     """Make `new` the baseline, or exit with code 1. Report how it compares with the old baseline, and where files
     were set aside. Return that comparison, if there is one."""
+    from pdmd.io.console.terminal import log
+
     from ..compare.accept import NotPassedError, accept
     from ..render.comparison_report.comparison_reporter import ComparisonReporter
 

@@ -14,6 +14,7 @@ from PIL import Image
 import pdmd
 from pdmd import compare
 from pdmd.benchmark.compare.accept import accept
+from pdmd.benchmark.features import weights
 from pdmd.benchmark.features.sprites import SpritesEncoder
 from pdmd.benchmark.generate import generate
 from pdmd.benchmark.generating.generation import Generation
@@ -153,10 +154,15 @@ class Colours:
         return (colours / np.linalg.norm(colours, axis=1, keepdims=True)).astype(np.float32)
 
 
-@pytest.mark.usefixtures("usual_networks")
+def use_as_dinov2(encoder: Colours, monkeypatch) -> None:
+    monkeypatch.setattr(weights, "USUAL", {"dinov2"})
+    monkeypatch.setattr(scorers, "fetch_missing", lambda *_: {})
+    monkeypatch.setattr(scorers, "load", lambda name, *_: encoder if name == "dinov2" else None)
+
+
 def test_the_network_sees_each_picture_once(tmp_path, monkeypatch) -> None:
     rng, encoder = np.random.default_rng(0), Colours()
-    monkeypatch.setattr(scorers, "load", lambda name, *_: encoder if name == "dinov2" else None)
+    use_as_dinov2(encoder, monkeypatch)
     colours = rng.integers(0, 256, (20, 3))
     for folder, shown in (("base", colours), ("student", np.roll(colours, 1, axis=0))):
         (tmp_path / folder).mkdir()
@@ -173,7 +179,7 @@ def test_the_network_sees_each_picture_once(tmp_path, monkeypatch) -> None:
 @pytest.mark.integration
 def test_coverage_falls_if_the_seeds_of_a_prompt_collapse(tmp_path, monkeypatch) -> None:
     rng = np.random.default_rng(0)
-    monkeypatch.setattr(scorers, "load", lambda name, *_: Colours() if name == "dinov2" else None)
+    use_as_dinov2(Colours(), monkeypatch)
     centres = rng.integers(40, 216, (12, 3))
     for folder, seeds_differ in ("base", True), ("sound", True), ("collapsed", False):
         for name, centre in zip("abcdefghijkl", centres, strict=True):
