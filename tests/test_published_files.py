@@ -17,6 +17,7 @@ from safetensors.torch import load_file, save_file
 import pdmd
 from pdmd.__main__ import main
 from pdmd.benchmark.render.formats import public_text
+from pdmd.benchmark.results import stale
 from pdmd.export import onnx_graphs
 from tests.support import tiny_pipelines
 from tests.support.moving_squares import clips
@@ -154,3 +155,19 @@ def test_a_result_does_not_record_the_arguments_of_the_users_own_program(tmp_pat
     monkeypatch.setattr("sys.argv", [str(tmp_path / program), "--token", TOKEN])
     pdmd.results(clips(tmp_path / "clips", 1, ["a castle"]), out=tmp_path / "bench", quiet=True)
     assert private_files(*tmp_path.glob("bench/**/re*.*")) == []
+
+
+@pytest.mark.parametrize(
+    ("error", "expected"),
+    [
+        ("401 for https://example.org/w.pt?a=1&sig=x%2Fy, twice", "401 for https://example.org/w.pt?***, twice"),
+        ("no answer from 'https://example.org?key=secret'", "no answer from 'https://example.org?***'"),
+        ("403 for url: v1/w.pt?key=secret (forbidden)", "403 for url: v1/w.pt?*** (forbidden)"),
+        ("cannot reach https://jane:p@ss@example.org/a@main", "cannot reach https://***@example.org/a@main"),
+        (f"Bearer hf_{'x' * 34} is invalid", "Bearer *** is invalid"),
+        ("hf_hub_download failed for a cat/dog? See https://example.org/a@main", None),
+    ],
+)
+def test_the_credentials_in_a_models_error_are_hidden(tmp_path, error, expected) -> None:
+    stale._mark(tmp_path / "result.json", RuntimeError(error), json=None, is_joint=False)
+    assert stale.why_stale(tmp_path / "result.json") == public_text.public(error) == (expected or error)

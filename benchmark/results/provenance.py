@@ -3,7 +3,7 @@
 `record()` collects these facts for `Result.provenance`, and `Provenance` reads them back as typed fields, such as
 `result.measured.command`.
 
-People commit their results and share them, so the paths of this machine are removed.
+People commit their results and share them, so the paths of this machine and any credentials are removed.
 """
 
 from __future__ import annotations
@@ -45,6 +45,12 @@ PACKAGES = (
 #: single quotes, and the second a bare path up to the next space or punctuation mark.
 ABSOLUTE = re.compile(r"(?<=')(?:~?/|[A-Za-z]:[\\/])[^']+(?=')|(?<![\w.:/'])(?:~?/|[A-Za-z]:[\\/])[^\s'\",;:]+")
 
+#: The user and the password in a URL.
+URL_LOGIN = re.compile(r"(?<=://)[^\s/?]+(?=@)")
+#: A URL's last name, as group 1, and its query. An error may quote a URL without its host: "url: /w.pt?key=...".
+URL_QUERY = re.compile(r"""(/[^\s/?]*\?)(?=\S*=)[^\s'"<>]*[^\s'"<>.,:;)]""")
+HUB_TOKEN = re.compile(r"hf_(?:[A-Za-z0-9]{30,}|(?:oauth|jwt)_[\w.-]{30,})")
+
 
 @dataclass(frozen=True)
 class Provenance(Section):
@@ -77,7 +83,8 @@ def without_folders(value: Any) -> Any:
     """Return a copy of a JSON-like value in which every absolute path is shortened, also within longer texts.
 
     A path below the working folder becomes relative to that folder, and any other path becomes its last name. In the
-    working folder /home/ann, "/home/ann/runs/wan" becomes "runs/wan", and "/data/clips" becomes "clips".
+    working folder /home/ann, "/home/ann/runs/wan" becomes "runs/wan", and "/data/clips" becomes "clips". Credentials
+    are hidden too.
     """
     if isinstance(value, Mapping):
         return {key: without_folders(item) for key, item in value.items()}
@@ -85,9 +92,20 @@ def without_folders(value: Any) -> Any:
         return [without_folders(item) for item in value]
     if not isinstance(value, str):
         return value
-    if Path(value).is_absolute():
-        return _short_path(value)
-    return ABSOLUTE.sub(lambda match: _short_path(match[0]), value)
+    text = without_credentials(value)
+    if Path(text).is_absolute():
+        return _short_path(text)
+    return ABSOLUTE.sub(lambda match: _short_path(match[0]), text)
+
+
+def without_credentials(text: str) -> str:
+    """Return a text with *** in place of each Hugging Face token, and of the login and the query of each URL.
+
+    The whole query is hidden, because every service has its own names for keys and signatures.
+    """
+    text = URL_LOGIN.sub("***", text)
+    text = URL_QUERY.sub(r"\1***", text)
+    return HUB_TOKEN.sub("***", text)
 
 
 def _short_path(path: str) -> str:

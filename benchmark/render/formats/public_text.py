@@ -1,7 +1,7 @@
 """Prepares text for pages, Markdown and JUnit files, which people publish.
 
-Such a text may quote any path that the user has typed, and an absolute path often has a user's name in it. The terminal
-keeps the whole paths.
+Such a text may quote any path that the user has typed, and an absolute path often has a user's name in it. It may also
+quote a model's error, with a token in it. The terminal keeps the whole text.
 """
 
 from __future__ import annotations
@@ -10,6 +10,8 @@ import os
 import re
 
 from pdmd.errors import visible
+
+from ...results.provenance import without_credentials
 
 #: A path begins a word. So there is none in "runs/a", "24/1" or "https://example.org".
 WORD_START = r"(?<![\w.:/\\~-])"
@@ -20,12 +22,12 @@ FOLDERS = re.compile(r"(?:[^\s\\/]+[\\/])*")
 
 
 def public(value: object) -> str:
-    """Return a value as text without this machine's absolute paths, and with its control characters made visible.
+    """Return a value as text without absolute paths and credentials, and with its control characters made visible.
 
     A path in the working folder becomes relative, a path in the home folder begins with ~, and any other path becomes
     its last name. Only the disk tells a path from other text, so a prompt such as "/imagine a cat/dog" stays as it is.
     """
-    text = str(value)
+    text = without_credentials(str(value))
     if not ROOT.search(text):
         return visible(text)
     known = {os.path.expanduser("~"): "~", os.getcwd(): "."}
