@@ -32,12 +32,11 @@ from pdmd.teachers.adapters.lora_routing import (
     receivers,
     report_routing,
 )
-from pdmd.teachers.adapters.student_header import TRANSFORMERS
+from pdmd.teachers.adapters.student_header import TRANSFORMERS, distilled_with
 from pdmd.teachers.sources.lora_files import Loras, local_lora_file
 from pdmd.teachers.sources.model_files import TEACHER_BOUNDS
 from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.public_students import is_named_as_few_step_lora
-from pdmd.teachers.sources.recorded_loras import RecordedLoras
 from pdmd.teachers.sources.sampling import Origin, merge_layers
 from pdmd.train.students.origin import origin_of
 
@@ -165,12 +164,11 @@ def check_loras(source: ModelSource) -> None:
         return
     from pdmd.teachers.adapters.fine_tune import changes_nothing  # loads diffusers
 
-    model = source.without_alias
-    recorded = RecordedLoras.of(model.student.teacher) if model.student else None
+    files = [file for file in map(local_lora_file, source.loras) if file]
     for name in source.loras:
         file = local_lora_file(name)
-        if file and recorded and cached_sha256(file) in recorded.checksums:
-            raise OptionError(f"{model.name} was distilled with {name}, so it has that LoRA already; {LEAVE_OUT}")
+        if file and (student := distilled_with(file, source, files)):
+            raise OptionError(f"{student} was distilled with {name}, so it has that LoRA already; {LEAVE_OUT}")
         if file and not is_file_of_expert(name) and changes_nothing(file, source.name):
             raise OptionError(f"{name} changes nothing, since its update is zero in every layer; {LEAVE_OUT}")
     for name in _second_distillations(source):

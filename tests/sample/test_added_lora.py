@@ -212,6 +212,7 @@ def test_a_lora_that_would_count_twice_or_not_at_all_needs_a_strength(students, 
     with_style = student_of(load_teacher(str(base), lora=[style]), tmp_path / "student")
     for model, files, refusal in (
         (with_style, [copy], "has that LoRA already"),
+        (base, [str(with_style / "expert_1_comfyui.safetensors"), copy], "has that LoRA already"),
         (base, [style, copy], "twice"),
         (write_settings(tmp_path / "styled", base=str(base), lora=style), [style], "twice"),
         (students["wan2.1"], [str(with_style / "expert_1.safetensors")], "distilled already"),

@@ -12,6 +12,9 @@ from safetensors.torch import load_file
 from pdmd.errors import UserError
 from pdmd.sample import load_model
 from pdmd.teachers import load_teacher
+from pdmd.teachers.adapters.lora_routing import as_sampling_options, is_half_of_pair, report_routing
+from pdmd.teachers.sources.lora_files import Loras
+from pdmd.teachers.sources.model_source import find_model
 from tests.support.foreign_models import write_lora
 from tests.support.random_students import write_student
 from tests.support.short_settings import TINY_OPTIONS
@@ -110,3 +113,59 @@ def test_no_file_goes_against_its_name(kind, given, refusal, tiny, student, cli,
     }
     assert cli(*commands[kind]) == 2
     assert refusal in capfd.readouterr().err
+
+
+@pytest.fixture
+def route(tiny, tmp_path):
+    """Return a function that routes empty files with these names, in a folder whose name misleads."""
+
+    def report(*names: str) -> None:
+        files = [tmp_path / "low_noise" / f"{name}.safetensors" for name in names]
+        for file in files:
+            file.parent.mkdir(parents=True, exist_ok=True)
+            file.touch()
+        report_routing(find_model(str(tiny("wan2.2"))), Loras(list(map(str, files))), as_sampling_options)
+
+    return report
+
+
+@pytest.mark.parametrize(
+    ("high", "low"),
+    [
+        ("dance_high_noise/epoch40/adapter_model", "dance_low_noise/epoch35/adapter_model"),
+        ("high_noise/first/out/dance", "low_noise/second/out/dance"),
+        ("DanceHighNoise", "DanceFinalLowNoise"),
+        ("wan22_dance_HN", "wan22_dance_final_LN"),
+        ("wan22-dance-H-e40", "wan22-dance-L-e35"),
+        ("DanceHigh", "DanceLow"),
+        ("high_heels_H", "high_heels_L"),
+    ],
+)
+def test_the_names_of_trainers_and_of_downloads_show_the_order(route, capfd, high, low) -> None:
+    route(high, low)
+    assert "warning" not in capfd.readouterr().err
+    with pytest.raises(UserError, match="is for low noise"):
+        route(low, high)
+
+
+@pytest.mark.parametrize(
+    "names",
+    [
+        ("epoch10/adapter_model", "epoch40/adapter_model"),
+        ("anna-L", "ink-H"),
+        ("LowPoly", "HighHeels"),
+        ("GlowNoise", "kiln"),
+        ("low_vram/ink", "other/anna"),
+    ],
+)
+def test_other_names_do_not_show_the_order(route, capfd, names) -> None:
+    route(*names)
+    assert "to apply a file to every expert" in capfd.readouterr().err
+
+
+def test_a_single_file_is_half_of_a_pair_only_by_its_own_name(tmp_path) -> None:
+    for name, is_half in ("dance_LN/epoch40/adapter_model", True), ("low_noise/ink/adapter_model", False):
+        file = tmp_path / f"{name}.safetensors"
+        file.parent.mkdir(parents=True)
+        file.touch()
+        assert is_half_of_pair(str(file)) == is_half

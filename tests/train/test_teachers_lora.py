@@ -10,8 +10,8 @@ from safetensors.torch import load_file, save_file
 
 from pdmd.commands.next_steps import sample_and_bench
 from pdmd.config import Config
-from pdmd.teachers import Prompts
-from tests.support.random_students import write_fine_tune, write_student
+from pdmd.teachers import Prompts, load_teacher
+from tests.support.random_students import student_of, write_fine_tune, write_student
 from tests.support.short_settings import TINY_OPTIONS
 
 pytestmark = pytest.mark.integration
@@ -31,6 +31,16 @@ def test_the_experts_of_a_student_are_not_added_up(train, refused, wan_folder, t
     student = write_student(wan_folder, 2, tmp_path / "student")
     first, second = (student / f"expert_{k}.safetensors" for k in (1, 2))
     assert "would add up the experts" in refused(*train(f"teacher_lora={first},{second}"))
+
+
+def test_a_lora_that_the_teacher_includes_needs_a_strength(train, cli, refused, wan_folder, tmp_path):
+    (file,) = write_fine_tune(wan_folder, tmp_path / "lora")
+    student = student_of(load_teacher(str(wan_folder), lora=[str(file)]), tmp_path / "student")
+    assert "has that LoRA already" in refused(*train(f"teacher_lora={student}/expert_1.safetensors,{file}"))
+    assert cli("export", student, "merged") == 0
+    again = *train(f"teacher_lora={file}"), "--teacher=merged"
+    assert "has that LoRA already" in refused(*again)
+    assert cli(*again, "--set=teacher_lora_strength=1") == 0
 
 
 def test_a_lora_that_changes_nothing_is_refused(train, refused, wan_folder, tmp_path):

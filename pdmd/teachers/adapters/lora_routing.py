@@ -13,17 +13,22 @@ from __future__ import annotations
 
 import re
 import shlex
+from collections import Counter
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from pdmd.errors import OptionError, UserError
 from pdmd.io.console.once import log_once_per_command, warn_once_per_command
 from pdmd.teachers.adapters.student_header import TRANSFORMERS, by_transformer, read_header
-from pdmd.teachers.sources.lora_files import Loras, local_lora_file, short_name
+from pdmd.teachers.sources.lora_files import GENERAL_NAME, Loras, as_on_hub, local_lora_file
 from pdmd.teachers.sources.model_source import ModelSource
 
 #: How messages and file names refer to the two transformers, in the order in which they take files.
 EXPERTS = ("high", "low")
+#: The place between two words in CamelCase.
+CAMEL_CASE = re.compile(r"(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])")
+#: The name that a trainer gives a checkpoint within the folder of a LoRA.
+CHECKPOINT_NAME = re.compile(r"(checkpoint|epoch|step)[-_]?\d+")
 
 
 def receivers(files: Sequence[str], transformer_count: int, model_name: str) -> list[list[int]]:
@@ -71,7 +76,8 @@ def report_routing(source: ModelSource, loras: Loras, as_options: Callable[[Lora
     order = []  # indices of files, in which both files of a doubtful pair stand twice
     for first in range(0, len(files), 2):
         second = first + 1
-        is_meant = Path(files[first]) == Path(files[second]) or all(map(is_half_of_pair, files[first : second + 1]))
+        are_halves = is_half_of_pair(files[first], files[second]) and is_half_of_pair(files[second], files[first])
+        is_meant = are_halves or Path(files[first]) == Path(files[second])
         order += [first, second] if is_meant else [first, first, second, second]
     if len(order) == len(files):
         log_once_per_command(routing)
@@ -86,20 +92,74 @@ def _check_order(files: Sequence[str]) -> None:
     for index, name in enumerate(files):
         expert, other_expert = EXPERTS[index % 2], EXPERTS[1 - index % 2]
         partner = files[index ^ 1]
-        if _meant_for(name) == {other_expert} and Path(name) != Path(partner):
+        if Path(name) != Path(partner) and _meant_for(name, partner) == {other_expert}:
             raise OptionError(
                 f"{name} is for {other_expert} noise, but would go into the transformer for {expert} noise; give the "
                 "files as HIGH, LOW, HIGH, LOW, or rename a file whose name misleads"
             )
 
 
-def _meant_for(name: str) -> set[str]:
-    """Return the words of EXPERTS for the transformers that a LoRA's header or else its name speaks of."""
+def _meant_for(name: str, partner: str | None) -> set[str]:
+    """Return the words of EXPERTS for the transformers that a LoRA's header or else its path speaks of.
+
+    `partner` is the other file of its pair. A folder that holds both files says nothing about either.
+    """
     file = local_lora_file(name)
     header = read_header(file) if file else None
     if header and header.base_transformer in TRANSFORMERS:
         return {EXPERTS[TRANSFORMERS.index(header.base_transformer)]}
-    return experts_in_name(Path(name)) or experts_in_name(Path(short_name(name)))
+    path = as_on_hub(Path(name).absolute())
+    if partner is None:
+        return _experts_in_own_name(path.parts)
+    partners_path = as_on_hub(Path(partner).absolute())
+    own_folders = [folder.name for folder in reversed(path.parents) if folder not in partners_path.parents]
+    return (
+        _experts_in_only_difference(path, partners_path)
+        or _experts_in_own_name([*own_folders, path.name])
+        or _noise_levels_in("/".join(own_folders))
+    )
+
+
+def _experts_in_only_difference(path: Path, partner: Path) -> set[str]:
+    """Return a file's word of EXPERTS, if that word or its first letter is all that tells it from its partner.
+
+    Numbers do not count, so dance-H-e40 beside dance-L-e35 gives {"high"}.
+    """
+    words = Counter(re.findall("[a-z]+", _spaced(str(path))))
+    partners_words = Counter(re.findall("[a-z]+", _spaced(str(partner))))
+    difference = set(words - partners_words), set(partners_words - words)
+    for expert, other_expert in EXPERTS, EXPERTS[::-1]:
+        if difference in (({expert}, {other_expert}), ({expert[0]}, {other_expert[0]})):
+            return {expert}
+    return set()
+
+
+def _experts_in_own_name(parts: Sequence[str]) -> set[str]:
+    """Return the words of EXPERTS in the last part of a path that names the LoRA.
+
+    In dance_low/epoch40/adapter_model.safetensors, that part is dance_low.
+    """
+    for part in reversed(parts):
+        stem = part.removesuffix(".safetensors")
+        whole_words = re.findall(r"(?<![a-z])(high|low)(?:noise)?(?![a-z])", stem.lower())
+        experts = _noise_levels_in(stem) or set(whole_words)
+        if experts or not (GENERAL_NAME.fullmatch(stem) or CHECKPOINT_NAME.fullmatch(stem)):
+            return experts
+    return set()
+
+
+def _noise_levels_in(text: str) -> set[str]:
+    """Return the words of EXPERTS that clearly mean a noise level, as in DanceLowNoise or dance_LN, not LowPoly."""
+    spaced, experts = _spaced(text), set()
+    for expert in EXPERTS:
+        if re.search(rf"(?<![a-z]){expert}[-_ ]*noise|(?<![a-z0-9]){expert[0]}n(?![a-z0-9])", spaced):
+            experts.add(expert)
+    return experts
+
+
+def _spaced(text: str) -> str:
+    """Return a text in lower case, with spaces between the words of CamelCase."""
+    return CAMEL_CASE.sub(" ", text).lower()
 
 
 def as_sampling_options(loras: Loras) -> list[str]:
@@ -116,14 +176,9 @@ def as_training_options(loras: Loras) -> list[str]:
     return ["--set", f"teacher_lora={','.join(loras.files)}"]
 
 
-def is_half_of_pair(name: str) -> bool:
+def is_half_of_pair(name: str, partner: str | None = None) -> bool:
     """Return whether a LoRA is named for one transformer, or is one of the experts of a pdmd student."""
-    return is_file_of_expert(name) or len(_meant_for(name)) == 1
-
-
-def experts_in_name(file: Path) -> set[str]:
-    """Return the words of EXPERTS in a file's name, as in dance_HIGH.safetensors or dance-lownoise.safetensors."""
-    return set(re.findall(r"(?<![a-z])(high|low)(?:noise)?(?![a-z])", file.name.lower()))
+    return is_file_of_expert(name) or len(_meant_for(name, partner)) == 1
 
 
 def is_file_of_expert(name: str) -> bool:

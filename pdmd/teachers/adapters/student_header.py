@@ -9,14 +9,16 @@ these two.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from pdmd.errors import UserError
+from pdmd.io.checksums import cached_sha256
 from pdmd.io.files import parse_json
 from pdmd.io.strict import read
 from pdmd.teachers.sources.lora_files import Strength, lora_file
 from pdmd.teachers.sources.model_source import ModelSource
+from pdmd.teachers.sources.recorded_loras import RecordedLoras
 
 #: The parts of a pipeline with two transformers, such as Wan2.2 A14B, in the order in which they take LoRA files.
 TRANSFORMERS = ("transformer", "transformer_2")
@@ -30,12 +32,14 @@ class Header:
     boundaries            the noise levels between the student's experts; empty if it has only one
     steps_of_this_expert  the steps that this file's expert makes, counted from 0
     base_transformer      the part of the base pipeline that the file applies to, such as "transformer_2"
+    teacher_loras         the sha256 of each LoRA that was merged into the teacher, which the student's files include
     """
 
     grid: list[float]
     boundaries: list[float]
     steps_of_this_expert: list[int]
     base_transformer: str
+    teacher_loras: list[str] = field(default_factory=list)
 
 
 def read_header(file: Path) -> Header | None:
@@ -51,13 +55,26 @@ def read_header(file: Path) -> Header | None:
         return None
     try:
         content = parse_json(text)
-        header = read(Header, {key: content[key] for key in Header.__dataclass_fields__}, str(file))
+        header = read(Header, {key: content[key] for key in Header.__dataclass_fields__ if key in content}, str(file))
         if len(header.grid) < 2 or header.grid != sorted(set(header.grid), reverse=True):
             raise ValueError("its noise levels do not fall")
     except (ValueError, KeyError, TypeError, UserError) as error:
         advice = "export the student again, with --format lora"
         raise UserError(f"{file}: pdmd's header in it is damaged; {advice}") from error
     return header
+
+
+def distilled_with(lora: Path, source: ModelSource, files: Sequence[Path]) -> str | None:
+    """Return the name of the model, or of one of the LoRA `files` for it, that includes `lora`; None if none does."""
+    model = source.without_alias
+    recorded = RecordedLoras.of(model.student.teacher) if model.student else None
+    if recorded and cached_sha256(lora) in recorded.checksums:
+        return model.name
+    for file in files:
+        header = read_header(file)
+        if header and header.teacher_loras and cached_sha256(lora) in header.teacher_loras:
+            return str(file)
+    return None
 
 
 def by_transformer(source: ModelSource, loras: Sequence[str], strength: Strength) -> tuple[list[str], Strength]:

@@ -46,6 +46,7 @@ from pdmd.teachers.sources.model_files import (
     pin_record,
 )
 from pdmd.teachers.sources.pipeline_folder import SMALL_SUFFIXES, PipelineFolder, variant_of
+from pdmd.teachers.sources.recorded_loras import RecordedLoras
 from pdmd.teachers.students.model_card import card, holds_all_experts, public_name, stated_name
 from pdmd.teachers.students.other_programs import SCALED, other_programs
 from pdmd.teachers.students.publishing import clean_configurations, copy_weights_file, without_teachers_path
@@ -264,6 +265,8 @@ def _header(teacher: PipelineTeacher, student: StudentFile, k: int, transformer:
         "licence": teacher.students_licence.identifier,
         "guidance_scale": teacher.stock_arguments.get("guidance_scale", 1.0),
     }
+    if recorded := RecordedLoras.of(student.teacher):
+        description["teacher_loras"] = recorded.checksums
     # A single entry keeps the file reproducible, because safetensors writes several entries in no fixed order.
     return {"pdmd": json.dumps(description)}
 

@@ -14,14 +14,17 @@ from pdmd.errors import UserError
 from pdmd.io.console.once import log_once_per_command
 from pdmd.prompt_files.prompt_file import read_rows
 from pdmd.teachers.adapters.adapter_report import is_all_zero
-from pdmd.teachers.adapters.student_header import read_header
+from pdmd.teachers.adapters.student_header import distilled_with, read_header
 from pdmd.teachers.sources.headers import trigger_phrase
+from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.train.data.long_lists import training_subset
 
 
 def check_teacher_loras(choice: Choice, find_file: Callable[[str], Path | None]) -> None:
-    """Raise UserError if a LoRA changes nothing, if a student's experts would be added up, or if no prompt has a LoRA's
-    trigger. A user who states the LoRAs' strength may train without the trigger.
+    """Raise UserError if a LoRA changes nothing, or if a student's experts would be added up.
+
+    Unless the user states the LoRAs' strength, also refuse a LoRA that the teacher has already, and a LoRA whose
+    trigger is in no prompt.
 
     `find_file` returns a LoRA's file, or None for a file that a dry run does not download.
     """
@@ -36,6 +39,7 @@ def check_teacher_loras(choice: Choice, find_file: Callable[[str], Path | None])
                 )
         _check_no_summed_experts(files)
         if "teacher_lora_strength" not in choice.stated:
+            _check_not_included(files, choice.recipe.teacher)
             _check_triggers(files, config)
     if config.lora_files and not config.prompts:
         log_once_per_command("LoRA trigger words are not in pdmd's prompts; if yours needs one, add --set prompts=FILE")
@@ -52,6 +56,15 @@ def _check_no_summed_experts(files: Sequence[Path]) -> None:
             "teacher_lora would add up the experts of a student at every step; to distil that student, give its folder "
             "as --teacher, and to train it further, as --set start_from=FOLDER"
         )
+
+
+def _check_not_included(files: Sequence[Path], teacher: ModelSource) -> None:
+    for file in files:
+        if student := distilled_with(file, teacher, files):
+            raise UserError(
+                f"{student} was distilled with {file}, so it has that LoRA already; leave it out of teacher_lora, or "
+                "to apply it again, state its strength with --set teacher_lora_strength=1"
+            )
 
 
 def _check_triggers(files: Sequence[Path], config: Config) -> None:
