@@ -111,7 +111,7 @@ LAYOUTS = {
             ),
         },
         {
-            "Common options": "--suite --gates --allow-undecided --report-only --device --fetch --without --out",
+            "Common options": "--suite --gates --fail-if-undecided --report-only --device --fetch --without --out",
             "Output": "--html --markdown --junit --json --quiet",
             "Storing a baseline": "--accept --reason",
             "Checking samples from the same seed": "--same-seed --tolerance --allow",
