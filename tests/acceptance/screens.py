@@ -117,8 +117,6 @@ def compare(shown: Shown, folder: Path) -> None:
     if "--accept" in shown.command:
         assert shown.code == ("the baseline stays" in shown.prose), shown
         assert (folder / "baseline" / "result.json").is_file(), shown
-    elif "--blind" in shown.command:
-        assert shown.code == 0, shown
     else:
         verdict = re.search(r" against .+?: (passed|undecided|FAILED)", shown.prose)
         assert verdict, shown

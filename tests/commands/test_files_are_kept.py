@@ -383,7 +383,7 @@ def test_a_failing_model_marks_its_own_result_and_no_other(code: str, marked: st
 
 def test_optional_gates_of_which_none_can_be_measured_are_refused_before_measuring(before: Files) -> None:
     gates = "[gate.sharpnes]\nmargin = 0.3\noptional = true\n[gate.optical_flow]\nmargin = 0.2\noptional = true\n"
-    Path("optional.toml").write_text(gates)
+    Path("optional.toml").write_text(f'extends = "none"\n{gates}')
     assert type_in("compare", "base", "student", "--gates", "optional.toml", "--out", "anew") == 2
     assert changes(before, files_here(), []) == ["optional.toml is new"]
     Path("optional.toml").write_text(gates.replace("sharpnes", "sharpness"))

@@ -153,7 +153,7 @@ def test_samples_keep_their_batch_size_unless_the_user_gives_another(cli, capfd)
 @pytest.mark.integration
 def test_a_report_that_loses_rows_names_a_command_that_shows_them(cli, capfd):
     def advice_after(*steps, limit=2):
-        options = [f"--steps={count}" for count in steps]
+        options = ["--report-only", *(f"--steps={count}" for count in steps)]
         assert cli("bench", "--suite=diversity", "--model=pans", f"--limit={limit}", "--seeds=2", *options) == 0
         notes = [line for line in capfd.readouterr().err.splitlines() if "leaves out" in line]
         return shlex.split(notes[0].partition("run: pdmd")[2]) if notes else []

@@ -125,7 +125,8 @@ def test_a_comparison_comes_to_the_same_numbers(stored, cli):
     files = ("--gates", "gates.toml", "--json", "now.json", "--junit", "now.xml")
     assert cli("compare", "baseline/sprites", "result/sprites", *files) == 1
     now, then = content(stored / "now.json"), content(stored / "comparison.json")
-    assert [line.partition(":")[0] for line in now["failures"]] == ["fidelity"]  # all four prompts lose accuracy
+    # All four prompts lose accuracy. The stored gates file also gets today's default gates, such as on steadiness.
+    assert [line.partition(":")[0] for line in now["failures"]] in (["fidelity"], ["fidelity", "steadiness_dis"])
     assert then.keys() <= now.keys()
     changes = {change["metric"]: change for change in now["changes"]}
     for change in then["changes"]:

@@ -66,7 +66,7 @@ def test_a_sweep_and_an_untrained_row_are_measured_against_the_first_steps(wan_f
     name = wan_folder.name
     assert calls == {f"{name}-4-steps": 8, f"{name}-3-steps": 6, f"{name}-4-steps-euler-4-calls": 4}
     printed = capfd.readouterr().out
-    assert f"\n{name}-3-steps against {name}-4-steps: " in printed
+    assert re.search(f"^{name}-4-steps .* base$", printed, re.MULTILINE)
     assert len(re.findall("^model .* verdict", printed, re.MULTILINE)) == 1
 
 

@@ -55,7 +55,7 @@ def test_two_folders_of_clips_are_measured_and_compared(cli, tmp_path, capsys) -
     without_page = " ".join(capsys.readouterr().out.split())
     assert without_page.startswith(said.partition(" What to do")[0])
     assert how in without_page
-    assert cli("compare", "student/clips", "bench/motion/base-clips") == 0  # a folder and a result: more motion
+    assert not pdmd.compare("student/clips", "bench/motion/base-clips").failed  # a folder and a result: more motion
 
 
 def test_a_student_that_made_the_base_s_files_is_reported(cli, tmp_path, capsys) -> None:
@@ -216,12 +216,12 @@ def test_images_are_compared_without_a_network(cli, tmp_path, capsys) -> None:
             for seed, picture in enumerate(pictures[:1] * 2 if folder == "repeats" else pictures):
                 cv2.imwrite(str(tmp_path / folder / f"{animal}_{seed}.{kind}"), picture)
     assert suite_of([tmp_path / "base"]) == "diversity"
-    assert cli("compare", "base", "sound") == 0
+    assert cli("compare", "base", "sound", "--allow-undecided") == 0
     assert "DINOv3" in capsys.readouterr().out
     shutil.copytree(tmp_path / "base", tmp_path / "more")
     for file in (tmp_path / "base").iterdir():
         shutil.copy(file, tmp_path / "more" / f"old {file.name}")
-    assert cli("compare", "base", "more", "--json", "more.json") == 0
+    assert cli("compare", "base", "more", "--json", "more.json", "--allow-undecided") == 0
     changes = {row["metric"]: row["change"] for row in json.loads((tmp_path / "more.json").read_text())["changes"]}
     assert changes["pictures_alike"] == 0  # images for further prompts do not make the others more alike
     assert cli("compare", "base", "repeats", "--json", "repeats.json") == 1

@@ -149,7 +149,7 @@ def test_grain_neither_hides_blur_nor_counts_as_sharpness() -> None:
 def test_clips_whose_ends_fall_apart_fail_by_the_default_gates_only(tmp_path) -> None:
     base, student = pans(tmp_path / "base", 3), pans(tmp_path / "student", 3, last_blur=2)
     assert pdmd.compare(base, student, flow="dis-2", quiet=True).failed == ["sharpness"]
-    (tmp_path / "own.toml").write_text(f"[gate.{FLOW}]\nmargin = 0.2\n")
+    (tmp_path / "own.toml").write_text(f'extends = "none"\n[gate.{FLOW}]\nmargin = 0.2\n')
     assert pdmd.compare(base, student, gates=tmp_path / "own.toml", flow="dis-2", quiet=True).passed
 
 

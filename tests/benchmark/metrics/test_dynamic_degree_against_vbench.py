@@ -147,7 +147,7 @@ def test_a_bad_implementation_or_missing_weights_are_one_line(tmp_path, renderer
         Request(MOTION, [], tmp_path, dynamic_degree="vbenc")
     with pytest.raises(UserError, match="leave out --flow dis-1"):
         Request(MOTION, [], tmp_path, dynamic_degree="vbench", flow="dis-1")
-    with pytest.raises(UserError, match="no RAFT-large weights"):
+    with pytest.raises(UserError, match="cannot fetch the RAFT-large weights"):
         run_suite(Request(MOTION, [renderer], tmp_path, dynamic_degree="vbench"))
 
 

@@ -200,7 +200,7 @@ def test_a_run_that_cannot_be_judged_is_refused_before_any_sample(baseline, tmp_
     unknown_metric.write_text("[gate.words_right]\nmargin = 0.1\n")
     refusals = {
         "needs a model to judge against": {},
-        "or a stored result": {"base": tmp_path / "absent"},
+        "there is no such baseline": {"base": tmp_path / "absent"},
         "number of prompts differs, 40 .* 36 .*--until-decided": {"base": baseline, "limit": 36},
         "are for the suite 'diversity'": {"base": baseline, "gates": other_suite},
         "there is a gate for 'words_right'": {"base": baseline, "gates": unknown_metric},
