@@ -421,8 +421,8 @@ class Config:
 
     @property
     def shortest_stage(self) -> int:
-        """The number of updates in the shortest stage that has any."""
-        return min(length for length in self.stage_lengths if length)
+        """The number of updates in the shortest stage that has any; 0 if the warm start takes all updates."""
+        return min((length for length in self.stage_lengths if length), default=0)
 
     @property
     def guidance_weights(self) -> Guidance | None:

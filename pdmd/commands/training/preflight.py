@@ -223,8 +223,10 @@ def _check_ema(config: Config) -> None:
     from pdmd.config import longest_ema
 
     decay = config.plan().ema
+    if decay <= longest_ema(config):
+        return
     share = decay**config.shortest_stage
-    if decay > longest_ema(config) and share > MOST_INITIAL_SHARE:
+    if share > MOST_INITIAL_SHARE:
         initial = "those of start_from" if config.start_from else "the teacher's"
         raise UserError(
             f"the run is too short for ema={decay:g}: {share:.0%} of the student's weights would be {initial}; use "
