@@ -49,7 +49,7 @@ def announced() -> list[str]:
 def test_a_repeated_training_gives_the_command_that_finishes_the_earlier_run(place, cli, capfd):
     place("late", FIRST)
     assert cli(*TRAIN, "--set=probe_every=0") == 0
-    (note,) = [line for line in capfd.readouterr().err.splitlines() if "unfinished" in line]
+    (note,) = [line for line in capfd.readouterr().out.splitlines() if "unfinished" in line]
     assert "7 of 12" in note
     assert (SECOND / "student").is_dir()
     assert cli(*shlex.split(note.partition(": pdmd ")[2])) == 0
