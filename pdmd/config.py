@@ -93,15 +93,17 @@ def make_config(
 class Choice:
     """A new run's configuration, with what a command tells the user about it.
 
-    recipe  the recipes that the settings come from, with the resolved teacher
-    stated  the names of the settings that the user has set, as options or in a recipe file
-    notes   the lines that a new run and its dry run print first
+    recipe     the recipes that the settings come from, with the resolved teacher
+    stated     the names of the settings that the user has set, as options or in a recipe file
+    notes      the lines that a new run and its dry run print first
+    usual_ema  the recipe's decay of the EMA if the run is too short for it, and otherwise None
     """
 
     config: Config
     recipe: Recipe
     stated: frozenset[str]
     notes: tuple[str, ...]
+    usual_ema: float | None
 
 
 def choose(
@@ -117,7 +119,6 @@ def choose(
     recipes = find_recipe(recipe, options.get("teacher"), find)
     _check_default_method_has_critic(recipes, options)
     choice = combine(options, recipes, str(recipe))
-    check_files(choice.config)
     _check_steps(choice)
     return choice
 
@@ -138,18 +139,20 @@ def combine(options: Mapping[str, Any], recipes: Recipe, file: str = "") -> Choi
     user_settings = for_method(recipes.stated, method, file) | options
     settings = _defaults_for(recipes, method, user_settings) | user_settings | {"method": method}
     config = resolved(Config(**settings))
+    check_files(config)  # before the plan, which loads torch
     if "t_shift" not in settings:  # the method's own value then applies, and not the default in Config
         config = replace(config, t_shift=config.method_plan().t_shift)
     adapted = _adapted_to_run(config, recipes.teacher, user_settings)
+    usual_ema = config.plan().ema if adapted.ema != config.ema else None
 
     notes = []
     if recipes.for_images and "method" not in user_settings:
         notes.append(f"the method is {method}, the default for image teachers")
-    if adapted.ema != config.ema:
-        notes.append(f"the run is short, so its EMA has a decay of {adapted.ema:g} instead of {config.plan().ema:g}")
+    if usual_ema:
+        notes.append(f"the run is short, so its EMA has a decay of {adapted.ema:g} instead of {usual_ema:g}")
     if caveat := _caveat_on_weight(config, recipes, user_settings):
         notes.append(caveat)
-    return Choice(adapted, recipes, frozenset(user_settings), tuple(notes))
+    return Choice(adapted, recipes, frozenset(user_settings), tuple(notes), usual_ema)
 
 
 def _adapted_to_run(config: Config, teacher: ModelSource, user_settings: Mapping[str, Any]) -> Config:

@@ -93,8 +93,13 @@ class Run:
         self._lock = lock_folder(folder) if self._may_write and processes.rank() == 0 else None
 
     @classmethod
-    def create(cls, folder: Path, config: Config, trainer: TrainerRecord | None = None) -> Run:
-        """Make a new run in `folder`. Raises UserError if the folder exists; nothing is overwritten."""
+    def create(
+        cls, folder: Path, config: Config, trainer: TrainerRecord | None = None, usual_ema: float | None = None
+    ) -> Run:
+        """Make a new run in `folder`. `usual_ema` is the recipe's decay of the EMA, if the run is too short for it.
+
+        Raises UserError if the folder exists; nothing is overwritten.
+        """
         if processes.rank() > 0:
             return cls(folder, config)
         check_new(folder)
@@ -102,6 +107,8 @@ class Run:
         check_new(folder)  # again, now with the lock: another process may have made a run here since the first check
         if trainer:
             run.content["trainer"] = dataclasses.asdict(trainer)
+        if usual_ema:
+            run.content["usual_ema"] = usual_ema
         run._write_content()
         return run
 

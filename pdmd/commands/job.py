@@ -84,7 +84,7 @@ def _begin(job: Job) -> tuple[Run, Task]:
 
     # 3. Make the run's folder, and train.
     folder = processes.broadcast(job.out or new_folder(choice.config))
-    run = Run.create(folder, task.config, job.own_trainer.record)
+    run = Run.create(folder, task.config, job.own_trainer.record, choice.usual_ema)
     run.report_to = job.report_to
     _run_loop(job, run, task, clients, resume=False, origin=choice.recipe.name)
     return run, task
@@ -99,6 +99,7 @@ def _resume(job: Job) -> tuple[Run, Task | None]:
     from pdmd.commands.training.resume_notes import announce_single_process
     from pdmd.distributed import processes
     from pdmd.run import Run
+    from pdmd.run_record.run_config import recorded_usual_ema
     from pdmd.train.saved_state.checkpoints import last_step
     from pdmd.train.saved_state.resume import with_changes
 
@@ -108,7 +109,7 @@ def _resume(job: Job) -> tuple[Run, Task | None]:
         job.own_trainer.check_same_as_in(run, warn_on_rank_0)  # compares the user's subclass of Trainer, if any
         step = last_step(run.checkpoints)
         checkpointed = step > 0
-        config = with_changes(folder, run.config, changes)
+        config = with_changes(folder, run.config, changes, recorded_usual_ema(folder, run.content))
         is_finished = has_student(run.student) and config.generator_steps == run.config.generator_steps
         preflight.check_changes_are_used(folder, config, changes, is_finished)
         clients = clients_on_rank_0(job)

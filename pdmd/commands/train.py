@@ -304,12 +304,12 @@ def _dry_run_of_a_resumed_run(folder: Path, changes: Mapping[str, Any], gpus: in
     folder is only read."""
     from pdmd.commands.training.resume_notes import announce_changes, announce_single_process
     from pdmd.memory.sizes import size_of_run
-    from pdmd.run_record.run_config import read_config, teacher_pin
+    from pdmd.run_record.run_config import read_config, recorded_usual_ema, teacher_pin
     from pdmd.train.saved_state.checkpoints import last_step
     from pdmd.train.saved_state.resume import with_changes
 
     stored_config, content = read_config(folder, teacher=changes.get("teacher", ""))
-    config = with_changes(folder, stored_config, changes)
+    config = with_changes(folder, stored_config, changes, recorded_usual_ema(folder, content))
     source = find_planned(config.teacher, teacher_pin(content))  # at the hub commit that the run's config.json records
     source = replace(source, recorded_loras=RecordedLoras.of_run(content.get("made_of")))
     is_finished = has_student(folder / STUDENT)

@@ -10,6 +10,7 @@ anew, and settings that an earlier version of pdmd lacked get the values that th
     made_of     what the run began with: the checksums and settings of its teacher (its "identity"), and of its prompts
     changes     the learning rates and numbers of critic updates that the user has changed since
     trainer     the user's subclass of Trainer, if there is one
+    usual_ema   the recipe's decay of the EMA, if the run began too short for it
 
 A teacher's "fine-tune" is the LoRA files that the setting `teacher_lora` merges into it.
 """
@@ -182,6 +183,12 @@ def recorded_trainer(folder: Path, content: Mapping[str, Any]) -> TrainerRecord 
     if "trainer" not in content:
         return None
     return read(TrainerRecord, content["trainer"], str(folder / "config.json"))
+
+
+def recorded_usual_ema(folder: Path, content: Mapping[str, Any]) -> float | None:
+    """Return the recipe's decay of the EMA if the run began too short for it. Raises UserError if it is damaged."""
+    decay: float | None = check(Config, {"ema": content.get("usual_ema")}, str(folder / "config.json"))["ema"]
+    return decay
 
 
 def recorded_changes(folder: Path, content: Mapping[str, Any]) -> list[SettingChange]:

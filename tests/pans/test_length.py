@@ -44,10 +44,11 @@ def test_readme_has_the_motion_and_blur_of_the_saved_results(study):
 
 @pytest.mark.parametrize("method", ["sgts", "trajectory"])
 def test_an_extended_run_gives_the_student_of_a_longer_run(tmp_path, method):
-    """The study extends one run from length to length, in place of training a run for each."""
+    """The study extends one run from length to length, in place of training a run for each. Like the study, this
+    states `ema`, whose default depends on the length."""
 
     def latents_after(updates: int, run: str) -> torch.Tensor:
-        settings = {"generator_steps": updates, "batch": 4, "probe_every": 0}
+        settings = {"generator_steps": updates, "batch": 4, "probe_every": 0, "ema": 0.5}
         student = pdmd.distill("pans", method, out=tmp_path / run, quiet=True, **settings)
         return student.latents(["a pan over hills on a clear spring night"], [0])
 

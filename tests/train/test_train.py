@@ -272,6 +272,16 @@ def test_a_run_that_is_too_short_for_the_users_ema_is_refused(refused, settings)
 
 
 @pytest.mark.integration
+@pytest.mark.parametrize(("stated", "decays"), [([], [0.316, 0.562, 0.98]), (["--set=ema=0.316"], [0.316] * 3)])
+def test_an_extended_trial_gets_the_default_ema_of_its_new_length(cli, tmp_path, stated, decays):
+    """With a trial's decay, a long run would in effect have no EMA."""
+    trial = "--teacher=mixture", "--recipe=pans", "--method=sgts", "--set=batch=4", "--set=probe_every=0"
+    for updates, decay in zip((2, 4, 120), decays, strict=True):
+        assert cli("train", *trial, *stated, f"--set=generator_steps={updates}", "--resume", "--out=run") == 0
+        assert json.loads((tmp_path / "run/config.json").read_text())["config"]["ema"] == decay
+
+
+@pytest.mark.integration
 def test_a_signal_while_a_run_starts_or_its_student_is_written_is_one_line(tmp_path, monkeypatch, cli, capsys):
     def killed(*_: object, **__: object) -> None:
         signal.raise_signal(signal.SIGTERM)

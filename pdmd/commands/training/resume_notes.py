@@ -44,6 +44,9 @@ def announce_changes(folder: Path, old: Config, new: Config, size: Size | None, 
         if old_rate != new_rate:
             log(f"{setting} was {old_rate} and is now {new_rate}")
 
+    if new.ema != old.ema:
+        log(f"for the new length, the EMA's decay changes from {old.ema:g} to {new.ema:g}")
+
     added = new.generator_steps - old.generator_steps
     if added <= 0:
         return

@@ -11,7 +11,7 @@ from pathlib import Path
 from shlex import quote
 from typing import Any
 
-from pdmd.config import RECORDED_CHANGES, Config, check_files, resolved
+from pdmd.config import RECORDED_CHANGES, Config, check_files, longest_ema, resolved
 from pdmd.errors import UserError
 from pdmd.io.console.once import log_once_per_command
 from pdmd.teachers.sources.model_files import has_student
@@ -19,8 +19,11 @@ from pdmd.teachers.sources.run_layout import CHECKPOINTS, STUDENT
 from pdmd.train.saved_state.checkpoints import last_step
 
 
-def with_changes(folder: Path, config: Config, changes: Mapping[str, Any]) -> Config:
+def with_changes(folder: Path, config: Config, changes: Mapping[str, Any], usual_ema: float | None = None) -> Config:
     """Return the `config` of the run in `folder` with the `changes` applied. Additional updates go to the last phase.
+
+    `usual_ema` is the recipe's decay of the EMA, if the run began too short for it. With a new length, such a run gets
+    the decay that a new run of that length would get.
 
     Raises UserError if a file is missing, or if the run cannot be given the new length.
     """
@@ -44,6 +47,8 @@ def with_changes(folder: Path, config: Config, changes: Mapping[str, Any]) -> Co
         config = replace(config, attention="torch")
 
     config = resolved(replace(config, **changes))  # turns the dtype `auto` into a definite dtype
+    if usual_ema and "generator_steps" in changes:
+        config = replace(config, ema=min(usual_ema, longest_ema(config)))
     if "prompts" in changes:
         check_files(config)
     elif "teacher_lora" in changes:  # check its files but not the prompts, which a finished run no longer needs

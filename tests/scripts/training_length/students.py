@@ -33,6 +33,8 @@ LENGTHS = (Fraction(1, 6), Fraction(1, 3), Fraction(2, 3), DEFAULT_LENGTH, Fract
 TUNING_LENGTHS = (Fraction(1, 12), *LENGTHS)
 #: The methods, with the learning rates that the table `fast-motion` chose.
 RATES = {PHASED: 6e-4, SGTS: 2e-4, SGTS_FINISHED: 2e-4, TRAJECTORY: 6e-4}
+#: The recipe's decay of the EMA. Every length has it, although a short run's default is lower.
+EMA = 0.98
 TUNED_METHODS = (SGTS, SGTS_FINISHED)
 #: The measures that are given as a percentage of the teacher's, with their keys among the saved values.
 RELATIVE_MEASURES = {
@@ -88,6 +90,7 @@ class Run:
     def measure(self, options: ReproduceOptions) -> dict[str, Values]:
         """Return the values for each length, such as "1/6"."""
         folder, settings = options.runs / RESULTS / self.name, self.settings(options)
+        settings["ema"] = EMA
         shutil.rmtree(folder, ignore_errors=True)  # a stopped run may already be past its first length
         values = {}
         for length, updates in zip(self.lengths, settings.pop("generator_steps"), strict=True):
