@@ -38,6 +38,10 @@ def log_once_per_command(text: str) -> None:
         _print_once(text)
 
 
+def note_once_per_command(text: str) -> None:
+    _print_once(f"note: {text}")
+
+
 def warn_once_per_command(text: str) -> None:
     _print_once(f"warning: {text}")
 

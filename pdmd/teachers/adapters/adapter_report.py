@@ -17,7 +17,7 @@ from typing import Any
 
 from safetensors import safe_open
 
-from pdmd.io.console.once import log_once_per_command, warn_once_per_command
+from pdmd.io.console.once import log_once_per_command, note_once_per_command, warn_once_per_command
 from pdmd.teachers.adapters.adapter_files import (
     PEFT_CONFIG,
     LayerKeys,
@@ -53,18 +53,18 @@ def report(file: Path, reading: Reading) -> None:
     scale = scale_of(file, reading)
     _report_scale(scale, merged)
     if left_out:
-        log_once_per_command(
+        note_once_per_command(
             f"LoRA {file} has Wan2.1's layers for the input image, which Wan2.2 lacks; leaving out "
             f"{first_and_count(left_out)}"
         )
     if merged and all(_changes_nothing(file, keys, scale.of_layer(layer)) for layer, keys in merged.items()):
         is_dora = any("dora_scale" in keys for keys in merged.values())
-        log_once_per_command(
+        note_once_per_command(
             f"LoRA {file} changes nothing{' but the magnitudes of DoRA' if is_dora else ''}: its update is zero in "
             "every layer; check the training that saved it, or give another file"
         )
     elif not merged:
-        log_once_per_command(f"LoRA {file} changes nothing, since all its layers are left out; give another file")
+        note_once_per_command(f"LoRA {file} changes nothing, since all its layers are left out; give another file")
 
 
 def report_other_training(file: Path, pipeline: Any, clip_skip: int | None) -> None:
@@ -79,15 +79,15 @@ def report_other_training(file: Path, pipeline: Any, clip_skip: int | None) -> N
     scheduler = pipeline.scheduler.config
     prediction = scheduler.get("prediction_type", "epsilon")
     if training.prediction not in (None, prediction):
-        log_once_per_command(
+        note_once_per_command(
             f"{file} was trained with prediction type {training.prediction}, and its base has {prediction}"
         )
     if training.zero_snr and not scheduler.get("rescale_betas_zero_snr"):
-        log_once_per_command(f"{file} was trained with zero terminal SNR, and its base is sampled without")
+        note_once_per_command(f"{file} was trained with zero terminal SNR, and its base is sampled without")
     is_xl = "text_encoder_2" in pipeline.components  # SDXL is always trained on the second last layer
     # Both numbers count the skipped layers, as diffusers does. The "clip skip" that users know is one higher.
     if training.clip_skip not in (0, clip_skip) and not is_xl:
-        log_once_per_command(
+        note_once_per_command(
             f"{file} was trained with clip skip {training.clip_skip + 1}; to sample it so, its base needs "
             f'"call": {{"clip_skip": {training.clip_skip}}} in a {SETTINGS_FILE} (docs/pipelines.md)'
         )
