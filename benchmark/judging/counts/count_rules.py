@@ -34,7 +34,8 @@ from ..gate_files import Gates
 ALLOWED_RISE, ALLOWED_GROWTH = 0.05, 0.5
 #: A rise by more than this share of the samples is too rare by chance to need a correction for the number of artefacts.
 OBVIOUS_RISE = 0.5
-#: A rise by this share of the samples, in more than one prompt, rules out a pass even if it is not proven.
+#: A rise by this share of the samples, in more than one prompt, rules out a pass even if it is not proven. That does
+#: not hold for paired artefacts, which often come by chance.
 DOUBTFUL_RISE = 0.25
 #: Paired artefacts, such as blur, are detected by comparing a sample with the other model's sample for its prompt. They
 #: get this share of the false-alarm rate, and the other artefacts get the rest.
@@ -108,7 +109,9 @@ def _status_of_count(
             return UNDECIDED
         return FAILED
     may_be_proven_later = has_risen_too_far and not gates.is_last
-    is_doubtful = has_risen_too_far and tested.rise > DOUBTFUL_RISE - ROUNDING and tested.worse_prompt_count > 1
+    is_paired = any(detector_of[name].compares_partners for name in names)
+    is_frequent = tested.rise > DOUBTFUL_RISE - ROUNDING and tested.worse_prompt_count > 1
+    is_doubtful = has_risen_too_far and is_frequent and not is_paired
     if is_obvious or is_doubtful or may_be_proven_later:
         return UNDECIDED
     if gates.is_early and _may_rise_too_far(names, tested, allowance, 1 - gates.level):

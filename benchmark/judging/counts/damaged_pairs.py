@@ -57,7 +57,7 @@ CLOSE = 0.75  # the median similarity of caches and quantised models exceeds thi
 #: cache changes more: its median pair reaches 1.2, whereas swapped colours or a flash reach 4. So there are two levels:
 #: - Damage above TOLERANCE is "mild". If most pairs have it, the verdict is undecided.
 #: - Damage above GROSS_TOLERANCE is "gross". If most pairs have it, the verdict is failed. If several pairs have
-#:   it, and more than ALLOWED_RISE of all, the verdict is undecided.
+#:   it in the whole frame, and more than ALLOWED_RISE of all, the verdict is undecided.
 TOLERANCE, GROSS_TOLERANCE = 1.7, 3.0
 
 
@@ -426,7 +426,10 @@ class StoredPairs:
         is_gross = severities > GROSS_TOLERANCE
         status = decide_majority(is_gross, self.gates)
         most_may_be_mild = decide_majority(severities > 0, self.gates) != PASSED
-        several_are_gross = is_gross.sum() > 1 and is_gross.mean() > ALLOWED_RISE + ROUNDING
+        # A sound student may put a thing in another place, so damage to a region only counts in a majority.
+        is_whole_frame = np.array([bool(damage) and damage[0].cause != "region" for damage in damage_by_sample])
+        is_plain = is_gross & is_whole_frame
+        several_are_gross = is_plain.sum() > 1 and is_plain.mean() > ALLOWED_RISE + ROUNDING
         if status != FAILED and (most_may_be_mild or several_are_gross):
             status = UNDECIDED
         is_notable = status != PASSED or is_gross.mean() >= 1 / 4  # the verdict's headline mentions a notable count

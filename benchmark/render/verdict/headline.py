@@ -284,8 +284,8 @@ def _undecided(comparison: Comparison) -> Headline:
     if leading:
         check, count = leading
         return _undecided_with_count(check, count, estimates, comparison)
-    has_worrying_loss = bool(estimates) and estimates[0].concern >= Concern.POSSIBLE
-    if has_worrying_loss or (estimates and not comparison.not_judged):
+    shows_a_loss = bool(estimates) and estimates[0].concern >= Concern.BORDERLINE
+    if shows_a_loss or (estimates and not comparison.not_judged):
         return _undecided_with_estimate(estimates, comparison)
     reason = _without_estimate(comparison.not_judged or open_checks(comparison), comparison)
     remarks = [remark for remark in _remarks(comparison) if remark.text not in reason]

@@ -42,7 +42,7 @@ def test_the_refusal_names_the_option_with_which_only_a_blurred_student_fails(cl
     assert "add --downscale" in capsys.readouterr().err
     assert "sharpness" in pdmd.compare("base", "blurred", downscale=True).failed
     assert set(pdmd.results("bench/diversity/base").width) == {64}  # also the image without a partner
-    assert cli("compare", "student", "base", "--downscale") == 0
+    assert cli("compare", "student", "base", "--downscale", "--allow-undecided") == 0  # one image has no partner
     assert "base is downscaled to 64x64" in "".join(capsys.readouterr())
 
 
