@@ -39,7 +39,7 @@ def main() -> None:
 
 
 def start_of_command() -> list[str]:
-    base, model, student = os.environ["BASE"], os.environ["MODEL"], os.environ["STUDENT"]
+    base, model, student = os.environ["BASE"], os.environ.get("MODEL", ""), os.environ.get("STUDENT", "")
     if bool(model) == bool(student):
         sys.exit("::error::pdmd's action needs either the input `model` or the input `student`")
     return ["pdmd", "bench", "--model", model, "--base", base] if model else ["pdmd", "compare", base, student]
