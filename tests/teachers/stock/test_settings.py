@@ -88,9 +88,10 @@ def test_null_in_the_call_is_the_default(stock):
 
 
 @pytest.mark.integration
-def test_no_student_is_trained_with_a_scale_that_would_weaken_its_adapters(changed, refused):
+def test_no_student_is_trained_with_a_scale_that_would_weaken_its_adapters(changed, cli, capfd):
     folder = changed("sd2", call={"cross_attention_kwargs": {"scale": 0.5}})
-    assert "--set teacher_lora_strength" in refused("train", "--teacher", folder, "--out", "run")
+    assert cli("train", "--teacher", folder, "--out", "run") == 2
+    assert "--set teacher_lora_strength" in capfd.readouterr().err.splitlines()[-1]
 
 
 @pytest.mark.parametrize(

@@ -186,9 +186,10 @@ class StockTeacher(PipelineTeacher):
         Raises UserError with the reason if the teacher and the pipeline differ. It also raises if the settings try to
         weaken a LoRA with diffusers' `scale` argument, since that has no effect on a LoRA merged into the weights.
         """
-        problem = arguments.lora_scale_problem(self.settings)
-        if problem and self.merged:
-            raise UserError(f"teacher {self.name}: {problem}")
+        if problem := arguments.lora_scale_problem(self.settings):
+            if self.merged:
+                raise UserError(f"teacher {self.name}: {problem}")
+            self._report_unused([problem])
         settings = replace(self.settings, guidance=float(self.guidance_by_expert[0]))
         with refusing(self.name, self.pipeline):
             # The teacher's networks (`movable`) wait on the CPU, to make room for the text encoders.
