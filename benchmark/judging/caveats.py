@@ -182,9 +182,13 @@ def _lenient_lpips(results: AlignedResults, outcomes: Sequence[Outcome]) -> Iter
 
 
 def _prompts_without_base(results: AlignedResults) -> Iterator[Caveat]:
-    """Yield a caveat for the student's prompts of which the base has no readable sample."""
+    """Yield a caveat for the student's prompts that have no readable sample in the base."""
     base, student = results.base.by_prompt, results.student.by_prompt
-    unpaired = [prompt for prompt in student if all(row["frames"] == "0" for row in base.get(prompt, ()))]
+    unpaired = []
+    for prompt in student:
+        has_readable_sample = any(row["frames"] != "0" for row in base.get(prompt, ()))
+        if not has_readable_sample:
+            unpaired.append(prompt)
     if unpaired:
         units = results.base.result.units
         yield Caveat(f"{len(unpaired)} of {len(student)} {units} were not judged", "the base lacks them")

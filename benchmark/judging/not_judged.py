@@ -22,8 +22,7 @@ from .checks import NOT_MEASURED, UNDECIDED
 from .evidence import Check, NotJudged, Outcome
 from .gate_files import Gates
 from .lacking_networks import check_networks
-
-BETWEEN_SEEDS = "diversity between seeds"
+from .thumbnails import BETWEEN_SEEDS
 
 
 def checks_of_gaps(results: AlignedResults, gates: Gates, outcomes: Sequence[Outcome]) -> list[Check]:

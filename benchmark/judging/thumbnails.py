@@ -28,9 +28,8 @@ ADVICE = (
     "measure both models with LPIPS or DINOv3 (docs/weights.md), or rely on thumbnails by giving "
     f"{PICTURES_ALIKE} a gate in a file for --gates"
 )
-NEEDS_NETWORK = Check(
-    "diversity between seeds", UNDECIDED, "thumbnails cannot rule out a collapse", evidence=NotJudged(ADVICE)
-)
+BETWEEN_SEEDS = "diversity between seeds"  # the name of the check
+NEEDS_NETWORK = Check(BETWEEN_SEEDS, UNDECIDED, "thumbnails cannot rule out a collapse", evidence=NotJudged(ADVICE))
 #: A sample nearly equals its partner if their distance is at most NEAR_SHARE of the distance from the partner to its
 #: nearest other seed, or if no cell differs by more than ROUNDING_LEVELS.
 NEAR_SHARE, ROUNDING_LEVELS = 0.2, 2
