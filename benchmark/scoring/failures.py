@@ -1,6 +1,6 @@
 """Tells the user what went wrong while a folder was scored.
 
-A folder in which nothing could be measured is an error. An optional network that has failed gets only a warning.
+A folder in which nothing could be measured is an error. An optional network that has failed gets only a note.
 """
 
 from __future__ import annotations

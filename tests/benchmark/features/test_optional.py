@@ -43,8 +43,8 @@ def test_a_failure_costs_only_the_networks_own_metrics(name, stage, failing, cli
     for failing_stage in ("trial", "run") if stage == "memory" else (stage,):
         failing[name, failing_stage] = ERRORS[stage]
     assert cli(*BENCH) == 0
-    warnings = [line for line in capfd.readouterr().err.splitlines() if line.startswith("warning")]
-    assert any(weights.SOURCES[name].name in line and cause in line for line in warnings), warnings
+    lines = [line for line in capfd.readouterr().err.splitlines() if line.startswith(("warning:", "note:"))]
+    assert any(weights.SOURCES[name].name in line and cause in line for line in lines), lines
     missing = missing_in("out/my-same")
     assert list(missing.keys() & {row[3] for row in OPTIONAL.values()}) == [metric]
     assert cause in missing[metric]
