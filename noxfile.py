@@ -467,7 +467,7 @@ def print_quickstart(session: nox.Session, out: Path) -> None:
         lines += verdict_lines(title, gated[method])
     if gated["phased"]["verdict"] == "undecided":
         lines.append("These clips are too few to show that Phased DMD stays within its gates.")
-    lines += ["", "This is a toy, made to show the paper's effect; see docs/findings.md."]
+    lines += ["", "This is a toy, made to show the paper's effect; see docs/methods.md#findings."]
     lines.append("SGTS loses less with fake_samples=finished, as in the authors' trainer.")
     lines += [f"Open {out / 'report.html'} to see the clips.", "", *textwrap.wrap(claim_line(lead), 80)]
     print(*lines, sep="\n", flush=True)

@@ -8,7 +8,7 @@
     pdmd.lpips(pipeline("a cat", num_images_per_prompt=8).images)
 
 A clip or image is a file, a tensor, an array, a PIL image, a list of frames, or a pipeline's output. Floats run from 0
-to 1. docs/metrics.md#in-python lists the layouts.
+to 1. docs/api.md#single-metrics lists the layouts.
 
 Each function runs in `ordinary_modes`, which resets torch's modes, such as autocast, to those of a new process. The
 caller's autocast would otherwise change the values. Afterwards the caller's modes and random state are restored. Some

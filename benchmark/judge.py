@@ -183,7 +183,7 @@ def _judged_both_ways(
     line = f'{name} = MetricSpec(unit="no unit", direction=..., of_sample={name})'
     question = f'{name} may have risen, so its gate needs the better direction, "higher" or "lower"; write {line}'
     if status == FAILED:
-        raise UserError(f"gates {gates.source}: {question} below the function (docs/own-metric.md)")
+        raise UserError(f"gates {gates.source}: {question} below the function (docs/extend.md#add-a-metric)")
     warn_once(question)
     return UnmeasuredGate(name, outcome.margin, outcome.require, status, question)
 

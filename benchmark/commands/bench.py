@@ -77,7 +77,7 @@ def bench(**arguments: Any) -> None:
       text        can the requested words be read? 100 prompts, 2 images each
 
     If a benchmark is interrupted, repeat the command to continue. To share the work among N GPUs, start it with
-    torchrun (torchrun --nproc-per-node N -m pdmd bench ...). docs/commands.md has the details of the options.
+    torchrun (torchrun --nproc-per-node N -m pdmd bench ...).
     """
     options = Options(**arguments)
     exit_unless_passed(run_bench(options).verdicts, options.allow_undecided, options.report_only)

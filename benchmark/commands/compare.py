@@ -156,7 +156,7 @@ def compare(
         typer.Option(
             metavar="FILE",
             help="Write a page for a blind vote, which shows pairs of samples without naming the models "
-            "(docs/vote.md).",
+            "(docs/evaluate.md#let-people-vote).",
         ),
     ] = None,
     question: Annotated[
@@ -214,7 +214,6 @@ def compare(
 
     The exit code is 0 if the student passes, and otherwise 1. It is 2 if the two sides cannot be compared, for example
     because their frame rates differ.
-    docs/commands.md has the details of the options.
     """
     from ..compare import ignored
     from ..compare.pairs_or_sets import choose_kind_and_compare

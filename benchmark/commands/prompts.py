@@ -51,7 +51,7 @@ def prompts(
     """Print a suite's prompts, to make samples with another tool.
 
     Generate a sample for each prompt with any tool, and name each file after its prompt's id, such as m003.mp4. Then
-    measure the folder with pdmd bench --media (docs/measure.md).
+    measure the folder with pdmd bench --media (docs/evaluate.md).
     """
     check_known(f"no suite {suite!r}", suite, SUITES)
     check_known(f"--format {format}", format, FORMAT_BY_SUFFIX.values())

@@ -47,7 +47,7 @@ if TYPE_CHECKING:
 NEED_PAIRS = "name_patterns", "downscale", "metrics"
 OTHER_NAMES = (
     "The files were not paired, because their names have nothing in common. For a verdict, use --names, or name the "
-    "files alike (docs/measure.md)."
+    "files alike (docs/evaluate.md#name-your-files)."
 )
 OTHER_SIZES = (
     "The files were not paired, because they share only their numbers, and differ in size. If they do show the same "

@@ -39,5 +39,5 @@ def check_networks(results: AlignedResults, gates: Gates) -> list[Check]:
     else:
         sides = "both models"
     waivers = " ".join(map(option_without, names))
-    advice = f"get the weights (docs/weights.md) and measure {sides} again, or do without them by adding {waivers}"
+    advice = f"get the weights (docs/metrics.md) and measure {sides} again, or do without them by adding {waivers}"
     return [Check(NETWORKS, UNDECIDED, f"{titles} could not be had to measure {sides}", evidence=NotJudged(advice))]

@@ -25,7 +25,7 @@ from .evidence import Check, NotJudged, Outcome
 from .gate_files import Gates
 
 ADVICE = (
-    "measure both models with LPIPS or DINOv3 (docs/weights.md), or rely on thumbnails by giving "
+    "measure both models with LPIPS or DINOv3 (docs/metrics.md#networks), or rely on thumbnails by giving "
     f"{PICTURES_ALIKE} a gate in a file for --gates"
 )
 BETWEEN_SEEDS = "diversity between seeds"  # the name of the check

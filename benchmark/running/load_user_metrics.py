@@ -219,7 +219,7 @@ def _checked_spec(metric: Any, name: str, source: str) -> MetricSpec:
         raise UserError(f"{source}: a MetricSpec needs an interval, and one of of_sample, of_seeds and of_flow")
     if metric.network not in (None, "ocr", "sprites", *SOURCES):
         raise UserError(
-            f"{source}: pdmd has no network {metric.network!r}; load yours in the function (docs/own-metric.md)"
+            f"{source}: pdmd has no network {metric.network!r}; load yours in the function (docs/extend.md)"
         )
     if metric.margin is not None:
         metric = _with_fitting_max_margin(metric)

@@ -123,7 +123,7 @@ def sample(
     """Generate a clip or an image with a student or another model.
 
     The command writes one file, and prints its path. With --prompts it writes a folder, which pdmd compare and
-    pdmd bench --media can read. docs/commands.md has the details of the options.
+    pdmd bench --media can read.
     """
     from pdmd.train.run_names import warn_of_newer_runs
     from pdmd.train.students.trained import check_is_used, find_trained, read_teacher_option

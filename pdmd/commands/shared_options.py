@@ -36,15 +36,15 @@ Guidance = Annotated[float | None, Option(metavar="X", help=GUIDANCE)]
 NegativePrompt = Annotated[str | None, Option(metavar="TEXT", help=NEGATIVE_PROMPT)]
 
 # How samples are measured and judged, in `pdmd bench` and `pdmd compare`.
-NAMES = "Say how your files are named if pdmd guesses wrongly, as in {category}/{prompt}_{seed} (docs/measure.md)."
-METRIC = "Also measure a metric that you wrote, such as mine.py:redness (docs/own-metric.md). Repeatable."
+NAMES = "Say how your files are named if pdmd guesses wrongly, as in {category}/{prompt}_{seed} (docs/evaluate.md)."
+METRIC = "Also measure a metric that you wrote, such as mine.py:redness (docs/extend.md#add-a-metric). Repeatable."
 WEIGHTS = (
-    "Load a metric's network from this path, as in raft=raft.pth (docs/weights.md). Repeat it for any of raft, dinov3, "
+    "Load a metric's network from this path, as in raft=raft.pth (docs/metrics.md). Repeat it for any of raft, dinov3, "
     "lpips_trunk, dinov2, musiq and qwen_vl."
 )
 GATES = "Change the default gates as this TOML file says (docs/gates.md)."
 FETCH = (
-    "Use every network, and not only the usual ones (docs/weights.md). With those, the downloads take 272 MB for "
+    "Use every network, and not only the usual ones (docs/metrics.md). With those, the downloads take 272 MB for "
     "motion and 1.7 GB for diversity. A large GPU also gets 17 GB unless you add --without prompt_match."
 )
 WITHOUT = (

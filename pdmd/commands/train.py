@@ -103,7 +103,7 @@ def train(
         typer.Option(
             "--resume",
             help="Continue the run in --out, or start it if there is none yet. To train a finished run for longer, "
-            "add --set generator_steps=N with a higher total (docs/resume.md).",
+            "add --set generator_steps=N with a higher total (docs/train.md#resume).",
         ),
     ] = False,
     dry_run: Annotated[
@@ -126,7 +126,7 @@ def train(
         typer.Option(
             min=1,
             metavar="N",
-            help="Train on N GPUs of this machine. For several machines, use torchrun (docs/teachers.md).",
+            help="Train on N GPUs of this machine. For several machines, use torchrun (docs/gpus.md).",
         ),
     ] = 1,
     json: Annotated[
@@ -148,7 +148,7 @@ def train(
         typer.Option(
             metavar="wandb|mlflow",
             help="Also send the settings, metrics and previews to Weights & Biases or MLflow. Repeat the option for "
-            "both, and give it again when you resume (docs/logging.md).",
+            "both, and give it again when you resume (docs/train.md#log-to-a-tracker).",
         ),
     ] = None,
 ) -> None:
@@ -331,7 +331,7 @@ def _check_not_under_srun() -> None:
     if tasks != "1" and "WORLD_SIZE" not in os.environ:
         raise UserError(
             f"srun started {tasks} tasks, and each would train alone; for one run use srun --ntasks-per-node=1 "
-            "torchrun ... -m pdmd train (docs/teachers.md), for separate runs set WORLD_SIZE=1"
+            "torchrun ... -m pdmd train (docs/gpus.md), for separate runs set WORLD_SIZE=1"
         )
 
 

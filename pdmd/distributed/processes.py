@@ -1,7 +1,7 @@
 """Connects the processes of a run under torchrun, lets them exchange values, and splits a batch among them.
 
 Every rank draws the same global batch and computes its own rows, so the result does not depend on the world size. In a
-single process, everything here is a no-op. docs/teachers.md explains how to start a distributed run.
+single process, everything here is a no-op. docs/gpus.md explains how to start a distributed run.
 
 A command trains inside `joined`. The small collectives, such as `broadcast` and `any_rank`, keep the ranks in step, and
 `RowSplit` gives each rank its rows of a batch.

@@ -68,7 +68,7 @@ def check(size: Size, config: Config, resumed: bool = False) -> str | None:
             remedy = what_would_fit(size, config, processes, local_processes, resumed)
             message = (
                 f"{config.teacher} needs about {needed / GB:.3g} GB on device {device}, where {free_bytes / GB:.3g} GB "
-                f"are free; {remedy} (docs/teachers.md)"
+                f"are free; {remedy} (docs/gpus.md)"
             )
             if lower_bounds[device] > free_bytes:
                 raise UserError(message)

@@ -1,4 +1,4 @@
-"""Estimates the memory, disk space and FLOPs of a training run, before anything is loaded. See docs/teachers.md.
+"""Estimates the memory, disk space and FLOPs of a training run, before anything is loaded. See docs/gpus.md.
 
 The functions take the teacher's `Size`, which has its counts of parameters, activations and FLOPs, and the run's
 `Config`. `needs` returns the peak memory by device. That peak is usually a training step, which `step_memory` adds up

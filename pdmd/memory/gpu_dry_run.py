@@ -232,7 +232,7 @@ def processes_advice(processes: int) -> str:
         return f"To train on {processes} GPUs, use --processes {processes} in place of --gpus"
     return (
         f"To train on {processes} GPUs, leave out --gpus, and {on_several_machines(processes)} "
-        "(docs/teachers.md#train-on-several-machines)"
+        "(docs/gpus.md#train-on-several-machines)"
     )
 
 

@@ -92,7 +92,7 @@ def reproduce(
     """Test the claims of the Phased DMD paper on tiny models.
 
     Each experiment trains students of a built-in teacher, measures them, and writes a page with a table. To make the
-    paper's tables for your model, use pdmd bench instead (docs/paper-tables.md).
+    paper's tables for your model, use pdmd bench instead (docs/evaluate.md#tables-for-a-paper).
 
     A clone of pdmd has saved measurements in reports/paper, so the command only redraws the tables there. To train the
     students again, which takes hours, give new folders for --runs and --out. If the command is interrupted, repeat it

@@ -107,7 +107,7 @@ PLOTTED = (BASE, "dmd", "sgts", "phased", "stepwise", "sgts, 4 x", "phased, 4 x"
 NOTE = f"""Does a student draw each kind of sample as often as its teacher does? Here the kinds are the modes, or
 clusters, of a Gaussian mixture. In the results that come with pdmd, Phased DMD keeps the modes' weights better than
 SGTS (stochastic gradient truncation) under the paper's settings. SGTS catches up with two changes, which the rows
-"both" have. [How distillation works](../../docs/method.md) explains the methods.
+"both" have. [How distillation works](../../docs/methods.md) explains the methods.
 
 This page shows the tests of the paper's claims, and [modes.csv](modes.csv) has the others.
 

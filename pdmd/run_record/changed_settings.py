@@ -76,7 +76,7 @@ def _check_may_change(folder: Path, config: Config, changes: Mapping[str, Any]) 
             start_option = f" and --set {quote(f'start_from={folder}')}" if has_weights else ""
             raise UserError(
                 f"{folder} has {key} = {getattr(config, key)}, and {key} cannot change; for other "
-                f"settings, start a new run with another --out{start_option} (docs/resume.md)"
+                f"settings, start a new run with another --out{start_option} (docs/train.md#resume)"
             )
 
 

@@ -72,7 +72,7 @@ class Config:
     seed: Annotated[int, Range(0, 2**62)] = 0
 
     # == The method ==
-    # Most people change only `steps`. The other settings serve experiments with [the method](method.md), and several
+    # Most people change only `steps`. The other settings serve experiments with [the method](methods.md), and several
     # apply only to some methods.
 
     #: The number of the student's sampling steps. A student works only with the number that it was trained for. The
@@ -160,7 +160,7 @@ class Config:
     # sample at a time, so a smaller `batch` or a higher `accumulate` saves hardly any memory there.
 
     #: The total number of student updates, including the warm start and all phases. Keep the default. If that is not
-    #: enough, you can [resume the finished run](resume.md) with a higher total.
+    #: enough, you can [resume the finished run](train.md#resume) with a higher total.
     generator_steps: Count = 400
     #: The number of updates in each phase before the last. The last phase gets the remaining updates. With 0, all
     #: phases get an equal share.
@@ -261,7 +261,7 @@ class Config:
 
     #: The sizes to train on, each as HEIGHTxWIDTH, such as `["480x832", "832x480"]`. Each update uses one size, and the
     #: largest decides how much memory you need. The first is used for validation, and becomes the student's default.
-    #: Only [the families](supported-models.md) with dedicated code take several sizes. Wan's sides are multiples of 16,
+    #: Only [the families](models.md) with dedicated code take several sizes. Wan's sides are multiples of 16,
     #: or of 32 for TI2V-5B.
     sizes: tuple[str, ...] = ()
     #: The share of the updates that each of the `sizes` gets, such as `[0.75, 0.25]`. By default the shares are equal.
@@ -294,13 +294,13 @@ class Config:
     pool_refresh: CountOr0 | None = None
 
     # == Checkpoints and validation ==
-    # [Watching a run](monitor.md) explains how to read the validation and choose a checkpoint.
+    # [Watching a run](train.md) explains how to read the validation and choose a checkpoint.
 
     #: The number of updates between checkpoints. A run also saves after 30 minutes without a checkpoint.
     checkpoint_every: Count = 50
     #: The number of regular checkpoints to keep: those of `checkpoint_every`, and those at the end of a phase. Older
     #: checkpoints are deleted, but the run keeps the students of up to three of them as
-    #: [snapshots](monitor.md#choose-a-checkpoint). To save disk space, 1 keeps no snapshots either.
+    #: [snapshots](train.md#choose-a-checkpoint). To save disk space, 1 keeps no snapshots either.
     keep: Count = 2
     #: The number of updates between validations. The end of each phase is validated too, but a warm start is not, so
     #: it has no previews. 0 turns validation off.

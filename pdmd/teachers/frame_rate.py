@@ -33,5 +33,5 @@ def frame_rate_warning(source: ModelSource, frames: int | None = None) -> str:
     fps = default_fps(pipeline_type)
     return (
         f"{source.name} states no frame rate, so pdmd guesses {fps} frames a second; to confirm or correct that, put "
-        f'"fps": {fps} into its pdmd.json (docs/pdmd-json.md)'
+        f'"fps": {fps} into its pdmd.json (docs/models.md#pdmdjson)'
     )

@@ -56,7 +56,7 @@ def test_the_tested_versions_have_every_feature(pretend) -> None:
 
 
 def test_the_manual_has_every_newer_version() -> None:
-    rows = [line for line in (ROOT / "docs/environment.md").read_text().splitlines() if line.startswith("|")]
+    rows = [line for line in (ROOT / "docs/install.md").read_text().splitlines() if line.startswith("|")]
     for feature in FEATURES.values():
         firsts = {package: first for package, (_, first) in feature.gaps.items()} | dict(feature.newer)
         for package, first in firsts.items():

@@ -1,4 +1,4 @@
-"""Training, sampling and measuring fit the cards in docs/teachers.md, at the published sizes."""
+"""Training, sampling and measuring fit the cards in docs/gpus.md, at the published sizes."""
 
 import re
 

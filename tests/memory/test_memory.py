@@ -144,7 +144,7 @@ def test_a_resumed_run_is_offered_only_settings_that_it_may_change():
 
 
 def test_what_would_fit_is_named(monkeypatch):
-    """Settings first, then processes: docs/teachers.md's figures of Wan2.1-14B."""
+    """Settings first, then processes: docs/gpus.md's figures of Wan2.1-14B."""
     size, config = (
         sizes.find_size("wan2.1-14b"),
         make_config("phased", "wan2.1-14b", Path("paper"), (*tiny_pipelines.EXACT, "device=cuda")),

@@ -172,7 +172,7 @@ def test_the_manual_has_the_cost_of_readmes_commands(suite, dry_run, tmp_path) -
     teacher, student = table_of(printed).values()
     hours, dollars = re.findall(r"^  H100 +\S+ \w+ +\S+ +(\S+) h +(\S+)", printed, re.MULTILINE)[0]
     row = f"| `{suite}` | {teacher[1]} | {teacher[3]} | {student[3]} | {float(dollars):.0f} |"
-    assert row in (ROOT / "docs/models.md").read_text(encoding="utf-8")
+    assert row in (ROOT / "docs/evaluate.md").read_text(encoding="utf-8")
     assert hours in re.findall(r"The two benchmarks .*", (ROOT / "README.md").read_text(encoding="utf-8"))[0]
 
 

@@ -34,8 +34,8 @@ COLUMNS: dict[str, Callable[[str, float], float]] = {
 
 
 def documented_cards() -> dict[str, int]:
-    """The card that docs/teachers.md names for each of TEACHERS, in the GB that it is sold with."""
-    page = (ROOT / "docs/teachers.md").read_text(encoding="utf-8")
+    """The card that docs/gpus.md names for each of TEACHERS, in the GB that it is sold with."""
+    page = (ROOT / "docs/gpus.md").read_text(encoding="utf-8")
     cards = dict(re.findall(r"^\| `([\w.-]+)` \| (\d+) GB \| \d", page, re.MULTILINE))
     return {teacher: int(cards[teacher.lower()]) for teacher in TEACHERS}
 

@@ -1,4 +1,4 @@
-"""Families that a user might write from docs/own-family.md."""
+"""Families that a user might write from docs/extend.md."""
 
 from pathlib import Path
 from typing import Any

@@ -275,7 +275,7 @@ def flux2_klein(folder: Path, channels: int = 16, **settings) -> Path:
 
 
 def ltx(folder: Path) -> Path:
-    """LTX-Video, the example in docs/own-family.md."""
+    """LTX-Video, the example in docs/extend.md."""
     with torch.random.fork_rng():
         torch.manual_seed(0)
         vae = AutoencoderKLLTXVideo(

@@ -1,4 +1,4 @@
-"""The recipes of the paper's experiments: they run on tiny stand-ins, and cost what docs/paper.md says."""
+"""The recipes of the paper's experiments: they run on tiny stand-ins, and cost what docs/methods.md says."""
 
 import json
 import re

@@ -16,7 +16,7 @@ from pdmd.train.loop import Signals
 from pdmd.train.saved_state.checkpoints import last_step
 from tests.support.systems import needs_posix
 
-MANUAL = Path(__file__).parents[2] / "docs/teachers.md"
+MANUAL = Path(__file__).parents[2] / "docs/gpus.md"
 SHORT = "batch=8 fits=1 probe_every=0 ema=0 checkpoint_every=1 keep=9".split()
 JOB = "train", "--teacher=mixture", "--method=sgts", "--resume", "--out=run", *(f"--set={x}" for x in SHORT)
 RESUME = "train", "--resume", "--out=run"

@@ -119,7 +119,7 @@ class Options:
         list[Path] | None,
         typer.Option(
             metavar="DIR",
-            help="Measure a folder of videos or images that another tool made (docs/measure.md). Repeatable.",
+            help="Measure a folder of videos or images that another tool made (docs/evaluate.md). Repeatable.",
         ),
     ] = None
     names: shared.Names = None

@@ -41,7 +41,7 @@ def check_any_pair(pairs: JointTable, paths: Sequence[Path]) -> None:
         base_ids, student_ids = map(_first_ids, pairs.alone)
         raise NoPairsError(
             f"not comparable: no prompt or file name is in both; {paths[0]} starts with {base_ids}, "
-            f"{paths[1]} with {student_ids}{why}. Use --names, or name the files alike (docs/measure.md)"
+            f"{paths[1]} with {student_ids}{why}. Use --names, or name the files alike (docs/evaluate.md)"
         )
 
 

@@ -5,7 +5,7 @@ order to try. Only those that fit the student are listed. So a failure in optica
 
     the student moves too little: use --method phased or trajectory in place of dmd (docs/symptoms.md)
 
-docs/concepts.md describes the methods that the remedies name, and docs/symptoms.md has the evidence, if there is any.
+docs/start.md describes the methods that the remedies name, and docs/symptoms.md has the evidence, if there is any.
 """
 
 from __future__ import annotations

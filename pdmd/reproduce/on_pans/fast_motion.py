@@ -81,7 +81,7 @@ def make(options: ReproduceOptions, trains_ablations: bool = False) -> Path:
 Does a four-step student of Phased DMD keep more of its teacher's motion than a student of the other methods? In the
 results that come with pdmd it does, at equal training compute, and with less blur. The teacher is the toy `pans`, whose
 camera pans fast over a landscape. SGTS (stochastic gradient truncation) is the usual way to train DMD in several steps,
-and [How distillation works](../../docs/method.md) explains it and the other terms.
+and [How distillation works](../../docs/methods.md) explains it and the other terms.
 
 The first table gives Phased DMD's lead, in percentage points of the teacher's motion. "Holm" is a correction of the
 p-values for the number of tests. A ratio of blur below 1 means that Phased DMD blurs less.
@@ -89,7 +89,7 @@ p-values for the number of tests. A ratio of blur below 1 means that Phased DMD 
 {verdicts(students)}
 
 [The protocol](protocol-fast-motion.md) fixed these tests in advance, and defines the measures.
-[Findings](../../docs/findings.md) says what follows from them.
+[Findings](../../docs/methods.md#findings) says what follows from them.
 
 ![Clips of the teacher and of two students, from the same prompts and noise]({FAST_MOTION}.webp)
 

@@ -165,7 +165,7 @@ def make(name: str, options: ReproduceOptions) -> Path:
 
 {protocol.question}
 The teacher is the toy `sprites`, which makes clips of slow shapes. SGTS (stochastic gradient truncation) is the usual
-way to train DMD in several steps, and [How distillation works](../../docs/method.md) explains it and the other terms.
+way to train DMD in several steps, and [How distillation works](../../docs/methods.md) explains it and the other terms.
 
 {verdicts(replicates, protocol.comparisons)}
 

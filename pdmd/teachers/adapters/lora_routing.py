@@ -64,7 +64,7 @@ def report_routing(source: ModelSource, loras: Loras, as_options: Callable[[Lora
             twice = shlex.join(as_options(Loras([files[0], files[0]])))
             raise OptionError(
                 f"{files[0]} seems to be half of a pair, but both transformers of {source.name} would get it; give "
-                f"both files, as HIGH, LOW, or if it is for both, give it twice: {twice} (docs/models.md)"
+                f"both files, as HIGH, LOW, or if it is for both, give it twice: {twice} (docs/evaluate.md)"
             )
         log_once_per_command(f"every expert of {source.name} gets {files[0]}")
         return

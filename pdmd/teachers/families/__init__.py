@@ -23,7 +23,7 @@ class _ImportedOnUse(UserDict[str, Any]):
 
 
 #: The pipeline classes of diffusers that have a family of their own.
-#: A new family is a file and a line here: docs/own-family.md.
+#: A new family is a file and a line here: docs/extend.md#add-a-model-family.
 FAMILIES: MutableMapping[str, type[PipelineTeacher]] = _ImportedOnUse(
     WanPipeline="pdmd.teachers.families.wan:Wan",
     WanImageToVideoPipeline="pdmd.teachers.families.wan_i2v:WanI2V",

@@ -64,7 +64,7 @@ DIFFSYNTH_PREFIX = "diffusion_model."
 class PipelineTeacher(Runner):
     """A teacher that diffusers loads. Latents are normalised, as they are inside the pipeline.
 
-    Each model family is a subclass in a separate file, and docs/own-family.md has an example. A subclass sets the class
+    Each model family is a subclass in a separate file, and docs/extend.md has an example. A subclass sets the class
     attributes that have no default, and implements `defaults`, `embed` and `velocity`.
     """
 

@@ -4,7 +4,7 @@ Each entry has a `Blueprint`, which is the model's architecture. With it, a dry 
 any download. Each entry also has the makers' official sampling settings, which are pdmd's defaults for every model of
 that architecture.
 
-docs/supported-models.md gives the sources of the settings, and says where pdmd differs.
+docs/models.md gives the sources of the settings, and says where pdmd differs.
 """
 
 from __future__ import annotations

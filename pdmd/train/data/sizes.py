@@ -87,7 +87,7 @@ def size_settings(config: Config, source: ModelSource) -> list[dict[str, Any]]:
     if len(sizes) > 1:
         raise UserError(
             f"teacher {source.name} trains at one size, since only the families with their own code take several "
-            f"(docs/supported-models.md); keep one, as in --set 'sizes=[{config.sizes[0]}]'"
+            f"(docs/models.md); keep one, as in --set 'sizes=[{config.sizes[0]}]'"
         )
     return [_in_place_of_call(sizes[0] if sizes else length, source)]
 

@@ -103,7 +103,7 @@ def check_steps(config: Config, teacher: Teacher) -> None:
     if config.steps > max(teacher.steps, Config.steps):
         raise UserError(
             f"steps={config.steps} would give the student more sampling steps than its teacher's {teacher.steps}; for "
-            "that many updates, set generator_steps, or else give the teacher more steps (docs/pdmd-json.md)"
+            "that many updates, set generator_steps, or else give the teacher more steps (docs/models.md#pdmdjson)"
         )
 
 
@@ -116,7 +116,7 @@ def unchecked_family_warning(teacher: Teacher) -> str:
         return ""
     return (
         f"the family {family.__name__} is not checked against its pipeline, so pdmd may distil another model than your "
-        "teacher; compare their latents, then set matches_pipeline = True in the class (docs/own-family.md)"
+        "teacher; compare their latents, then set matches_pipeline = True in the class (docs/extend.md)"
     )
 
 

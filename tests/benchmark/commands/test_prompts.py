@@ -1,4 +1,4 @@
-"""`pdmd prompts`, and the examples in docs/measure.md that turn its file into a folder of clips."""
+"""`pdmd prompts`, and the examples in docs/evaluate.md that turn its file into a folder of clips."""
 
 from __future__ import annotations
 

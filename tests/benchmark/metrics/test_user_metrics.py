@@ -41,7 +41,7 @@ def folders(tmp_path, monkeypatch) -> None:
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("PDMD_CACHE", str(tmp_path / "cache"))
     monkeypatch.setattr("pdmd.benchmark.running.networks.load", lambda *_: None)  # the networks with cached weights
-    FILE.write_text(documented_code("docs/own-metric.md", "def redness"))
+    FILE.write_text(documented_code("docs/extend.md", "def redness"))
     for seed in range(6):
         picture = np.random.default_rng(seed).integers(100, 256, (4, 4, 3), np.uint8).repeat(8, 0).repeat(8, 1)
         clip = np.stack([np.roll(picture, shift, axis=1) for shift in range(3)])
@@ -309,7 +309,7 @@ def test_stated_versions_alone_say_whether_the_code_is_the_same() -> None:
 
 def measure_version_1(folder: str, out: str, old: str = "", new: str = "") -> str:
     """Measure a folder with the manual's `exposure` under version=1, after an edit. Returns the result's folder."""
-    source = documented_code("docs/own-metric.md", "def redness").replace("margin=0.1", "margin=0.1, version=1")
+    source = documented_code("docs/extend.md", "def redness").replace("margin=0.1", "margin=0.1, version=1")
     FILE.write_text(source.replace(old, new))
     pdmd.results(folder, metrics=[EXPOSURE], out=out, quiet=True)
     return f"{out}/{folder}"

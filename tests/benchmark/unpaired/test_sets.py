@@ -206,7 +206,7 @@ def test_sets_do_not_get_past_gates_and_need_weights(refused, tmp_path):
     folder_of(tmp_path / "base", "apple", 20, 1)
     folder_of(tmp_path / "other", "quince", 20, 2)
     (tmp_path / "gates.toml").write_text('suite = "diversity"\n[gate.pictures_alike]\nmargin = 0.1\n')
-    assert refused("compare", "base", "other", "--gates", "gates.toml").endswith("alike (docs/measure.md)")
+    assert refused("compare", "base", "other", "--gates", "gates.toml").endswith("alike (docs/evaluate.md)")
     assert "cannot fetch the DINOv2" in refused("compare", "base", "other")
 
 

@@ -309,7 +309,7 @@ def _class_on_device(pipeline_class: type, device: torch.device) -> type:
 
 
 def refusal(model: str, pipeline_name: str, reason: str) -> UserError:
-    return UserError(f"{model}, a {pipeline_name}, cannot be a teacher: {reason} (docs/pipelines.md)")
+    return UserError(f"{model}, a {pipeline_name}, cannot be a teacher: {reason} (docs/models.md#other-pipelines)")
 
 
 @contextmanager
