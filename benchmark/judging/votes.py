@@ -11,7 +11,7 @@ Votes are only reported, and do not affect the verdict.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Annotated, Literal
@@ -26,7 +26,6 @@ from pdmd.io.strict import Range, read
 from pdmd.media import Size, path_inside
 
 from ..samples.frame_format import size_of
-from ..samples.preview import SMALL
 from ..stats import LEVEL, Interval, _wilson_arms
 from .align.aligned_results import AlignedResults
 
@@ -39,32 +38,41 @@ MAX_VOTERS = 1000  # if more people would have to vote, hardly anybody sees a di
 
 
 def blind_pairs(results: AlignedResults) -> list[BlindPair]:
-    """Return one pair for each prompt whose samples can be compared and are not the same file.
+    """Return a pair for each prompt: its first seed for which the two models' files differ.
 
-    Raises UserError if there is no such prompt, or if a file is gone.
+    Raises UserError if no files differ, or if a file is gone.
     """
     pairs: dict[str, BlindPair] = {}
-    base = results.base_samples
-    for base_row, student_row in zip(base.rows, base.partners, strict=True):
-        if base_row["id"] not in pairs:
-            pairs[base_row["id"]] = _blind_pair(results, base_row, student_row)
+    for base_row, student_row in zip(results.base_samples.rows, results.base_samples.partners, strict=True):
+        if base_row["id"] in pairs:
+            continue
+        base_file = path_inside(results.base.home, base_row["file"])
+        student_file = path_inside(results.student.home, student_row["file"])
+        base, student = _anonymous_name(base_file), _anonymous_name(student_file)
+        if base != student:
+            pairs[base_row["id"]] = BlindPair(
+                id=base_row["id"],
+                prompt=base_row["prompt"] or student_row["prompt"],
+                base=base,
+                student=student,
+                files={base: base_file, student: student_file},
+                moving=base_row["frames"] != "1" or student_row["frames"] != "1",
+                size=size_of(base_row),
+            )
     if not pairs:
-        raise UserError("people cannot vote: no two samples can be compared")
-    differing = [pair for pair in pairs.values() if pair.base != pair.student]
-    if not differing:
-        raise UserError("people cannot vote: both sides hold the same files")
-    return differing
+        reason = "both sides hold the same files" if results.base_samples.rows else "no two samples can be compared"
+        raise UserError(f"people cannot vote: {reason}")
+    return list(pairs.values())
 
 
 @dataclass(frozen=True)
 class BlindPair:
-    """The first sample of the base and of the student for one prompt.
+    """A sample of the base and a sample of the student for one prompt.
 
     id, prompt     the prompt's id and its text
     base, student  the anonymous names of the two samples
     files          the path of each sample, by its anonymous name
     moving         whether either sample is a clip
-    small          whether the pictures are so small that they are enlarged without smoothing
     size           the size at which both were measured, and at which they are shown
     """
 
@@ -74,24 +82,7 @@ class BlindPair:
     student: str
     files: Mapping[str, Path]
     moving: bool
-    small: bool
     size: Size
-
-
-def _blind_pair(results: AlignedResults, base_row: Mapping[str, str], student_row: Mapping[str, str]) -> BlindPair:
-    base_file = path_inside(results.base.home, base_row["file"])
-    student_file = path_inside(results.student.home, student_row["file"])
-    base_name, student_name = _anonymous_name(base_file), _anonymous_name(student_file)
-    return BlindPair(
-        id=base_row["id"],
-        prompt=base_row["prompt"] or student_row["prompt"],
-        base=base_name,
-        student=student_name,
-        files={base_name: base_file, student_name: student_file},
-        moving=base_row["frames"] != "1" or student_row["frames"] != "1",
-        small=int(base_row["height"]) <= SMALL,
-        size=size_of(base_row),
-    )
 
 
 def _anonymous_name(path: Path) -> str:
@@ -158,24 +149,17 @@ class Preference:
 
     def __str__(self) -> str:
         share = f"the student gets {100 * self.share:.0f} %"
-        votes = "1 vote" if self.votes == 1 else f"{self.votes} votes"
-        if self.ties:
-            votes += f" ({self.ties} for no difference)"
+        votes = f"{self.votes} vote{'s' if self.votes > 1 else ''}"
         if self.interval is None:
             return f"unknown; {share} of {votes}, but by one person or on one prompt: ask more people"
         low, high = self.interval.low, self.interval.high
+        outcome = f"{share} ({100 * low:.0f} to {100 * high:.0f}) of {votes} by {self.people} people"
         if low > 0.5:
-            winner = "the student"
-        elif high < 0.5:
-            winner = "the base"
-        else:
-            winner = "neither clearly"
-        text = f"{winner}; {share} ({100 * low:.0f} to {100 * high:.0f}) of {votes} by {self.people} people"
-        if self.more is None:
-            return f"{text}; add prompts: more votes on these {self.prompts} would hardly decide"
-        if self.more:
-            return f"{text}; about {self.more} more votes would decide"
-        return text
+            return f"the student; {outcome}"
+        if high < 0.5:
+            return f"the base; {outcome}"
+        advice = f"about {self.more} more votes would decide" if self.more else "add prompts to decide"
+        return f"neither clearly; {outcome}; {advice}"
 
 
 def read_ballots(paths: Sequence[Path]) -> Ballots:
@@ -190,8 +174,7 @@ def read_ballots(paths: Sequence[Path]) -> Ballots:
         try:
             ballot = read(Ballot, parse_json(path.read_bytes()), "not votes")
         except (UserError, ValueError, OSError) as error:
-            reason = first_line(error) if isinstance(error, UserError) else f"damaged ({first_line(error)})"
-            left_out.append(f"{path.name} is left out: {reason}")
+            left_out.append(f"{path.name} is left out: {first_line(error)}")
             continue
         if ballot.session in by_session:
             other_path, other = by_session[ballot.session]
@@ -226,14 +209,12 @@ def count_votes(ballots: Ballots, results: AlignedResults) -> tuple[tuple[Prefer
     answers: dict[str, list[tuple[str, str, float]]] = {}  # by question: prompt, person, score of the student
     for path, ballot in ballots.by_file.items():
         last_votes = {frozenset((vote.left, vote.right)): vote for vote in ballot.votes}
-        known = [(pair_by_names[names], vote) for names, vote in last_votes.items() if names in pair_by_names]
-        if len(known) < len(last_votes):
-            unknown = len(last_votes) - len(known)
-            left_out.append(f"{path.name}: {unknown} of {len(last_votes)} votes are on other clips")
-        for pair, vote in known:
-            score_of_left = SCORE_OF_LEFT[vote.choice]
-            score = score_of_left if vote.left == pair.student else 1 - score_of_left
-            answers.setdefault(ballot.question, []).append((pair.id, ballot.session, score))
+        if unknown := last_votes.keys() - pair_by_names.keys():
+            left_out.append(f"{path.name}: {len(unknown)} of {len(last_votes)} votes are on other clips")
+        for names, vote in last_votes.items():
+            if pair := pair_by_names.get(names):
+                score = SCORE_OF_LEFT[vote.choice] if vote.left == pair.student else 1 - SCORE_OF_LEFT[vote.choice]
+                answers.setdefault(ballot.question, []).append((pair.id, ballot.session, score))
     if not answers:
         raise UserError("; ".join(["--votes: none of the votes is for the clips in these two folders", *left_out[-1:]]))
     preferences = []
@@ -299,15 +280,12 @@ def _further_votes_needed(
     return int(float(f"{further_voters * n_votes / n_voters:.2g}"))  # two significant digits
 
 
-def _variance(scores: np.ndarray, groups: Iterable[object]) -> float:
+def _variance(scores: np.ndarray, groups: Sequence[str] | range) -> float:
     """Return the variance of the mean of `scores` (n,), if the scores within a group depend on each other.
 
     `groups` names the group of each score, and must have at least two different groups.
     """
-    number_of_group: dict[object, int] = {}
-    group_numbers = []
-    for group in groups:
-        group_numbers.append(number_of_group.setdefault(group, len(number_of_group)))
+    _, group_numbers = np.unique(groups, return_inverse=True)
     sums = np.bincount(group_numbers, scores - scores.mean())
     return float(len(sums) / (len(sums) - 1) * (sums**2).sum() / len(scores) ** 2)
 

@@ -11,6 +11,7 @@ import numpy as np
 import pytest
 import torch
 
+from tests.support.browser import browser  # noqa: F401 (a fixture)
 from tests.support.github_action import act, api  # noqa: F401 (fixtures)
 from tests.support.published_networks import musiq_shapes
 from tests.support.renderer import Renderer

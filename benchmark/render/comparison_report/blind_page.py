@@ -11,9 +11,10 @@ import hashlib
 import os
 import re
 import tempfile
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
+from urllib.parse import quote
 
 from pdmd.errors import visible
 from pdmd.io.files import write_atomically
@@ -25,6 +26,7 @@ from pdmd.media.video_file import opened_video
 from ...judging.align.aligned_results import AlignedResults
 from ...judging.votes import QUESTION, BlindPair, blind_pairs
 from ...samples.frame_format import format_in
+from ...samples.preview import SMALL
 from ..formats import markup
 from ..formats.embedded_media import EMBED_LIMIT, encode, playable
 
@@ -38,33 +40,21 @@ def write_blind_page(results: AlignedResults, page: Path, question: str = QUESTI
     The clips are embedded if they total at most EMBED_LIMIT bytes. Otherwise they go into a folder next to the page.
     """
     pairs = blind_pairs(results)
-    clips_folder = page.with_name(f"{page.stem}_clips")
     page.parent.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=page.parent, prefix=".clips") as scratch:
         copies: dict[str, Path] = {}
         for pair in pairs:
             copies |= _write_copies(pair, Path(scratch))
         total_bytes = sum(copy.stat().st_size for copy in copies.values())
-        is_linked = total_bytes > EMBED_LIMIT
-        if is_linked:
-            _move_copies(list(copies.values()), clips_folder)
-            urls = {name: markup.relative_url(clips_folder / copy.name, page.parent) for name, copy in copies.items()}
+        folder = f"{page.stem}_clips" if total_bytes > EMBED_LIMIT else ""
+        if folder:
+            _move_copies(copies.values(), page.with_name(folder))
+            urls = {name: f"{quote(os.fsencode(folder))}/{copy.name}" for name, copy in copies.items()}
         else:
             urls = {name: markup.data_uri(copy.read_bytes(), MIME[copy.suffix]) for name, copy in copies.items()}
-    write_output(page, _render(pairs, urls, question, is_linked))
-    return _summary(results, len(pairs), total_bytes, clips_folder if is_linked else None)
-
-
-def _summary(results: AlignedResults, pair_count: int, total_bytes: int, clips_folder: Path | None) -> str:
-    """Return a line such as "12 pairs, 3.4 MB, all inside the page". Embedded clips have no `clips_folder`."""
-    base_samples, _ = results.samples
-    prompt_count = len({row["id"] for row in base_samples.rows})
-    identical = prompt_count - pair_count  # a prompt gets no pair if its two files are the same
-    without = f", without {identical} whose files are the same" if identical > 0 else ""
-    summary = f"{pair_count} pairs{without}, {total_bytes / 1e6:.1f} MB"
-    if clips_folder is None:
-        return f"{summary}, all inside the page"
-    return f"{summary}: more than {EMBED_LIMIT / 1e6:.0f} MB, so they are in {clips_folder.name}; send it with the page"
+    write_output(page, _render(pairs, urls, question, folder))
+    where = f"in the folder {folder}; send it with the page" if folder else "all inside the page"
+    return f"{len(pairs)} pairs, {total_bytes / 1e6:.1f} MB, {where}"
 
 
 def _write_copies(pair: BlindPair, folder: Path) -> dict[str, Path]:
@@ -103,7 +93,7 @@ def _repack(path: Path, copy: Path) -> None:
                 target.mux(packet)
 
 
-def _move_copies(copies: Sequence[Path], folder: Path) -> None:
+def _move_copies(copies: Iterable[Path], folder: Path) -> None:
     """Move the copies into a folder, and delete the copies that an earlier page has left there."""
     folder.mkdir(exist_ok=True)
     for earlier in folder.iterdir():
@@ -113,20 +103,21 @@ def _move_copies(copies: Sequence[Path], folder: Path) -> None:
         os.replace(copy, folder / copy.name)
 
 
-def _render(pairs: Sequence[BlindPair], urls: Mapping[str, str], question: str, is_linked: bool) -> str:
-    """Return the HTML of the page. `urls` has the URL of each copy, by its anonymous name."""
+def _render(pairs: Sequence[BlindPair], urls: Mapping[str, str], question: str, folder: str) -> str:
+    """Return the HTML of the page. `urls` are by anonymous name, and `folder` is "" if the clips are embedded."""
     shown = []
     for pair in pairs:
         clips = [{"id": name, "src": urls[name]} for name in sorted(pair.files)]  # this order hides the models
-        shown.append({"prompt": visible(pair.prompt), "clips": clips, "moving": pair.moving, "small": pair.small})
+        is_small = min(pair.size) <= SMALL  # such a picture is enlarged without smoothing
+        shown.append({"prompt": visible(pair.prompt), "clips": clips, "moving": pair.moving, "small": is_small})
     # The browser stores the votes under this key, so another question or other clips start without votes.
     question_and_clips = " ".join([question, *sorted(urls)])
     storage_key = f"pdmd {hashlib.sha256(question_and_clips.encode()).hexdigest()}"
     return markup.render(
         "blind.html.j2",
-        is_linked,
+        linked=bool(folder),
         style="blind.css.j2",
         script="blind.js.j2",
         title=question,
-        content={"key": storage_key, "question": question, "pairs": shown},
+        content={"key": storage_key, "question": question, "pairs": shown, "folder": visible(folder)},
     )

@@ -5,15 +5,11 @@ from __future__ import annotations
 import itertools
 import json
 import math
-import os
 import re
 import shutil
-import subprocess
 import time
-from collections.abc import Callable, Iterator
 from dataclasses import asdict
 from pathlib import Path
-from typing import Any
 
 import av
 import numpy as np
@@ -38,7 +34,7 @@ from pdmd.benchmark.render.comparison_report import blind_page as blind
 from pdmd.benchmark.render.comparison_report.blind_page import write_blind_page
 from pdmd.errors import UserError
 from tests.support import wording
-from tests.support.browser import BROWSER, needs_browser
+from tests.support.browser import Browser, needs_browser
 from tests.support.wording import pattern
 
 PROMPTS = ["a cat", '</script><script>document.title = "ran"</script>', "a <b>dog</b> & a fish", "a house"]
@@ -105,97 +101,63 @@ def test_equal_or_missing_files_are_refused(results, tmp_path) -> None:
         write_blind_page(gone, tmp_path / "vote.html")
 
 
-class Browser:
-    """Chromium, driven through a pipe by the DevTools protocol."""
-
-    def __init__(self, page: Path, width: int, folder: Path) -> None:
-        (theirs_in, self.out), (self.into, theirs_out) = os.pipe(), os.pipe()
-        options = [
-            "--headless=new",
-            *["--no-sandbox"] * (os.geteuid() == 0),
-            "--disable-gpu",
-            "--no-first-run",
-            "--remote-debugging-pipe",
-        ]
-        options += ["--disable-background-networking", "--disable-component-update", "--disable-sync"]
-        options += [f"--user-data-dir={folder / 'profile'}"]
-        pipes = f'exec "$0" "$@" 3<&{theirs_in} 4>&{theirs_out}'
-        self.process = subprocess.Popen(
-            ["bash", "-c", pipes, str(BROWSER), *options],
-            pass_fds=(theirs_in, theirs_out),
-            stderr=subprocess.DEVNULL,
-        )
-        os.close(theirs_in)
-        os.close(theirs_out)
-        self.numbers, self.rest = itertools.count(1), b""
-        self.open(page, width)
-        self.ask("Page.setDownloadBehavior", behavior="allow", downloadPath=str(folder))
-
-    def open(self, page: Path, width: int) -> None:
-        """Show the page in a new tab of this width."""
-        self.session: dict[str, str] = {}
-        target = self.ask("Target.createTarget", url="about:blank")["targetId"]
-        self.session = {"sessionId": self.ask("Target.attachToTarget", targetId=target, flatten=True)["sessionId"]}
-        self.ask("Emulation.setDeviceMetricsOverride", width=width, height=800, deviceScaleFactor=1, mobile=False)
-        self.ask("Page.navigate", url=page.as_uri())
-        self.wait("document.readyState === 'complete' && !!document.getElementById('status')?.textContent")
-
-    def ask(self, method: str, **params: Any) -> dict[str, Any]:
-        number = next(self.numbers)
-        os.write(
-            self.out, json.dumps({"id": number, "method": method, "params": params} | self.session).encode() + b"\0"
-        )
-        while True:
-            message, found, rest = self.rest.partition(b"\0")
-            if not found:
-                content = os.read(self.into, 2**20)
-                assert content, "Chromium has ended"
-                self.rest += content
-                continue
-            self.rest, answer = rest, json.loads(message)
-            if answer.get("id") == number:
-                assert "error" not in answer, answer
-                return answer["result"]
-
-    def see(self, expression: str) -> Any:
-        return self.ask("Runtime.evaluate", expression=expression, returnByValue=True)["result"].get("value")
-
-    def wait(self, expression: str) -> None:
-        end = time.monotonic() + 60
-        while not self.see(expression):
-            assert time.monotonic() < end, expression
-            time.sleep(0.05)
-
-    def press(self, key: str) -> None:
-        text = {"text": "\r"} if key == "Enter" else {}
-        for kind in ("keyDown", "keyUp"):
-            self.ask("Input.dispatchKeyEvent", type=kind, key=key, code=key, **(text if kind == "keyDown" else {}))
-
-    def click_twice(self, name: str) -> None:
-        """A double click on an element."""
-        x, y = self.see(f"(({{ x, y }}) => [x + 9, y + 9])({name}.getBoundingClientRect())")
-        for count, kind in itertools.product((1, 2), ("mousePressed", "mouseReleased")):
-            self.ask("Input.dispatchMouseEvent", type=kind, x=x, y=y, button="left", clickCount=count)
-
-    def close(self) -> None:
-        self.ask("Browser.close")
-        self.process.wait(60)
-        os.close(self.out)
-        os.close(self.into)
+def test_a_prompt_is_shown_by_the_first_seed_that_differs(tmp_path) -> None:
+    """A student whose seed 0 equals the base's was refused as having the same files."""
+    for side, speed_of_seed_1 in ("teacher", 6), ("distilled", 0):
+        (tmp_path / side).mkdir()
+        rows = []
+        for i, seed in itertools.product(range(2), range(2)):
+            rows.append({"id": f"p{i}", "seed": seed, "prompt": PROMPTS[i], "file": f"p{i}-{seed}.mp4"})
+            write_sample(tmp_path / side / f"p{i}-{seed}.mp4", speed_of_seed_1 if seed else 6, 4 * i + seed)
+        (tmp_path / side / "manifest.jsonl").write_text("".join(json.dumps(row) + "\n" for row in rows))
+    for file in (tmp_path / "teacher").glob("*-0.mp4"):
+        shutil.copy(file, tmp_path / "distilled")
+    results = compare_sides(tmp_path / "teacher", tmp_path / "distilled", out=tmp_path / "bench", quiet=True).results
+    assert [pair.files[pair.student].name for pair in blind_pairs(results)] == ["p0-1.mp4", "p1-1.mp4"]
 
 
-@pytest.fixture
-def browser(tmp_path) -> Iterator[Callable[[Path, int], Browser]]:
-    opened: list[Browser] = []
+def answer_with(voter: Browser, *keys: str) -> None:
+    """Press each key once the pair on the screen has loaded."""
+    for key in keys:
+        voter.wait("[...document.querySelectorAll('video')].every(video => video.videoWidth)")
+        voter.press(key)
 
-    def open_page(page: Path, width: int) -> Browser:
-        opened.append(Browser(page, width, tmp_path))
-        return opened[-1]
 
-    yield open_page
-    for one in opened:
-        if one.process.poll() is None:
-            one.close()
+def stored_choices(voter: Browser) -> list[str]:
+    return voter.see("JSON.parse(localStorage.getItem(key)).votes.map(vote => vote.choice)")
+
+
+@needs_browser
+def test_votes_in_two_tabs_are_all_kept(results, tmp_path, browser) -> None:
+    page = tmp_path / "vote.html"
+    write_blind_page(results, page)
+    voter = browser(page, 1280)
+    first_tab = voter.session
+    voter.open(page, 1280)
+    answer_with(voter, "ArrowLeft", "ArrowDown")
+    voter.session = first_tab
+    voter.ask("Page.bringToFront")
+    voter.wait("document.getElementById('progress').value === 2")
+    answer_with(voter, "ArrowRight")
+    assert stored_choices(voter) == ["left", "same", "right"]
+
+
+@needs_browser
+def test_nobody_votes_without_the_folder_of_clips(results, tmp_path, browser, monkeypatch) -> None:
+    monkeypatch.setattr(blind, "EMBED_LIMIT", 1000)
+    page = tmp_path / "my vote.html"
+    write_blind_page(results, page)
+    (tmp_path / "my vote_clips").rename(tmp_path / "elsewhere")
+    voter = browser(page, 390)
+    voter.wait("document.querySelector('figcaption').textContent.includes('put the folder my vote_clips beside')")
+    voter.press("ArrowLeft")
+    voter.click_twice("document.querySelector('[value=same]')")
+    assert stored_choices(voter) == []
+
+    (tmp_path / "elsewhere").rename(tmp_path / "my vote_clips")
+    voter.open(page, 390)
+    answer_with(voter, "ArrowLeft")
+    assert stored_choices(voter) == ["left"]
 
 
 @needs_browser
@@ -208,16 +170,14 @@ def test_somebody_votes_by_mouse_and_keyboard_and_resumes_later(results, tmp_pat
     voter.see("var [a, b] = document.querySelectorAll('video')")
     voter.wait("a.currentTime > 0 && b.currentTime > 0 && Math.abs(a.currentTime - b.currentTime) < 0.05")
     voter.click_twice("document.querySelector('[value=same]')")
-    for key in ("ArrowLeft", "Backspace", "ArrowRight"):
-        voter.press(key)
+    answer_with(voter, "ArrowLeft", "Backspace", "ArrowRight")
     assert voter.see("document.getElementById('status').textContent") == at_third_pair
 
     voter.open(page, 400)
     assert voter.see("document.getElementById('status').textContent") == at_third_pair
     assert voter.see("document.documentElement.scrollWidth") == 400
     assert voter.see("document.title") == QUESTION
-    for key in ("ArrowLeft", "ArrowLeft", "Enter"):  # in the end, the focus is on the button that saves
-        voter.press(key)
+    answer_with(voter, "ArrowLeft", "ArrowLeft", "Enter")  # in the end, the focus is on the button that saves
     end = time.monotonic() + 60
     while not (files := [*tmp_path.glob("votes-*.json")]):
         assert time.monotonic() < end, "no votes were saved"
