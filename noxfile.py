@@ -566,7 +566,7 @@ def gpu(session: nox.Session) -> None:
         if os.environ.get("PIP_EXTRA_INDEX_URL", "").rstrip("/").endswith("/cpu"):
             del os.environ["PIP_EXTRA_INDEX_URL"]  # its torch sees no GPU
         install(session)
-    session.run("python", "-m", "pdmd.gpu_test", *session.posargs)
+    session.run("python", "-m", "tests.gpu_test", *session.posargs)
 
 
 def compare(session: nox.Session, base: Path, student: Path, report: Path, *options: str) -> Comparisons:

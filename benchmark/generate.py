@@ -26,8 +26,8 @@ import numpy as np
 
 from pdmd.errors import OptionError
 from pdmd.io.console.progress import Update, no_progress
+from pdmd.io.prompt_files.prompt_set import FirstFrame, Prompt
 from pdmd.media import read_video
-from pdmd.prompt_files.prompt_set import FirstFrame, Prompt
 from pdmd.teachers import References
 
 from .generating.earlier import FILES, set_aside
@@ -91,7 +91,7 @@ def generate(
     total = done + sum(len(missing.intersection(batch)) for batch in batches)
     progress(done, total)
     if shard.rank == 0 and batches:
-        from pdmd.memory.sampling import outlook  # imports torch
+        from pdmd.train.memory.sampling import outlook  # imports torch
 
         if how_long_it_takes := outlook(model, generation.batch_size * len(batches), generation.suite.frames):
             print(how_long_it_takes)

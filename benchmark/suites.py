@@ -19,8 +19,8 @@ from importlib.resources import files
 from pathlib import Path
 
 from pdmd.errors import UserError, check_number, suggest
-from pdmd.prompt_files.prompt_file import prompt_content
-from pdmd.prompt_files.prompt_set import Prompt, PromptSet, parse_prompts
+from pdmd.io.prompt_files.prompt_file import prompt_content
+from pdmd.io.prompt_files.prompt_set import Prompt, PromptSet, parse_prompts
 
 #: If --seeds asks for more seeds than a suite has, its seeds are repeated, each time SEED_BLOCK higher: (0, 1) becomes
 #: (0, 1, 10_000_000, 10_000_001). Up to MAX_SEEDS, they all fit into 31 bits.

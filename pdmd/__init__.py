@@ -2,12 +2,13 @@
 
 This file offers the Python interface, such as `pdmd.distill` and `pdmd.bench`. README.md has the map of the package.
 
-Two modules are imported for their side effect: `_imports` installs import hooks, and `_telemetry` sets an environment
-variable.
+Two modules are imported first, for their side effect: `_imports` installs import hooks, and `_telemetry` sets an
+environment variable.
 """
 
-from pdmd._startup import _imports, _telemetry
-from pdmd.api import distill, load_student
+from pdmd.io.startup import _imports, _telemetry
+
+# isort: split
 from pdmd.benchmark.api import (
     assert_same_sample,
     compare,
@@ -20,6 +21,7 @@ from pdmd.benchmark.api import (
     results,
 )
 from pdmd.benchmark.commands.in_memory import bench
+from pdmd.commands.api import distill, load_student
 from pdmd.flow_model import FlowModel
 from pdmd.version import __version__
 

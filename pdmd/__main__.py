@@ -4,9 +4,9 @@ import atexit
 import gc
 import sys
 
-from pdmd._startup._allocator import reuse_freed_memory
-from pdmd._startup._openmp import yielding_to_other_work
 from pdmd.io.console.command import arguments, run_command
+from pdmd.io.startup._allocator import reuse_freed_memory
+from pdmd.io.startup._openmp import yielding_to_other_work
 
 #: Python's threshold for full garbage collections, 100 times its default.
 FULL_COLLECTION_THRESHOLD = 1000

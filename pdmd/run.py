@@ -19,8 +19,8 @@ samples.png      points of a student of the teacher `mixture`
 .lock            held while a process works in the folder
 
 In the methods below, a "step" is one update of the student, and its "row" is the dict of its metrics. A teacher's
-"identity" is a dict with its checksums and settings, by which a resumed run recognises it. run_record/ reads and
-interprets config.json.
+"identity" is a dict with its checksums and settings, by which a resumed run recognises it. config/run_record/ reads
+and interprets config.json.
 """
 
 from __future__ import annotations
@@ -39,6 +39,16 @@ import numpy as np
 import torch
 
 from pdmd.config import ADVISED_CHANGES, RECORDED_CHANGES, Config
+from pdmd.config.run_record.earlier_version import EarlierVersion
+from pdmd.config.run_record.recorded_teacher import is_same_teacher, remember_place, teacher_differences
+from pdmd.config.run_record.run_config import (
+    VERSION,
+    TrainerRecord,
+    read_config,
+    recorded_changes,
+    recorded_trainer,
+    trains_module,
+)
 from pdmd.distributed import processes
 from pdmd.errors import UserError
 from pdmd.io.console.once import log_once_per_command
@@ -48,16 +58,6 @@ from pdmd.io.libraries.requirements import problem_of
 from pdmd.io.records import differences
 from pdmd.io.user_code.function_name import FUNCTION_NAME
 from pdmd.media import contact_sheet, write_png
-from pdmd.run_record.earlier_version import EarlierVersion
-from pdmd.run_record.recorded_teacher import is_same_teacher, remember_place, teacher_differences
-from pdmd.run_record.run_config import (
-    VERSION,
-    TrainerRecord,
-    read_config,
-    recorded_changes,
-    recorded_trainer,
-    trains_module,
-)
 from pdmd.teachers.sources.model_files import STUDENT_FILE, SettingChange, has_student, pin_record
 from pdmd.teachers.sources.run_layout import CHECKPOINTS, PROBE_FILE, RUNS, STUDENT, best_students
 from pdmd.version import __version__
@@ -66,7 +66,7 @@ from pdmd.version import __version__
 LIBRARIES = ("torch", "diffusers", "peft", "numpy")
 #: The name of a run's log. Earlier versions began a new log, with a number, every 100,000 steps.
 LOG_NAME = re.compile(r"metrics(-\d+)?\.jsonl")
-#: The version of the rules of training that a run began with, and keeps (run_record/earlier_version.py).
+#: The version of the rules of training that a run began with, and keeps (see earlier_version.py).
 RULES = 3
 
 

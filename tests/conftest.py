@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 import typer.main
 
-from pdmd._startup._allocator import reuse_freed_memory
 from pdmd.io.libraries.requirements import FEATURES, LibraryError, unmet
+from pdmd.io.startup._allocator import reuse_freed_memory
 from tests.support import installation, sandbox
 from tests.support.preloaded import preloaded_python
 from tests.support.trackers import LOCAL_TRACKERS

@@ -42,7 +42,7 @@ jobs:
         uses: actions/cache/restore@v6
         with:
           path: runs/site
-          key: students-${{ hashFiles('pdmd/*.py', 'pdmd/train/**/*.py', 'pdmd/guards/*', 'pdmd/settings/*', 'pdmd/recipes/*', 'pdmd/teachers/**/*.py', 'pdmd/sprites/teacher/**') }}
+          key: students-${{ hashFiles('pdmd/*.py', 'pdmd/train/**/*.py', 'pdmd/guards/*', 'pdmd/config/**/*.py', 'pdmd/config/recipes/*.toml', 'pdmd/teachers/**/*.py', 'pdmd/sprites/teacher/**') }}
       - run: pip install -c constraints.txt nox && nox -s site
       # Saved here, because actions/cache saves nothing if publishing fails.
       - if: steps.students.outputs.cache-hit != 'true'

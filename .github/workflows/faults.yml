@@ -8,7 +8,6 @@ on:
   push:
     paths:
       - "pdmd/io/**"
-      - "pdmd/prompt_files/**"
       - "pdmd/run.py"
       - "pdmd/train/saved_state/checkpoints.py"
       - "pdmd/train/loop.py"
@@ -16,7 +15,7 @@ on:
       - "pdmd/train/preparation.py"
       - "pdmd/train/preparing/**"
       - "pdmd/train/task.py"
-      - "pdmd/settings/training_settings.py"
+      - "pdmd/config/settings.py"
       - "pdmd/train/trainers/run_trainer.py"
       - "pdmd/trainer.py"
       - "pdmd/regression.py"
@@ -25,7 +24,7 @@ on:
       - "pdmd/step.py"
       - "pdmd/trainees.py"
       - "pdmd/media/**"
-      - "pdmd/memory/**"
+      - "pdmd/train/memory/**"
       - "pdmd/distributed/**"
       - "pdmd/teachers/**"
       - "benchmark/*.py"

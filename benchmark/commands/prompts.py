@@ -12,7 +12,7 @@ import typer
 from pdmd.errors import UserError, check_known, visible
 from pdmd.io.csv_file import csv_text
 from pdmd.io.outputs import check_output, write_output
-from pdmd.prompt_files.prompt_set import Prompt
+from pdmd.io.prompt_files.prompt_set import Prompt
 
 from ..suites import SUITES, load_prompts
 

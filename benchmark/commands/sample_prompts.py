@@ -21,12 +21,12 @@ from pdmd.errors import UserError, visible, warn
 from pdmd.io.checksums import digest
 from pdmd.io.console.progress import add_bar, progress_bars
 from pdmd.io.files import check_place, lock_folder
+from pdmd.io.prompt_files.foreign_prompts import MEDIA
+from pdmd.io.prompt_files.image_columns import described_images, source_images
+from pdmd.io.prompt_files.prompt_file import read_rows
+from pdmd.io.prompt_files.prompt_set import FirstFrame, PromptSet
 from pdmd.media import read_video
 from pdmd.media.kinds import IMAGES, VIDEOS
-from pdmd.prompt_files.foreign_prompts import MEDIA
-from pdmd.prompt_files.image_columns import described_images, source_images
-from pdmd.prompt_files.prompt_file import read_rows
-from pdmd.prompt_files.prompt_set import FirstFrame, PromptSet
 from pdmd.teachers.sources.model_source import FUNCTION, Outline
 
 from ..generate import call_model, generate

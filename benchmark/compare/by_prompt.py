@@ -17,7 +17,7 @@ from typing import Any
 from pdmd.domains import domain_of
 from pdmd.errors import UserError, warn
 from pdmd.io.files import write_text
-from pdmd.prompt_files.prompt_file import read_rows
+from pdmd.io.prompt_files.prompt_file import read_rows
 
 from ..features.dis import VERSIONS
 from ..features.without import networks_waived_by

@@ -19,8 +19,8 @@ from typing import TYPE_CHECKING, Any
 from pdmd.io.checksums import json_sha256
 from pdmd.io.files import identity_without_path, write_text
 from pdmd.io.modes import autocast_dtypes
+from pdmd.io.prompt_files.prompt_set import Prompt, PromptSet, first_frames_record, prompts_record
 from pdmd.media import CODEC, Codec, as_fraction, codec_record
-from pdmd.prompt_files.prompt_set import Prompt, PromptSet, first_frames_record, prompts_record
 from pdmd.teachers.sources.model_files import pin_record
 from pdmd.teachers.sources.model_source import FUNCTION
 

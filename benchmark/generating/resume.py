@@ -27,10 +27,10 @@ from pdmd.io.checksums import digest
 from pdmd.io.console.terminal import log
 from pdmd.io.files import PART, identity_without_path, parse_json, temporary_path, write_text
 from pdmd.io.outputs import keeping_earlier, move_aside
+from pdmd.io.prompt_files.prompt_file import count
+from pdmd.io.prompt_files.prompt_set import Prompt
 from pdmd.io.records import differences
 from pdmd.media import read_video
-from pdmd.prompt_files.prompt_file import count
-from pdmd.prompt_files.prompt_set import Prompt
 from pdmd.teachers.interface import CONFIGURATION
 
 from ..samples.manifest import OTHER_SAMPLES, RANK_MANIFESTS, Sample, grouped, is_file, manifest_line, read_manifest

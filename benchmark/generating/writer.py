@@ -25,8 +25,8 @@ import numpy as np
 from pdmd.errors import first_line, note
 from pdmd.io.checksums import digest
 from pdmd.io.outputs import keeping_earlier
+from pdmd.io.prompt_files.prompt_set import Prompt
 from pdmd.media import write_png, write_video
-from pdmd.prompt_files.prompt_set import Prompt
 
 from ..samples.manifest import Sample
 from .generation import Abilities, Generation

@@ -32,17 +32,17 @@ from pdmd.errors import UserError, listed
 from pdmd.io.checksums import digest
 from pdmd.io.console.progress import Update, no_progress
 from pdmd.io.files import lock_folder, typed_path
-from pdmd.media import read_video
-from pdmd.prompt_files.foreign_prompts import MEDIA
-from pdmd.prompt_files.image_columns import (
+from pdmd.io.prompt_files.foreign_prompts import MEDIA
+from pdmd.io.prompt_files.image_columns import (
     DESCRIBED,
     described_images,
     source_images,
     unused_columns,
     unused_file_columns,
 )
-from pdmd.prompt_files.prompt_file import read_rows
-from pdmd.prompt_files.prompt_set import FirstFrame, Prompt, PromptSet
+from pdmd.io.prompt_files.prompt_file import read_rows
+from pdmd.io.prompt_files.prompt_set import FirstFrame, Prompt, PromptSet
+from pdmd.media import read_video
 from pdmd.teachers.input_images import aspect_ratio, shape_warning
 from pdmd.teachers.sources.published import HUB_IDS, TI2V_ADVICE
 

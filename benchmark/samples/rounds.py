@@ -14,7 +14,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import chain, zip_longest
 
-from pdmd.prompt_files.prompt_set import PromptSet
+from pdmd.io.prompt_files.prompt_set import PromptSet
 
 from ..suites import FIRST_FRAMES, MOTION, Suite
 

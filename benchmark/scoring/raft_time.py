@@ -11,7 +11,7 @@ from fractions import Fraction
 
 from pdmd.errors import UserError
 from pdmd.media import Clip
-from pdmd.memory.machine import duration, read_gpus, typical_gpu
+from pdmd.train.memory.machine import duration, read_gpus, typical_gpu
 
 from ..features.estimators import upscale_factor
 from ..metrics.dynamic_degree import kept_interval

@@ -22,9 +22,9 @@ import onnx
 import torch
 from onnx import helper, numpy_helper
 
+from pdmd.config.run_record.run_config import read_config
 from pdmd.export import onnx_graphs
 from pdmd.run import CHECKPOINTS
-from pdmd.run_record.run_config import read_config
 from pdmd.sample import Sampler, Student, expert_flow, load_model, noise
 from pdmd.sample.modes import SAMPLES, WRONG
 from pdmd.sprites import grammar, reader, world

@@ -97,9 +97,9 @@ def _resume(job: Job) -> tuple[Run, Task | None]:
     changes = job.changes()
     job.log(f"loading {folder}")
     from pdmd.commands.training.resume_notes import announce_single_process
+    from pdmd.config.run_record.run_config import recorded_usual_ema
     from pdmd.distributed import processes
     from pdmd.run import Run
-    from pdmd.run_record.run_config import recorded_usual_ema
     from pdmd.train.saved_state.checkpoints import last_step
     from pdmd.train.saved_state.resume import with_changes
 

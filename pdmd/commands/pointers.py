@@ -1,5 +1,5 @@
 """Says what to type in place of an unknown command or option, such as `pdmd eval` or `pdmd train --output_dir`. Such a
-one-line hint is a "pointer". The tables of other tools' commands and options are in pdmd/settings/habits.py."""
+one-line hint is a "pointer". The tables of other tools' commands and options are in pdmd/config/habits.py."""
 
 from __future__ import annotations
 
@@ -7,9 +7,9 @@ from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any
 
+from pdmd.config.habits import FIXED_SETTINGS, OTHER_COMMANDS, OTHER_OPTIONS, OTHER_TRAINERS_NAMES
 from pdmd.errors import UserError, check_known
-from pdmd.settings.habits import FIXED_SETTINGS, OTHER_COMMANDS, OTHER_OPTIONS, OTHER_TRAINERS_NAMES
-from pdmd.spelling import likely_meant
+from pdmd.errors.spelling import likely_meant
 
 #: Stands for the command if an option comes before any command, as in `pdmd --version`.
 PROGRAM = "pdmd"

@@ -215,7 +215,7 @@ def _check_resume(job: Job) -> None:
 def _run_and_report(job: Job, gpus: int) -> None:
     """Run the job, and print what the user can do next."""
     if gpus > 1 and not job.continues:
-        from pdmd.memory.gpu_dry_run import processes_advice
+        from pdmd.train.memory.gpu_dry_run import processes_advice
 
         print(f"--gpus only counts with --dry-run. {processes_advice(gpus)}")
     try:
@@ -267,7 +267,7 @@ def _dry_run(source: ModelSource, config: Config, gpus: int, resumed: bool = Fal
 
 def _timed_dry_run(source: ModelSource, config: Config, gpus: int, resumed: bool) -> dict[str, Any]:
     """Estimate the run of an unconditional teacher by timing its U-Net on this machine."""
-    from pdmd.memory import unet
+    from pdmd.train.memory import unet
 
     if gpus > 1:
         raise UserError(f"the dry run times {config.teacher} on one device of this machine: leave out --gpus")
@@ -280,7 +280,7 @@ def _timed_dry_run(source: ModelSource, config: Config, gpus: int, resumed: bool
 
 def _computed_dry_run(source: ModelSource, config: Config, gpus: int, resumed: bool) -> dict[str, Any]:
     """Estimate the run of a pipeline from its architecture, without loading its weights."""
-    from pdmd.memory import advice, gpu_dry_run, sizes
+    from pdmd.train.memory import advice, gpu_dry_run, sizes
     from pdmd.train.preparing.checks import check_without_weights
     from pdmd.train.preparing.experts import experts_note, on_teachers_experts
 
@@ -303,8 +303,8 @@ def _dry_run_of_a_resumed_run(folder: Path, changes: Mapping[str, Any], gpus: in
     """Print what the run in `folder` would need with these `changes` to its settings, and how much of it is done. The
     folder is only read."""
     from pdmd.commands.training.resume_notes import announce_changes, announce_single_process
-    from pdmd.memory.sizes import size_of_run
-    from pdmd.run_record.run_config import read_config, recorded_usual_ema, teacher_pin
+    from pdmd.config.run_record.run_config import read_config, recorded_usual_ema, teacher_pin
+    from pdmd.train.memory.sizes import size_of_run
     from pdmd.train.saved_state.checkpoints import last_step
     from pdmd.train.saved_state.resume import with_changes
 

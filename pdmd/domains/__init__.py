@@ -6,8 +6,9 @@ other model belongs to the open domain. A `Domain` gives the trainer and the ben
 as the default training prompts. Open open.py first.
 
 open.py      the open domain, and the interface of a test world
-sprites.py   the test world `sprites`
-pans.py      the test world `pans`
+sprites.py   the Domain of the test world `sprites`, whose scenes, reader and teachers are in pdmd/sprites/
+pans.py      the Domain of the test world `pans`
+pans_world/  the scenes, the reader and the teacher of `pans`
 captions.py  the default training prompts of the open domain
 
 General code asks `domain_of(teacher.domain)` and never names a test world. To add a test world:

@@ -1,4 +1,4 @@
-"""Connects the test world in pdmd/pans/, a camera that pans over a landscape, to the trainer and the benchmark."""
+"""Connects the test world in pans_world/, a camera that pans over a landscape, to the trainer and the benchmark."""
 
 from __future__ import annotations
 
@@ -7,8 +7,8 @@ from collections.abc import Mapping, Sequence
 import numpy as np
 
 from pdmd.domains.open import Domain, check_words
+from pdmd.domains.pans_world import grammar, reader, scenery
 from pdmd.flow_model import FlowModel
-from pdmd.pans import grammar, reader, scenery
 
 
 class PansReader:
@@ -52,7 +52,7 @@ class Pans(Domain):
     inapplicable_artefacts = ("dead",)  # "dead" means that only the camera moves, which is right in this world
 
     def module(self) -> FlowModel:
-        from pdmd.pans import teacher  # loads torch
+        from pdmd.domains.pans_world import teacher  # loads torch
 
         return teacher.load()
 

@@ -21,7 +21,6 @@ from typing import TYPE_CHECKING, Any
 from pdmd.errors import UserError, check_known
 from pdmd.io.checksums import write_sums
 from pdmd.io.files import check_place, remove_abandoned_parts, whole_folder
-from pdmd.memory.machine import GB, disk_room
 from pdmd.teachers import PIPELINE, UNCONDITIONAL, Compute
 from pdmd.teachers.sources.model_files import CARD
 from pdmd.teachers.sources.model_source import ModelSource, find_model
@@ -29,6 +28,7 @@ from pdmd.teachers.sources.name_checks import check_name
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder
 from pdmd.teachers.sources.run_layout import CHECKPOINT_NAME, STUDENT, names_checkpoint, newest_checkpoint
 from pdmd.teachers.sources.sampling import EULER
+from pdmd.train.memory.machine import GB, disk_room
 from pdmd.train.students.trained import find_trained
 
 if TYPE_CHECKING:

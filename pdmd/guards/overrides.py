@@ -27,10 +27,10 @@ from torch import Tensor, nn
 
 from pdmd.draw import Batch
 from pdmd.errors import UserError, print_message, warn
+from pdmd.errors.spelling import likely_meant
 from pdmd.guards.trainer_checks import HIGHEST_T, arguments_of, is_built_in, require, takes
 from pdmd.plan import WARM_START, Phase, Plan
 from pdmd.rollout import Rollout
-from pdmd.spelling import likely_meant
 from pdmd.step import StudentGradient, StudentLoss, dmd_loss
 
 #: The methods that a subclass is meant to override, and whether only a plan with a critic calls them.

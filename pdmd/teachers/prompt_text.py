@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from pdmd.prompt_files.foreign_prompts import TAG, WEIGHT
-from pdmd.prompt_files.prompt_file import count
+from pdmd.io.prompt_files.foreign_prompts import TAG, WEIGHT
+from pdmd.io.prompt_files.prompt_file import count
 from pdmd.teachers.interface import TokenLimit
 from pdmd.teachers.sources.kinds import call_parameters
 

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from pdmd.io.console.progress import Bars, no_bars
-from pdmd.prompt_files.prompt_file import Log
+from pdmd.io.prompt_files.prompt_file import Log
 
 #: Gets the step, the total number of steps, the index of the phase (-1 in a warm start), and the step's metrics.
 OnStep = Callable[[int, int, int, dict[str, float]], None]

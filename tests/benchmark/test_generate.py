@@ -18,8 +18,8 @@ from pdmd.benchmark.generating.shard import Shard
 from pdmd.benchmark.samples.manifest import Sample, manifest_line, read_manifest
 from pdmd.benchmark.suites import get_suite, load_prompts
 from pdmd.errors import UserError
+from pdmd.io.prompt_files.prompt_set import PromptSet
 from pdmd.media import CODEC, LOSSLESS, Codec, read_video
-from pdmd.prompt_files.prompt_set import PromptSet
 from pdmd.sample import Model, load_model
 from pdmd.teachers import Compute
 from pdmd.teachers.interface import CONFIGURATION

@@ -15,8 +15,8 @@ from pdmd.benchmark.running.networks import load_networks, make_scorer
 from pdmd.benchmark.samples.sample_folder import SampleFolder
 from pdmd.benchmark.suites import NO_PROMPTS, PROMPT_VERSION, SUITES, Suite, get_suite, load_prompts, suites_for
 from pdmd.errors import UserError
+from pdmd.io.prompt_files.prompt_set import parse_prompts
 from pdmd.media import write_png
-from pdmd.prompt_files.prompt_set import parse_prompts
 from tests.support.added_metrics import without_added
 
 GOOD = '{"id": "a", "text": "a red circle"}\n'

@@ -22,8 +22,8 @@ from pdmd.config import make_config
 from pdmd.io.checksums import json_sha256, sha256
 from pdmd.io.console.progress import no_progress
 from pdmd.io.files import identity_without_path
+from pdmd.io.prompt_files.prompt_set import FirstFrame, Prompt, PromptSet
 from pdmd.media import CODEC, Codec, write_png
-from pdmd.prompt_files.prompt_set import FirstFrame, Prompt, PromptSet
 from pdmd.sample import load_model
 from pdmd.teachers import Compute, Prompts
 from pdmd.teachers.adapters.fine_tune import identity_of

@@ -14,8 +14,8 @@ from safetensors.torch import load_file, save_file
 
 from pdmd.config import make_config
 from pdmd.distributed import processes
+from pdmd.io.prompt_files.prompt_summary import short_warning
 from pdmd.media import write_png
-from pdmd.prompt_files.prompt_summary import short_warning
 from pdmd.run import Run
 from pdmd.teachers import PIPELINE, UNCONDITIONAL
 from pdmd.train import loop
@@ -145,8 +145,8 @@ def test_the_advised_number_of_long_prompts_ends_the_warning():
 
 @pytest.mark.integration
 def test_the_dry_run_of_a_resumed_run_offers_what_it_accepts(cli, capfd, wan_folder, monkeypatch):
-    monkeypatch.setattr("pdmd.memory.gpu_dry_run.CHEAP_GPU_HOURS", 0)
-    monkeypatch.setattr("pdmd.memory.sizes.SMALL_FORWARD_FLOPS", 0)
+    monkeypatch.setattr("pdmd.train.memory.gpu_dry_run.CHEAP_GPU_HOURS", 0)
+    monkeypatch.setattr("pdmd.train.memory.sizes.SMALL_FORWARD_FLOPS", 0)
     assert cli("train", "--teacher", wan_folder, *TINY_OPTIONS, "--set=batch=4", "--set=fits=5", "--out=run") == 0
     resume = "train", "--resume", "--out=run", "--set=generator_steps=8", "--dry-run"
     capfd.readouterr()

@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from pdmd._startup._allocator import USER_SETTINGS
+from pdmd.io.startup._allocator import USER_SETTINGS
 
 pytestmark = pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="needs glibc")
 

@@ -3,7 +3,7 @@
 import pytest
 from diffusers import WanPipeline
 
-from pdmd.memory import sizes
+from pdmd.train.memory import sizes
 from tests.support import wording
 from tests.support.wording import says
 

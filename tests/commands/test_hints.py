@@ -3,9 +3,9 @@
 import pytest
 
 from pdmd.config import Config, choose
+from pdmd.config.habits import FIXED_SETTINGS, OTHER_TRAINERS_NAMES, hint_for_setting
 from pdmd.errors import UserError
-from pdmd.settings.habits import FIXED_SETTINGS, OTHER_TRAINERS_NAMES, hint_for_setting
-from pdmd.spelling import likely_meant
+from pdmd.errors.spelling import likely_meant
 
 SETTINGS = list(Config.__dataclass_fields__)
 

@@ -10,7 +10,7 @@ from threading import Event, active_count
 
 import pytest
 
-from pdmd._startup import _openmp
+from pdmd.io.startup import _openmp
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="GNU OpenMP")
 
@@ -18,7 +18,7 @@ pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="GNU OpenMP")
 SPINNING = """
 import ctypes, os, sys, time
 from pathlib import Path
-from pdmd._startup._openmp import loaded_libgomp, short_spinning
+from pdmd.io.startup._openmp import loaded_libgomp, short_spinning
 
 gomp = ctypes.CDLL(sys.argv[1])
 

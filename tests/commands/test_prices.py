@@ -29,7 +29,7 @@ from tests.support.short_settings import TINY_OPTIONS
 from tests.support.tiny_pipelines import unconditional
 
 GB, HOUR = 1e9, 3600
-GPUS = tomllib.loads(files("pdmd.memory").joinpath("gpus.toml").read_text(encoding="utf-8"))
+GPUS = tomllib.loads(files("pdmd.train.memory").joinpath("gpus.toml").read_text(encoding="utf-8"))
 del GPUS["utilisation"]  # the default, for a GPU that states none
 
 #: What all Wan models share: the parameters of UMT5-XXL and of the autoencoder, and the numbers of an encoded prompt.
@@ -655,9 +655,9 @@ def test_samples_that_exist_cost_nothing(cli, dry_run, tmp_path, monkeypatch) ->
     """The GPU is made so slow that a tiny model's samples take minutes, and their size is shown in bytes."""
     gpus = tmp_path / "gpus.toml"
     gpus.write_text("utilisation = 0.5\n[slow]\nmemory = 1\nbfloat16 = 1e-7\nfloat32 = 1e-7\nprice = 360")
-    monkeypatch.setattr("pdmd.memory.machine.GPUS", gpus)
-    monkeypatch.setattr("pdmd.memory.machine.MB", 1)
-    monkeypatch.setattr("pdmd.memory.sizes.SMALL_FORWARD_FLOPS", 0)
+    monkeypatch.setattr("pdmd.train.memory.machine.GPUS", gpus)
+    monkeypatch.setattr("pdmd.train.memory.machine.MB", 1)
+    monkeypatch.setattr("pdmd.train.memory.sizes.SMALL_FORWARD_FLOPS", 0)
     tiny_wan(tmp_path / "wan", steps=3, width=48)
     tiny = Wan("wan", 0, width=24, feed_forward=32, blocks=2, frames=5, pixels=(32, 48))
     command = "bench", "--model=wan", "--seeds=2"

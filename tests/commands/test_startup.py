@@ -16,12 +16,12 @@ import pytest
 import typer
 from typer.testing import CliRunner
 
-from pdmd._startup import _torchvision
 from pdmd.cli import app
 from pdmd.commands import doctor
 from pdmd.errors import Stopped
 from pdmd.io.console import command
 from pdmd.io.console.command import run_command
+from pdmd.io.startup import _torchvision
 from tests.support import wording
 from tests.support.systems import needs_posix
 from tests.support.two_folders import write_clips

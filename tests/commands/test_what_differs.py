@@ -12,9 +12,9 @@ from pdmd.commands.training.resume_notes import announce_changes, announce_singl
 from pdmd.config import make_config
 from pdmd.io.checksums import SUMS
 from pdmd.io.records import differences
-from pdmd.memory.sizes import Size
 from pdmd.run import Run
 from pdmd.teachers.sources.model_source import find_planned
+from pdmd.train.memory.sizes import Size
 from pdmd.train.saved_state.retention import kept_in_words
 
 WAN = "wan2.1-1.3b"

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from pdmd.memory.machine import GB, MARGIN
 from pdmd.teachers.families import FAMILIES
+from pdmd.train.memory.machine import GB, MARGIN
 from tests.acceptance.manual import ROOT
 from tests.scripts.reference_tables import REGION
 from tests.support import real_size_pipelines

@@ -11,8 +11,8 @@ from pdmd.benchmark.judging.gate_files import extended
 from pdmd.benchmark.metrics.table import BUILT_IN
 from pdmd.benchmark.results.schema import Result
 from pdmd.benchmark.suites import SUITES
+from pdmd.io.prompt_files import image_columns, prompt_table
 from pdmd.plan import METHODS
-from pdmd.prompt_files import image_columns, prompt_table
 from pdmd.teachers.sources.built_in import BUILT_IN as BUILT_IN_TEACHERS
 from pdmd.teachers.sources.model_files import SettingsFile, read_overrides
 from pdmd.teachers.sources.sampling import SAMPLING_KEYS

@@ -10,12 +10,12 @@ from pathlib import Path
 import pytest
 
 from pdmd.config import make_config
-from pdmd.memory import estimate, sizes
-from pdmd.memory.gpu_dry_run import requirements
-from pdmd.memory.machine import MARGIN
-from pdmd.prompt_files.prompt_file import read_rows
+from pdmd.io.prompt_files.prompt_file import read_rows
 from pdmd.teachers.sources.model_source import find_planned
 from pdmd.teachers.sources.published import PUBLISHED
+from pdmd.train.memory import estimate, sizes
+from pdmd.train.memory.gpu_dry_run import requirements
+from pdmd.train.memory.machine import MARGIN
 from tests.acceptance.manual import documented_code
 from tests.support.simulation.run import CARDS, simulate
 

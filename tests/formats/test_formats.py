@@ -16,10 +16,10 @@ import pytest
 from safetensors.numpy import load_file
 
 from pdmd.__main__ import main
+from pdmd.io.prompt_files import prompt_file
+from pdmd.io.prompt_files.caption_folder import CAPTIONS
+from pdmd.io.prompt_files.prompt_table import TEXT
 from pdmd.media import read_video
-from pdmd.prompt_files import prompt_file
-from pdmd.prompt_files.caption_folder import CAPTIONS
-from pdmd.prompt_files.prompt_table import TEXT
 from pdmd.teachers.adapters.adapter_files import KINDS
 from pdmd.teachers.adapters.layer_names import PROGRAMS
 from tests.support.foreign_models import tiny_wan

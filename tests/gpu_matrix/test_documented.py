@@ -17,8 +17,8 @@ from pathlib import Path
 import pytest
 
 from pdmd.config import Config, make_config
-from pdmd.memory import advice
 from pdmd.teachers.sources.published import HUB_IDS
+from pdmd.train.memory import advice
 from pdmd.train.preparing import tuner
 from tests.acceptance.manual import PAGES, ROOT, commands_of
 from tests.acceptance.stand_ins import MODELS, WAN
@@ -81,7 +81,7 @@ def parsed(line: str) -> Command:
 def paper_recipes() -> list[Command]:
     """The recipe `paper` takes any teacher, and the others are for 64 GPUs."""
     commands = [Command("train", {"--recipe": "paper", "--teacher": WAN, "--device": "cuda"}, 8)]
-    for file in sorted(ROOT.glob("pdmd/recipes/paper?*.toml")):
+    for file in sorted(ROOT.glob("pdmd/config/recipes/paper?*.toml")):
         commands.append(Command("train", {"--recipe": file.stem, "--device": "cuda"}, 64))
     return commands
 

@@ -10,14 +10,14 @@ import pytest
 import torch
 
 from pdmd.config import make_config
-from pdmd.gpu_test import __main__ as command
-from pdmd.gpu_test import training
-from pdmd.gpu_test.__main__ import PARTS, rows_of, run_part
-from pdmd.gpu_test.parts import within
-from pdmd.memory.estimate import step_flops
-from pdmd.memory.machine import read_gpus
-from pdmd.memory.sizes import find_size
 from pdmd.plan import METHODS
+from pdmd.train.memory.estimate import step_flops
+from pdmd.train.memory.machine import read_gpus
+from pdmd.train.memory.sizes import find_size
+from tests.gpu_test import __main__ as command
+from tests.gpu_test import training
+from tests.gpu_test.__main__ import PARTS, rows_of, run_part
+from tests.gpu_test.parts import within
 from tests.support.simulation.card import card
 from tests.support.systems import needs_linux, needs_posix
 
@@ -123,7 +123,7 @@ def test_the_whole_report_on_the_cpu(tmp_path):
 
 def test_a_checkout_works_without_an_installation():
     """Without site-packages, so that an editable installation cannot help."""
-    code = "import pdmd.gpu_test.__main__, pdmd.prompts; print(pdmd.prompts.__file__)"
+    code = "import tests.gpu_test.__main__, pdmd.prompts; print(pdmd.prompts.__file__)"
     done = subprocess.run([sys.executable, "-S", "-c", code], cwd=ROOT, capture_output=True, text=True)
     assert done.stdout.strip() == str(ROOT / "prompts" / "__init__.py"), done.stderr
 

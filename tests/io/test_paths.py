@@ -7,11 +7,11 @@ from pathlib import Path
 import pytest
 
 from pdmd.benchmark.features.weights_file import read
+from pdmd.config.recipes import find_recipe
 from pdmd.errors import UserError
 from pdmd.io import files
 from pdmd.io.checksums import check_student, write_sums
 from pdmd.io.files import cache_folder, check_new, check_place, typed_path, whole_folder, write_text
-from pdmd.recipes import find_recipe
 from pdmd.teachers.sources.model_source import find_model
 from tests.support.systems import needs_posix
 

@@ -10,10 +10,10 @@ from collections.abc import Callable
 import pytest
 
 from pdmd.errors import UserError, warn
+from pdmd.errors.wrapping import wrapped
 from pdmd.io.console.command import run_command
 from pdmd.io.console.once import warn_once_per_command
 from pdmd.io.console.progress import add_bar, progress_bars
-from pdmd.wrapping import wrapped
 
 PROSE = "the student's samples of the well-known prompts are gone, so there is nothing to measure again"
 RESUME = "pdmd train --resume --out 'my runs/it; and, more' --set fake_lr=0.0001 --set probe_every=0 --method phased"

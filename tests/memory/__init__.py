@@ -1,1 +1,1 @@
-"""Tests of pdmd/memory/."""
+"""Tests of pdmd/train/memory/."""

@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from pdmd.memory.machine import GB
+from pdmd.train.memory.machine import GB
 from tests.scripts.card_peaks import COLUMNS, ROOT, documented_cards, usable_bytes
 
 

@@ -15,9 +15,7 @@ from safetensors.torch import load_file, save_file
 
 from pdmd.config import make_config
 from pdmd.io.network import hub
-from pdmd.memory import advice, counting, estimate, fitting, gpu_dry_run, sizes
-from pdmd.memory.machine import GB
-from pdmd.prompt_files.prompt_summary import count_words
+from pdmd.io.prompt_files.prompt_summary import count_words
 from pdmd.teachers import Lora
 from pdmd.teachers.families.stock.tiles import in_tiles_if_needed
 from pdmd.teachers.families.wan import Wan
@@ -26,6 +24,8 @@ from pdmd.teachers.load import load_teacher
 from pdmd.teachers.sources.model_source import find_model
 from pdmd.teachers.sources.published import HUB_IDS, PUBLISHED
 from pdmd.teachers.students.pipeline_students import save
+from pdmd.train.memory import advice, counting, estimate, fitting, gpu_dry_run, sizes
+from pdmd.train.memory.machine import GB
 from pdmd.train.task import teacher_of
 from tests.support import real_size_pipelines, stock_pipelines
 

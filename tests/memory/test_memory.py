@@ -12,14 +12,14 @@ from pdmd.commands import train
 from pdmd.config import ON_RESUME, make_config
 from pdmd.errors import UserError
 from pdmd.io.network import hub
-from pdmd.memory import advice, estimate, gpu_dry_run, machine, sampling, sizes
-from pdmd.memory.machine import GPU
-from pdmd.prompt_files.prompt_file import read_rows
+from pdmd.io.prompt_files.prompt_file import read_rows
 from pdmd.sample import load_model
 from pdmd.teachers import EMBEDDED, Lora
 from pdmd.teachers.load import load_teacher, save_student
 from pdmd.teachers.sources.model_source import find_model, find_planned
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder
+from pdmd.train.memory import advice, estimate, gpu_dry_run, machine, sampling, sizes
+from pdmd.train.memory.machine import GPU
 from tests.support import tiny_pipelines
 
 

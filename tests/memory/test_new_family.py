@@ -6,10 +6,10 @@ from dataclasses import replace
 import pytest
 
 from pdmd.config import make_config
-from pdmd.memory import estimate, sizes
 from pdmd.teachers import load_teacher
 from pdmd.teachers.families import FAMILIES
 from pdmd.teachers.families.wan import Wan
+from pdmd.train.memory import estimate, sizes
 from pdmd.train.preparing.checks import unchecked_family_warning
 from tests.support import real_size_pipelines, tiny_pipelines
 from tests.support.new_families import CogVideoX, documented_ltx

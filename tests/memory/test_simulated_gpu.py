@@ -9,9 +9,7 @@ import torch.distributed as dist
 from transformers import AutoTokenizer
 
 from pdmd.config import make_config
-from pdmd.gpu_test.blank import blank_teacher
 from pdmd.io.libraries.installed import is_before
-from pdmd.memory import estimate, sizes
 from pdmd.plan import WARM_START
 from pdmd.sample import guided_flow, noise
 from pdmd.teachers import Compute
@@ -20,6 +18,8 @@ from pdmd.teachers.runtime.embeddings import Embeddings
 from pdmd.teachers.sources.model_source import find_planned
 from pdmd.teachers.sources.published import PUBLISHED, Blueprint
 from pdmd.train.data.batches import Batches
+from pdmd.train.memory import estimate, sizes
+from tests.gpu_test.blank import blank_teacher
 from tests.support import tiny_pipelines
 from tests.support.simulation.gpu import fake_gpu
 from tests.support.simulation.meter import Meter

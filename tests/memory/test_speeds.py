@@ -4,12 +4,12 @@ import pytest
 import torch
 
 from pdmd.config import make_config
-from pdmd.memory import advice, gpu_dry_run, machine, sizes
-from pdmd.memory.passes import validation_passes
-from pdmd.memory.sampling import sample_flops
 from pdmd.teachers.runtime.runner import Runner
 from pdmd.teachers.sources.model_source import find_planned
 from pdmd.train import loop
+from pdmd.train.memory import advice, gpu_dry_run, machine, sizes
+from pdmd.train.memory.passes import validation_passes
+from pdmd.train.memory.sampling import sample_flops
 from tests.support import tiny_pipelines
 
 

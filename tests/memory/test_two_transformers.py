@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from pdmd.config import make_config
-from pdmd.memory import advice, gpu_dry_run, sizes
+from pdmd.train.memory import advice, gpu_dry_run, sizes
 from tests.support.simulation.card import card
 
 SHORT = "batch=2 accumulate=2 generator_steps=2 prompt_count=2 probe_every=0 ema=0 student_rank=2 lr=1e-2".split()

@@ -6,8 +6,8 @@ import torch
 
 from pdmd.benchmark import features
 from pdmd.config import make_config
+from pdmd.domains.pans_world import grammar, world
 from pdmd.errors import UserError
-from pdmd.pans import grammar, world
 from pdmd.reproduce.on_pans import pans_spread
 from pdmd.reproduce.on_pans.pans_protocol import HEADINGS, PHASED
 from pdmd.reproduce.on_pans.pans_worlds import PANS

@@ -9,7 +9,7 @@ import numpy as np
 import pytest
 
 from pdmd.config import make_config
-from pdmd.pans import teacher
+from pdmd.domains.pans_world import teacher
 from pdmd.reproduce.on_pans import fast_motion, pans_protocol
 from pdmd.reproduce.on_pans.pans_protocol import JudgedStudents, MotionAndBlur
 from pdmd.reproduce.on_pans.pans_trials import RAFT, Teacher, Trial, saved_line, true_motion

@@ -7,7 +7,7 @@ import pytest
 import torch
 
 import pdmd
-from pdmd.pans import grammar, reader, teacher, world
+from pdmd.domains.pans_world import grammar, reader, teacher, world
 from pdmd.sample import load_model
 from pdmd.teachers.sources.built_in import SHIPPED
 from pdmd.teachers.sources.model_source import find_model
@@ -74,7 +74,7 @@ def test_a_score_of_the_heading_alone_is_neither_reused_nor_judged_against_three
     monkeypatch.setenv("PDMD_CACHE", str(tmp_path / "cache"))
     with monkeypatch.context() as earlier:
         earlier.setattr("pdmd.domains.pans.PansReader.choices_name", "pdmd.pans.reader")
-        earlier.setattr("pdmd.pans.reader.MOTION_FACTORS", {})
+        earlier.setattr("pdmd.domains.pans_world.reader.MOTION_FACTORS", {})
         (old,) = pdmd.bench("diversity", ["pans"], tmp_path / "old", limit=2, steps=[4], quiet=True)
     (new,) = pdmd.bench("diversity", ["pans"], tmp_path / "new", limit=2, steps=[4], quiet=True)
     metrics = {metric["name"]: metric for metric in json.loads(new.read_text())["metrics"]}

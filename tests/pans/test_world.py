@@ -7,9 +7,9 @@ import torch
 from pdmd.benchmark.metrics.world.factor_diversity import open_entropies
 from pdmd.benchmark.suites import DIVERSITY, MOTION, load_prompts
 from pdmd.domains.pans import PansReader
+from pdmd.domains.pans_world import grammar, reader, scenery, world
+from pdmd.domains.pans_world.decoder import decode
 from pdmd.media import read_video, write_video
-from pdmd.pans import grammar, reader, scenery, world
-from pdmd.pans.decoder import decode
 from pdmd.sample import load_model
 
 PIXELS_PER_CELL = scenery.SIZE / world.CELLS
@@ -127,7 +127,7 @@ def test_leaving_out_the_faintest_scenes_changes_no_pixel(monkeypatch):
 
     monkeypatch.setattr(torch, "tensordot", noting_weights)
     frames = decode(latents)
-    monkeypatch.setattr("pdmd.pans.decoder.MIN_SCENE_WEIGHT", 0.0)
+    monkeypatch.setattr("pdmd.domains.pans_world.decoder.MIN_SCENE_WEIGHT", 0.0)
     assert torch.equal(decode(latents), frames)
     # A weight times a dark pixel must still be a normal number.
     smallest = [weights[weights > 0].min() * 1e-3 for weights in mixes]

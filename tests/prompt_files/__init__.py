@@ -1,1 +1,1 @@
-"""Tests of pdmd/prompt_files/."""
+"""Tests of pdmd/io/prompt_files/."""

@@ -12,7 +12,7 @@ import pytest
 
 from pdmd.config import Config, make_config
 from pdmd.domains.captions import compose, earlier_captions, read_scenes
-from pdmd.prompt_files.prompt_summary import count_words, short_warning, summary
+from pdmd.io.prompt_files.prompt_summary import count_words, short_warning, summary
 from pdmd.teachers import PIPELINE, Prompts, load_teacher
 from pdmd.train.data.batches import Batches
 from pdmd.train.data.training_prompts import checksum, prompts_of

@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from pdmd.errors import UserError
-from pdmd.prompt_files.image_columns import image_columns, row_images, unused_columns
-from pdmd.prompt_files.prompt_file import parse_rows, read_rows
+from pdmd.io.prompt_files.image_columns import image_columns, row_images, unused_columns
+from pdmd.io.prompt_files.prompt_file import parse_rows, read_rows
 
 
 def images_of(cells: dict[str, object], edits: bool = True) -> list[str]:

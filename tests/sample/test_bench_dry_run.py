@@ -20,10 +20,10 @@ from pdmd.benchmark.run import SuiteRun
 from pdmd.benchmark.running.request import Request
 from pdmd.benchmark.suites import load_prompts
 from pdmd.config import make_config
-from pdmd.memory.estimate import on_disk
-from pdmd.memory.gpu_dry_run import requirements
-from pdmd.memory.machine import GB, read_gpus
-from pdmd.memory.sizes import find_size
+from pdmd.train.memory.estimate import on_disk
+from pdmd.train.memory.gpu_dry_run import requirements
+from pdmd.train.memory.machine import GB, read_gpus
+from pdmd.train.memory.sizes import find_size
 from tests.support.foreign_models import DMD2, write_settings
 from tests.support.hub import serving
 from tests.support.short_settings import ONE_UPDATE

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from pdmd.config import make_config
-from pdmd.memory.machine import GB, MARGIN
+from pdmd.train.memory.machine import GB, MARGIN
 from tests.support.simulation import bench
 from tests.support.simulation.run import CARDS, simulate
 

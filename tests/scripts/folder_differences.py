@@ -30,7 +30,7 @@ from unittest.mock import patch
 
 import pdmd
 from pdmd.errors import UserError
-from pdmd.prompt_files.prompt_set import PromptSet, parse_prompts
+from pdmd.io.prompt_files.prompt_set import PromptSet, parse_prompts
 
 ROOT = Path(__file__).parents[2]
 COMMANDS = {

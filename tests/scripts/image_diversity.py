@@ -19,8 +19,8 @@ from pdmd.benchmark import features
 from pdmd.benchmark.metrics.common.arithmetic import pair_mean
 from pdmd.benchmark.render.formats.markdown_text import grid
 from pdmd.benchmark.results import provenance
+from pdmd.domains.pans_world.world import path_and_blur
 from pdmd.errors import UserError
-from pdmd.pans.world import path_and_blur
 from pdmd.reproduce.on_pans.pans_protocol import SGTS, SGTS_FINISHED
 from pdmd.reproduce.on_pans.pans_spread import LATENT_CLIPS, NOISES
 from pdmd.reproduce.on_pans.pans_trials import LPIPS, Trial, column

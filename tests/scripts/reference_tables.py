@@ -14,13 +14,13 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from pdmd import recipes
 from pdmd.benchmark.artefacts.faults import TITLES
 from pdmd.benchmark.features.weights_sources import SOURCES
 from pdmd.benchmark.judging.gate_files import SMALL_FRAMES, Gate, default_gates
 from pdmd.benchmark.metrics.table import BUILT_IN, PROMPT_FIDELITY_METRICS, title
 from pdmd.benchmark.scoring.scorer import Scorer
 from pdmd.benchmark.suites import MIXTURE, SUITES, UNCONDITIONAL, Suite, load_prompts
+from pdmd.config import recipes
 from pdmd.io.libraries.requirements import FEATURES, FLOORS
 from pdmd.teachers.sources.public_students import PUBLIC_STUDENTS
 from pdmd.teachers.sources.published import PUBLISHED, WAN_NEGATIVE

@@ -19,8 +19,8 @@ from unittest.mock import patch
 
 import pandas as pd
 
+from pdmd.config.run_record.run_config import read_config
 from pdmd.domains.pans import Pans
-from pdmd.run_record.run_config import read_config
 from pdmd.teachers.sources.model_source import find_module
 from pdmd.train.preparation import prepare
 from pdmd.train.saved_state import checkpoints

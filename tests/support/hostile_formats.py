@@ -17,8 +17,8 @@ from pdmd.benchmark.samples.manifest import Sample, manifest_line, read_manifest
 from pdmd.benchmark.samples.sample_folder import read_record
 from pdmd.benchmark.suites import get_suite
 from pdmd.config import Config, make_config
-from pdmd.prompt_files.prompt_file import read_rows
-from pdmd.prompt_files.prompt_set import parse_prompts
+from pdmd.io.prompt_files.prompt_file import read_rows
+from pdmd.io.prompt_files.prompt_set import parse_prompts
 from pdmd.run import Run
 from pdmd.teachers.sources.model_files import read_overrides, read_student
 from pdmd.train.data.prompt_images import image_files
@@ -100,7 +100,7 @@ FORMATS: dict[str, tuple[str, Callable[[Path], object], list[bytes]]] = {
     "recipe": (
         "r.toml",
         lambda path: make_config(recipe=path),
-        [f.read_bytes() for f in files("pdmd.recipes").iterdir() if f.name.endswith(".toml")],
+        [f.read_bytes() for f in files("pdmd.config.recipes").iterdir() if f.name.endswith(".toml")],
     ),
     "gates": ("g.toml", read_gates, [f.read_bytes() for f in files("pdmd.benchmark").joinpath("gates").iterdir()]),
     "prompts": ("p.jsonl", lambda path: parse_prompts(path.read_bytes(), "p", "open", 0), [json_lines(*PROMPTS)]),

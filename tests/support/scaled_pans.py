@@ -6,9 +6,9 @@ from dataclasses import replace
 
 from torch import Tensor, nn
 
+from pdmd.domains.pans_world import teacher
+from pdmd.domains.pans_world.decoder import decode
 from pdmd.flow_model import FlowModel
-from pdmd.pans import teacher
-from pdmd.pans.decoder import decode
 
 #: With this time shift, the steps have the signal-to-noise ratios that they have on `pans` without a shift.
 SCALE = 5.0

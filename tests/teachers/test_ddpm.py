@@ -13,7 +13,6 @@ from pdmd.benchmark.features import weights
 from pdmd.config import make_config
 from pdmd.flow import euler, time_grid
 from pdmd.media import read_video
-from pdmd.memory.passes import network_calls
 from pdmd.plan import METHODS
 from pdmd.run import Run
 from pdmd.sample import Student, load_model
@@ -22,6 +21,7 @@ from pdmd.teachers.families.ddpm import Ddpm
 from pdmd.teachers.families.ddpm_schedule import PREDICTIONS, Schedule, radius
 from pdmd.teachers.load import save_student
 from pdmd.train import loop
+from pdmd.train.memory.passes import network_calls
 from tests.support.ddpm import PUBLISHED, SEEDS, SHORT, latents, published, stock_images
 from tests.support.tiny_pipelines import unconditional
 

@@ -21,12 +21,12 @@ from pdmd.config import make_config
 from pdmd.errors import UserError
 from pdmd.io.files import identity_without_path
 from pdmd.io.network.hub import HubError
-from pdmd.memory.sizes import find_size
 from pdmd.sample import load_model
 from pdmd.teachers import Lora
 from pdmd.teachers.load import load_teacher, save_student
 from pdmd.teachers.sources.download import small_files
 from pdmd.teachers.sources.model_source import find_model
+from pdmd.train.memory.sizes import find_size
 from tests.support import stock_pipelines, tiny_pipelines
 from tests.support.hub import CUT, GATE, Hub, close_session, serving
 from tests.support.versions import needs

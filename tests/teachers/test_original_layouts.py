@@ -16,11 +16,11 @@ from peft import LoraConfig, get_peft_model
 from safetensors.torch import load_file, save_file
 from torch import Tensor
 
-from pdmd.memory.sizes import build_encoder
 from pdmd.teachers import Lora
 from pdmd.teachers.adapters.fine_tune import merge_file
 from pdmd.teachers.load import load_teacher, save_student
 from pdmd.teachers.sources.published import PUBLISHED
+from pdmd.train.memory.sizes import build_encoder
 from tests.support import real_size_pipelines
 from tests.support.single_files import original_checkpoint, renamed
 

@@ -9,11 +9,11 @@ import pytest
 import torch
 from diffusers import FlowMatchEulerDiscreteScheduler, UniPCMultistepScheduler
 
-from pdmd.gpu_test.blank import blank_teacher
 from pdmd.teachers import Compute
 from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.families.wan import FOLDER_SHIFT
 from pdmd.teachers.sources.published import PUBLISHED
+from tests.gpu_test.blank import blank_teacher
 from tests.support.simulation.gpu import fake_gpu
 from tests.support.simulation.meter import Meter
 from tests.support.simulation.run import with_blocks

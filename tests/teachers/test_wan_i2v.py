@@ -12,7 +12,6 @@ from pdmd.benchmark.results import schema
 from pdmd.config import make_config
 from pdmd.errors import UserError
 from pdmd.media import read_video, write_png
-from pdmd.memory import sizes
 from pdmd.run import Run
 from pdmd.sample import noise
 from pdmd.sprites import grammar, reader, world
@@ -21,6 +20,7 @@ from pdmd.train.data.batches import Batches
 from pdmd.train.data.sizes import Bucket
 from pdmd.train.data.training_prompts import checksum, prompts_of
 from pdmd.train.loop import train
+from pdmd.train.memory import sizes
 from pdmd.train.preparation import prepare
 from pdmd.train.reporter import Reporter
 from tests.support import tiny_pipelines

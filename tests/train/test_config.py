@@ -13,12 +13,12 @@ import pytest
 
 from pdmd.commands.training.request import Job
 from pdmd.config import Config, choose, make_config
+from pdmd.config.habits import OTHER_TRAINERS_NAMES
+from pdmd.config.recipes import find_recipe
 from pdmd.errors import UserError
 from pdmd.io.strict import Count, Positive, Range, Share, check, read
 from pdmd.plan import METHODS, few_step
-from pdmd.recipes import find_recipe
 from pdmd.run import Run
-from pdmd.settings.habits import OTHER_TRAINERS_NAMES
 from pdmd.teachers import EMBEDDED
 
 OWN = "Wan-AI/Wan2.1-T2V-1.3B-Diffusers"

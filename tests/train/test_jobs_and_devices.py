@@ -15,11 +15,11 @@ from pdmd.config import make_config
 from pdmd.distributed import processes
 from pdmd.errors import UserError
 from pdmd.io.console import command
-from pdmd.memory import estimate, sizes
 from pdmd.teachers import Compute
 from pdmd.teachers.load import load_teacher
 from pdmd.teachers.runtime import runner
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder
+from pdmd.train.memory import estimate, sizes
 from pdmd.train.networks import start_weights
 from pdmd.train.preparation import prepare
 from pdmd.train.preparing import tuner

@@ -22,8 +22,8 @@ from pdmd.benchmark.score import score
 from pdmd.benchmark.scoring.scorer import Scorer
 from pdmd.benchmark.suites import get_suite
 from pdmd.config import make_config
+from pdmd.io.prompt_files.prompt_set import parse_prompts
 from pdmd.media import write_png, write_video
-from pdmd.prompt_files.prompt_set import parse_prompts
 from pdmd.run import Run
 from pdmd.sample import load_model
 from pdmd.sprites import grammar, world

@@ -8,12 +8,12 @@ from pathlib import Path
 import pytest
 
 from pdmd.config import choose, make_config
+from pdmd.config.recipes import FOLDER
 from pdmd.errors import UserError
 from pdmd.media import write_png
-from pdmd.memory.gpu_dry_run import requirements
-from pdmd.memory.sizes import size_of_run
-from pdmd.recipes import FOLDER
 from pdmd.train.data.sizes import parse_sizes
+from pdmd.train.memory.gpu_dry_run import requirements
+from pdmd.train.memory.sizes import size_of_run
 from pdmd.train.preparing.experts import experts_note, on_teachers_experts
 from tests.support import stock_pipelines, tiny_pipelines
 

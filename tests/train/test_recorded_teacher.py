@@ -10,10 +10,10 @@ import torch
 from safetensors.torch import save_file
 
 from pdmd.config import Config
+from pdmd.config.run_record.recorded_teacher import is_same_teacher
+from pdmd.config.run_record.run_config import read_config
 from pdmd.io.checksums import sha256
 from pdmd.run import Run
-from pdmd.run_record.recorded_teacher import is_same_teacher
-from pdmd.run_record.run_config import read_config
 from pdmd.sample.load import load_source
 from pdmd.teachers import load_teacher
 from pdmd.teachers.sources.model_source import find_model

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from pdmd.benchmark.commands.report import report_on
-from pdmd.recipes import find_recipe
+from pdmd.config.recipes import find_recipe
 
 ROOT = Path(__file__).parents[2]
 

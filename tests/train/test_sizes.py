@@ -9,12 +9,12 @@ import torch
 
 from pdmd.config import make_config
 from pdmd.media import write_png
-from pdmd.memory import estimate
-from pdmd.memory.sizes import size_of_run
 from pdmd.sample import load_model
 from pdmd.teachers.sources.model_source import find_planned
 from pdmd.train.data.prompt_images import Cropped
 from pdmd.train.data.sizes import Bucket, size_index_of_step
+from pdmd.train.memory import estimate
+from pdmd.train.memory.sizes import size_of_run
 from pdmd.train.preparation import prepare
 from tests.support import stock_pipelines, tiny_pipelines
 from tests.support.folder_contents import weights

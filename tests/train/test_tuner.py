@@ -6,8 +6,8 @@ import pytest
 import torch
 from torch.utils._pytree import tree_map
 
-from pdmd.memory import advice
 from pdmd.teachers import Compute, load_teacher
+from pdmd.train.memory import advice
 from pdmd.train.preparing import tuner
 from pdmd.train.preparing.tuner import Trial
 from tests.support.short_settings import TINY_OPTIONS

@@ -8,7 +8,7 @@ from torch import nn
 
 import pdmd
 from pdmd.commands.job import Job, run_job
-from pdmd.run_record.run_config import read_config
+from pdmd.config.run_record.run_config import read_config
 from pdmd.sample import load_model
 from tests.scripts.vector_recipe import BETAS, samples_of, trained_teacher
 from tests.support import own_modules

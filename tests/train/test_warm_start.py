@@ -11,13 +11,13 @@ import torch
 
 from pdmd.config import make_config
 from pdmd.errors import UserError
-from pdmd.memory.passes import network_calls
 from pdmd.plan import METHODS, WARM_START, WarmStart, path, phased
 from pdmd.regression import warm_start_plan
 from pdmd.run import Run
 from pdmd.sample import load_model
 from pdmd.teachers.families.mixture import Mixture
 from pdmd.train import loop
+from pdmd.train.memory.passes import network_calls
 from pdmd.train.preparation import prepare
 from pdmd.train.reporter import Reporter
 from pdmd.train.schedule import stage_of

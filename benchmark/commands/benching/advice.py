@@ -19,9 +19,9 @@ from typing import TYPE_CHECKING, Any
 from pdmd.domains import domain_of
 from pdmd.errors import UserError, warn
 from pdmd.io.console.terminal import show
-from pdmd.memory.machine import HOUR, duration, read_gpus, typical_gpu
 from pdmd.teachers.device_advice import advise_on_device
 from pdmd.teachers.sources.model_source import ModelSource
+from pdmd.train.memory.machine import HOUR, duration, read_gpus, typical_gpu
 
 from ...results.schema import Result, is_teacher, is_undistilled, load
 from ...results.stale import why_stale
@@ -48,7 +48,7 @@ def say_cost(requests: Sequence[Request], models: Sequence[PlannedModel], dtype:
 
 
 def _cost(requests: Sequence[Request], models: Sequence[PlannedModel], dtype: str) -> str:
-    from pdmd.memory.sampling import sample_flops  # imports torch
+    from pdmd.train.memory.sampling import sample_flops  # imports torch
 
     counts, flops = [], 0.0
     for model in models:
@@ -119,7 +119,7 @@ def _identity_in_memory(source: ModelSource) -> dict[str, object]:
 
 def _learnt_only_clips(source: ModelSource) -> bool | None:
     """Return whether a video student's run had no updates on single images, or None if the run cannot be found."""
-    from pdmd.run_record.run_config import read_config
+    from pdmd.config.run_record.run_config import read_config
     from pdmd.train.students.origin import run_of
 
     run = run_of(source) if source.student else Path(str(_identity_in_memory(source).get("path"))).parent

@@ -116,7 +116,7 @@ def _check_inputs(options: Options, suite: Suite) -> None:
 
     The functions that read them are called only for their errors and warnings, so their results are dropped.
     """
-    from pdmd.prompt_files.prompt_file import read_rows
+    from pdmd.io.prompt_files.prompt_file import read_rows
     from pdmd.teachers.sources.lora_files import check_lora
 
     if options.first_frames and not options.first_frames.is_dir():

@@ -16,7 +16,7 @@ from pathlib import Path
 import numpy as np
 
 from pdmd.errors import UserError
-from pdmd.memory.machine import duration
+from pdmd.train.memory.machine import duration
 
 from ...generating.earlier import RECORD
 from ...judging.align.values import values_by_clip

@@ -252,7 +252,7 @@ def _student_of(result: Result) -> Student:
 
 def _with_training(student: Student, folder: Path) -> Student:
     """Add how the student in `folder` was trained, if the run around that folder can be read from here."""
-    from pdmd.run_record.run_config import read_config  # slow to import, and most comparisons have no run
+    from pdmd.config.run_record.run_config import read_config  # slow to import, and most comparisons have no run
 
     run = folder.parent
     try:

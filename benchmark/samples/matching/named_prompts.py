@@ -28,8 +28,8 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import PurePosixPath
 
-from pdmd.prompt_files.foreign_prompts import MEDIA
-from pdmd.prompt_files.prompt_set import Prompt
+from pdmd.io.prompt_files.foreign_prompts import MEDIA
+from pdmd.io.prompt_files.prompt_set import Prompt
 
 from ..manifest import grouped
 from .file_names import Name, TextIndex, compact, in_file_name, is_number, name_of, names_of, words

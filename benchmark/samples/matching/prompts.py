@@ -29,7 +29,7 @@ from typing import Any
 
 from pdmd.errors import UserError, listed, warn
 from pdmd.io.files import readable_name
-from pdmd.prompt_files.prompt_set import Prompt, PromptSet, first_frames_record, prompts_record
+from pdmd.io.prompt_files.prompt_set import Prompt, PromptSet, first_frames_record, prompts_record
 
 from ...suites import NO_PROMPTS, Suite, load_prompts
 from ..folder import Folder

@@ -29,12 +29,12 @@ from pdmd.config import (
     prompts_needed,
     stated_settings,
 )
+from pdmd.config.recipes import find_recipe
+from pdmd.config.run_record.run_config import read_config
 from pdmd.errors import UserError
 from pdmd.io.console.once import log_once_per_command
 from pdmd.io.files import with_home
 from pdmd.io.records import Difference, differences
-from pdmd.recipes import find_recipe
-from pdmd.run_record.run_config import read_config
 from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.run_layout import CHECKPOINTS, STUDENT
 

@@ -28,7 +28,7 @@ from pdmd.teachers.sources.run_layout import RUNS
 
 if TYPE_CHECKING:
     from pdmd.config import Choice, Config
-    from pdmd.memory.sizes import Size
+    from pdmd.train.memory.sizes import Size
     from pdmd.train.task import Task
 
 #: The EMA starts as the initial weights. A run is refused if they would still have more than this share at its end.
@@ -74,7 +74,7 @@ def before_loading(job: Job, config: Config, source: ModelSource, is_new: bool) 
     import torch
 
     from pdmd.distributed import processes
-    from pdmd.memory import advice
+    from pdmd.train.memory import advice
     from pdmd.train.preparing.checks import check_compute_before_loading
     from pdmd.train.preparing.experts import on_teachers_experts
 
@@ -119,7 +119,7 @@ def before_loading(job: Job, config: Config, source: ModelSource, is_new: bool) 
 
 def after_loading(job: Job, task: Task, source: ModelSource, checked: Checked, is_new: bool) -> None:
     """Check what only the loaded teacher and prompts show, and tell the teacher whether its experts fit the device."""
-    from pdmd.memory import advice
+    from pdmd.train.memory import advice
     from pdmd.train.preparing.checks import check_steps, describe_teacher
 
     config, size = checked.config, checked.size
@@ -149,8 +149,8 @@ def advise_on_training_device(config: Config, quiet: bool = False, is_from_pytho
 
 def _teacher_size(config: Config, source: ModelSource) -> Size | None:
     """Return the teacher's bytes and operations at the resolutions of this run, or None if they are not known."""
-    from pdmd.memory.sizes import read_size, size_of_run
     from pdmd.train.data.sizes import size_settings
+    from pdmd.train.memory.sizes import read_size, size_of_run
 
     first_resolution, *other_resolutions = size_settings(config, source)
     size = read_size(source, warn_on_rank_0, first_resolution)
@@ -162,7 +162,7 @@ def _teacher_size(config: Config, source: ModelSource) -> Size | None:
 def _show_costs(job: Job, config: Config, source: ModelSource, size: Size) -> None:
     """Log the time that a new run will take, and whether a published student of this teacher exists already. Warn if
     the disk is too small for the run."""
-    from pdmd.memory import advice
+    from pdmd.train.memory import advice
 
     folder = job.out or RUNS
     for line in [*advice.outlook(size, config), advice.published_student_advice(config)]:
@@ -190,8 +190,8 @@ def _check_same_weights(task: Task, name: str) -> None:
 def _check_settings(config: Config, source: ModelSource) -> None:
     """Raises UserError for settings that cannot work on this machine or with this teacher. Warns of unwise ones."""
     from pdmd.config import Config
+    from pdmd.config.recipes.module import check_module_settings
     from pdmd.distributed import processes
-    from pdmd.recipes.module import check_module_settings
     from pdmd.train.networks import has_lora
     from pdmd.train.preparing.kernel_faults import kernel_faults
 
@@ -240,7 +240,7 @@ def _advise_longer_prompts(task: Task) -> None:
     There is no warning for a built-in toy model or a module. Nor is there one for a teacher that takes an input image,
     whose instructions are short by nature, or for a text encoder such as CLIP, which cannot read a long caption.
     """
-    from pdmd.prompt_files.prompt_summary import LONG_CAPTION_TOKENS, short_warning
+    from pdmd.io.prompt_files.prompt_summary import LONG_CAPTION_TOKENS, short_warning
 
     teacher = task.teacher
     takes_any_prompt = teacher.domain == "open"

@@ -82,8 +82,8 @@ class Job:
         """Return the settings in which the job differs from the run that it continues. Raises UserError if one of these
         settings may not change."""
         from pdmd.config import stated_settings
-        from pdmd.run_record.changed_settings import changed_settings
-        from pdmd.run_record.run_config import stored_method
+        from pdmd.config.run_record.changed_settings import changed_settings
+        from pdmd.config.run_record.run_config import stored_method
 
         assert self.out
         find = partial(self._find, find_planned)  # unlike find_model, it downloads nothing for a well-known model

@@ -12,10 +12,10 @@ from shlex import quote
 
 from pdmd.config import Config
 from pdmd.io.console.once import log_once_per_command
-from pdmd.memory.sizes import Size
-from pdmd.prompt_files.prompt_file import Log
+from pdmd.io.prompt_files.prompt_file import Log
 from pdmd.teachers.sources.model_files import has_student
 from pdmd.teachers.sources.run_layout import CHECKPOINTS, STUDENT
+from pdmd.train.memory.sizes import Size
 from pdmd.train.networks import reference_width, width_factor
 from pdmd.train.saved_state import checkpoints
 

@@ -36,8 +36,8 @@ def teacher_of_run(job: Job, run: Run, config: Config) -> ModelSource:
     Raises UserError if the run trains a module that the user has not named again, or if the user names a module for a
     run that had another teacher.
     """
-    from pdmd.recipes.compat import teacher_as_begun
-    from pdmd.run_record.run_config import check_fine_tune_is_there, recorded_teacher, teacher_pin, trains_module
+    from pdmd.config.recipes.compat import teacher_as_begun
+    from pdmd.config.run_record.run_config import check_fine_tune_is_there, recorded_teacher, teacher_pin, trains_module
 
     is_run_of_module = trains_module(run.content)
     if job.module:

@@ -8,7 +8,7 @@ from rich.console import Console, RenderableType
 from rich.text import Text
 
 from pdmd.errors import visible
-from pdmd.wrapping import wrapped
+from pdmd.errors.wrapping import wrapped
 
 UNWRAPPED_WIDTH = 1_000_000  # characters
 #: In a pipe, a smaller COLUMNS would leave no room for the cells.

@@ -26,8 +26,8 @@ import numpy as np
 from pdmd.benchmark import features, stats
 from pdmd.benchmark.render.formats.markdown_text import grid
 from pdmd.benchmark.suites import MOTION, load_prompts
+from pdmd.domains.pans_world.world import speed_and_blur
 from pdmd.io.outputs import write_output
-from pdmd.pans.world import speed_and_blur
 
 from ..paper_page import origin
 from ..students import ReproduceOptions

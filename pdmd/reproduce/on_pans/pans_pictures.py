@@ -15,9 +15,9 @@ from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 from PIL import Image, ImageDraw, ImageFont
 
+from pdmd.domains.pans_world.world import FPS
 from pdmd.io.files import write_atomically
 from pdmd.io.outputs import write_plot
-from pdmd.pans.world import FPS
 
 from .pans_protocol import MotionAndBlur
 

@@ -24,9 +24,9 @@ from pdmd.benchmark.metrics.diversity.seeds_alike import seeds_alike
 from pdmd.benchmark.metrics.world.fidelity import fidelity
 from pdmd.benchmark.suites import DIVERSITY, load_prompts
 from pdmd.domains.pans import PansReader
-from pdmd.pans import grammar
-from pdmd.pans.decoder import decode
-from pdmd.pans.world import CELLS, FRAMES, HEADINGS, TOP_SPEED, path_and_blur, spot, velocity_of, wrapped
+from pdmd.domains.pans_world import grammar
+from pdmd.domains.pans_world.decoder import decode
+from pdmd.domains.pans_world.world import CELLS, FRAMES, HEADINGS, TOP_SPEED, path_and_blur, spot, velocity_of, wrapped
 from pdmd.sample import Sampler
 
 from ..on_sprites.replicates import Values

@@ -24,19 +24,19 @@ from typing import Any
 
 import numpy as np
 
-from pdmd.api import distill, load_student
 from pdmd.benchmark import features
 from pdmd.benchmark.results import provenance
 from pdmd.benchmark.run import run_suite
 from pdmd.benchmark.running.request import Request
 from pdmd.benchmark.suites import MOTION
+from pdmd.commands.api import distill, load_student
 from pdmd.config import Config, make_config
+from pdmd.domains.pans_world.teacher import WEIGHTS
+from pdmd.domains.pans_world.world import speed_and_blur
 from pdmd.errors import UserError
 from pdmd.flow_model import FlowModel
 from pdmd.io.checksums import sha256
 from pdmd.io.files import lock_folder
-from pdmd.pans.teacher import WEIGHTS
-from pdmd.pans.world import speed_and_blur
 from pdmd.sample import Guided, Sampler, load_model
 from pdmd.teachers.sources.run_layout import CHECKPOINTS
 

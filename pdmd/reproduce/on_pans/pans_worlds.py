@@ -16,10 +16,10 @@ import torch
 from safetensors.torch import load_file, save_file
 from torch import Tensor, nn
 
+from pdmd.domains.pans_world import grammar, teacher
+from pdmd.domains.pans_world.world import CELLS, FRAMES, TOP_SPEED
 from pdmd.flow_model import FlowModel
 from pdmd.io.files import lock_folder, write_atomically
-from pdmd.pans import grammar, teacher
-from pdmd.pans.world import CELLS, FRAMES, TOP_SPEED
 
 
 class Transformer(nn.Module):

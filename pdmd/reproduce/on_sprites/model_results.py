@@ -33,7 +33,7 @@ from pdmd.benchmark.suites import get_suite, load_prompts
 from pdmd.config import Config
 from pdmd.errors import UserError
 from pdmd.io.files import identity_without_path, lock_folder
-from pdmd.prompt_files.prompt_set import PromptSet, same_prompts
+from pdmd.io.prompt_files.prompt_set import PromptSet, same_prompts
 from pdmd.sample import Guided, load_model
 from pdmd.teachers.load import load_teacher
 

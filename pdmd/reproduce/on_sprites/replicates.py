@@ -35,10 +35,10 @@ from pdmd.benchmark.suites import DIVERSITY, MOTION, Suite
 from pdmd.config import Config
 from pdmd.errors import UserError
 from pdmd.io.files import lock_folder
-from pdmd.memory.passes import BACKWARD, first_pools, passes
 from pdmd.sample import Guided, Sampler, load_model
 from pdmd.teachers.interface import Teacher
 from pdmd.teachers.load import load_teacher
+from pdmd.train.memory.passes import BACKWARD, first_pools, passes
 
 from ..students import ReproduceOptions, StudentRun, base_model, train_all
 from ..tables import THREE_METHODS, Variant

@@ -161,7 +161,7 @@ class Embeddings:
         return rows
 
     def load(self, part: str, device: torch.device) -> nn.Module:
-        """Load a text encoder onto the device. pdmd/gpu_test overrides this to use random weights."""
+        """Load a text encoder onto the device. tests/gpu_test overrides this to use random weights."""
         return load_encoder(self.files, part, encoder_dtype(device)).to(device)
 
     @contextmanager

@@ -12,10 +12,10 @@ from __future__ import annotations
 from pathlib import Path
 
 from pdmd.errors import UserError, nearest
+from pdmd.errors.spelling import likely_meant
 from pdmd.io.network import hub
 from pdmd.io.network.hub import HUB_ID
 from pdmd.io.user_code.function_name import FUNCTION_NAME
-from pdmd.spelling import likely_meant
 from pdmd.teachers.interface import MIXTURE
 from pdmd.teachers.sources.built_in import (
     BUILT_IN,

@@ -25,8 +25,8 @@ from pdmd.distributed.processes import RowSplit
 from pdmd.draw import Batch, Stream, random_stream
 from pdmd.errors import during
 from pdmd.io.console.progress import Bars, no_bars
+from pdmd.io.prompt_files.prompt_file import Log
 from pdmd.plan import Phase
-from pdmd.prompt_files.prompt_file import Log
 from pdmd.rollout import simulate
 from pdmd.teachers import Cond, Prompts, Teacher
 from pdmd.train.data.prompt_images import Cropped, crops_images

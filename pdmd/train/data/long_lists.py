@@ -1,7 +1,7 @@
 """Chooses the prompts that a run trains on from a file that has more than `prompt_count`.
 
 Every prompt is encoded and cached before the first update, which takes hundreds of GB for a large public list. By
-default, `prompt_count` is therefore no more than the run can draw (config.py).
+default, `prompt_count` is therefore no more than the run can draw (see `make_config`).
 """
 
 from __future__ import annotations

@@ -21,14 +21,14 @@ from pdmd.config import Config
 from pdmd.errors import UserError
 from pdmd.io.console.once import log_once_per_command
 from pdmd.io.files import typed_path
-from pdmd.prompt_files.image_columns import (
+from pdmd.io.prompt_files.image_columns import (
     image_columns,
     is_source_column,
     row_images,
     unused_columns,
     unused_file_columns,
 )
-from pdmd.prompt_files.prompt_file import Log, Row, read_rows
+from pdmd.io.prompt_files.prompt_file import Log, Row, read_rows
 from pdmd.teachers import References, Teacher
 from pdmd.teachers.input_images import MAY_STRETCH, aspect_ratio, shape_warning
 from pdmd.teachers.optional_inputs import empty_inputs

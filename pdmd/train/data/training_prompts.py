@@ -26,8 +26,8 @@ from pdmd.domains.captions import compose, earlier_captions
 from pdmd.errors import UserError, during
 from pdmd.io.console.once import log_once_per_command
 from pdmd.io.console.progress import Update, add_bar, progress_bars
-from pdmd.prompt_files.compat import READINGS, with_only_image
-from pdmd.prompt_files.prompt_file import Log, Row, read_rows
+from pdmd.io.prompt_files.compat import READINGS, with_only_image
+from pdmd.io.prompt_files.prompt_file import Log, Row, read_rows
 from pdmd.teachers import MIXTURE, MODULE, UNCONDITIONAL, Cond, Prompts, Teacher
 from pdmd.teachers.input_images import each_image
 from pdmd.teachers.prompt_text import prompt_warnings

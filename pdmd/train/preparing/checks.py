@@ -23,7 +23,7 @@ from pdmd.config import Config
 from pdmd.distributed.sharding import check_heads
 from pdmd.errors import UserError, print_message
 from pdmd.io.console.once import log_once_per_command
-from pdmd.prompt_files.prompt_file import Log
+from pdmd.io.prompt_files.prompt_file import Log
 from pdmd.teachers import PIPELINE, Teacher
 from pdmd.teachers.adapters.lora_routing import as_training_options, report_routing
 from pdmd.teachers.frame_rate import frame_rate_warning

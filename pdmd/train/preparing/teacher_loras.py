@@ -12,7 +12,7 @@ from safetensors import SafetensorError
 from pdmd.config import Choice, Config
 from pdmd.errors import UserError
 from pdmd.io.console.once import log_once_per_command
-from pdmd.prompt_files.prompt_file import read_rows
+from pdmd.io.prompt_files.prompt_file import read_rows
 from pdmd.teachers.adapters.adapter_report import is_all_zero
 from pdmd.teachers.adapters.student_header import distilled_with, read_header
 from pdmd.teachers.sources.headers import trigger_phrase

@@ -37,7 +37,7 @@ from pdmd.config import Config
 from pdmd.distributed import processes, sharding
 from pdmd.errors import UserError, first_line
 from pdmd.io.checksums import SUMS, cached_sha256, changed_file, sums
-from pdmd.prompt_files.prompt_file import Log
+from pdmd.io.prompt_files.prompt_file import Log
 from pdmd.teachers.sources.run_layout import CHECKPOINT_NAME, CHECKPOINTS
 from pdmd.train.data.batches import Pool
 from pdmd.train.data.sizes import Bucket

@@ -18,21 +18,21 @@ from typing import Any
 import torch
 
 from pdmd.config import Config
-from pdmd.errors import UserError
-from pdmd.flow_model import FlowModel
-from pdmd.io.files import folder_until_exit
-from pdmd.plan import WARM_START
-from pdmd.prompt_files.prompt_file import Log
-from pdmd.recipes.compat import teacher_as_begun
-from pdmd.regression import warm_start_plan
-from pdmd.run_record.recorded_teacher import is_same_teacher
-from pdmd.run_record.run_config import (
+from pdmd.config.recipes.compat import teacher_as_begun
+from pdmd.config.run_record.recorded_teacher import is_same_teacher
+from pdmd.config.run_record.run_config import (
     check_fine_tune_is_there,
     read_config,
     recorded_changes,
     recorded_teacher,
     trains_module,
 )
+from pdmd.errors import UserError
+from pdmd.flow_model import FlowModel
+from pdmd.io.files import folder_until_exit
+from pdmd.io.prompt_files.prompt_file import Log
+from pdmd.plan import WARM_START
+from pdmd.regression import warm_start_plan
 from pdmd.teachers import Teacher
 from pdmd.teachers.load import save_student
 from pdmd.teachers.sources.model_source import (

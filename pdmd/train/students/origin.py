@@ -26,10 +26,10 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from pdmd.config import Config
+from pdmd.config.run_record.run_config import check_fine_tune_is_there, read_config
 from pdmd.errors import UserError
 from pdmd.io.checksums import sha256
 from pdmd.io.network.hub import HUB_ID
-from pdmd.run_record.run_config import check_fine_tune_is_there, read_config
 from pdmd.teachers import EMBEDDED, PIPELINE, Guidance, Teacher
 from pdmd.teachers.sources.kinds import LENGTH_ARGUMENTS
 from pdmd.teachers.sources.lora_files import Strength

@@ -17,17 +17,17 @@ from types import CodeType
 
 import torch
 
+from pdmd.config.run_record.run_config import TrainerRecord
 from pdmd.distributed import processes
 from pdmd.errors import Interrupted, UserError, first_line
 from pdmd.guards.overrides import check_overrides, defines_loss
 from pdmd.io.arguments import refusal
 from pdmd.io.checksums import json_sha256, sha256
+from pdmd.io.prompt_files.prompt_file import Log
 from pdmd.io.user_code.function_name import FUNCTION_NAME
 from pdmd.io.user_code.python_file import function_in
 from pdmd.plan import Plan
-from pdmd.prompt_files.prompt_file import Log
 from pdmd.run import Run
-from pdmd.run_record.run_config import TrainerRecord
 from pdmd.train.trainers.run_trainer import RunTrainer
 from pdmd.train.trainers.subclass_checks import check_all_used
 from pdmd.trainer import Trainer

@@ -20,8 +20,8 @@ from torch import Tensor, nn
 
 from pdmd.distributed import processes
 from pdmd.errors import OutOfMemory, UserError, during
+from pdmd.io.prompt_files.prompt_file import Log
 from pdmd.plan import WARM_START
-from pdmd.prompt_files.prompt_file import Log
 from pdmd.run import Run
 from pdmd.teachers import Cond, expert_at
 from pdmd.train.advice import LR_INCREASE, lower_rates, scaled_rates

@@ -10,7 +10,7 @@ import pytest
 
 from pdmd.benchmark.samples.matching.prompts import how_matched
 from pdmd.benchmark.suites import SUITES, get_suite, load_prompts
-from pdmd.prompt_files.prompt_file import read_rows
+from pdmd.io.prompt_files.prompt_file import read_rows
 from tests.support import tiny_pipelines, wording
 from tests.support.read_folders import match
 

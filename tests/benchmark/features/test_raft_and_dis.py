@@ -17,8 +17,8 @@ from pdmd.benchmark.features.dis import Dis, Dis1, PlainDis
 from pdmd.benchmark.features.raft import Raft
 from pdmd.benchmark.metrics.dynamic_degree import dynamic, pair_score
 from pdmd.benchmark.metrics.optical_flow import clip_magnitude, mean_magnitude
+from pdmd.domains.pans_world.scenery import panorama
 from pdmd.media import read_video, write_video
-from pdmd.pans.scenery import panorama
 from pdmd.sprites import world
 from tests.support import moving_photographs, real_motion
 from tests.support.simulation.card import card

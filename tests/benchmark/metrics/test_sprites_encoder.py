@@ -21,7 +21,7 @@ from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.scoring import world as sprites
 from pdmd.benchmark.suites import get_suite, load_prompts
 from pdmd.errors import UserError
-from pdmd.prompt_files.prompt_set import Prompt
+from pdmd.io.prompt_files.prompt_set import Prompt
 from pdmd.sprites import grammar, world
 from pdmd.sprites.frame_encoder import DAMAGES, EMBEDDING
 

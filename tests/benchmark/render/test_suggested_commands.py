@@ -5,7 +5,7 @@ import shlex
 import pytest
 
 from pdmd.benchmark.render.formats.markup import split_commands
-from pdmd.wrapping import wrapped
+from pdmd.errors.wrapping import wrapped
 
 
 @pytest.mark.parametrize("value", ["blurry; low quality", "it's dull; bad", ";", 'a "sign"; text', "dull';", "plain"])

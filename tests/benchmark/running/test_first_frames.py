@@ -19,8 +19,8 @@ from pdmd.benchmark.samples.manifest import read_manifest
 from pdmd.benchmark.suites import FIRST_FRAMES, get_suite, load_prompts
 from pdmd.errors import UserError
 from pdmd.io.checksums import sha256
+from pdmd.io.prompt_files.prompt_set import first_frames_record
 from pdmd.media import read_video, write_png
-from pdmd.prompt_files.prompt_set import first_frames_record
 from pdmd.sprites import grammar, reader, world
 from pdmd.teachers import compute_in
 

@@ -7,10 +7,10 @@ import pytest
 from pdmd.benchmark.generate import _read_images
 from pdmd.benchmark.running.first_frames import named_files
 from pdmd.errors import UserError
+from pdmd.io.prompt_files.image_columns import image_columns
+from pdmd.io.prompt_files.prompt_file import read_rows
+from pdmd.io.prompt_files.prompt_set import parse_prompts
 from pdmd.media import write_png
-from pdmd.prompt_files.image_columns import image_columns
-from pdmd.prompt_files.prompt_file import read_rows
-from pdmd.prompt_files.prompt_set import parse_prompts
 from tests.support.stock_pipelines import picture
 
 

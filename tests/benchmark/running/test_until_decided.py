@@ -25,7 +25,7 @@ from pdmd.benchmark.results.schema import load
 from pdmd.benchmark.samples.rounds import Round, ids_in, rounds_of
 from pdmd.benchmark.suites import DIVERSITY, MOTION, load_prompts
 from pdmd.errors import UserError
-from pdmd.prompt_files.prompt_set import parse_prompts
+from pdmd.io.prompt_files.prompt_set import parse_prompts
 from tests.support.forks import DONE, Process, train_together
 from tests.support.renderer import Renderer
 from tests.support.simulation.card import card

@@ -33,7 +33,7 @@ from pdmd.benchmark.scoring.means import odd_formats
 from pdmd.benchmark.scoring.scorer import Scorer
 from pdmd.benchmark.suites import Suite, get_suite, load_prompts
 from pdmd.errors import UserError
-from pdmd.prompt_files.prompt_set import Prompt, PromptSet
+from pdmd.io.prompt_files.prompt_set import Prompt, PromptSet
 from pdmd.sprites import grammar, world
 from tests.support.measured import measure
 from tests.support.read_folders import match

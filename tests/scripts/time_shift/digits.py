@@ -12,7 +12,7 @@ from typing import Any
 import numpy as np
 from torch import Tensor
 
-from pdmd.api import distill
+from pdmd.commands.api import distill
 from pdmd.flow_model import FlowModel
 from pdmd.io.files import lock_folder
 from pdmd.reproduce.on_sprites.replicates import Values

@@ -8,7 +8,7 @@ from itertools import product
 from types import SimpleNamespace
 from typing import Any
 
-from pdmd.api import distill
+from pdmd.commands.api import distill
 from pdmd.reproduce.on_pans.pans_protocol import (
     PHASED,
     RATES,

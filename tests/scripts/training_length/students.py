@@ -13,11 +13,11 @@ from typing import Any
 
 import numpy as np
 
-from pdmd.api import distill, load_student
 from pdmd.benchmark.run import run_suite
 from pdmd.benchmark.running.request import Request
 from pdmd.benchmark.suites import MOTION
-from pdmd.pans import teacher as pans
+from pdmd.commands.api import distill, load_student
+from pdmd.domains.pans_world import teacher as pans
 from pdmd.reproduce.on_pans.pans_protocol import PHASED, SGTS, SGTS_FINISHED, SWEEP, TRAJECTORY, TUNING_SEEDS
 from pdmd.reproduce.on_pans.pans_trials import PansMethod, Trial, column, true_motion
 from pdmd.reproduce.on_sprites.replicates import Values, means_of

@@ -9,7 +9,7 @@ import numpy as np
 
 import pdmd
 from pdmd.benchmark.metrics.sets.frechet_distance import frechet_distance
-from pdmd.pans import grammar
+from pdmd.domains.pans_world import grammar
 from pdmd.reproduce.on_pans.pans_trials import true_motion
 from pdmd.sample import Sampler
 

@@ -29,8 +29,6 @@ from pdmd.benchmark.features.weights_file import WeightsFile
 from pdmd.benchmark.running.batch_size import default_batch_size
 from pdmd.benchmark.suites import get_suite
 from pdmd.config import make_config
-from pdmd.gpu_test.blank import blank_teacher
-from pdmd.memory.sizes import build_encoder
 from pdmd.sample import Guided, Model, Student
 from pdmd.sample.foreign.loading import convert_for_autoencoder, move_to
 from pdmd.sample.foreign.pipeline_model import PipelineModel
@@ -40,6 +38,8 @@ from pdmd.teachers.families.pipeline import LONGEST_PROMPT, PipelineTeacher
 from pdmd.teachers.sources.model_source import find_planned
 from pdmd.teachers.sources.published import PUBLISHED, QWEN25_VL_7B
 from pdmd.teachers.sources.sampling import RequestedSettings
+from pdmd.train.memory.sizes import build_encoder
+from tests.gpu_test.blank import blank_teacher
 from tests.support.published_networks import musiq_shapes
 from tests.support.simulation.card import SimulatedGenerator
 from tests.support.simulation.cuda import GPU

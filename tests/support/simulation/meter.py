@@ -14,7 +14,7 @@ from torch import Tensor, UntypedStorage
 from torch.utils._pytree import tree_leaves
 from torch.utils.flop_counter import flop_registry
 
-from pdmd.memory.estimate import GATHERED
+from pdmd.train.memory.estimate import GATHERED
 
 
 class Meter:

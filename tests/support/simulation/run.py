@@ -19,8 +19,14 @@ from torch import Tensor
 from pdmd.config import Config
 from pdmd.distributed import sharding
 from pdmd.draw import Batch
-from pdmd.gpu_test.blank import blank_teacher
-from pdmd.memory.estimate import (
+from pdmd.plan import Phase
+from pdmd.teachers.interface import Prompts
+from pdmd.teachers.sources.built_in import SHIPPED
+from pdmd.teachers.sources.model_source import find_planned
+from pdmd.teachers.sources.published import Blueprint
+from pdmd.train.data.batches import Batches
+from pdmd.train.data.sizes import Bucket
+from pdmd.train.memory.estimate import (
     ACTIVATIONS,
     CRITIC,
     DECODING,
@@ -35,16 +41,10 @@ from pdmd.memory.estimate import (
     STEP,
     STUDENT,
 )
-from pdmd.memory.sizes import build_encoder
-from pdmd.plan import Phase
-from pdmd.teachers.interface import Prompts
-from pdmd.teachers.sources.built_in import SHIPPED
-from pdmd.teachers.sources.model_source import find_planned
-from pdmd.teachers.sources.published import Blueprint
-from pdmd.train.data.batches import Batches
-from pdmd.train.data.sizes import Bucket
+from pdmd.train.memory.sizes import build_encoder
 from pdmd.train.preparing.checks import check_tokens
 from pdmd.trainees import Trainee
+from tests.gpu_test.blank import blank_teacher
 from tests.support.simulation.cuda import GPU
 from tests.support.simulation.gpu import fake_gpu
 from tests.support.simulation.meter import Meter

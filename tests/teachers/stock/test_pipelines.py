@@ -5,7 +5,7 @@ import torch
 from PIL import Image
 
 from pdmd.config import make_config
-from pdmd.recipes import recipe_of
+from pdmd.config.recipes import recipe_of
 from pdmd.sample import Guided, load_model
 from pdmd.teachers.load import load_teacher
 from pdmd.teachers.sources.model_source import find_model

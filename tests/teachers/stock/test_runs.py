@@ -8,12 +8,12 @@ import torch
 from safetensors.torch import load_file
 
 from pdmd.config import make_config
-from pdmd.memory import estimate, sizes
 from pdmd.run import Run
 from pdmd.teachers import Compute
 from pdmd.teachers.families.stock.prompts import pack, unpack
 from pdmd.teachers.load import load_teacher
 from pdmd.teachers.runtime.embeddings import Embeddings
+from pdmd.train.memory import estimate, sizes
 from tests.support import real_size_pipelines
 from tests.support.forks import DONE
 from tests.support.parallel_runs import SMALL, finish, same_losses, two_train

@@ -8,8 +8,8 @@ import pytest
 import torch
 
 from pdmd.config import make_config
+from pdmd.config.recipes.compat import teacher_as_begun
 from pdmd.errors import UserError
-from pdmd.recipes.compat import teacher_as_begun
 from pdmd.sample import Guided
 from pdmd.teachers.load import load_teacher
 from pdmd.teachers.sources.model_files import Settings

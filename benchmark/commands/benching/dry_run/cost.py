@@ -23,7 +23,7 @@ from rich.text import Text
 
 from pdmd.errors import listed, visible
 from pdmd.io.console.terminal import print_for_people
-from pdmd.memory.machine import (
+from pdmd.train.memory.machine import (
     GPU,
     GPUS,
     HOUR,
@@ -34,7 +34,7 @@ from pdmd.memory.machine import (
     typical_gpu,
     utilisations_in_words,
 )
-from pdmd.memory.sampling import sample_flops
+from pdmd.train.memory.sampling import sample_flops
 
 from ....generating.generation import Generation
 from ....judging.gate_files import read_gates

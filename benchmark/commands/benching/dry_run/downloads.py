@@ -10,11 +10,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from pdmd.memory.advice import download_bytes
-from pdmd.memory.machine import GB
-from pdmd.memory.sizes import Size
 from pdmd.teachers.sources.lora_files import local_lora_file
 from pdmd.teachers.sources.model_source import ModelSource
+from pdmd.train.memory.advice import download_bytes
+from pdmd.train.memory.machine import GB
+from pdmd.train.memory.sizes import Size
 
 from ....features.weights import choose, option_without
 from ....features.weights_sources import WeightsSource

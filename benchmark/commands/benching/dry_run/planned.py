@@ -22,13 +22,11 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
+from pdmd.config.run_record.run_config import read_config, recorded_teacher, trains_module
 from pdmd.errors import OptionError, UserError, explained, warn, warn_once
 from pdmd.io.network import hub
 from pdmd.io.user_code.function_name import FUNCTION_NAME
 from pdmd.io.user_code.python_imports import source_of
-from pdmd.memory.sampling import network_calls
-from pdmd.memory.sizes import Size, size_of
-from pdmd.run_record.run_config import read_config, recorded_teacher, trains_module
 from pdmd.sample.foreign.fastwan import FastWanPipeline, FastWanScheduler
 from pdmd.sample.foreign.function_model import DEFAULT_FPS
 from pdmd.sample.foreign.noise import noise_order
@@ -56,6 +54,8 @@ from pdmd.teachers.sources.model_source import (
 from pdmd.teachers.sources.name_checks import full_name
 from pdmd.teachers.sources.run_layout import names_checkpoint, run_of_checkpoint
 from pdmd.teachers.sources.sampling import EULER, LEVELS, RequestedSettings
+from pdmd.train.memory.sampling import network_calls
+from pdmd.train.memory.sizes import Size, size_of
 from pdmd.train.saved_state import checkpoints
 
 from ....running.first_frames import UNKNOWN_PARAMETERS

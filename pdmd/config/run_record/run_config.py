@@ -1,0 +1,197 @@
+"""Reads a run's config.json, which pdmd/run.py writes. The entry point is `read_config`.
+
+The run may have been copied to another machine, or resumed from another working directory. So its paths are resolved
+anew, and settings that an earlier version of pdmd lacked get the values that this version used.
+
+`content` is the parsed file. These are the keys that are read here:
+
+    config      the run's settings
+    started_in  the working directory from which the paths in the settings start
+    made_of     what the run began with: the checksums and settings of its teacher (its "identity"), and of its prompts
+    changes     the learning rates and numbers of critic updates that the user has changed since
+    trainer     the user's subclass of Trainer, if there is one
+    usual_ema   the recipe's decay of the EMA, if the run began too short for it
+
+A teacher's "fine-tune" is the LoRA files that the setting `teacher_lora` merges into it.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import os
+from collections.abc import Mapping
+from functools import partial
+from pathlib import Path
+from shlex import quote
+from typing import Any
+
+from pdmd.config import Config, from_dict
+from pdmd.config.recipes.compat import with_missing_settings
+from pdmd.config.run_record.recorded_teacher import place_of_loras, place_of_teacher
+from pdmd.errors import UserError
+from pdmd.io.checksums import cached_sha256
+from pdmd.io.files import parse_json, with_home
+from pdmd.io.strict import check, read
+from pdmd.plan import METHODS
+from pdmd.teachers import MODULE
+from pdmd.teachers.compat import earlier_settings
+from pdmd.teachers.sources.lora_files import is_on_disk, lora_paths
+from pdmd.teachers.sources.model_files import PIN, SettingChange, StudentFile, pin_record
+from pdmd.teachers.sources.moved_files import earlier_places, path_from_here
+from pdmd.version import is_newer
+
+#: The version of run folders; it rises when their layout or meaning changes.
+VERSION = 1
+
+
+def read_config(folder: Path, check_plan: bool = True, teacher: str = "") -> tuple[Config, dict[str, Any]]:
+    """Return a run's settings, with paths that work from the current directory, and the content of its config.json.
+
+    With `check_plan`, the settings must also give a valid training plan; that check loads torch. `teacher` is the
+    teacher's new place, if it has moved.
+
+    Raises UserError if the folder holds no run, or if the run is damaged or of a newer version.
+    """
+    path = folder / "config.json"
+    try:
+        content = parse_json(path.read_bytes())
+        settings = content["config"]
+        pdmd_version = str(content.get("pdmd"))
+        needs_newer_pdmd = content["version"] > VERSION
+    except OSError as error:
+        raise UserError(f"{folder} is not a run folder: it has no readable config.json") from error
+    except (ValueError, KeyError, TypeError, AttributeError) as error:
+        raise UserError(f"{path} is damaged; start the run again with another --out") from error
+
+    try:
+        config = from_dict(with_missing_settings(settings), str(path))
+        config = _with_resolved_paths(folder, config, content)
+        config = _with_earlier_defaults(config, teacher or config.teacher, pdmd_version)
+        if check_plan:
+            config.plan()  # only for its errors
+    except UserError:
+        # A newer pdmd may have written settings that this one refuses. Then the advice is to upgrade.
+        needs_newer_pdmd = needs_newer_pdmd or is_newer(pdmd_version)
+        if not needs_newer_pdmd:
+            raise
+    if needs_newer_pdmd:
+        raise UserError(f"{folder} was made by a newer pdmd; upgrade pdmd")
+    return config, content
+
+
+def stored_method(folder: Path) -> str | None:
+    """Return the method of the run in `folder`; None if its config.json is damaged, which `read_config` reports."""
+    try:
+        method = parse_json((folder / "config.json").read_bytes())["config"]["method"]
+        return method if method in METHODS else None
+    except (OSError, ValueError, KeyError, TypeError):
+        return None
+
+
+def _with_earlier_defaults(config: Config, teacher: str, pdmd_version: str) -> Config:
+    """Return the configuration with its unset CFG settings at the defaults of the version that made the run."""
+    defaults = earlier_settings(teacher, pdmd_version)
+    unset = {key: value for key, value in defaults.items() if getattr(config, key) is None}
+    return dataclasses.replace(config, **unset)
+
+
+def _with_resolved_paths(folder: Path, config: Config, content: Mapping[str, Any]) -> Config:
+    """Return the configuration of the run in `folder`, with paths that work from the current directory.
+
+    If the teacher or its LoRA files have moved, the run also remembers their `earlier_places`. Of all these places,
+    the first that still has the recorded files is taken.
+    """
+    resolve = partial(path_from_here, started_in=Path(str(content.get("started_in", ""))), run=folder)
+    loras = []
+    for file in map(resolve, config.lora_files):
+        loras.append(file if os.path.exists(file) else _copy_of_lora(file, folder, content))
+    earlier_loras = [list(map(resolve, lora_paths(place))) for place in earlier_places(content, "teacher_lora")]
+    teachers = [resolve(place) for place in (config.teacher, *earlier_places(content, "teacher"))]
+    recorded = recorded_teacher(content)
+    return dataclasses.replace(
+        config,
+        teacher=teachers[0] if trains_module(content) else place_of_teacher(teachers, recorded),
+        prompts=resolve(config.prompts),
+        start_from=resolve(config.start_from),
+        teacher_lora=",".join(place_of_loras([loras, *earlier_loras], recorded)),
+    )
+
+
+def _copy_of_lora(file: str, folder: Path, content: Mapping[str, Any]) -> str:
+    """Look for a `teacher_lora` file that is no longer at its path, and return the path of a copy of it.
+
+    A copy has the same name and the recorded checksum, and lies in the run's folder or in the working directory.
+    Returns `file` itself if there is no copy.
+    """
+    fine_tune = recorded_teacher(content).get("fine_tune") or {}
+    for copy in folder / Path(file).name, Path(Path(file).name):
+        if copy.is_file() and cached_sha256(copy) in fine_tune.get("files", {}).values():
+            return str(copy)
+    return file
+
+
+def check_fine_tune_is_there(folder: Path, config: Config) -> None:
+    """Raise UserError if a `teacher_lora` file, which the run in `folder` merged into its teacher, is gone."""
+    for file in config.lora_files:
+        if is_on_disk(file) and not os.path.exists(with_home(file)):
+            raise UserError(
+                f"cannot find {file}, the teacher_lora that {folder} was trained with; copy that file, unchanged and "
+                f"under the same name, into {folder}"
+            )
+
+
+def recorded_teacher(content: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the teacher's identity and commit in the content of a run's config.json, as a student records them. It is
+    empty if the run has not begun."""
+    begun_with = content.get("made_of")
+    if not isinstance(begun_with, dict) or not isinstance(begun_with.get("teacher"), dict):
+        return {}
+    return begun_with["teacher"] | pin_record(teacher_pin(content))
+
+
+def teacher_pin(content: Mapping[str, Any]) -> str:
+    """Return the teacher's commit on the hub, as owner/name@commit; empty if the run has recorded none."""
+    begun_with = content.get("made_of")
+    return str(begun_with.get(PIN, "")) if isinstance(begun_with, dict) else ""
+
+
+def trains_module(content: Mapping[str, Any]) -> bool:
+    """Return whether the run's teacher is the user's own torch module, and not a diffusers pipeline.
+
+    A built-in teacher can be a module too. Its record has the key "domain", which a user's module lacks.
+    """
+    teacher = recorded_teacher(content)
+    return teacher.get("family") == MODULE and "domain" not in teacher
+
+
+@dataclasses.dataclass(frozen=True)
+class TrainerRecord:
+    """The user's subclass of Trainer: its `name`, the checksum of its code, and its `file` if the user named one."""
+
+    name: str
+    sha256: str
+    file: str = ""
+
+    @property
+    def option(self) -> str:
+        """The command-line option that names this class, with a placeholder if its file is unknown."""
+        return f"--trainer {quote(self.file or 'FILE.py')}:{self.name}"
+
+
+def recorded_trainer(folder: Path, content: Mapping[str, Any]) -> TrainerRecord | None:
+    """Return the record of the user's subclass; None if the run has none. Raises UserError if the record is damaged."""
+    if "trainer" not in content:
+        return None
+    return read(TrainerRecord, content["trainer"], str(folder / "config.json"))
+
+
+def recorded_usual_ema(folder: Path, content: Mapping[str, Any]) -> float | None:
+    """Return the recipe's decay of the EMA if the run began too short for it. Raises UserError if it is damaged."""
+    decay: float | None = check(Config, {"ema": content.get("usual_ema")}, str(folder / "config.json"))["ema"]
+    return decay
+
+
+def recorded_changes(folder: Path, content: Mapping[str, Any]) -> list[SettingChange]:
+    """Return the changes of learning rates and critic updates, oldest first. Raises UserError if they are damaged."""
+    stored = check(StudentFile, {"changes": content.get("changes")}, str(folder / "config.json"))
+    return stored["changes"] or []
