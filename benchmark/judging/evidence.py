@@ -185,6 +185,7 @@ class Count:
     p              the one-sided p-value of the increase
     notable        whether the headline of the verdict mentions the count
     joint          the count of the samples with any of several artefacts, if that count has decided the status
+    affected_files the student's samples that have the artefact, in the order of `prompts`; not in the JSON
     """
 
     name: str
@@ -198,6 +199,7 @@ class Count:
     notable: bool
     status: str
     joint: ArtefactCount | None = None
+    affected_files: tuple[str, ...] = ()
 
     old, new = property(attrgetter("base")), property(attrgetter("student"))
     what, says, of = property(attrgetter("noun")), property(attrgetter("description")), property(attrgetter("total"))

@@ -116,6 +116,7 @@ def _count(name: str, description: str, marked: PairedCounts, results: AlignedRe
         base=int(marked.base.sum()),
         student=int(marked.student.sum()),
         prompts=_prompts_of(results.student_samples, marked.student),
+        affected_files=_files_of(results.student_samples, marked.student),
         p=marked.p,
         notable=True,
         status=status,
@@ -174,6 +175,7 @@ def count_of(
         base=0,
         student=damaged,
         prompts=_prompts_of(results.student_samples, worst_first),
+        affected_files=_files_of(results.student_samples, worst_first),
         p=sign_test(damaged, len(excess) - damaged),
         notable=bool(notable),
         status=status,
@@ -183,3 +185,8 @@ def count_of(
 def _prompts_of(samples: Samples, selection: np.ndarray) -> tuple[str, ...]:
     """Return the ids of the selected samples' prompts, each once. `selection` is a mask or an array of indices."""
     return tuple(dict.fromkeys(samples.prompts[selection].tolist()))
+
+
+def _files_of(samples: Samples, selection: np.ndarray) -> tuple[str, ...]:
+    files = np.array([row["file"] for row in samples.rows], object)
+    return tuple(files[selection])

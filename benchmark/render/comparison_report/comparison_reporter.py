@@ -47,7 +47,10 @@ RECORDED = (
     *("background", "tone", "follows_its_base", "shares_first_frames", "camera"),
 )
 #: The attributes of a comparison's parts that only serve the wording, and stay out of the JSON.
-NOT_RECORDED = "wording", "joint", "aspect", "measured_means", "is_base_still", "matters", "differs", "role"
+NOT_RECORDED = (
+    *("wording", "joint", "aspect", "measured_means", "is_base_still", "matters", "differs", "role"),
+    "affected_files",
+)
 #: The attributes that have another key in the JSON. Each such key is a property too, which supplies the value.
 JSON_KEYS = {
     "base": "old",
