@@ -185,7 +185,10 @@ def _is_coarse_noise(samples: Samples) -> np.ndarray:
         (partner_thumbnail,) = thumbnails_of([samples.partners[i]])
         if partner_thumbnail @ samples.thumbnails[i] < OTHER_LOOK:
             partner_score[i] = layout_of_thumbnail(partner_thumbnail)
-    return is_noise(score, partner_score)
+    # If the other side mostly draws textures, one partner that happens to score as a picture proves nothing.
+    known_scores = partner_score[~np.isnan(partner_score)]
+    usual_partner_score = np.median(known_scores) if len(known_scores) else np.nan
+    return is_noise(score, np.minimum(partner_score, usual_partner_score))
 
 
 def judged_by_thumbnail(samples: Samples) -> np.ndarray:

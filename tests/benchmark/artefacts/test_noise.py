@@ -49,6 +49,14 @@ def test_gravel_is_no_noise_if_its_partner_shows_gravel() -> None:
     assert "static" not in artefacts(gravel, partner) | artefacts(gravel, as_in_older_results(partner))
 
 
+def test_one_picture_among_the_textures_of_a_base_does_not_make_its_partner_noise() -> None:
+    """Both models draw gravel, but one sample of the base happens to have a layout."""
+    gravel = [row(blobs(SIZE, 6, channels=1, seed=seed)) for seed in range(7)]
+    assert not find_artefacts(Samples(gravel[:4], [row(photo(1)), *gravel[4:]]))["static"].any()
+    among_pictures = Samples(gravel[:3], [row(photo(1)), row(photo(2)), gravel[3]])
+    assert find_artefacts(among_pictures)["static"].tolist() == [True, True, False]
+
+
 def test_light_on_an_older_partner_s_gravel_does_not_make_it_a_picture() -> None:
     """Its thumbnail shows only the light."""
     light = np.linspace(0.9, 1.1, SIZE[0])[:, None]
