@@ -40,8 +40,9 @@ from .suites import DIVERSITY, Suite
 
 #: How many batches have their prompts encoded together.
 BATCHES_ENCODED_AHEAD = 16
-#: How many of a function's old samples are made again, to check that it still gives the same pictures.
-REDRAWN_SAMPLES = 3
+#: To check that a function still gives the same pictures, its first old samples are made again. Of the later samples,
+#: up to as many are made again, or one in REDRAW_ONE_IN if that is more.
+REDRAWN_SAMPLES, REDRAW_ONE_IN = 3, 20
 #: The mean difference in grey levels that still counts as the same, because another kernel rounds differently.
 MAX_REDRAW_DIFFERENCE = 4
 
@@ -186,31 +187,33 @@ def _check_old_samples(
     log: Callable[[str], object],
     old: Mapping[str, Sample],
 ) -> None:
-    """Check that a user's function still makes its `old` samples, by making the first few of them again.
+    """Check that a user's function still makes its `old` samples, by making some of them again.
 
-    The function may call an inference engine, which can change although the function's file does not. If the new
-    samples differ, all old samples are moved out of the way, and the new ones are saved.
+    The function may load other weights or call another engine, although its file is the same. If a sample differs, all
+    old samples are moved out of the way.
 
-    One sample is not enough. For example, an engine may have gained a cache that wrongly carries over from one call to
-    the next, and its first sample would still be right. The calls keep their old order, as a function may have state.
+    The first samples are made in their old order, because a cache may wrongly carry over from one call to the next.
+    The others come from all over the list, because new weights may change only the prompts of one topic.
     """
     name = generation.model.name
-    keys = list(old)[:REDRAWN_SAMPLES]
-    batches = generate_batches(replace(generation, batch_size=1), [[planned[key]] for key in keys])
-    redrawn = [NewSample(key, *planned[key], batch[0]) for key, batch in zip(keys, batches, strict=True)]
-    with TemporaryDirectory() as folder:  # so that old and new have the same loss from compression
-        new_files = {new.identity: Path(folder, save_sample(generation, Path(folder), new).file) for new in redrawn}
-        is_unchanged = all(_look_alike(new_files[key], out / old[key].file) for key in keys)
-    if is_unchanged:
-        log(
-            f"{name}: reusing {len(old)} samples of an earlier run, since its code is the same and the first "
-            f"{len(keys)} look the same; pdmd can miss new weights or kernels, so after such a change give a new --out"
-        )
-        return
-    set_aside(out, FILES, "samples", f"samples that {name} no longer makes, although its file is the same")
-    for new in redrawn:
-        save_sample(generation, out, new)
-    merge_manifests(out, planned)
+    keys = list(old)
+    first_keys, later_keys = keys[:REDRAWN_SAMPLES], keys[REDRAWN_SAMPLES:]
+    step = min(REDRAW_ONE_IN, 1 + len(later_keys) // REDRAWN_SAMPLES)
+    checked = first_keys + later_keys[::-step][::-1]  # counted from the end, so that the last sample is among them
+
+    batches = generate_batches(replace(generation, batch_size=1), [[planned[key]] for key in checked])
+    for key, batch in zip(checked, batches, strict=True):
+        with TemporaryDirectory() as folder:  # so that old and new have the same loss from compression
+            new = save_sample(generation, Path(folder), NewSample(key, *planned[key], batch[0]))
+            is_unchanged = _look_alike(Path(folder, new.file), out / old[key].file)
+        if not is_unchanged:
+            set_aside(out, FILES, "samples", f"samples that {name} no longer makes, although its file is the same")
+            merge_manifests(out, planned)
+            return
+    log(
+        f"{name}: reusing {len(old)} samples of an earlier run, since its code is the same and {len(checked)} of them "
+        "were made again and look the same"
+    )
 
 
 def _look_alike(file: Path, other: Path) -> bool:

@@ -61,8 +61,22 @@ def test_its_samples_are_reused_only_while_its_first_sample_stays(mine, bench, t
 
 
 @pytest.mark.integration
+@pytest.mark.parametrize("changed_seeds", [range(3, 8), range(4, 6), range(7, 8)], ids=["most", "middle", "last"])
+def test_new_weights_that_spare_the_first_samples_renew_all_samples(changed_seeds, cli, tmp_path):
+    code = "import numpy\ndef make(prompt, seed): return numpy.full((32, 32, 3), numpy.load('w.npy')[seed], 'uint8')"
+    (tmp_path / "mine.py").write_text(code)
+    brightness = np.full(8, 100)
+    for change in 0, 50:
+        brightness[changed_seeds] += change
+        np.save(tmp_path / "w.npy", brightness)
+        assert cli("bench", "--suite=diversity", "--model=mine.py:make", "--limit=1", "--out=out") == 0
+    samples = [int(read_video(file).frames.max()) for file in (tmp_path / "out/mine-make/media").iterdir()]
+    assert sorted(samples) == sorted(brightness)
+
+
+@pytest.mark.integration
 def test_an_edit_in_an_imported_module_renews_its_samples(bench, tmp_path, monkeypatch, capfd):
-    """The edit spares the samples that are made again as a check. Samples of unknown modules are set aside."""
+    """The edit spares the first sample. Samples of unknown modules are set aside."""
     (tmp_path / "mine.py").write_text("def make(prompt, seed):\n    import my_engine\n    return my_engine.draw(seed)")
     monkeypatch.setattr(sys, "dont_write_bytecode", True)  # Python misses an edit of equal size within a second
 

@@ -29,7 +29,7 @@ def test_a_function_whose_later_samples_have_changed_is_sampled_again(tmp_path, 
 
     def make(prompt, seed):
         made.append(picture(prompt, seed))
-        return made[0] // 2 * 2 if leaks else made[-1] // 2 + made[len(made) // 2 - 1] // 2  # it has state
+        return made[0] if leaks else made[-1]
 
     def distinct_samples(folder: str) -> int:
         return len({read_video(file).frames.tobytes() for file in (tmp_path / "make" / folder).glob("*.png")})
@@ -37,7 +37,7 @@ def test_a_function_whose_later_samples_have_changed_is_sampled_again(tmp_path, 
     for _ in range(2):
         made.clear()
         pdmd.bench("diversity", [make], tmp_path, limit=2, seeds=4)
-    assert len(made) == 4
+    assert len(made) == 7  # the warm-up, the first three samples, and three later ones
     assert says(capfd.readouterr().err, wording.REUSING_SAMPLES, count=8)
 
     leaks = True
