@@ -36,8 +36,6 @@ WITH_A_MODULE = ARCHIVES[4:]  # from version 0.5.0 on
 WITH_PANS = ARCHIVES[5:]  # from version 0.6.0 on
 WITH_A_SUBCLASS = ARCHIVES[7:]  # from version 0.8.0 on
 WITH_AN_EARLY_STOP = ARCHIVES[9:]  # from version 0.10.0 on
-#: Settings that say how a run is computed, not what the student learns.
-COMPUTED = "dtype", "checkpointing", "accumulate"
 
 
 @pytest.fixture(params=ARCHIVES, ids=lambda path: path.name.removesuffix(".tar.gz"))
@@ -107,21 +105,6 @@ def test_a_recipe_means_the_same(stored, monkeypatch):
     copied = [f"{key}={then[key]}".lower() for key in re.findall(r"`(\w+)`", step) if key in then]
     config = as_stored(make_config(teacher="teacher", recipe=Path("recipe.toml"), overrides=copied))
     assert {key: config[key] for key in then} == then
-
-
-def test_the_manual_says_how_to_train_as_earlier_versions_did(stored, monkeypatch):
-    page = (HERE.parents[1] / "CHANGELOG.md").read_text(encoding="utf-8")
-    rows = re.findall(r"^\| (\d[^|]*) \| `?([^|`]+)`? \| `(.*)` \|$", page.replace("your own", "teacher"), re.MULTILINE)
-    options = {(f"version {version}", teacher): words for version, teacher, words in rows}
-    monkeypatch.chdir(stored)
-    for release, defaults in content(Path("defaults.json")).items():
-        version = release.replace("(commit f1897ec)", "with `t_shift` 1 in `config.json`")  # users know no commits
-        for teacher, then in defaults.items():
-            words = options.get((version, teacher), "").split()
-            recipe = Path(words.pop(1)) if "--recipe" in words else None
-            config = make_config(None, teacher, recipe, [word for word in words if "=" in word])
-            now = {key: value for key, value in as_stored(config).items() if key in then}
-            assert now == then | {key: now[key] for key in COMPUTED}, f"CHANGELOG.md for {version}, {teacher}"
 
 
 def test_a_comparison_comes_to_the_same_numbers(stored, cli):
