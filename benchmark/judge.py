@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 
 from pdmd.errors import UserError, warn_once
 
-from .judging.align.earlier_marks import NO_OPTIONS, NetworkOptions
+from .judging.align.measure_again import NO_OPTIONS, NetworkOptions
 from .judging.align.values import Aligned, align_saved, with_first_baseline
 from .judging.camera import camera_change, caveats_on_subjects, doubt_about_subjects, without_blame_for_camera
 from .judging.caveats import (
@@ -31,7 +31,7 @@ from .judging.distributions import coverage_of, distance_to_base
 from .judging.evidence import Check, MeasuredGate, TooEarly, UnmeasuredGate, gate_check
 from .judging.first_baseline import gates_for_first_baseline, with_first, without_first
 from .judging.gate_files import Gates, for_small_frames
-from .judging.gate_fit import check_gates, gates_for, newer_than_base, unjudged_gates, without_idle_subject_gates
+from .judging.gate_fit import check_gates, gates_for, unjudged_gates, without_idle_subject_gates, without_other_versions
 from .judging.gates import decide, decide_speed
 from .judging.inflated_values import mark_inflated
 from .judging.not_judged import checks_of_gaps
@@ -66,8 +66,8 @@ def judge(aligned: Aligned, gates: Gates | None = None, ballots: Ballots | None 
 def apply_rules(aligned: Aligned, gates: Gates) -> Comparison:
     """Apply all rules, and return the comparison with their checks. The worst check is the comparison's `verdict`."""
     results = aligned.results
+    gates = without_other_versions(gates, results)
     check_gates(gates, results)
-    all_gates = gates
     gates = without_idle_subject_gates(gates, aligned)  # no gate on a subject's motion if the base has none to lose
     damage = judge_pairs(results, gates)  # looks for damage in each sample, against the base's sample for its prompt
     camera = camera_change(aligned, gates.level)
@@ -105,7 +105,6 @@ def apply_rules(aligned: Aligned, gates: Gates) -> Comparison:
         distance=distance_to_base(results),
         follows_its_base=damage.follows_its_base,
         shares_first_frames=damage.shares_first_frames,
-        newer_than_base=newer_than_base(all_gates, gates, results.base),
         tone=tone_of(results, gates.level),
         camera=camera,
         subject_doubt=subject_doubt,

@@ -12,14 +12,14 @@ shows a model. render/ has the wording and the layout.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 from pdmd.errors import UserError, note, visible
 from pdmd.io.markers import COMPARISON
-from pdmd.io.outputs import write_output
+from pdmd.io.outputs import remove_output, write_output
 
 from .judge import Verdict
 from .metrics.quality.to_base import PAIR_METRICS
@@ -30,7 +30,7 @@ from .render.result_report.markdown import joint, markdown
 from .render.result_report.overview import ModelRow, Overview, ValueToBase
 from .render.result_report.paper_table import paper_tables
 from .render.result_report.results_page import results_page
-from .results.old_reports import TABLES, remove_table, table_paths, users_tables
+from .results.reports import TABLES
 from .results.saved import SavedResult, with_rows
 from .results.schema import Result
 from .same_seed.check import Rule
@@ -85,40 +85,33 @@ def _with_same_seed_columns(row: ModelRow, base: ModelRow, rule: Rule) -> ModelR
     return replace(row, to_base=to_base)
 
 
-def write_joint_report(
-    results: Mapping[str, SavedResult], overview: Overview | None, out: Path, own_tables: Collection[Path] | None = None
-) -> list[Path]:
+def write_joint_report(results: Mapping[str, SavedResult], overview: Overview | None, out: Path) -> list[Path]:
     """Write report.md and report.html of several results, keyed by label. Returns the paths of both.
 
     The `overview`, from `overview_of`, is the table with which the reports open. table.csv and table.tex are written
-    beside the reports. A caller that has deleted the earlier reports gives the `users_tables` as `own_tables`.
+    beside the reports.
     """
-    if own_tables is None:
-        own_tables = users_tables(out, [saved.path for saved in results.values()])
     reports = {
         out / "report.md": joint(results, out, overview),
         out / "report.html": results_page(overview.side_by_side if overview else results, out, overview),
     }
     for path, text in reports.items():
         write_output(path, text)
-    _write_tables(paper_tables(results, overview.rows if overview else ()), out, own_tables)
+    _write_tables(paper_tables(results, overview.rows if overview else ()), out)
     return list(reports)
 
 
-def _write_tables(tables: Mapping[str, str], out: Path, own_tables: Collection[Path]) -> None:
+def _write_tables(tables: Mapping[str, str], out: Path) -> None:
     """Write the tables, which are given by file name, and remove an earlier table that gets no successor.
 
     A table that cannot be written, as when a folder has its name, only gives a note.
     """
     for name in TABLES:
         try:
-            remove_table(out, name, own_tables)
             if name in tables:
-                usual, beside_users = table_paths(out, name)
-                file = beside_users if usual in own_tables else usual
-                write_output(file, tables[name], kind="")  # the text has its marker already
-                if file.name != name:
-                    note(f"{out / name} has your own content, so it stays, and pdmd's table is {file}")
+                write_output(out / name, tables[name], kind="")  # the text has its marker already
+            else:
+                remove_output(out / name)
         except UserError as error:
             note(str(error))
 

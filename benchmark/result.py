@@ -19,14 +19,15 @@ from pdmd.io.files import write_text
 
 from .results import embeddings, provenance, signatures
 from .results.causes import causes_record
-from .results.judging import USER_METRICS, judging_record
-from .results.old_reports import delete_reports
+from .results.judging import STATISTICS, USER_METRICS, judging_record
+from .results.reports import delete_reports
 from .results.schema import LEFT_OUT, SCHEMA_VERSION, Result, save
 from .results.schema import load as load  # the manual offers it here
 from .results.stored_user_metrics import USER_CODE, record_of
 from .samples.sample_folder import SampleFolder
 from .samples.speed import SPEED
 from .scoring import world
+from .scoring.cache import STATISTICS_VERSION
 from .scoring.failures import check_anything_measured, note_failures
 from .scoring.items import Scored, embeddings_of, items_csv, prompts_csv
 from .scoring.scorer import Scorer
@@ -74,6 +75,7 @@ def _provenance_of(folder: SampleFolder, scorer: Scorer, scored: Scored) -> dict
         origin[SPEED] = asdict(folder.speed)
     origin |= scored.estimators
     origin |= judging_record(scored.metrics, user_specs)  # how a comparison is to judge each metric
+    origin[STATISTICS] = str(STATISTICS_VERSION)
     if user_specs:
         origin[USER_METRICS] = {name: record_of(spec) for name, spec in user_specs.items()}
         origin[USER_CODE] = {metric.name: asdict(metric.user.code) for metric in metrics if metric.user}

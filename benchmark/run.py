@@ -25,7 +25,7 @@ from pdmd.io.console.terminal import log
 from pdmd.io.modes import ordinary_modes, restoring_bars
 
 from .judge import judge_all
-from .judging.align.earlier_marks import NetworkOptions
+from .judging.align.measure_again import NetworkOptions
 from .judging.base import with_base_first
 from .judging.comparison import Comparison
 from .judging.gate_files import Gates, read_gates
@@ -33,7 +33,7 @@ from .render.result_report.overview import Overview
 from .report import overview_of, write_joint_report, write_report
 from .result import make_result, write_result
 from .results.judging import with_recorded_gates
-from .results.old_reports import delete_reports, dropped_rows_note, users_tables
+from .results.reports import delete_reports, dropped_rows_note
 from .results.schema import is_undistilled
 from .running.networks import same_seed_rule
 from .running.request import Request
@@ -75,15 +75,14 @@ def run_benchmark(request: Request) -> SuiteRun:
 
     if note := dropped_rows_note(request.out, files_to_compare):
         log_once_per_command(note)
-    own_tables = users_tables(request.out, files_to_compare)
-    delete_reports(request.out, own_tables)  # they may describe other results
+    delete_reports(request.out)  # they may describe other results
     try:
         with ordinary_modes():  # suspends the modes that a caller in Python may have set, such as autocast
             results = with_base_first(files_to_compare, request.base_file)
             verdicts = judge_all(results, gates, NetworkOptions(request.weights, request.device))
             guessed_base = not request.base_file
             overview = overview_of(results, verdicts, request.command, same_seed, guessed_base)
-            write_joint_report(results, overview, request.out, own_tables)
+            write_joint_report(results, overview, request.out)
     except UserError as error:
         log(f"no joint report: {error}")
         return SuiteRun(files, verdicts={name: NO_VERDICT for name in request.names if name != request.base})

@@ -43,7 +43,6 @@ from .samples.manifest import Sample
 from .samples.sample_folder import SampleFolder
 from .scoring import world
 from .scoring.blank_frames import flow_pairs, guesses_on_blank_frames
-from .scoring.cache import complete_earlier_scores
 from .scoring.call_user_metrics import MetricError
 from .scoring.for_comparisons import with_features_for_comparisons
 from .scoring.images import score_among_all, score_images
@@ -98,7 +97,6 @@ def score_groups(folder: SampleFolder, groups: Groups, scorer: Scorer, progress:
         user_scores = one_pass(folder, groups, scorer, user_metrics, user_progress)
 
     scores = one_pass(folder, groups, scorer, built_in, progress)
-    complete_earlier_scores(scores, groups, partial(one_pass, folder, scorer=scorer, metrics=[], progress=progress))
     if user_metrics:
         for group_score, user_score in zip(scores, user_scores, strict=True):
             _merge(group_score, user_score)

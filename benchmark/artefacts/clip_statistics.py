@@ -8,7 +8,7 @@ still_lead  the share of the clip that comes before its first visible change
 stopped     the share of the clip that comes after its last visible change
 repeated    the share of frames that repeat the frame before
 own_change  the share of the change that no move of the camera explains. It loses a fast camera, so it only serves
-            against older results, which lack the two columns of sliding_stills.py
+            where the estimator finds no flow (sliding_stills.py)
 cuts        the number of cuts to another scene
 flicker     the share by which a frame is brighter or darker than its neighbours, as the median over the clip
 unrest      how much the picture oscillates, relative to how much it moves forward

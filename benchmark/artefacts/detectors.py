@@ -25,7 +25,7 @@ A missing statistic is NaN, and every comparison with NaN is false. So where a d
 of `x <= limit`, it also accepts the samples that have no value for x.
 
 If a detector needs a new statistic, compute it in frame_statistics.py or clip_statistics.py, and raise
-STATISTICS_VERSION in scoring/cache.py. Name the statistic in the detector's `needs`, since older results lack it.
+STATISTICS_VERSION in scoring/cache.py. Name it in the detector's `needs`, since stored results lack it.
 reports/artefacts/README.md in the repository says how the thresholds were chosen.
 """
 
@@ -41,7 +41,7 @@ import numpy as np
 from ..metrics.common.similarity import by_cosines
 from ..metrics.table import name_by_dis
 from .clip_statistics import thumbnails
-from .noise import MAX_NOISE_SCORE, is_noise, layout_of_thumbnail, picture_score
+from .noise import is_noise, picture_score
 from .sliding_stills import only_camera_moves
 from .slow_drift import only_drift_slowly
 
@@ -138,7 +138,7 @@ class Detector:
     rare               good samples hardly ever have the artefact, so two cases are reported if the base has none
     in_twos            the artefact always affects two samples of one model, as a duplicate does, so two cases are one
                        piece of evidence
-    needs              a column that older results lack. Unless both results have it, the artefact is not counted
+    needs              a column that a stored result may lack. Unless both results have it, the artefact is not counted
     """
 
     find: Callable[[Samples], np.ndarray]
@@ -173,31 +173,10 @@ def _is_coarse_noise(samples: Samples) -> np.ndarray:
     """Find samples that are noise of any grain, while their partners show a picture (noise.py)."""
     score = picture_score(samples.column)
     partner_score = picture_score(samples.partner_column)
-
-    # All but the last line deal with partners from an older result, whose score is NaN. Their score is estimated from
-    # the thumbnail instead. But grain averages out in a thumbnail, so a faintly lit texture passes for a picture. A
-    # sample that shows the same texture would then wrongly count as noise. So the estimate is only used if the sample
-    # differs from its partner both in texture and in its thumbnail.
-    same_softness = abs(samples.column("softness") - samples.partner_column("softness")) <= SOFTNESS_STEP
-    same_fineness = abs(samples.column("fineness") - samples.partner_column("fineness")) <= FINENESS_STEP
-    same_texture = same_softness & same_fineness
-    for i in np.flatnonzero(judged_by_thumbnail(samples) & ~same_texture).tolist():
-        (partner_thumbnail,) = thumbnails_of([samples.partners[i]])
-        if partner_thumbnail @ samples.thumbnails[i] < OTHER_LOOK:
-            partner_score[i] = layout_of_thumbnail(partner_thumbnail)
     # If the other side mostly draws textures, one partner that happens to score as a picture proves nothing.
     known_scores = partner_score[~np.isnan(partner_score)]
     usual_partner_score = np.median(known_scores) if len(known_scores) else np.nan
     return is_noise(score, np.minimum(partner_score, usual_partner_score))
-
-
-def judged_by_thumbnail(samples: Samples) -> np.ndarray:
-    """Find samples that look like noise, and whose partners have no `picture_score` to compare with.
-
-    This is a helper, and no artefact. `picture_score` is about 0 for noise and about 1 for a photograph. An older
-    result lacks the statistics for it, so that only its thumbnails can say whether its samples show pictures.
-    """
-    return (picture_score(samples.column) < MAX_NOISE_SCORE) & np.isnan(picture_score(samples.partner_column))
 
 
 # Motion

@@ -9,7 +9,6 @@ blobs are missed if fewer than about 16 of them span the short side.
 
 from __future__ import annotations
 
-import math
 from collections.abc import Callable
 from typing import Any
 
@@ -44,18 +43,6 @@ def picture_score(statistic: Callable[[str], Any]) -> np.ndarray:
 def is_noise(score: np.ndarray, partner_score: np.ndarray) -> np.ndarray:
     """Return which samples are noise while their partners show a picture, from the `picture_score` of both."""
     return (score < MAX_NOISE_SCORE) & (partner_score > MIN_PICTURE_SCORE)
-
-
-def layout_of_thumbnail(thumbnail: np.ndarray) -> float:
-    """Return the mean correlation of neighbouring pixels in a square thumbnail (pixels,) of mean 0 and length 1.
-
-    It stands in for the `picture_score` of a sample from an older result, which lacks the statistics of structure.
-    """
-    square = thumbnail.reshape(math.isqrt(len(thumbnail)), -1)
-    down = square[1:] * square[:-1]
-    across = square[:, 1:] * square[:, :-1]
-    products = np.concatenate([down, across.T])
-    return float(products.mean()) * len(thumbnail)
 
 
 def has_become_noise(reference: np.ndarray, new: np.ndarray) -> bool:

@@ -10,8 +10,7 @@ untracked_share   the share of the whole change that remains, which is about 1 i
 `camera_statistics` measures both. A comparison later calls `only_camera_moves` with the statistics of each clip and of
 its "partner", the other model's clip for the same prompt.
 
-Results before 0.15.0 have only `own_change`. That is the same share, but from a direct search, so it misses a sliding
-still with a fast camera. The last section keeps this "earlier rule", so that such results can still be compared.
+`own_change` is the same share from a direct search. It decides for the pairs in which the estimator finds no flow.
 """
 
 from __future__ import annotations
@@ -32,10 +31,6 @@ DEFAULT_FPS = 16  # for a clip that states no frame rate
 # Judging
 MAX_SHARE = 0.35  # of a clip's change that the camera may leave unexplained
 MAX_PIXELS = 0.65  # of `untracked_pixels`; compressed stills reach 0.35, and published clips with motion begin at 1.1
-#: `own_change` may have lost a camera that moves by more than this share of the short side in SPAN_SECONDS.
-FAST_CAMERA = 0.1
-#: A student that is slower than its base by this factor is well beyond the default margin of the optical flow.
-CLEARLY_FASTER = 1.5
 NO_FLOW = 0.02  # pixels a frame
 
 # Measuring
@@ -55,24 +50,18 @@ Column = Callable[[str], np.ndarray]  # returns a statistic of each clip (n,), w
 def only_camera_moves(column: Column, partner_column: Column) -> np.ndarray:
     """Return which clips are sliding stills, bool (n,). The arguments read the clips and their partners.
 
-    Tracking decides if both clips of a pair were tracked, and otherwise `own_change` decides for both. That way, a
-    difference between the two rules never passes for a difference between the models.
+    One rule decides for both clips of a pair, so that a difference between the rules never passes for a difference
+    between the models. If only one of the clips was tracked, neither counts.
     """
     is_tracked = np.isfinite(column("untracked_pixels"))
     partner_is_tracked = np.isfinite(partner_column("untracked_pixels"))
-    # The earlier rule. It may have missed that a fast partner is a sliding still too, so such a pair does not count.
-    partner_is_in_doubt = is_tracked & _partner_is_too_fast(column, partner_column)
-    by_own_change = (column("own_change") < MAX_SHARE) & ~partner_is_in_doubt
+    by_tracking = (column("untracked_share") < MAX_SHARE) & (column("untracked_pixels") < MAX_PIXELS)
+    by_own_change = column("own_change") < MAX_SHARE
 
-    # The earlier rule also decides for a pair without any optical flow. If both clips are really that slow, the two
-    # rules agree anyway. Otherwise the flow's estimator has missed a pan, and only `own_change` can still show that the
-    # student is slower.
+    # If both clips of a pair without any optical flow are really that slow, the two rules agree. Otherwise the flow's
+    # estimator has missed a pan, and only `own_change` can still show that the student is slower.
     has_no_flow = (column(FLOW) < NO_FLOW) & (partner_column(FLOW) < NO_FLOW)
-    return np.where(is_tracked & partner_is_tracked & ~has_no_flow, _by_tracking(column), by_own_change)
-
-
-def _by_tracking(column: Column) -> np.ndarray:
-    return (column("untracked_share") < MAX_SHARE) & (column("untracked_pixels") < MAX_PIXELS)
+    return np.where(is_tracked & ~has_no_flow, by_tracking, by_own_change) & (is_tracked == partner_is_tracked)
 
 
 # Measuring a clip
@@ -148,7 +137,7 @@ def _moved_back(picture: np.ndarray, move: np.ndarray) -> np.ndarray:
     return cv2.warpAffine(picture, move, picture.shape[::-1], flags=flags, borderValue=np.nan)
 
 
-# The earlier rule
+# The direct search
 
 
 def change_and_remainder(before: np.ndarray, after: np.ndarray) -> tuple[float, float]:
@@ -169,28 +158,3 @@ def change_and_remainder(before: np.ndarray, after: np.ndarray) -> tuple[float, 
     if inside.mean() > 0.4:
         return change, float(residual[inside].mean())
     return change, change  # the pictures overlap too little
-
-
-def uncounted_sliding_stills(column: Column, partner_column: Column) -> np.ndarray:
-    """Return which clips are sliding stills that do not count, because their partners are from an older result and may
-    be sliding stills too, bool (n,)."""
-    partner_is_unknown = np.isnan(partner_column("untracked_pixels")) & (partner_column("own_change") >= MAX_SHARE)
-    is_unclear = partner_is_unknown & (np.fmax(_speed(column), _speed(partner_column)) > FAST_CAMERA)
-    return _by_tracking(column) & is_unclear & ~only_camera_moves(column, partner_column)
-
-
-def _partner_is_too_fast(column: Column, partner_column: Column) -> np.ndarray:
-    """Return for which clips the partner may be a sliding still whose camera `own_change` has lost, bool (n,).
-
-    The clips themselves show which speeds `own_change` can follow. So only a clearly faster partner is in doubt.
-    """
-    is_followed = column("own_change") < MAX_SHARE
-    fastest_followed = np.nan_to_num(_speed(column)[is_followed]).max(initial=0)
-    is_too_fast = _speed(partner_column) > max(FAST_CAMERA, CLEARLY_FASTER * fastest_followed)
-    return is_too_fast & (partner_column("own_change") >= MAX_SHARE)
-
-
-def _speed(column: Column) -> np.ndarray:
-    """Return how far each clip moves in SPAN_SECONDS, as a share of its short side (n,)."""
-    frames = SPAN_SECONDS * np.nan_to_num(column("fps"), nan=DEFAULT_FPS)
-    return column(FLOW) * frames / np.maximum(np.minimum(column("height"), column("width")), 1)

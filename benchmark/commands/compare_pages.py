@@ -148,7 +148,6 @@ def _result_folders(sides: Sequence[Path], out: Path | None, suite: str | None) 
 def _pages_of(sides: Sequence[Path], folder: Path) -> list[Path]:
     """Return the pages in a folder of results that compare these two sides."""
     from ..render.comparison_report.comparison_page import LATEST_PAGE, file_name
-    from ..results.compat import is_page_of_sets
     from ..running.request import distinct_names
     from ..unpaired.report import sides_id
 
@@ -167,8 +166,7 @@ def _pages_of(sides: Sequence[Path], folder: Path) -> list[Path]:
     # All comparisons of unpaired sets share one file name, so only the page's text tells which sides it shows.
     base, student = distinct_names(sides)
     sets_page = folder / SETS_PAGE
-    text = _comparison_text(sets_page)
-    if sides_id(base, student) in text or is_page_of_sets(text, base, student):
+    if sides_id(base, student) in _comparison_text(sets_page):
         pages.append(sets_page)
     return pages
 

@@ -76,8 +76,8 @@ def report_on(paths: Sequence[Path], out: Path, base: str | None = None) -> tupl
     if len(paths) > 1:
         overview = overview_of(results, judge_all(results), guessed_base=base is None)
     else:
-        # One path is usually one result, with nothing to judge it against. An earlier version's sets.json holds
-        # several results, but these cannot be judged either, because it has no samples to pair.
+        # One path is usually one result, with nothing to judge it against. A sets.json may hold several
+        # results, but these cannot be judged either, because it has no samples to pair.
         overview = None
     return write_joint_report(results, overview, out), overview
 

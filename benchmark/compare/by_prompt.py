@@ -22,8 +22,8 @@ from pdmd.io.prompt_files.prompt_file import read_rows
 from ..features.dis import VERSIONS
 from ..features.without import networks_waived_by
 from ..judge import judge
-from ..judging.align.earlier_marks import NetworkOptions
 from ..judging.align.estimators import flow_of
+from ..judging.align.measure_again import NetworkOptions
 from ..judging.align.values import align
 from ..judging.base import why_swapped
 from ..judging.checks import Caveat

@@ -24,10 +24,10 @@ from ..features.dis import flow_named
 from ..features.weights_sources import SOURCES
 from ..judging.align.availability import can_compare
 from ..judging.align.estimators import flow_of
+from ..judging.align.versions import other_versions
 from ..metrics.table import spec
 from ..results.causes import causes_of
 from ..results.saved import SavedResult, bench_command, can_measure_again, command_for_samples, is_result, read_saved
-from ..results.values import has_earlier_marks
 from ..running.ignored_options import (
     MANIFESTS,
     NO_FLOW,
@@ -158,9 +158,8 @@ def warn_for_results(paths: Sequence[Path], settings: Mapping[str, Any]) -> None
         return
     results = [read_saved(path) for path in paths]
     settings = without_satisfied(settings, results)
-    if sum(map(has_earlier_marks, results)) == 1:  # RAFT may have to measure some of that result's clips again
-        other_weights = {name: file for name, file in (settings.get("weights") or {}).items() if name != "raft"}
-        settings |= {"weights": other_weights, "device": None}
+    if other_versions(results[0].result, results[-1].result):  # the networks may have to measure a side again
+        settings |= {"weights": None, "device": None}
     measuring_options = ignored_in(IGNORED, _given(settings), RESULTS)  # such as --fetch
     if measuring_options:
         advice = _how_to_measure_again(results, {name: settings[name] for name in measuring_options})

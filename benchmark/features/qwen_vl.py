@@ -63,15 +63,14 @@ class QwenVL(Network):
         with weights_errors("qwen_vl", folder):
             self.name = model_name(folder)
             self.processor, self.answer_token = load_processor(folder)
-            self.digest, self.earlier_digest = folder_digests(folder)
+            self.digest = folder_digest(folder)
         self.problem = ""
 
     def label(self, height: int, width: int) -> str:
         return f"VQAScore ({VERSION}) by {self.name}, weights {self.digest[:8]}"
 
     def provenance(self) -> dict[str, Any]:
-        earlier = {"earlier_sha256": self.earlier_digest} if self.earlier_digest != self.digest else {}
-        return self.record(self.name, question=QUESTION, version=VERSION, **earlier)
+        return self.record(self.name, question=QUESTION, version=VERSION)
 
     def load(self) -> None:
         """Load the network now, by reading `net`. Raises UserError if that fails, unless memory was short."""
@@ -200,27 +199,14 @@ def load_processor(folder: Path) -> tuple[Any, int]:
     return processor, tokens[0]
 
 
-def folder_digests(folder: Path) -> tuple[str, str]:
-    """Return one sha256 for all weights in a folder, and the digest that pdmd up to 0.10.0 recorded for them.
-
-    The second digest lets pdmd recognise the same weights in older results. The two are usually equal.
-
-    In the hub's cache, a file links to a blob that is named by its sha256. The older versions took that name for the
-    checksum, and did not hash the file. But in some caches the name is a hash from Xet, the hub's storage system, and
-    only looks like a sha256. There the two digests differ.
-
-    Raises an error if there are no weights, or if a file was cut short.
-    """
+def folder_digest(folder: Path) -> str:
+    """Return one sha256 for all weights in a folder. Raises an error if there are none, or if a file was cut short."""
     files = sorted(folder.glob("*.safetensors"))
     if not files:
         raise ValueError("there are no weights in it")
-    digest, earlier = hashlib.sha256(), hashlib.sha256()
+    digest = hashlib.sha256()
     for file in files:
         with safe_open(file, "pt"):  # opened only because this raises an error if the file was cut short
             pass
-        checksum = cached_sha256(file)
-        digest.update(bytes.fromhex(checksum))
-        target_name = file.resolve().name
-        is_named_by_hash = re.fullmatch(r"[0-9a-f]{64}", target_name)
-        earlier.update(bytes.fromhex(target_name if is_named_by_hash else checksum))
-    return digest.hexdigest(), earlier.hexdigest()
+        digest.update(bytes.fromhex(cached_sha256(file)))
+    return digest.hexdigest()

@@ -34,7 +34,7 @@ from ..metrics.dynamic_degree import Dynamic
 from .estimators import NETWORK_LOCK, Network
 from .raft import from_raft_names, load_weights
 
-INSTALL = "pip install --no-deps vbench==0.1.5 decord==0.6.0 easydict==1.14"
+INSTALL = "pip install --no-deps vbench==0.1.5 decord==0.6 easydict==1.14"
 
 
 class VBench(Network):

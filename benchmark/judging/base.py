@@ -18,7 +18,7 @@ from pdmd.errors import UserError, suggest
 
 from ..results.saved import SavedResult, labelled, read_all_saved
 from ..results.schema import Result, is_teacher, is_undistilled, maker_of
-from ..results.values import over_first_seeds, without_earlier_blank_count
+from ..results.values import over_first_seeds
 
 
 def with_base_first(paths: Sequence[Path], name: str | Path | None = None) -> dict[str, SavedResult]:
@@ -32,7 +32,7 @@ def with_base_first(paths: Sequence[Path], name: str | Path | None = None) -> di
     """
     saved: list[SavedResult] = []
     for path in paths:
-        saved += map(without_earlier_blank_count, read_all_saved(path))
+        saved += read_all_saved(path)
     candidates = [entry for entry in saved if not is_undistilled(entry.result)] or saved
     if name is None:
         base = _teacher_among(candidates) or candidates[0]
@@ -85,8 +85,7 @@ def _teacher_among(models: Sequence[SavedResult]) -> SavedResult | None:
 def _may_be_teacher(result: Result, recorded: Mapping[str, Any] | None) -> bool:
     """Return whether a result comes from a teacher with the weights and LoRAs that a student has `recorded`.
 
-    `recorded` is None for a student's result from pdmd 0.4.0 or earlier, and then any teacher will do. A student that
-    those versions trained may have recorded an older kind of checksum, so a teacher of the same name matches as well.
+    A teacher of the same name matches as well. If the student has recorded none, any teacher will do.
     """
     if not is_teacher(result):
         return False

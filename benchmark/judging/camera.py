@@ -55,8 +55,7 @@ def camera_change(aligned: Aligned, level: float) -> CameraChange | None:
     if flow_metric is None:
         return None
     base_by_prompt, student_by_prompt = statistic_by_prompt(results, CAMERA)
-    skipped = {*results.other_format, *results.uncorrected_prompts}
-    ids = [prompt for prompt in base_by_prompt if prompt in student_by_prompt and prompt not in skipped]
+    ids = [prompt for prompt in base_by_prompt if prompt in student_by_prompt and prompt not in results.other_format]
     if not ids:
         return None
     cameras = RatioOfMeans(np.array([base_by_prompt[i] for i in ids]), np.array([student_by_prompt[i] for i in ids]))
@@ -99,7 +98,7 @@ def doubt_about_subjects(aligned: Aligned, camera: CameraChange | None, level: f
         return SubjectDoubt(subjects.metric, OTHER_CAMERA.format(direction="less" if camera.change < 0 else "more"))
 
     base_area, student_area = column_by_prompt(subjects, aligned.results, AREA)
-    is_known = np.isfinite(base_area) & np.isfinite(student_area)  # results of 0.16.0 have no areas
+    is_known = np.isfinite(base_area) & np.isfinite(student_area)
     floor = VISIBLE_SHARE * np.fmax(base_area, student_area)  # as for the metric itself
     areas = SmallRatio(np.maximum(base_area, floor)[is_known], np.maximum(student_area, floor)[is_known])
     if not _differs_clearly(areas, level):

@@ -12,19 +12,14 @@ from pathlib import Path
 
 from pdmd.errors import listed, suggest
 
-from ..artefacts.decay import COLOUR
-from ..artefacts.detectors import PURE_NOISE, judged_by_thumbnail, still
 from ..artefacts.faults import names_of_counts
-from ..artefacts.sliding_stills import uncounted_sliding_stills
 from ..metrics.table import BACKS_UP, SHARPNESS, UNKNOWN_METRIC, plain_title, spec, title
-from ..results import versions
 from ..results.judging import Judging, is_custom, recorded_gates, recorded_judging
 from ..results.schema import Result
 from ..results.stored_user_metrics import STATE_A_VERSION, is_edited, user_metrics_of
 from ..suites import SUITES
 from .align.aligned_results import AlignedResults
 from .align.estimators import alternative_in, networks_behind
-from .align.paired_values import CONTRAST
 from .align.values import Aligned
 from .checks import NOT_MEASURED, PASSED, UNDECIDED, Caveat
 from .comparison import Comparison
@@ -42,15 +37,9 @@ def caveats_of(aligned: Aligned, gates: Gates, outcomes: Sequence[Outcome]) -> t
     results = aligned.results
     judged = [outcome.metric for outcome in outcomes if outcome.status != NOT_MEASURED]
     return (
-        *_stray_bars(results),
-        *_uncorrected_flow(results),
         *_reworded_prompts(results),
-        *_unmeasured_decay(results),
-        *_roughly_judged_noise(results),
-        *_uncounted_sliding_stills(results, gates),
         *_prompts_with_one_seed(results),
         *_skipped_gates(results, [gate for gate in gates.gates if gate.metric not in judged]),
-        *_gates_on_less_evidence(aligned, judged),
         *_lenient_lpips(results, outcomes),
         *_prompts_without_base(results),
         *_prompts_without_values(aligned, judged),
@@ -60,60 +49,9 @@ def caveats_of(aligned: Aligned, gates: Gates, outcomes: Sequence[Outcome]) -> t
     )
 
 
-def _stray_bars(results: AlignedResults) -> Iterator[Caveat]:
-    if versions.has_stray_bars(results.base) and not versions.has_stray_bars(results.student):
-        yield Caveat("only the base's prompts began with ||", "an earlier pdmd misread their list; sample it again")
-
-
-def _uncorrected_flow(results: AlignedResults) -> Iterator[Caveat]:
-    """Yield a caveat for each side whose earlier marks on blank frames were dropped without a replacement."""
-    for side, clips in zip(("base", "student"), results.uncorrected, strict=True):
-        if clips.keys:
-            subjects = "no subject motion" if clips.is_other_side_current else "too low a subject motion"
-            claim = f"{len(clips.keys)} of the {side}'s clips have only their uncorrected flow, and {subjects}"
-            causes = versions.SCENE_GUARD.why_missing(side), clips.reason, "run its benchmark again"
-            yield Caveat(claim, "; ".join(filter(None, causes)))
-
-
 def _reworded_prompts(results: AlignedResults) -> Iterator[Caveat]:
     if results.student.result.made.model.reworded_prompts:
         yield Caveat("the student's prompts are worded otherwise than the base's", "the files are paired by name alone")
-
-
-def _unmeasured_decay(results: AlignedResults) -> Iterator[Caveat]:
-    """Yield a caveat if only one result has measured whether its clips lose colour or detail as they go on."""
-    in_base, in_student = results.base_samples.has(COLOUR.column), results.student_samples.has(COLOUR.column)
-    are_clips = all((side.column("frames") > 2).any() for side in results.samples)
-    if in_base != in_student and are_clips:
-        older_side = "student" if in_base else "base"
-        yield Caveat("decay was not compared", versions.DECAY_CURVES.why_missing(older_side))
-
-
-def _roughly_judged_noise(results: AlignedResults) -> Iterator[Caveat]:
-    """Yield a caveat if some of the student's samples may be either coarse noise or texture.
-
-    An older base lacks the statistic that tells the two apart, so only thumbnails could be compared. A sample above
-    PURE_NOISE is noise beyond doubt, and needs no caveat.
-    """
-    student = results.student_samples
-    is_uncertain = judged_by_thumbnail(student) & (student.column("noise") <= PURE_NOISE)
-    if is_uncertain.any():
-        cause = versions.STRUCTURE_STATISTICS.why_missing("base") + "; measure it again"
-        yield Caveat(f"noise was only roughly told from texture in {is_uncertain.sum()} {results.sample_noun}", cause)
-
-
-def _uncounted_sliding_stills(results: AlignedResults, gates: Gates) -> Iterator[Caveat]:
-    """Yield a caveat if the student has sliding stills, and an older base cannot show whether it has them too.
-
-    A sliding still is a frozen scene that only the camera moves over. Gates files call that artefact "dead".
-    """
-    student = results.student_samples
-    if gates.allows("dead") or "dead" in results.base.inapplicable_artefacts or results.same_files:
-        return
-    count = (uncounted_sliding_stills(student.column, student.partner_column) & ~still(student)).sum()
-    if count:
-        cause = versions.CAMERA_TRACKING.why_missing("base") + "; measure it again"
-        yield Caveat(f"sliding stills in {count} of {len(student.rows)} clips were not counted", cause)
 
 
 def _prompts_with_one_seed(results: AlignedResults) -> Iterator[Caveat]:
@@ -161,15 +99,6 @@ def _why_skipped(gate: Gate, results: AlignedResults) -> str:
     if gate.optional or spec(gate.metric).world:  # `world` marks a metric that only the built-in test worlds have
         return ""
     return "measured on neither side"
-
-
-def _gates_on_less_evidence(aligned: Aligned, judged: Sequence[str]) -> Iterator[Caveat]:
-    """Yield caveats for gates that were judged on less evidence than usual."""
-    results = aligned.results
-    if SHARPNESS in judged and not is_custom(results.base.result, SHARPNESS):
-        for side, saved in ("base", results.base), ("student", results.student):
-            if not any(CONTRAST in row for row in saved.items):
-                yield Caveat("contrast was not compared", versions.CONTRAST_STATISTIC.why_missing(side))
 
 
 def _lenient_lpips(results: AlignedResults, outcomes: Sequence[Outcome]) -> Iterator[Caveat]:
@@ -228,9 +157,6 @@ def _changed_definitions(aligned: Aligned, judged: Sequence[str]) -> Iterator[Ca
     base, student = results.base.result, results.student.result
     if is_custom(base, SHARPNESS) != is_custom(student, SHARPNESS) and SHARPNESS not in judged:
         yield Caveat("sharpness was not judged", "only one result has your own metric of that name")
-    for saved in results.base, results.student:
-        if versions.has_dropped_factors(saved):
-            yield Caveat("factor diversity has only the factors that an earlier pdmd read", "measure both again")
     for values in aligned.values:
         is_judged = values.metric in judged
         in_base, in_student = recorded_judging(base, values.metric), recorded_judging(student, values.metric)
@@ -252,7 +178,7 @@ def _different_definition(
             yield Caveat(f"the base has other code for {name}", "measure both with the same --metric")
     elif is_user_metric and results.availability(metric).may_have_other_code:
         yield Caveat(f"the base may have other code for {name}", STATE_A_VERSION)
-    elif not is_user_metric and in_base.version != in_student.version:
+    elif is_custom(results.student.result, metric) and not is_user_metric and in_base.version != in_student.version:
         yield Caveat(f"{name} has changed from version {in_base.version} to {in_student.version}", "measure both again")
     elif in_base.scale != in_student.scale:
         yield Caveat(f"{name} was judged by its {in_student.scale}", f"the base records the scale {in_base.scale}")

@@ -71,7 +71,7 @@ def _decides(check: Check, against_first: Comparison, awaits_more_prompts: bool)
 
 
 def _caveats_on_changed_code(comparison: Comparison, against_first: AlignedResults) -> list[Caveat]:
-    """Return a caveat for each judged metric of the user whose code has changed since the first baseline."""
+    """Return a caveat for each judged metric whose code or version has changed since the first baseline."""
     caveats = []
     for metric, gate in comparison.metric_gates.items():
         if not gate.losses:
@@ -79,6 +79,9 @@ def _caveats_on_changed_code(comparison: Comparison, against_first: AlignedResul
         if against_first.availability(metric).has_other_code:
             claim = f"{title(metric)} was not judged against the first baseline"
             caveats.append(Caveat(claim, "that was measured with other code"))
+        elif metric in against_first.other_versions:
+            claim = f"{title(metric)} was not judged against the first baseline"
+            caveats.append(Caveat(claim, "that has another version of it"))
         elif is_edited(against_first.base, against_first.student, metric):
             claim = f"{title(metric)} has changed since the first baseline without a new version"
             caveats.append(Caveat(claim, SAME_VERSION))

@@ -14,14 +14,13 @@ file. Once the suite is known, `extended` merges it into the default gates.
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Collection, Mapping
 from dataclasses import asdict, dataclass, field, fields, replace
 from importlib.resources import files
 from pathlib import Path
 from typing import Annotated, Any, Final, Literal
 
-from pdmd.errors import UserError, check_known, first_line, visible
+from pdmd.errors import UserError, check_known, first_line
 from pdmd.io.files import parse_toml
 from pdmd.io.strict import Positive, Range, read
 
@@ -39,6 +38,7 @@ from ..metrics.table import (
     parse_name,
     spec,
 )
+from ..upgrade.gates import upgraded
 
 #: Pixels on the short side. In smaller frames, a viewer sees every pixel.
 SMALL_FRAMES = 128
@@ -300,7 +300,6 @@ class _GatesFile:
     gate: Mapping[str, _GateTable] = field(default_factory=dict)
     level: Annotated[float, Range(0.5, 1, without=(0.5, 1))] = stats.LEVEL
     suite: str | None = None
-    without_fidelity: bool | None = None
     allow: tuple[str, ...] | None = None
     forbid: tuple[str, ...] = ()
     min_speedup: Positive | None = None
@@ -317,11 +316,9 @@ def parse_gates(text: str | bytes, where: str) -> Gates:
     try:
         content = parse_toml(text)
         _check_places(content, where)
-        file = read(_GatesFile, content, f"gates {where}")
+        file = read(_GatesFile, upgraded(content), f"gates {where}")
     except ValueError as error:
         raise UserError(f"gates {where}: not TOML ({first_line(error)})") from error
-    if file.without_fidelity is not None:
-        print(f"gates {visible(where)}: without_fidelity is no longer needed; remove it", file=sys.stderr)
     pair_limits = _pair_limits(file)
     extends_default = file.extends == "default"
     has_a_gate = _enabled_tables(content) or file.min_speedup or pair_limits

@@ -13,19 +13,14 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from pdmd.domains import domain_of
 from pdmd.errors import UserError, suggest
 
-from ..metrics.table import MISSING_REASON_FROM, SUBJECT_MOTION, for_each_estimator, spec
+from ..metrics.table import MISSING_REASON_FROM, SUBJECT_MOTION, for_each_estimator, parse_name, spec
 from ..results.judging import custom_names, judging_of
-from ..results.saved import SavedResult
 from ..results.stored_user_metrics import user_metrics_of
-from ..results.versions import knew_metric
 from .align.aligned_results import AlignedResults
 from .align.values import Aligned
 from .gate_files import Gate, Gates, check_margin, default_gates, extended
-
-MARKED_AS_BLANK = "an earlier pdmd took too many of the clips for blank frames; measure that result again"
 
 
 def gates_for(results: AlignedResults, gates: Gates | None) -> Gates:
@@ -34,7 +29,7 @@ def gates_for(results: AlignedResults, gates: Gates | None) -> Gates:
     Raises UserError if the `gates` do not fit the suite.
     """
     base, student = results.base.result, results.student.result
-    measured = [metric.name for metric in base.metrics]
+    measured = [*(metric.name for metric in base.metrics), *results.other_versions]
     gates = extended(gates or default_gates(base.suite), base.suite, measured, custom_names(base, student))
 
     margins: dict[str, float] = {}
@@ -44,9 +39,15 @@ def gates_for(results: AlignedResults, gates: Gates | None) -> Gates:
     added = []
     for name, margin in margins.items():
         if name not in already_gated and not gates.is_off(name):
-            # The gate is optional if the student has the metric, so that an older base without it only gets a caveat.
+            # The gate is optional if the student has the metric, so that a base without it only gets a caveat.
             added.append(Gate(name, margin, optional=student.metric(name) is not None))
     return replace(gates, gates=(*gates.gates, *added))
+
+
+def without_other_versions(gates: Gates, results: AlignedResults) -> Gates:
+    """Return the gates without those whose metrics have different versions. not_judged.py has the check for these."""
+    quantities = {parse_name(name).quantity for name in results.other_versions}
+    return replace(gates, gates=tuple(gate for gate in gates.gates if gate.quantity not in quantities))
 
 
 def check_gates(gates: Gates, results: AlignedResults) -> None:
@@ -80,27 +81,16 @@ def check_gates(gates: Gates, results: AlignedResults) -> None:
 def without_idle_subject_gates(gates: Gates, aligned: Aligned) -> Gates:
     """Return the gates without the default gates on the subject's motion, if the base has no such motion to lose.
 
-    That is so if the base was measured without the metric, or if nothing but its camera moves.
+    That is so if neither result has the metric, or if nothing but its camera moves.
     """
     names, results = for_each_estimator(SUBJECT_MOTION), aligned.results
     is_users_metric = SUBJECT_MOTION in custom_names(results.base.result, results.student.result)
     is_asked_for = any(name in gates.user_settings for name in names)
     is_compared = any(values.metric in names for values in aligned.values)
-    only_student_lacks_it = any(results.availability(name).only_in_base for name in names)
-    if is_users_metric or is_asked_for or is_compared or only_student_lacks_it:
+    is_one_sided = any(results.availability(name).why_one_sided() for name in names)
+    if is_users_metric or is_asked_for or is_compared or is_one_sided:
         return gates
     return replace(gates, gates=tuple(gate for gate in gates.gates if gate.metric not in names))
-
-
-def newer_than_base(gates: Gates, applied: Gates, base: SavedResult) -> tuple[str, ...]:
-    """Return the quantities whose `gates` are not `applied`, because the base was measured before pdmd had them.
-
-    Only the subject's motion is skipped in that way. Any other gate stays, and gets a caveat if the base lacks it.
-    """
-    was_dropped = len(applied.gates) < len(gates.gates)
-    base_knew_it = any(knew_metric(base, name) for name in for_each_estimator(SUBJECT_MOTION))
-    is_world = domain_of(base.result.made.prompts.domain or "open").is_world  # a test world never has the metric
-    return (SUBJECT_MOTION,) if was_dropped and not (base_knew_it or is_world) else ()
 
 
 def unjudged_gates(gates: Gates, aligned: Aligned) -> dict[str, str]:
@@ -118,8 +108,7 @@ def unjudged_gates(gates: Gates, aligned: Aligned) -> dict[str, str]:
         is_named = gates.mentions(gate.metric) and not gates.settings_for(gate.metric).get("optional")
         is_required = not gate.optional or (is_named and availability.in_base)
         if lacks_subjects and is_required:
-            has_earlier_marks = bool(aligned.results.with_incomparable_subjects)
-            reasons[gate.metric] = MARKED_AS_BLANK if has_earlier_marks else availability.why_unpaired
+            reasons[gate.metric] = availability.why_unpaired
         elif availability.why_incomparable:
             reasons[gate.metric] = availability.why_incomparable
         elif student_dropped_it or (is_one_sided and not gate.optional):

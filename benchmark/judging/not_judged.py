@@ -1,4 +1,5 @@
-"""Keeps a student from passing on something that was not judged: a stale result, its suite's main metric, a network.
+"""Keeps a student from passing on something that was not judged: a stale result, a network, another version of a
+measurement, or its suite's main metric.
 
 Each rule yields an undecided check, whose evidence says what to do. The samples that a student lacks are a count
 (counts/missing_samples.py), and a gate that the user has named is required (gate_fit.py).
@@ -6,6 +7,7 @@ Each rule yields an undecided check, whose evidence says what to do. The samples
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Iterator, Sequence
 
 from pdmd.errors import listed
@@ -13,21 +15,27 @@ from pdmd.errors import listed
 from ..artefacts.faults import MISSING
 from ..metrics.table import TOPICS, compares_seeds, plain_title
 from ..results.causes import causes_of
+from ..results.judging import STATISTICS
+from ..results.saved import SavedResult, bench_command
 from ..results.stale import why_stale
 from ..samples.manifest import MAX_DAMAGED_SHARE
 from ..stats import ROUNDING
 from ..suites import DIVERSITY, FIRST_FRAMES, MOTION
 from .align.aligned_results import AlignedResults
+from .align.measure_again import titles_of
+from .align.versions import is_current
 from .checks import NOT_MEASURED, UNDECIDED
 from .evidence import Check, NotJudged, Outcome
 from .gate_files import Gates
 from .lacking_networks import check_networks
 from .thumbnails import BETWEEN_SEEDS
 
+VERSIONS = "versions"  # the name of a check
+
 
 def checks_of_gaps(results: AlignedResults, gates: Gates, outcomes: Sequence[Outcome]) -> list[Check]:
     """Return a check for each gap that rules out a pass. `outcomes` are what the `gates` have decided."""
-    checks = [*_stale_results(results), *check_networks(results, gates)]
+    checks = [*_stale_results(results), *check_networks(results, gates), *_other_versions(results, gates)]
     checks += _samples_without_partner(results, gates)
     if gates.is_default:  # with extends = "none", the user has chosen what is judged
         checks += _diversity_without_seeds(results, gates, outcomes)
@@ -41,6 +49,31 @@ def _stale_results(results: AlignedResults) -> Iterator[Check]:
         if error := why_stale(saved.path):
             advice = f"benchmark the {side} again; its last benchmark ended with: {error}"
             yield Check(f"stale {side}", UNDECIDED, f"the {side}'s result is stale", evidence=NotJudged(advice))
+
+
+def _other_versions(results: AlignedResults, gates: Gates) -> Iterator[Check]:
+    """Yield a check if a gate or the counts of artefacts need a measurement whose version differs between the sides."""
+    needed = {STATISTICS, *(gate.metric for gate in gates.gates)}
+    names = [name for name in results.other_versions if name in needed]
+    if not names or results.same_files:
+        return
+    sides, steps = [], []
+    for side, saved in ("base", results.base), ("student", results.student):
+        if not all(is_current(saved.result, name) for name in names):
+            sides.append(f"the {side}")
+            steps.append(f"measure the {side} again with: {_command_to_repeat(saved)}")
+    if results.base.result.is_baseline and "the base" in sides:
+        baseline = shlex.quote(str(results.base.path.parent))
+        steps.append(f"accept that result with: pdmd compare {baseline} RESULT --accept --allow-undecided")
+    text = f"{sides[0]} has another version of {listed(titles_of(names))}"
+    advice = f"{results.why_not_measured_again}, so {'; then '.join(steps)}"
+    yield Check(VERSIONS, UNDECIDED, text, evidence=NotJudged(advice))
+
+
+def _command_to_repeat(saved: SavedResult) -> str:
+    """Return the benchmark that made a result, or else its pattern."""
+    source = "--media FOLDER" if saved.result.made.model.is_media else "--model MODEL"
+    return bench_command(saved.result) or f"pdmd bench --suite {shlex.quote(saved.result.suite)} {source}"
 
 
 def _samples_without_partner(results: AlignedResults, gates: Gates) -> Iterator[Check]:
@@ -83,7 +116,8 @@ def _unjudged_main_metric(results: AlignedResults, gates: Gates, outcomes: Seque
     is_judged = any(outcome.metric in metrics and outcome.status != NOT_MEASURED for outcome in outcomes)
     left_out = causes_of(results.student.result).without
     is_waived = any(gates.is_off(metric) or metric in left_out for metric in metrics)
-    if is_judged or is_waived:
+    has_other_version = any(metric in results.other_versions for metric in metrics)  # that has its own check
+    if is_judged or is_waived or has_other_version:
         return
     title = plain_title(metrics[0])
     advice = f"measure {title} for both models, or choose a --suite that fits the samples"

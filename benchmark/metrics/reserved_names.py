@@ -1,7 +1,7 @@
 """The names that a user's metric cannot have. With any other name, it wins over a built-in metric or column.
 
 These are the metrics, the counts of artefacts, the columns of items.csv and the keys of a result's provenance that pdmd
-had when --metric appeared, in 0.11.0. Every release has refused them.
+had when --metric appeared, so no user's metric has one of them.
 
 Never add a name, because some user's metric may have it already. A newer name needs no entry:
 

@@ -15,10 +15,9 @@ from pdmd.io.strict import read
 
 from ..metrics.table import spec
 from ..samples.manifest import NotASample
-from . import compat
 from .schema import FailedNetwork, LeftOut, Missing, NoWeights, Result, UnusableFiles
 
-#: The key in a result's provenance. Results up to version 0.9.0 lack it.
+#: The key in a result's provenance.
 CAUSES = "causes"
 
 
@@ -31,11 +30,9 @@ class Causes:
     unusable_files  the metrics for which no sample could be scored
     not_samples     the files that were left out because they are grids of samples, or copies
     chose_flow      whether something chose the estimator of optical flow, instead of leaving it to the default
-    flow_chosen_by  what chose it: "option" (--flow) or "base" (the stored result to compare with), and up to version
-                    0.17.0 also "gates". Results up to version 0.12.0 lack this field
+    flow_chosen_by  what chose it: "option" (--flow) or "base" (the stored result to compare with)
     without         the metrics whose networks are waived. It is stored only if there are any
-    unavailable     the networks of `failed_network`, also stored only if there are any. Results up to version 0.17.0
-                    lack this field, so whatever they lack counts as waived
+    unavailable     the networks of `failed_network`, also stored only if there are any
     """
 
     no_weights: tuple[str, ...]
@@ -83,10 +80,10 @@ def causes_record(missing: Sequence[Missing], left_out: Mapping[str, str], flow_
 
 
 def causes_of(result: Result) -> Causes:
-    """Return the causes that a result has recorded. An older result has no record, so its causes are inferred from its
-    sentences. Raises UserError if the record is damaged."""
-    record = result.provenance[CAUSES] if CAUSES in result.provenance else compat.causes_from_sentences(result)
-    return read(Causes, record, f"the result of {result.model}, {CAUSES}")
+    """Return the causes that a result has recorded. Raises UserError if the record is damaged."""
+    if CAUSES not in result.provenance:  # a result of unconditional models, which lacks nothing
+        return Causes((), (), (), (), chose_flow=False)
+    return read(Causes, result.provenance[CAUSES], f"the result of {result.model}, {CAUSES}")
 
 
 def reasons_of(result: Result, metrics: Iterable[str]) -> dict[str, str]:

@@ -14,6 +14,8 @@ import numpy as np
 from pdmd.errors import UserError, first_line
 from pdmd.io.files import write_atomically
 
+from ..upgrade.results import seeds_of_embeddings
+
 #: Vectors (d,) by prompt id, then seed.
 Embeddings = dict[str, dict[int, np.ndarray]]
 #: The file for each encoder. WORLD is for the encoder of a built-in test world, such as `sprites`.
@@ -47,13 +49,10 @@ def load(path: Path) -> Embeddings:
             ids, seeds, vectors = (file[name] for name in ("id", "seed", "embedding"))
             if ids.ndim != 1 or vectors.ndim != 2 or not np.isfinite(vectors).all():
                 raise ValueError("its arrays are not embeddings")
-            # Older versions rounded large seeds to floats. A sample's position in its prompt then replaces its seed.
-            has_rounded_seeds = seeds.dtype.kind == "f"
             embeddings: Embeddings = {}
-            for prompt_id, seed, vector in zip(ids.tolist(), seeds.tolist(), vectors, strict=True):
-                by_seed = embeddings.setdefault(prompt_id, {})
-                key = len(by_seed) if has_rounded_seeds else int(seed)
-                by_seed[key] = vector
+            whole_seeds = seeds_of_embeddings(ids.tolist(), seeds.tolist())
+            for prompt_id, seed, vector in zip(ids.tolist(), whole_seeds, vectors, strict=True):
+                embeddings.setdefault(prompt_id, {})[seed] = vector
             return embeddings
     except Exception as error:  # whatever a damaged archive makes its reader raise
         raise UserError(f"cannot read the embeddings {path} ({first_line(error)}); run the benchmark again") from error

@@ -20,8 +20,10 @@ from ..metrics.common.spec import MetricSpec
 from ..metrics.table import BUILT_IN, SHARPNESS, SUBJECT_MOTION, parse_name, spec
 from .schema import Metric, Result
 
-#: The keys in a result's provenance. Results up to version 0.6.0 lack JUDGING. Only `pdmd bench --gates` adds GATES.
+#: The keys in a result's provenance. Only `pdmd bench --gates` adds GATES.
 JUDGING, GATES = "judging", "gates"
+#: The key of the version of the statistics from which artefacts are counted.
+STATISTICS = "statistics"
 #: The key under which a result's provenance describes the metrics of --metric (stored_user_metrics.py).
 USER_METRICS = "user_metrics"
 #: Takes the place of an infinite `max_margin`, which JSON cannot hold.

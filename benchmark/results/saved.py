@@ -5,8 +5,8 @@
     saved.items      # items.csv: a row for each sample, with its prompt's id, its seed, its file and its values
     saved.prompts    # prompts.csv: a row for each prompt, with values that need several seeds, such as diversity
 
-A benchmark of unconditional models also writes a sets.json, which lists the folders of its models' results. Earlier
-versions wrote only that file, so an older sets.json stands for the results themselves.
+A benchmark of unconditional models also writes a sets.json, which lists the folders of its models' results. A
+sets.json that lists no folders holds the results itself.
 """
 
 from __future__ import annotations
@@ -36,7 +36,9 @@ from ..samples.black import skipped_as_black
 from ..samples.manifest import MANIFEST, NotASample, Sample, grouped
 from ..samples.matching.pairing import table_from_names
 from ..suites import DIVERSITY, SUITES
-from . import compat, embeddings, schema, signatures
+from ..upgrade import results as upgrade
+from ..upgrade import versions
+from . import embeddings, schema, signatures
 from .causes import causes_of
 from .judging import names_of_user_metrics
 from .replacing import finish_replacing
@@ -60,7 +62,7 @@ def read_saved(path: Path) -> SavedResult:
 
 
 def read_all_saved(path: Path) -> list[SavedResult]:
-    """Read a result as `read_saved` does, but return every model's result if the file is an older sets.json."""
+    """Read a result as `read_saved` does, but return every model's result if a sets.json holds several."""
     file = locate(path)
     return [with_rows(file, loaded) for loaded in schema.load_all(file)]
 
@@ -75,18 +77,17 @@ def with_rows(file: Path, loaded: Result) -> SavedResult:
         return SavedResult(file, loaded, (), ())
     needed = [file.with_name(name) for name in COMPANION_FILES if name != signatures.FILE]
     refuse_pointers(filter(Path.is_file, needed))  # Git LFS leaves pointers in place of files that it has not fetched
-    unescaped = compat.has_unescaped_cells(loaded.provenance)  # version 0.1 did not escape cells like "=1+1"
+    unescaped = upgrade.has_unescaped_cells(loaded.provenance)
     items = read_csv(file.with_name("items.csv"), ITEM_COLUMNS, unescaped)
     prompts_file = file.with_name("prompts.csv")
     prompts = read_csv(prompts_file, ("id",), unescaped) if prompts_file.is_file() else ()
-    saved = SavedResult(file, loaded, items, prompts)
+    provenance = versions.upgraded(loaded.provenance, loaded.metrics, items, prompts)
+    saved = SavedResult(file, replace(loaded, provenance=provenance), items, prompts)
     if not items or "why" in items[0]:
         return saved
-
-    # An older items.csv lacks the column `why`, which says how each file was matched to its prompt.
     model = loaded.made.model
-    compat.add_why_column(items, model)
-    if compat.matched_by_name(model) and not prompts:  # its ids are file names, so read prompts and seeds from them
+    upgrade.add_why_column(items, model)
+    if upgrade.matched_by_name(model) and not prompts:  # its ids are file names, so read prompts and seeds from them
         return saved.with_samples(table_from_names(saved.samples))
     return saved
 
@@ -327,13 +328,13 @@ def seed_of(row: Mapping[str, str]) -> int:
 
 
 def check_has_samples(saved: SavedResult) -> None:
-    """Check that a result has values of single samples, which a statistical test needs. Raises UserError for the
-    sets.json of an earlier version, which has none."""
+    """Check that a result has values of single samples, which a statistical test needs. Raises UserError for a
+    result in a sets.json, which has none."""
     if saved.path.name == SETS_FILE:
         command = bench_command(saved.result)
         suggestion = f": {command}" if command else ""
         raise UserError(
-            f"{saved.path} is from an earlier version, and has only the metrics of whole sets; to compare it, repeat "
+            f"{saved.path} has only the metrics of whole sets; to compare it, repeat "
             f"its benchmark in the folder where it ran, which finds the images in the cache{suggestion}"
         )
 
@@ -394,7 +395,7 @@ def locate(path: Path) -> Path:
 
         out/student, out/student/result.json  ->  out/student/result.json
         out, whose sets.json lists "ddpm"     ->  out/ddpm/result.json
-        out, with an older sets.json          ->  out/sets.json
+        out, whose sets.json lists no folder  ->  out/sets.json
 
     Every reader of a baseline comes here first, so this also finishes an interrupted --accept.
     """
@@ -408,7 +409,7 @@ def locate(path: Path) -> Path:
     folders = _result_folders_in(sets_file)
     if folders is None:  # there is no benchmark's sets.json either
         return file
-    if not folders:  # an older sets.json, which holds the results itself
+    if not folders:  # it holds the results itself
         return sets_file
     if len(folders) > 1:
         example = sets_file.with_name(folders[0])
@@ -419,8 +420,8 @@ def locate(path: Path) -> Path:
 def _result_folders_in(sets_file: Path) -> list[str] | None:
     """Return the names of the result folders that a sets.json lists.
 
-    The list is empty for the file of an earlier version, which stands for a result itself. Return None if the file is
-    missing, cannot be read, or is not from a benchmark.
+    The list is empty if the file holds the results itself. Return None if the file is missing, cannot be read, or is
+    not from a benchmark.
     """
     try:
         content = parse_json(sets_file.read_bytes())
@@ -469,5 +470,5 @@ def saved_in(folder: Path) -> list[Path]:
         if folder in file.parents[2:] and is_set_aside(file.parents[1]):  # folder/.../earlier/MODEL/result.json
             continue
         candidates.append(file)
-    older_sets_files = [file for file in folder.rglob(SETS_FILE) if _result_folders_in(file) == []]
-    return sorted([file for file in candidates if is_result(file.parent)] + older_sets_files)
+    sets_with_results = [file for file in folder.rglob(SETS_FILE) if _result_folders_in(file) == []]
+    return sorted([file for file in candidates if is_result(file.parent)] + sets_with_results)

@@ -22,7 +22,6 @@ from typing import Any
 from pdmd.errors import UserError, first_line
 from pdmd.io.files import name_on_disk, parse_json, refuse_pointers, relative_path, write_text
 from pdmd.io.strict import CountOr0, read
-from pdmd.teachers.interface import AS_PIPELINE
 
 from .. import stats
 from ..metrics.common.spec import Direction
@@ -31,7 +30,7 @@ from ..samples.record import GenerationRecord
 from ..samples.rounds import Round
 from ..samples.speed import SPEED, Speed, read_speed
 from ..suites import MIXTURE, UNCONDITIONAL
-from .compat import counted_in_prompts, from_sets_file
+from ..upgrade import results as upgrade
 from .provenance import Provenance, without_folders
 
 SCHEMA_VERSION = 1
@@ -62,7 +61,7 @@ class Result:
     missing     the suite's metrics that have no value at all
     problems    what went wrong, by the name of the sample, prompt or file, and then by metric
 
-    Do not add a field: earlier versions of pdmd would refuse the file. Put new facts into `provenance` or `generation`.
+    A new field needs a new SCHEMA_VERSION. New facts in `provenance` or `generation` do not.
     """
 
     schema_version: int
@@ -120,12 +119,8 @@ class Result:
 
     @property
     def sampling(self) -> StoredSampling:
-        made = self.made
-        model, noise = made.model, made.noise
-        # Version 0.4.0 recorded no kind of noise. If it called a pipeline, it left the noise to that pipeline.
-        if "noise" not in made.stored and "call" in model.stored:
-            noise = AS_PIPELINE
-        return StoredSampling(model.sampler, model.steps, model.shift, model.guidance, noise)
+        model = self.made.model
+        return StoredSampling(model.sampler, model.steps, model.shift, model.guidance, self.made.noise)
 
     @property
     def speed(self) -> Speed | None:
@@ -283,7 +278,7 @@ def load(path: Path) -> Result:
 
 
 def load_all(path: Path) -> list[Result]:
-    """Read all results in a file. Only sets.json, an older format, has several. Raises UserError like `load`."""
+    """Read all results in a file. Only a sets.json can have several. Raises UserError like `load`."""
     return _results_in(_parse(path), path)
 
 
@@ -303,15 +298,16 @@ def from_json(row: Any, path: Path) -> Result:
 
 
 def _results_in(parsed: Any, path: Path) -> list[Result]:
-    """Check the parsed JSON of a file, and return its results. Older results counted clips, and are converted to count
-    prompts."""
+    """Check the parsed JSON of a file, and return its results in today's form."""
     version = parsed.get("schema_version") if isinstance(parsed, dict) else None
     if not isinstance(version, int):
         raise UserError(f"{path} is not a benchmark result: it has no schema_version")
     if version > SCHEMA_VERSION:
         raise UserError(f"{path} has schema {version}, this pdmd reads up to {SCHEMA_VERSION}; upgrade pdmd")
     try:
-        contents = from_sets_file(parsed, path) if "sets" in parsed else [parsed]
-        return [counted_in_prompts(read(Result, content, str(path))) for content in contents]
+        contents = upgrade.from_sets_file(parsed, path) if "sets" in parsed else [parsed]
+        for content in contents:  # the steps of the upgrade rely on the schema
+            read(Result, content, str(path))
+        return [read(Result, upgrade.upgraded(content), str(path)) for content in contents]
     except UserError as error:
         raise UserError(f"{error}; run the benchmark again") from error

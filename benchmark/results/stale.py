@@ -22,8 +22,8 @@ from pdmd.io.markers import NUMBERS
 from pdmd.io.outputs import remove_output
 from pdmd.teachers.sources.run_layout import CHECKPOINTS, STUDENT
 
-from .old_reports import remove_joint_report
 from .provenance import without_folders
+from .reports import remove_joint_report
 from .saved import read_saved
 from .schema import STALE, Result, load, media_folder
 

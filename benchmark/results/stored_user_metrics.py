@@ -7,8 +7,6 @@ MetricSpec. When `pdmd compare` later judges a student's result against a base's
 2. Has the same code measured both results? If not, their values cannot be compared. `code_difference` decides that from
    the stored checksums.
 3. Did the metric get the prompts that it needs? Another tool's files may come without any. See `lacked_prompts`.
-
-Release 0.11.0 of pdmd stored less about a metric's code, and its results can still be read.
 """
 
 from __future__ import annotations
@@ -28,7 +26,7 @@ from .judging import USER_METRICS, is_custom, recorded_judging
 from .saved import SavedResult
 from .schema import Result
 
-#: The key of each user's metric's MetricCode in a result's provenance. Results of version 0.11.0 lack it.
+#: The key of each user's metric's MetricCode in a result's provenance.
 USER_CODE = "user_metric_code"
 #: If a metric asks for a prompt that nobody has stated, items.csv gets a column with the metric's name and this suffix.
 LACKED_PROMPT = "_lacked_prompt"
@@ -101,11 +99,11 @@ class MetricCode:
 
     version            with --metric, a checksum of its files' bytes, which is the fallback if `checksum` is empty.
                        For a metric that a script has added, the same as `stated_version`
-    checksum           the checksum of its syntax trees, which ignores comments; empty in results of 0.11.0
+    checksum           the checksum of its syntax trees, which ignores comments; empty if it is not known
     weights            the sha256 of each file of weights that its code names, by file name
     states_direction   False for a plain function, which does not say whether higher or lower values are better
-    had_middle_frames  True if it got only the middle frames of the diversity suite's clips, as in release 0.11.0
-    stated_version     the version that the user has stated. Results up to 0.12.0 lack this field and the next two
+    had_middle_frames  True if it got only the middle frames of the diversity suite's clips
+    stated_version     the version that the user has stated
     reached            like `checksum`, but of only the statements that the metric reaches
     unreached_weights  the names in `weights` that appear only in unreached statements
     """
@@ -136,16 +134,15 @@ class MetricCode:
             include_unreached = True
 
         if not (self.checksum and other.checksum):
-            # A result of 0.11.0 has only the checksum of the bytes. That cannot tell a new comment from a new scale,
-            # which may hide a loss.
+            # The checksum of the bytes cannot tell a new comment from a new scale, which may hide a loss.
             if self.version != other.version:
-                return "other code (pdmd 0.11.0 counts any edit)"
+                return "other code (any edit of its file counts)"
         elif self.checksum != other.checksum:
             reaches_same_statements = (self.reached or self.checksum) == (other.reached or other.checksum)
             if include_unreached or not reaches_same_statements:
                 return "other code"
         if self.had_middle_frames != other.had_middle_frames:
-            return "other frames (pdmd 0.11.0 passed only the middle frame of a clip)"
+            return "other frames (one side got only the middle frame of a clip)"
         changed = self._changed_weights(other)
         if not include_unreached:
             changed -= {*self.unreached_weights, *other.unreached_weights}
@@ -176,15 +173,7 @@ def code_in(saved: SavedResult, metric: str) -> MetricCode | None:
     record = records.get(metric) if isinstance(records, Mapping) else records  # `read` refuses a damaged entry
     if record is not None:
         return read(MetricCode, record, f"the result of {result.model}, {USER_CODE}.{metric}")
-    if metric not in user_metrics_of(result):  # not from --metric: a script has added it to metrics/table.py
-        return MetricCode(judging.version, stated_version=judging.version)
-
-    # The result is from 0.11.0, which stored no MetricCode, so it is reconstructed. When that release scored clips as
-    # images, a metric of single samples got only their middle frames.
-    scored_as_images = bool(saved.prompts)
-    has_value_per_sample = bool(saved.items) and metric in saved.items[0]
-    has_clips = any(row["frames"] not in ("0", "1") for row in saved.items)
-    return MetricCode(judging.version, had_middle_frames=scored_as_images and has_value_per_sample and has_clips)
+    return MetricCode(judging.version, stated_version=judging.version)  # a script has added it to metrics/table.py
 
 
 def code_difference(saved: SavedResult, metric: str, code: MetricCode | None, include_unreached: bool = False) -> str:
@@ -231,8 +220,8 @@ def lacked_prompts(sides: Sequence[SavedResult], metric: str) -> bool:
 def _lacks_distinct_prompts(saved: SavedResult, metric: str, column: str) -> bool:
     """Return whether a metric got one and the same text for samples that belong to different prompts.
 
-    That happens if the texts come from file names such as "Wan output_1" and "Wan output_2". It also happens in results
-    of release 0.11.0, which passed no prompt at all. `column` is the metric's column with the suffix LACKED_PROMPT.
+    That happens if the texts come from file names such as "Wan output_1" and "Wan output_2". `column` is the
+    metric's column with the suffix LACKED_PROMPT.
     """
     without_stated_prompt = [row for row in saved.items if not row.get("prompt") or row.get(column) not in (None, "")]
     prompt_ids = {row["id"] for row in without_stated_prompt}

@@ -37,7 +37,7 @@ TEXT_COLUMNS = (*LEADING_COLUMNS, "why", "sha256", "fps", "pair_scores", "proble
 #: For each of RAFT's metrics, the column that has its value with blank frames counted as still
 #: (scoring/blank_frames.py).
 WITHOUT_BLANK = {"optical_flow": optical_flow.WITHOUT_BLANK, "dynamic_degree": dynamic_degree.WITHOUT_BLANK}
-#: In the provenance of RAFT: the version of the rule that has marked those frames. Versions up to 0.16.0 lack it.
+#: In the provenance of RAFT: the version of the rule that has marked those frames.
 GUARD_KEY = "guard_version"
 CELL_ROUNDING = 1e-4  # a smaller relative difference between two cells is rounding; they have six digits
 SAME_MEAN = 1e-6  # a smaller difference between two means may come from summing in another order
@@ -124,8 +124,7 @@ def without_blank(saved: SavedResult, metric: str) -> Values:
     Only `samples` is corrected. The means stay as `values` returns them.
     """
     stated = values(saved, metric)
-    current, _ = without_earlier_marks(saved)
-    corrected = corrected_for_blank(current, metric)
+    corrected = corrected_for_blank(saved, metric)
     return replace(stated, samples={key: corrected.get(key, value) for key, value in stated.samples.items()})
 
 
@@ -146,40 +145,6 @@ def without_blank_frames(row: Mapping[str, str], metric: str) -> float | None:
     stated = _number(row.get(metric, ""))
     # Counting frames as still can only lower a value. The test is also false if either cell is empty, and so NaN.
     return corrected if 0 <= corrected < stated * (1 - CELL_ROUNDING) else None
-
-
-def has_earlier_marks(saved: SavedResult) -> bool:
-    """Return whether a result's blank frames were marked by the rule of version 0.16.0 and earlier, which also marked
-    ordinary tracking shots."""
-    has_marks = any(optical_flow.WITHOUT_BLANK in row for row in saved.items)
-    return has_marks and GUARD_KEY not in saved.result.measured.estimators.get("flow", {})
-
-
-def without_earlier_marks(saved: SavedResult) -> tuple[SavedResult, frozenset[Key]]:
-    """Return a result without the columns of an earlier rule's marks, and the keys of the clips whose values that
-    changes. A result with today's marks, or without any, stays as it is."""
-    if not has_earlier_marks(saved):
-        return saved, frozenset()
-    items, changed = [], set()
-    for row in saved.items:
-        unmarked = {column: cell for column, cell in row.items() if column not in WITHOUT_BLANK.values()}
-        items.append(unmarked)
-        if any(without_blank_frames(row, metric) != without_blank_frames(unmarked, metric) for metric in WITHOUT_BLANK):
-            changed.add(key_of(row))
-    return replace(saved, items=items), frozenset(changed)
-
-
-def without_earlier_blank_count(saved: SavedResult) -> SavedResult:
-    """Return a result for a report, without the note on how many dynamic clips are blank if an earlier rule has counted
-    tracking shots among them."""
-    _, wrongly_marked = without_earlier_marks(saved)
-    if not wrongly_marked:
-        return saved
-    metrics = []
-    for metric in saved.result.metrics:
-        details = {key: value for key, value in metric.details.items() if key != dynamic_degree.BLANK_CLIPS}
-        metrics.append(replace(metric, details=details))
-    return replace(saved, result=replace(saved.result, metrics=tuple(metrics)))
 
 
 def over_first_seeds(saved: SavedResult, count: int) -> SavedResult:
@@ -215,10 +180,7 @@ def _number(text: str) -> float:
 
 
 def _check_mean(saved: SavedResult, metric: str, numbers: Mapping[Key, float]) -> None:
-    """Check that result.json states the mean over prompts that its CSV rows have, and raise UserError if it does not.
-
-    Older results state the mean over samples, so that mean is accepted too.
-    """
+    """Check that result.json states the mean of its CSV rows, over samples or over prompts. Raises UserError if not."""
     stated = saved.result.metric(metric)
     if stated is None:
         return

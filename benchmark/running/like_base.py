@@ -6,13 +6,12 @@ measured on a laptop has its optical flow from OpenCV's DIS. A student must then
 So a run follows its "stored base", which is a result of an earlier run. networks.py decides what the base leaves
 open. Each of the "gates" names a metric, and says how much of it may be lost.
 
-The entry points do not depend on each other. All but the last run before the first sample:
+The entry points do not depend on each other. All run before the first sample:
 
     with_chosen_flow      chooses the `flow`, which is the name of an estimator: RAFT, or a version of DIS
     with_weights_of_base  chooses the variant of a network that has measured the base
     check_weights         refuses networks that are lacking, or whose weights differ from the base's
     check_without         refuses a --without that leaves out the metric of a required gate
-    keeping_cached_flow   leaves out a metric that the base lacks, if that saves computing the flow again
 """
 
 from __future__ import annotations
@@ -40,15 +39,12 @@ from ..judging.align.estimators import (
 )
 from ..judging.gate_files import Gates
 from ..metrics.table import (
-    SUBJECT_MOTION,
-    for_each_estimator,
     parse_name,
     spec,
 )
 from ..results.saved import SavedResult
 from ..samples.sample_folder import SampleFolder
-from ..scoring.cache import read as read_score
-from ..scoring.scorer import GPU_BYTES, Scorer
+from ..scoring.scorer import GPU_BYTES
 from .networks import all_gates, networks_of_metrics, networks_of_required_gates
 from .request import Request
 
@@ -165,28 +161,3 @@ def check_without(request: Request, gates: Gates | None) -> None:
     for metric in required:
         if option := option_against(metric, request.without):
             raise UserError(f"there is a gate for {metric!r}; leave out {option}, or make that gate optional")
-
-
-def keeping_cached_flow(request: Request, folder: SampleFolder, scorer: Scorer) -> Scorer:
-    """Return the scorer, usually unchanged. It loses the metric `subject_motion` if the stored base lacks that metric,
-    and some of the folder's clips are cached only without it.
-
-    Version 0.15.0 and earlier cached clips in that way. Their flow, which can take hours, should not be computed again
-    for a comparison that cannot use the metric.
-    """
-    base = request.read_stored_base()
-    if base is None or any(map(base.result.metric, for_each_estimator(SUBJECT_MOTION))):
-        return scorer
-    names = tuple(name for name in scorer.suite.metrics if name != SUBJECT_MOTION)
-    without_subject = replace(scorer, suite=replace(scorer.suite, metrics=names))
-    caches = []  # the cache of scores with the metric, and the cache without it
-    for candidate in scorer, without_subject:
-        built_in = [metric for metric in candidate.metrics_for(folder) if not metric.user]
-        caches.append(candidate.cache_for(folder, built_in))
-    cache, earlier_cache = caches
-    if cache.basis == earlier_cache.basis:  # the folder does not get the metric anyway
-        return scorer
-    for samples in scorer.groups(folder):
-        if read_score(earlier_cache.place(folder, samples)) and not read_score(cache.place(folder, samples)):
-            return without_subject
-    return scorer

@@ -42,7 +42,7 @@ from ..samples.sample_folder import SampleFolder
 from ..scoring.for_comparisons import with_inputs
 from ..scoring.raft_time import flops_of_folder, raft_time
 from ..scoring.scorer import Scorer
-from .like_base import check_without, keeping_cached_flow, with_chosen_flow, with_weights_of_base
+from .like_base import check_without, with_chosen_flow, with_weights_of_base
 from .models import Models, log_above_bars, rank_note
 from .networks import (
     has_free_room,
@@ -172,7 +172,6 @@ class Session:
         blamed_for_errors = folder.name if folder.name in self.models.generations else folder.path
         with lock, working_on(blamed_for_errors), during("measuring"), ordinary_modes():
             scorer = make_scorer(request, self.networks, folder.domain)
-            scorer = keeping_cached_flow(request, folder, scorer)
             if shard.count > 1:
                 scorer = score_on_all_ranks(folder, scorer, shard, bar)
                 bar = no_progress

@@ -19,7 +19,7 @@ from pdmd.io.console.terminal import log
 from pdmd.io.modes import ordinary_modes
 
 from ..judge import TOO_EARLY, judge, judge_all
-from ..judging.align.earlier_marks import NetworkOptions
+from ..judging.align.measure_again import NetworkOptions
 from ..judging.align.values import align
 from ..judging.base import with_base_first
 from ..judging.comparison import Comparison

@@ -73,7 +73,7 @@ def inventory_of_clips(top: Directory, base_files: Collection[str] = ()) -> Inve
         inventory = _clips_among(top.without(pieces), base_files)
         return replace(inventory, left_out=[*inventory.left_out, *pieces.values()])
 
-    # An earlier pdmd has measured the base with its pieces. Without the student's pieces, they would count as missing.
+    # The base was measured with its pieces. Without the student's pieces, they would count as missing.
     inventory = _clips_among(top, base_files)
     note = (
         f"the pieces that VBench-Long has cut, such as {top.path / piece_of_base}, count as further clips, because the "

@@ -109,7 +109,7 @@ class Folder:
         if self.base:
             return frozenset((self.base.clips if kind == "clip" else self.base.images).files)
         if self.stored_samples:
-            # Version 0.16.0 has stored a source's frames as the clip. Read like that, any student would pass.
+            # A source's frames are no clip, even if the stored base lists them. Read like that, any student would pass.
             sources = {name for name, folder in self.listing.all_subfolders.items() if has_videos_of_seeds(folder)}
             return frozenset(sample.file for sample in self.stored_samples) - sources
         if kind == "image":

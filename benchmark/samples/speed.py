@@ -37,8 +37,6 @@ class Speed:
     unbatched_...  the seconds with batches of 1. Many models take no batches, so a model that sampled in batches is
                    also timed on single samples
 
-    Early results lack `waiting_share` and `batch_spread`, and results up to version 0.4.0 lack the unbatched seconds.
-
     If the model is a user's Python function, only its whole time is known. That time counts as denoising, and the NFE
     and the seconds of the other parts are None.
     """

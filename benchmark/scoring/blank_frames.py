@@ -47,7 +47,7 @@ PATCH, MIN_VARIANCE = 5, 0.125
 #: The limits of a `Fit`, and the share of the patches in which a flow has to explain the change. reports/real has the
 #: values of real clips, noise and cuts.
 MIN_SIMILARITY, MIN_EXPLAINED, BEST_PATCHES = 0.3, 0.45, 0.1
-#: A result records this number. If you change which pairs get marked, raise it, and extend `has_earlier_marks`.
+#: A result records this number. If you change which pairs get marked, raise it.
 GUARD_VERSION = 2
 
 

@@ -16,7 +16,7 @@ from __future__ import annotations
 
 import contextlib
 import json
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from copy import deepcopy
 from dataclasses import dataclass
 from pathlib import Path
@@ -32,11 +32,12 @@ from pdmd.io.libraries.installed import OPENCV
 from ..results import provenance
 from ..samples.manifest import Sample
 from ..samples.sample_folder import SampleFolder
+from ..upgrade.samples import is_incomplete_score
 from .items import Item, NetworkProblem, PromptScore
 
 #: Fields of an item that come from its sample, not from measuring.
 SAMPLE_FIELDS = ("id", "seed", "prompt", "file", "why", "sha256")
-#: Raise it if you change how files are decoded (pdmd/media/), or the statistics of a sample (artefacts/).
+#: A result records it. Raise it if you change how files are decoded (pdmd/media/), or their statistics (artefacts/).
 STATISTICS_VERSION = 5
 DECODERS = ("av", OPENCV, "pillow")  # packages whose versions may change the decoded pixels
 CHECKSUM_KEY = "check"  # in a cached score: the checksum of the rest
@@ -120,7 +121,8 @@ class ScoreCache:
         """Return the scores of the groups that are cached, by the index of the group. Each group has a cache file."""
         scores = {}
         for index, cache_file in enumerate(cache_files):
-            if row := self._read(cache_file):
+            row = self._read(cache_file)
+            if row and not is_incomplete_score(row):
                 scores[index] = _restored(groups[index], row)
         return scores
 
@@ -193,25 +195,3 @@ def _restored(samples: Sequence[Sample], row: Mapping[str, Any]) -> PromptScore:
         fields["statistics"] = fields.pop(STATISTICS_KEY)
         vars(item).update(fields)
     return PromptScore(items, row["values"], row["problems"])
-
-
-def complete_earlier_scores(
-    scores: Sequence[PromptScore],
-    groups: Sequence[Sequence[Sample]],
-    measure_statistics: Callable[[list[Sequence[Sample]]], list[PromptScore]],
-) -> None:
-    """Complete the clips that version 0.14.0 or earlier has cached, which lack the statistic "untracked_pixels".
-
-    `measure_statistics` makes a pass without metrics, so that their optical flow, which can take hours, is kept.
-    """
-    outdated = []
-    for index, score in enumerate(scores):
-        statistics = score.items[0].statistics
-        if "own_change" in statistics and "untracked_pixels" not in statistics:  # only clips have "own_change"
-            outdated.append(index)
-    if not outdated:
-        return
-    fresh_scores = measure_statistics([groups[index] for index in outdated])
-    for index, fresh in zip(outdated, fresh_scores, strict=True):
-        clip = scores[index].items[0]
-        clip.statistics = fresh.items[0].statistics or clip.statistics  # a file may have become unreadable

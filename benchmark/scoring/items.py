@@ -175,7 +175,7 @@ def items_csv(items: Sequence[Item], metrics: Sequence[Metric] = ()) -> str:
         all_metrics.update(item.values, item.problems)
     # NOT_AVERAGED is a key of `problems` but not a metric. It says why a sample is left out of all means.
     metric_names = sorted(all_metrics - {NOT_AVERAGED})
-    all_facts = [_facts(item) for item in items]
+    all_facts = [fact_cells(item) for item in items]
     fact_names = list(dict.fromkeys(chain.from_iterable(all_facts)))
     taken_names = all_metrics | {metric.name for metric in metrics}
     fact_columns = [displaced_column(name) if name in taken_names else name for name in fact_names]
@@ -190,7 +190,8 @@ def items_csv(items: Sequence[Item], metrics: Sequence[Metric] = ()) -> str:
     return spreadsheet_text(rows)
 
 
-def _facts(item: Item) -> dict[str, Any]:
+def fact_cells(item: Item) -> dict[str, Any]:
+    """Return an item's facts and statistics as cells of items.csv, by their columns."""
     return {name: _cell(fact) for name, fact in item.facts.items()} | dict(item.statistics)
 
 

@@ -19,7 +19,7 @@ from pdmd.media import Frames
 from ..features.estimators import FlowEstimator, with_size
 from ..metrics.common.inputs import ClipView
 from ..metrics.dynamic_degree import Dynamic, kept_interval, needed_pairs, pair_score, still_threshold
-from ..metrics.motion.subject_motion import VERSION_1, SubjectMotion
+from ..metrics.motion.subject_motion import SubjectMotion
 from ..metrics.optical_flow import clip_magnitude, mean_magnitude
 from .blank_frames import flow_pairs
 
@@ -34,22 +34,11 @@ def mean_flow(frames: Iterable[np.ndarray], estimator: FlowEstimator) -> float:
 
 def subject_motion(frames: Frames, estimator: FlowEstimator) -> float:
     """Return a clip's `subject_motion`, in pixels a frame. Raises ValueError for a single frame."""
-    return _subject_meter(frames, estimator).value()
-
-
-def subject_motion_v1(frames: Frames, estimator: FlowEstimator) -> float:
-    """Return what version 1 of `subject_motion` gives, for a comparison with a result that has only that version."""
-    meter = _subject_meter(frames, estimator)
-    meter.value()
-    return float(meter.clip.facts[VERSION_1])
-
-
-def _subject_meter(frames: Frames, estimator: FlowEstimator) -> SubjectMotion:
     height, width, stream = with_size(frames)
     meter = SubjectMotion(ClipView(len(frames), height, width, fps=None))
     for pair in flow_pairs(stream, estimator, interval=1):
         meter.add(pair)
-    return meter
+    return meter.value()
 
 
 def dynamic_verdict(frames: Frames, fps: Fraction | None, raft: Raft, stop_early: bool = False) -> Dynamic:

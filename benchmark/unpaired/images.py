@@ -24,7 +24,6 @@ from pdmd.errors import UserError
 from pdmd.io.checksums import REINSTALL, json_sha256
 from pdmd.io.console.progress import Update
 from pdmd.io.files import cache_folder, identity_without_path, read_cached, write_cached
-from pdmd.teachers.interface import CONFIGURATION
 
 from ..features.dino import PREPROCESSING, Dinov2
 from ..running.timed import speed_of, timing
@@ -37,8 +36,6 @@ if TYPE_CHECKING:
 SHOWN = 64
 #: Generated images are cached in files of this many, so an interrupted benchmark resumes where it stopped.
 CHUNK = 16
-#: Images whose values differ by less than this on average are the same, except for rounding.
-ROUNDING = 2.0
 
 
 @dataclass(frozen=True)
@@ -101,7 +98,7 @@ def _cached_or_new(model: Model, seeds: range, encoder: Dinov2, batch_size: int)
     """Return the images for these seeds, uint8 (n, H, W, 3), and their embeddings (n, d). New images are added to the
     cache."""
     path = _cache_file(model.identity, seeds, encoder)
-    if cached := _read_cache(path) or _cached_by_earlier_version(model, seeds, encoder):
+    if cached := _read_cache(path):
         return cached
     pixels, embeddings = _generate(model, seeds, encoder, batch_size)
     _write_cache(path, pixels, embeddings)
@@ -111,25 +108,6 @@ def _cached_or_new(model: Model, seeds: range, encoder: Dinov2, batch_size: int)
 def _cache_file(identity: Mapping[str, Any], seeds: range, encoder: Dinov2) -> Path:
     key = json_sha256([identity_without_path(identity), list(seeds), encoder.digest, PREPROCESSING], sort_keys=True)
     return cache_folder("samples") / f"{key}.npz"
-
-
-def _cached_by_earlier_version(model: Model, seeds: range, encoder: Dinov2) -> tuple[np.ndarray, np.ndarray] | None:
-    """Return the images and embeddings that an earlier version of pdmd cached for these seeds, or None.
-
-    The keys of those versions leave out the teacher's configuration, which may have changed since. So the images are
-    used only if the model still reproduces the first of them.
-    """
-    earlier_identity = {key: value for key, value in model.identity.items() if key != CONFIGURATION}
-    if earlier_identity == model.identity:  # the key has not changed, and the caller has already tried it
-        return None
-    cached = _read_cache(_cache_file(earlier_identity, seeds, encoder))
-    if cached is None:
-        return None
-    cached_pixels, _ = cached
-    cached_image = cached_pixels[0].astype(int)
-    new_image = model.generate([""], seeds[:1])[0, 0]
-    is_reproduced = cached_image.shape == new_image.shape and np.abs(cached_image - new_image).mean() < ROUNDING
-    return cached if is_reproduced else None
 
 
 def _generate(model: Model, seeds: range, encoder: Dinov2, batch_size: int) -> tuple[np.ndarray, np.ndarray]:

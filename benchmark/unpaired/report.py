@@ -30,7 +30,7 @@ from ..render.formats.findings import Findings
 from ..render.formats.markdown_text import escape
 from ..render.formats.reporter import Medium, Reporter
 from ..results import provenance
-from ..results.old_reports import delete_reports
+from ..results.reports import delete_reports
 from ..results.saved import SETS_FILE
 from .result import LEGEND, SCHEMA_VERSION, SET_METRICS, SetComparison, SetScores
 

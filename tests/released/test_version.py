@@ -6,7 +6,7 @@ import re
 from pathlib import Path
 
 from pdmd.benchmark.metrics.table import DIS, METRICS
-from pdmd.benchmark.results.compat import has_unescaped_cells
+from pdmd.benchmark.upgrade.results import has_unescaped_cells
 from pdmd.version import __version__, version_numbers
 from tests.released import record
 

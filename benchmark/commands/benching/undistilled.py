@@ -60,7 +60,7 @@ def plan_rows(
     For example, with CFG an NFE of 8 gives the row NAME-euler-8-calls with 4 steps, and NAME-unguided-8-calls with 8.
 
     An empty `calls` means DEFAULT_CALLS, and an empty `solvers` means "euler" and "pc". If both are empty and the
-    teacher has CFG, "unguided" is added. It is not added for explicit `calls`, which keep their rows of version 0.4.0.
+    teacher has CFG, "unguided" is added.
 
     Raises UserError for an NFE that is too low for one step, or no lower than the teacher's NFE.
     """

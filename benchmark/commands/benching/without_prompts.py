@@ -121,7 +121,7 @@ def bench_mixtures(options: Options, sources: Sequence[ModelSource]) -> Measured
     # Print a line for each model, and plot them together.
     width = max(len(name) for name, _ in measured)
     for name, spread in measured:
-        # This line calls a mode a "group", as earlier releases did, because scripts read it.
+        # This line calls a mode a "group", because scripts read it.
         wrong = f"{modes.total_variation(spread):>5} of the samples are in the wrong group"
         far = f"{spread.spread:.1f} times as far from their group's centre as the teacher's"
         print(f"{visible(name):{width}}  {wrong}; all lie {far}")

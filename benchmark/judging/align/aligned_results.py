@@ -25,7 +25,6 @@ from ...artefacts.slow_drift import moves_visibly
 from ...results import signatures
 from ...results.saved import LEADING_COLUMNS, Key, SavedResult, key_of
 from ...results.schema import maker_of, media_folder
-from ...results.versions import skips_black_images
 from ...samples.black import MIN_REMAINING, is_black_image
 from ...samples.frame_format import format_of, how_to_match, nearly
 from ...samples.manifest import grouped
@@ -46,28 +45,15 @@ WITH_BLACK_IMAGES = "prompts whose values include black images"
 
 
 @dataclass(frozen=True)
-class UncorrectedClips:
-    """The clips of one side that an earlier version has marked as blank, and that have no newer marks
-    (earlier_marks.py). Their flow counts as RAFT measured it, and their subject's motion is too low.
-
-    `reason` says why they could not be measured again. That is only tried if `is_other_side_current`, which means that
-    the other side has today's marks.
-    """
-
-    keys: frozenset[Key] = frozenset()
-    reason: str = ""
-    is_other_side_current: bool = False
-
-
-@dataclass(frozen=True)
 class AlignedResults:
     """A base and a student whose paired samples have the same id and comparable seeds."""
 
     base: SavedResult
     student: SavedResult
     pairs: JointTable  # says which prompts and files of the two sides belong together
-    uncorrected: tuple[UncorrectedClips, UncorrectedClips] = UncorrectedClips(), UncorrectedClips()
     waived_networks: frozenset[str] = frozenset()  # by the options of the comparison
+    other_versions: tuple[str, ...] = ()  # the measurements that are left out for their versions (measure_again.py)
+    why_not_measured_again: str = ""
 
     # Which samples are compared
 
@@ -166,13 +152,11 @@ class AlignedResults:
     @cached_property
     def by_clip(self) -> AlignedResults:
         """These results with each sample as a prompt of its own, whose id is its `clip_id`."""
-        sides, uncorrected = [], []
-        for saved, clips in zip((self.base, self.student), self.uncorrected, strict=True):
+        sides = []
+        for saved in self.base, self.student:
             samples = zip(saved.samples, saved.items, strict=True)
             sides.append(saved.with_samples([replace(sample, id=clip_id(*key_of(row))) for sample, row in samples]))
-            keys = frozenset((clip_id(prompt, seed), seed) for prompt, seed in clips.keys)
-            uncorrected.append(replace(clips, keys=keys))
-        return replace(self, base=sides[0], student=sides[1], uncorrected=(uncorrected[0], uncorrected[1]))
+        return replace(self, base=sides[0], student=sides[1])
 
     # Which samples are left out, and why
 
@@ -246,29 +230,11 @@ class AlignedResults:
     def averaged_with_black(self) -> frozenset[str]:
         """The prompts whose stored metric values are distorted, because they include black images.
 
-        The metrics usually skip black images, and a result lists the skipped images as `black_images`. They went into a
-        prompt's value in two cases:
-
-        - The prompt has too few other images. This counts only for the base, since in the student it is a real loss.
-        - The result is from an old version of pdmd, which skipped no image.
+        The metrics skip black images, unless a prompt has too few other images. That counts only for the base, since in
+        the student it is a real loss.
         """
-        # The prompts in which the base has black images, less those in which they were skipped.
-        prompts = {row["id"] for row in self.base.items if is_black_image(row)}
-        prompts -= {row["id"] for row in self.base.black_images}
-        for saved in self.base, self.student:
-            if not skips_black_images(saved.result):
-                prompts.update(row["id"] for row in saved.black_images)
-        return frozenset(prompts)
-
-    @property
-    def uncorrected_prompts(self) -> set[str]:
-        in_base, in_student = self.uncorrected
-        return {prompt for prompt, _ in in_base.keys | in_student.keys}
-
-    @property
-    def with_incomparable_subjects(self) -> set[str]:
-        """The prompts in which only one side's subject motion has been lowered by an earlier version's marks."""
-        return {prompt for clips in self.uncorrected if clips.is_other_side_current for prompt, _ in clips.keys}
+        with_black_images = {row["id"] for row in self.base.items if is_black_image(row)}
+        return frozenset(with_black_images - {row["id"] for row in self.base.black_images})
 
     @property
     def why_ruined_pairs_are_skipped(self) -> str:
@@ -377,7 +343,7 @@ class AlignedResults:
     def same_files(self) -> bool:
         """Whether both results were measured on the same files.
 
-        Usually the checksums decide. If an older result has none, all values that both results have must be equal.
+        Usually the checksums decide. If a result has none, all values that both results have must be equal.
         The base's further seeds do not count if the student's rounds have not reached them.
         """
         base, student = self.rows

@@ -41,7 +41,6 @@ from ...results.stored_user_metrics import (
     lacked_prompts,
     user_metrics_of,
 )
-from ...results.versions import knew_metric
 
 NO_SUBJECT = "too few of the base's clips have a subject that moves"
 
@@ -115,7 +114,7 @@ def availability_of(
         why_lacking=why_lacking,
         error=errors.get(name, ""),
         why_student_failed=reasons_of(student.result, failed_in_student).get(name, ""),
-        student_could_have_it=is_custom(base.result, metric) or knew_metric(student, metric),
+        student_could_have_it=is_custom(base.result, metric) or metric in CONTENT or _was_wanted(student, name),
     )
 
 
@@ -152,7 +151,7 @@ class Availability:
     error: str
     #: Why the student lacks it, if its network failed, --without left it out, or no sample suited a user's metric.
     why_student_failed: str
-    #: Whether the student could have been measured with it. Not so if its version of pdmd did not have the metric yet.
+    #: Whether the student could have been measured with it. Not so if its benchmark did not know the metric.
     student_could_have_it: bool
 
     @property
@@ -168,6 +167,11 @@ class Availability:
         if self.lost_file or self.in_base == self.in_student:
             return self.lost_file
         return f"the {'student' if self.in_base else 'base'} was measured without {pronoun}"
+
+
+def _was_wanted(saved: SavedResult, metric: str) -> bool:
+    """Return whether a result has a metric, or records why it lacks it."""
+    return saved.result.metric(metric) is not None or any(entry.metric == metric for entry in saved.result.missing)
 
 
 def can_compare(saved: SavedResult, metric: str) -> bool:

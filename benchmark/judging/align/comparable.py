@@ -31,7 +31,6 @@ from ...results.saved import SavedResult, check_has_samples
 from ...results.schema import HOW_TO_COMPLETE, SCHEMA_VERSION, Metric, Result, media_folder
 from ...results.stored_user_metrics import advice_to_measure_again, user_metrics_of
 from ...results.values import GUARD_KEY
-from ...results.versions import IF_CHECKSUM_IS_WRONG, on_equal_terms
 from ...samples.frame_format import FrameFormat, format_of, frame_format, is_rounded_rate, nearly, same_formats
 from ...samples.matching.file_names import compact, words
 from ...samples.matching.pairing import joint_table, paired_before
@@ -39,6 +38,7 @@ from ...samples.record import GenerationRecord
 from .aligned_results import AlignedResults
 from .estimators import VERSION_KEYS, estimator_versions, flow_of, weights_of
 from .pair_checks import check_formats, check_pairs, format_pairs, formats_of
+from .versions import other_versions
 
 #: The settings that two results must share: the name in messages -> the section and the key in generation.json. A
 #: setting that one result does not record is skipped, which leaves the later checks on the rows of items.csv. The batch
@@ -55,10 +55,9 @@ SETTINGS = {
     "video codec": ("media", "video"),
     "image format": ("media", "image"),
 }
-#: The keys of an estimator's provenance that may differ: the device, the paths of its weights, a wrong checksum that
-#: earlier versions recorded, and the rule for blank frames, which earlier_marks.py takes care of. The weights
-#: themselves are compared by the key "sha256".
-INCIDENTAL = ("device", "weights", "trunk_weights", "earlier_sha256", GUARD_KEY)
+#: The keys of an estimator's provenance that may differ: the device, the paths of its weights, and the rule for blank
+#: frames, which is a part of the metrics' versions. The weights themselves are compared by the key "sha256".
+INCIDENTAL = ("device", "weights", "trunk_weights", GUARD_KEY)
 
 
 def check_comparable(
@@ -76,7 +75,6 @@ def check_comparable(
     check_has_samples(student)
 
     # Pair the samples.
-    base, student = on_equal_terms(base, student)  # removes differences that only come from their versions of pdmd
     formats = formats_of(base), formats_of(student)  # the samples' sizes and frame rates
     base, student = _without_replaced_metrics(base, student), _without_replaced_metrics(student, base)
     results = with_same_ids(base, student)
@@ -103,7 +101,7 @@ class Agreement(NamedTuple):
     subject: str
     in_base: Any
     in_student: Any
-    topic: Literal["", "format", "seeds", "prompts", "metric", "flow", "weights", "judge"] = ""
+    topic: Literal["", "format", "seeds", "prompts", "metric", "flow", "weights"] = ""
 
 
 Agreements = Iterator[Agreement]
@@ -264,10 +262,11 @@ def _averaged_formats(saved: SavedResult) -> set[FrameFormat]:
 
 
 def _metrics(base: SavedResult, student: SavedResult) -> Agreements:
-    """Yield the unit, the direction and the estimator of each metric that both results have."""
+    """Yield the unit, the direction and the estimator of each metric that both results have in one version."""
+    differing = other_versions(base.result, student.result)
     for metric in base.result.metrics:
         other = student.result.metric(metric.name)
-        if other is None:
+        if other is None or metric.name in differing:
             continue
         topic: Literal["metric", ""] = "metric" if metric.name in user_metrics_of(student.result) else ""
         yield Agreement(f"unit of {metric.name}", metric.unit, other.unit, topic)
@@ -286,9 +285,10 @@ def _without_versions(metric: Metric, result: Result) -> str:
 
 def _estimators(base: SavedResult, student: SavedResult) -> Agreements:
     """Yield what the provenance records about each network or algorithm that measured both results, its name first."""
+    differing = other_versions(base.result, student.result)
     for name, in_base in base.result.measured.estimators.items():
         in_student = student.result.provenance.get(name)
-        if not isinstance(in_student, Mapping):
+        if not isinstance(in_student, Mapping) or name in differing:
             continue
         keys = (in_base.keys() | in_student.keys()) - {*INCIDENTAL, *VERSION_KEYS}
         if weights_of(in_base) == weights_of(in_student):  # different files can hold the same weights
@@ -316,8 +316,6 @@ def _error_message(agreement: Agreement, base: SavedResult, student: SavedResult
         message += f"; {advice_to_measure_again(base)}"
     if topic == "prompts":
         message += "; use the same --limit for both, or let pdmd bench --until-decided save samples instead"
-    if topic == "judge":
-        message += f"; {IF_CHECKSUM_IS_WRONG}"
     flow = flow_of(base)  # the base's estimator of optical flow
     only_raft_weights_differ = topic == "flow" and flow == flow_of(student) == RAFT
     if topic == "weights" or only_raft_weights_differ:
@@ -327,17 +325,14 @@ def _error_message(agreement: Agreement, base: SavedResult, student: SavedResult
     return message
 
 
-def _topic_of(name: str) -> Literal["", "flow", "judge", "weights"]:
+def _topic_of(name: str) -> Literal["", "flow", "weights"]:
     """Return the topic of the advice if an estimator differs. `name` is a metric, or an entry of the provenance.
 
     "flow"     the estimator of optical flow, or the metric of mean flow. Other metrics of the flow get no advice
-    "judge"    the vision-language model that judges `prompt_match`
     "weights"  a metric whose network has a file of weights that pdmd knows (SOURCES)
     """
     if name == "flow" or spec(name).of_flow:
         return "flow" if parse_name(name).quantity in ("flow", FLOW) else ""
-    if name == "prompt_match":
-        return "judge"
     return "weights" if spec(name).network in SOURCES else ""
 
 

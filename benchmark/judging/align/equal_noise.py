@@ -25,14 +25,12 @@ from pdmd.media import Frames, Size, read_through
 from ...artefacts.detectors import ItemRow, newly_pure_noise
 from ...features.dis import VERSIONS, halved
 from ...features.estimators import FlowEstimator
-from ...metrics.motion.subject_motion import VERSION_1
 from ...metrics.table import FLOW, SUBJECT_MOTION, spec
 from ...results.saved import key_of
 from ...results.values import without_blank_frames
-from ...results.versions import built_in_version
 from ...samples.frame_format import size_of
 from ...scoring import cache
-from ...scoring.single_metric import mean_flow, subject_motion, subject_motion_v1
+from ...scoring.single_metric import mean_flow, subject_motion
 from ...scoring.workers import TaskProgress, in_parallel
 from ..corrections import Rule
 from ..paired_tests import PairedValues
@@ -59,7 +57,6 @@ NEGLIGIBLE_SHARE = 0.2
 MEASURES: dict[str, Callable[[Frames, FlowEstimator], float]] = {
     FLOW: mean_flow,
     SUBJECT_MOTION: subject_motion,
-    VERSION_1: subject_motion_v1,
 }
 BASE, STUDENT = 0, 1  # the two sides, as indices into tuples
 
@@ -112,8 +109,7 @@ def subjects_under_equal_noise(paired: PairedValues, results: AlignedResults) ->
     if not noisier:
         return paired
     original, motions = (paired.base, paired.student), _PromptMeans(paired, clips)
-    quantity = VERSION_1 if built_in_version(results.base.result, metric) == "1" else SUBJECT_MOTION
-    remeasured = in_parallel(noisier, partial(_value_of_partner, results, quantity))
+    remeasured = in_parallel(noisier, partial(_value_of_partner, results, SUBJECT_MOTION))
     for clip, partner_with_noise in zip(noisier, remeasured, strict=True):
         if partner_with_noise is not None:
             hidden_share = max(0.0, 1 - partner_with_noise / float(clip.partner[metric]))

@@ -144,7 +144,7 @@ def note_on_blank_frames(results: AlignedResults) -> str:
     """Return a line that counts the clips in which frames count as still, or "" if there is no such clip."""
     base_clips = len(corrected_for_blank(results.base, FLOW))
     student_clips = len(corrected_for_blank(results.student, FLOW))
-    if not (base_clips or student_clips):
+    if not (base_clips or student_clips) or FLOW in results.other_versions:
         return ""
     return (
         f"RAFT sees motion in blank frames and noise: such frames count as still in {student_clips} of the "

@@ -50,7 +50,6 @@ def of_subjects(paired: PairedValues, results: AlignedResults) -> PairedValues |
     if paired.problem:  # the values cannot be judged anyway
         return paired
     has_subject = paired.base > _least_visible(paired, results)
-    has_subject &= ~np.isin(paired.ids, list(results.with_incomparable_subjects))
     if has_subject.sum() < max(MIN_PROMPTS, MIN_PROMPT_SHARE * len(paired.ids)):
         return None
 

@@ -27,9 +27,9 @@ from ..corrections import Rule
 from ..paired_tests import Halves, PairedValues
 from .aligned_results import AlignedResults, clip_id
 from .comparable import check_comparable
-from .earlier_marks import NO_OPTIONS, NetworkOptions, with_current_marks
 from .equal_noise import under_equal_noise
 from .estimators import other_libraries
+from .measure_again import NO_OPTIONS, NetworkOptions, with_same_versions
 from .paired_values import note_on_blank_frames, pair_all, pair_stored
 from .subjects import of_subjects
 from .uncorrected import ON_FLOOR, corrected, notes_on_moved_figures
@@ -39,7 +39,7 @@ def align(baseline: Path, new: Path, same_noise: bool = True, options: NetworkOp
     """Read and line up the results of the base (`baseline`) and the student (`new`).
 
     Each path is a result.json or its folder. With `same_noise`, both must have been sampled with the same seeds. The
-    `options` only matter if clips have to be measured again (earlier_marks.py).
+    `options` only matter if samples have to be measured again (measure_again.py).
 
     Raises UserError if a result is incomplete, or if the two cannot be compared.
     """
@@ -82,7 +82,7 @@ def align_saved(
     samples of the same size and frame rate.
     """
     results = replace(check_comparable(base, student, same_noise, by_prompt), waived_networks=options.waived)
-    results = with_current_marks(results, options)
+    results = with_same_versions(results, options)
     all_values, noise_notes = _corrected_values(pair_all(results), results)
     if results.is_over_seeds:
         clips = values_by_clip(results, [values.metric for values in all_values if not values.problem])

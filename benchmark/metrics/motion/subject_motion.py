@@ -36,11 +36,7 @@ ACROSS = "subject_across_camera"  # the part of the subject's motion at right an
 CAMERA_X, CAMERA_Y = "camera_x_at_subject", "camera_y_at_subject"  # the size of the camera's flow where a subject moves
 CAMERA = "camera_flow"  # the length of the camera's flow
 AREA = "subject_area"  # the share of the frame in which a subject moves
-#: Version 1 of the metric, in pdmd 0.16.0, missed more of a quick motion. To be compared with such a result, a clip
-#: also gets that version's value, and its ACROSS, CAMERA_X and CAMERA_Y.
-VERSION_1 = "subject_motion_v1"
-VERSION_1_COLUMNS = VERSION_1, f"{ACROSS}_v1", f"{CAMERA_X}_v1", f"{CAMERA_Y}_v1"
-COLUMNS = ACROSS, CAMERA_X, CAMERA_Y, CAMERA, AREA, *VERSION_1_COLUMNS
+COLUMNS = ACROSS, CAMERA_X, CAMERA_Y, CAMERA, AREA
 
 GRID_ROWS = 40  # the flow is read at a grid of points, of which at least this many span the short side
 FITTED = np.s_[1::3, 1::3]  # the points of that grid to which the camera's move is fitted
@@ -54,7 +50,6 @@ MIN_REMAINDER = 1 / 4000  # and from this share of the short side
 # by the whole flow. The first squared error must exceed ERROR_RATIO times the second, plus ROUNDING squared grey
 # levels. The frames are compared as small, blurred pictures, which have little grain.
 ERROR_RATIO, ROUNDING = 1.5, 0.05
-VERSION_1_ERROR_RATIO = 2.0
 PIXELS_PER_POINT = 2  # of such a picture, in each axis
 FLICKER_WINDOW = 9  # pixels a side: a difference that is even over this window is a change of brightness
 ERROR_WINDOW = 3  # points a side: where the errors are averaged
@@ -72,18 +67,16 @@ TINY = 1e-6  # keeps a division finite
 class Step:
     """The motion of the grid's points between two consecutive frames. The flows are (h, w, 2).
 
-    moves         the whole flow, in rows and columns of the grid
-    camera        the camera's part of the flow, in pixels
-    subject       the remainder where it counts, in pixels, and zero elsewhere
-    regional      the mean remainder around each point, whether it counts or not, in pixels
-    in_version_1  where the frames confirm the remainder as clearly as version 1 required, bool (h, w)
+    moves     the whole flow, in rows and columns of the grid
+    camera    the camera's part of the flow, in pixels
+    subject   the remainder where it counts, in pixels, and zero elsewhere
+    regional  the mean remainder around each point, whether it counts or not, in pixels
     """
 
     moves: np.ndarray
     camera: np.ndarray
     subject: np.ndarray
     regional: np.ndarray
-    in_version_1: np.ndarray
 
 
 class SubjectMotion:
@@ -142,8 +135,7 @@ def step_of(pair: PairFlow, pictures: Pictures, grid: Grid) -> Step:
     is_confirmed = ERROR_RATIO * flow_error + ROUNDING < camera_error
     is_subject = stands_out & stays_in_frame & is_confirmed
     subject = cv2.copyTo(remainder, is_subject.view(np.uint8))  # zero at all other points
-    in_version_1 = VERSION_1_ERROR_RATIO * flow_error + ROUNDING < camera_error
-    return Step(flow / grid.spacing, camera, subject, cv2.blur(remainder, (REGION, REGION)), in_version_1)
+    return Step(flow / grid.spacing, camera, subject, cv2.blur(remainder, (REGION, REGION)))
 
 
 def best_camera(flow: np.ndarray, pictures: Pictures, grid: Grid) -> tuple[np.ndarray, np.ndarray]:
@@ -214,7 +206,8 @@ class MovingPoints:
         (median,) = percentiles(magnitude(step.regional), 50)
         is_strong = self.speed > STRONG * median
         in_any_step, in_every_step = self.opposite.sum(axis=0), len(self.opposite) * self.opposite.min(axis=0)
-        self.lasting = self._share_left(np.where(is_strong, in_every_step, in_any_step))
+        opposite = np.where(is_strong, in_every_step, in_any_step)
+        self.lasting = np.clip(1 - REVERSAL * opposite / self.speed, 0, 1)
 
     def counted(self) -> np.ndarray:
         """Return the share of its motion with which each point of the grid counts, float32 (h, w)."""
@@ -228,15 +221,11 @@ class MovingPoints:
         camera_x, camera_y = self.step.camera[self.is_subject].T
         across = abs(x * camera_y - y * camera_x) / (np.hypot(camera_x, camera_y) + TINY)
         lengths = np.stack([self.speed, across, abs(camera_x), abs(camera_y)])
-        in_version_1 = self._share_left(self.opposite.sum(axis=0)) * self.step.in_version_1[self.is_subject]
 
         grid_points = self.is_subject.size
         camera, area = float(magnitude(self.step.camera).mean()), float(self.lasting.sum()) / grid_points
-        means, means_in_version_1 = lengths @ self.lasting / grid_points, lengths @ in_version_1 / grid_points
-        return [*means.tolist(), camera, area, *means_in_version_1.tolist()]
-
-    def _share_left(self, opposite: np.ndarray) -> np.ndarray:
-        return np.clip(1 - REVERSAL * opposite / self.speed, 0, 1)
+        means = lengths @ self.lasting / grid_points
+        return [*means.tolist(), camera, area]
 
 
 class Grid:

@@ -25,7 +25,7 @@ from pdmd.io.markers import marked_csv, marked_latex, ownership_of
 from ...features.weights_sources import SOURCES
 from ...judging.base import nfe_of
 from ...metrics.table import PICTURES_ALIKE, SHARPNESS, TOPICS, plain_title, title
-from ...results.old_reports import TABLE_CSV, TABLE_TEX, table_paths
+from ...results.reports import TABLE_CSV, TABLE_TEX
 from ...results.saved import SavedResult
 from ...results.schema import Metric, Result, is_undistilled
 from ...results.stored_user_metrics import code_in, spec_in, user_metrics_of
@@ -72,7 +72,7 @@ def paper_tables(results: Mapping[str, SavedResult], rows: Sequence[ModelRow] = 
 def tables_in_words(folder: Path, full_paths: bool = False) -> str:
     """Name the tables that pdmd has written into a report's folder, such as "table.csv and table.tex". Return "" if
     the folder has none."""
-    files = [*table_paths(folder, TABLE_CSV), *table_paths(folder, TABLE_TEX)]
+    files = folder / TABLE_CSV, folder / TABLE_TEX
     paths = [file for file in files if ownership_of(file).is_disposable]
     names = " and ".join(visible(path) if full_paths else path.name for path in paths)
     if names and not _can_write_latex():

@@ -16,7 +16,7 @@ import pytest
 from pdmd.benchmark.commands.report import report_on
 from pdmd.benchmark.render.formats.latex_text import escape
 from pdmd.benchmark.render.result_report import paper_table
-from pdmd.benchmark.results.old_reports import delete_reports
+from pdmd.benchmark.results.reports import delete_reports
 from pdmd.benchmark.results.saved import read_saved
 from pdmd.benchmark.results.schema import load
 from pdmd.io.markers import marked_csv, ownership_of

@@ -26,12 +26,13 @@ from pdmd.teachers.sources.lora_files import local_lora_file
 from pdmd.teachers.sources.model_files import PIN
 from pdmd.teachers.sources.sampling import LEVELS, uses_guidance
 
-from ....generating.earlier import MANIFESTS, SCHEDULE, folders_with_samples, listed, record_in, way_back
+from ....generating.earlier import MANIFESTS, folders_with_samples, listed, record_in, way_back
 from ....generating.generation import Generation
 from ....running.batch_size import fits
 from ....running.first_frames import named_files, with_first_frames
 from ....running.request import Request
 from ....samples.manifest import Sample, is_file, read_manifest
+from ....upgrade.samples import has_shifted_levels
 from .planned import PlannedModel
 
 #: The arguments that pdmd may add to a pipeline's call, besides those that stand for a setting.
@@ -103,13 +104,9 @@ def _samples_in(folder: Path, generation: Generation) -> list[Sample]:
 
 
 def _has_shifted_levels(record: Mapping[str, Any], model: PlannedModel) -> bool:
-    """Return whether the samples were made at other noise levels, although their settings are the same.
-
-    Up to version 0.9.0, pdmd applied the time shift to the noise levels that were stated for a flow model.
-    """
+    """Return whether the samples were made at other noise levels, although their settings are the same."""
     states_noise_levels = any(model.identity.get(key) for key in LEVELS)
-    is_old_record = SCHEDULE not in record
-    return states_noise_levels and is_old_record and not model.source.pipeline.predicts_noise
+    return states_noise_levels and has_shifted_levels(record) and not model.source.pipeline.predicts_noise
 
 
 def _other_settings(record: Mapping[str, Any], model: PlannedModel) -> list[Difference]:

@@ -1,72 +1,109 @@
-"""Brings the results that earlier versions of pdmd saved into today's form.
+"""Brings a stored result into today's form: its result.json, and the files beside it.
 
-Users keep results for a long time, so every earlier format must still open, and its rows must keep their meaning. Each
-function here handles one change of format. They run when a result is read, so later code sees only today's form.
-
-A result is a result.json with the means of its metrics, and an items.csv with a row for each sample.
-
-A parameter `result` is a `schema.Result`. Its type is given as Any because schema.py imports this module.
+A step in STEPS gets the content of a result.json that fits the schema, and returns it with one change of format made.
+The versions of its measurements need its rows too, and are in versions.py.
 """
 
 from __future__ import annotations
 
-import html
 import math
 import re
-from collections.abc import Iterable, Mapping
-from dataclasses import replace
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
 from pdmd.errors import UserError
+from pdmd.teachers.interface import AS_PIPELINE
 
 from ..metrics.sets.jackknife import GROUPS
 from ..metrics.table import spec
-from ..samples.record import ModelRecord
+from ..samples.record import GenerationRecord, ModelRecord
 from ..stats import LEVEL
 from ..suites import NO_PROMPTS, UNCONDITIONAL
-from .provenance import Provenance
 
+Content = Mapping[str, Any]
 #: Versions up to 0.9.0 recorded why a metric or file is missing only in sentences for the user. These are their words,
 #: so they must never change, even if today's messages do. "none: ..." stood in place of a command that would help.
 NO_WEIGHTS = re.compile("no .* weights in the caches")
 FAILED_NETWORK = "none: remove that cause, and repeat the command"
 UNUSABLE_FILES = "none: correct the files that Problems lists"
 NOT_A_SAMPLE = "is not a sample"
+#: Up to 0.17.0, a report's tables had these names beside a table of the user's. They go with their report.
+RENAMED_TABLES = "pdmd-table.csv", "pdmd-table.tex"
 
 
-def causes_from_sentences(result: Any) -> dict[str, Any]:
-    """Return the fields of `causes.Causes` for a result that does not store them, by recognising its sentences."""
-    left_out = {file: problems.get("left out", "") for file, problems in result.problems.items()}
-    return {
-        "no_weights": [entry.metric for entry in result.missing if NO_WEIGHTS.fullmatch(entry.reason)],
-        "failed_network": [entry.metric for entry in result.missing if entry.command == FAILED_NETWORK],
-        "unusable_files": [entry.metric for entry in result.missing if entry.command == UNUSABLE_FILES],
-        "not_samples": [file for file, reason in left_out.items() if reason.startswith(NOT_A_SAMPLE)],
-        "chose_flow": " --flow" in str(result.measured.command),
-    }
+def upgraded(content: Content) -> Content:
+    """Return the content of a result.json in today's form."""
+    for step in STEPS:
+        content = step(content)
+    return content
 
 
-def counted_in_prompts(result: Any) -> Any:
-    """Return the result with all its counts in prompts. Older results count clips, and newer ones are unchanged.
+def counted_in_prompts(content: Content) -> Content:
+    """The first releases counted clips, and not prompts.
 
-    For example, an older result of 10 prompts with 2 seeds each has `expected` 20, which becomes 10. If clips are
-    missing, the counts assume that as few prompts as possible have a value: a metric's n of 17 becomes 9.
+    For example, a result of 10 prompts with 2 seeds each had `expected` 20, which becomes 10. If clips are missing, the
+    counts assume that as few prompts as possible have a value: a metric's n of 17 becomes 9.
     """
-    prompt_count = result.made.prompts.n
-    if not isinstance(prompt_count, int) or not 0 < prompt_count < result.expected:
-        return result
-    seeds_per_prompt = math.ceil(result.expected / prompt_count)
+    prompt_count = GenerationRecord.read(content["generation"]).prompts.n
+    if not isinstance(prompt_count, int) or not 0 < prompt_count < content["expected"]:
+        return content
+    seeds_per_prompt = math.ceil(content["expected"] / prompt_count)
     metrics = []
-    for metric in result.metrics:
-        n = math.ceil(metric.n / seeds_per_prompt) if spec(metric.name).by_prompt else metric.n
-        metrics.append(replace(metric, n=n, missing=max(0, prompt_count - n)))
-    return replace(result, expected=prompt_count, metrics=tuple(metrics))
+    for metric in content["metrics"]:
+        n = math.ceil(metric["n"] / seeds_per_prompt) if spec(metric["name"]).by_prompt else metric["n"]
+        metrics.append({**metric, "n": n, "missing": max(0, prompt_count - n)})
+    return {**content, "expected": prompt_count, "metrics": metrics}
+
+
+def with_kind_of_noise(content: Content) -> Content:
+    """0.4.0 recorded no kind of noise. If it called a pipeline, it left the noise to that pipeline."""
+    made = GenerationRecord.read(content["generation"])
+    if "noise" in made.stored or "call" not in made.model.stored:
+        return content
+    return {**content, "generation": {**made.stored, "noise": AS_PIPELINE}}
+
+
+def with_causes(content: Content) -> Content:
+    """Up to 0.9.0, only sentences said why a metric or a file is missing."""
+    provenance, missing = content["provenance"], content["missing"]
+    if "causes" in provenance:
+        return content
+    left_out = {file: problems.get("left out", "") for file, problems in content["problems"].items()}
+    causes = {
+        "no_weights": [entry["metric"] for entry in missing if NO_WEIGHTS.fullmatch(entry["reason"])],
+        "failed_network": [entry["metric"] for entry in missing if entry["command"] == FAILED_NETWORK],
+        "unusable_files": [entry["metric"] for entry in missing if entry["command"] == UNUSABLE_FILES],
+        "not_samples": [file for file, reason in left_out.items() if reason.startswith(NOT_A_SAMPLE)],
+        "chose_flow": " --flow" in str(provenance.get("command")),
+    }
+    return {**content, "provenance": {**provenance, "causes": causes}}
+
+
+#: In the order of the releases.
+STEPS = counted_in_prompts, with_kind_of_noise, with_causes
+
+
+# The files beside result.json
 
 
 def has_unescaped_cells(provenance: Mapping[str, Any]) -> bool:
-    """Return whether a result is from version 0.1, which put no apostrophe before CSV cells that look like formulas."""
-    return str((Provenance.of(provenance).packages or {}).get("pdmd")).startswith("0.1.")
+    """Return whether a result is from 0.1.0, which put no apostrophe before CSV cells that look like formulas."""
+    return str((provenance.get("packages") or {}).get("pdmd")).startswith("0.1.")
+
+
+def seeds_of_embeddings(ids: Sequence[str], seeds: Sequence[Any]) -> list[int]:
+    """Return the seed of each stored embedding. The first releases rounded large seeds to floats, so a sample's
+    position in its prompt then replaces its seed."""
+    if not any(isinstance(seed, float) for seed in seeds):
+        return [int(seed) for seed in seeds]
+    counts: Counter[str] = Counter()
+    positions = []
+    for prompt_id in ids:
+        positions.append(counts[prompt_id])
+        counts[prompt_id] += 1
+    return positions
 
 
 def matched_by_name(model: ModelRecord) -> bool:
@@ -91,6 +128,9 @@ def add_why_column(items: Iterable[dict[str, str]], model: ModelRecord) -> None:
             row["why"] = "prompt" + (NO_SEED if stated_seed(row["file"]) is None else "")
         else:
             row["why"] = MANIFEST
+
+
+# Unconditional models
 
 
 def from_sets_file(content: Mapping[str, Any], path: Path) -> list[dict[str, Any]]:
@@ -146,9 +186,3 @@ def _set_metric(name: str, estimate: Mapping[str, float], estimator: str) -> dic
         "estimator": estimator,
         "comparable_with_paper": False,
     }
-
-
-def is_page_of_sets(page: str, base: str, student: str) -> bool:
-    """Return whether the HTML `page` compares the two sets of images with the names `base` and `student`. Pages of
-    version 0.9.0 and before name the two sets only in their title."""
-    return f"<title>{student} against {base}, as sets" in html.unescape(page)

@@ -1,0 +1,218 @@
+"""Measures a result's samples again if it has another version of a measurement than the result it is compared with.
+
+Only those measurements are repeated, and their values replace the stored ones in memory. So a baseline keeps its files,
+its history and its user's metrics, and the cache of scores saves the work the next time.
+
+That needs all of the result's samples, unchanged, and the same networks. Without them, the metrics are taken out of
+both results, and judging/not_judged.py keeps the student from passing.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Any
+
+from pdmd.errors import UserError, listed, out_of_memory
+from pdmd.io.console.once import log_once_per_command
+from pdmd.io.console.progress import no_progress
+
+from ... import features
+from ...features.dis import dis_version
+from ...features.estimators import LACK_OF_MEMORY, RAFT
+from ...features.weights import can_run
+from ...features.weights_sources import SOURCES
+from ...metrics.reserved_names import displaced_column
+from ...metrics.table import parse_name, plain_title, spec
+from ...results.judging import JUDGING, STATISTICS, judging_record, names_of_user_metrics
+from ...results.saved import SavedResult, key_of
+from ...results.schema import Metric, Missing
+from ...samples.frame_format import size_of
+from ...samples.sample_folder import SampleFolder
+from ...score import one_pass
+from ...scoring.cache import STATISTICS_VERSION
+from ...scoring.items import PromptScore, fact_cells
+from ...scoring.means import average, averaged_prompts
+from ...scoring.raft_time import flops_of_folder, raft_time
+from ...scoring.scorer import Scorer
+from ...suites import DIVERSITY, get_suite
+from .aligned_results import AlignedResults
+from .estimators import flow_of, networks_behind, weights_of
+from .versions import is_current, other_versions
+
+
+@dataclass(frozen=True)
+class NetworkOptions:
+    """The command's --weights and --device, and the networks that its --without and --flow waive. Without a file for a
+    network, its weights are looked for in the cache."""
+
+    weights: Mapping[str, Path] = field(default_factory=dict)
+    device: str = "cpu"
+    waived: frozenset[str] = frozenset()
+
+
+NO_OPTIONS = NetworkOptions()
+
+
+def with_same_versions(results: AlignedResults, options: NetworkOptions) -> AlignedResults:
+    """Return the results with one version of each of their metrics. Usually they have that already."""
+    base, student = results.base, results.student
+    differing = other_versions(base.result, student.result)
+    if not differing:
+        return results
+    reason = ""
+    if not results.same_files:  # otherwise no measurement could tell the two sides apart
+        try:
+            for saved in base, student:
+                if _outdated(saved, differing):
+                    _check_samples(saved)
+            base = _measured_again(base, student, _outdated(base, differing), options)
+            student = _measured_again(student, base, _outdated(student, differing), options)
+            return replace(results, base=base, student=student)
+        except UserError as error:
+            reason = str(error)
+    base, student = _without(results.base, differing), _without(results.student, differing)
+    return replace(results, base=base, student=student, other_versions=differing, why_not_measured_again=reason)
+
+
+def _outdated(saved: SavedResult, measurements: Sequence[str]) -> list[str]:
+    return [name for name in measurements if not is_current(saved.result, name)]
+
+
+def _without(saved: SavedResult, measurements: Sequence[str]) -> SavedResult:
+    metrics = tuple(metric for metric in saved.result.metrics if metric.name not in measurements)
+    return replace(saved, result=replace(saved.result, metrics=metrics), stored=saved.stored or saved)
+
+
+def _check_samples(saved: SavedResult) -> None:
+    """Raise UserError unless the files that a result has measured are still there. CI often fills a baseline's folder
+    with each new model's samples, so their names prove nothing."""
+    for row in saved.items:
+        if row["frames"] == "0":  # it could not be read
+            continue
+        can_be_verified = row.get("sha256") or saved.home == saved.path.parent
+        try:
+            is_there = saved.file_of(row).exists()  # raises UserError if the checksum differs
+        except OSError as error:
+            raise UserError(f"cannot read {row['file']}: {error.strerror or error}") from error
+        if not (is_there and can_be_verified):
+            raise UserError("its samples are not here")
+
+
+def _measured_again(
+    saved: SavedResult, other: SavedResult, measurements: Sequence[str], options: NetworkOptions
+) -> SavedResult:
+    """Return a result with today's version of these measurements. Raises UserError if they cannot be measured here."""
+    if not measurements:
+        return saved
+    names = [name for name in measurements if name != STATISTICS]
+    folder = _folder_of(saved)
+    suite = get_suite(folder.suite, folder.clips)
+    suite = replace(suite, metrics=(*suite.metrics, *(parse_name(name).quantity for name in names)))
+    try:
+        scorer = Scorer(suite, _networks(names, saved, other, options), device=options.device)
+        metrics = [metric for metric in scorer.metrics_for(folder) if metric.name in names]
+        if lacking := set(names) - {metric.name for metric in metrics}:
+            raise UserError(f"only a benchmark can measure {plain_title(min(lacking))}")
+        _announce(saved, measurements, folder, scorer)
+        groups = one_pass(folder, scorer.groups(folder), scorer, metrics, no_progress)
+    except Exception as error:
+        if not out_of_memory(error):
+            raise
+        raise UserError(f"{options.device} {LACK_OF_MEMORY} for the networks") from error
+
+    prompts = averaged_prompts(groups, metrics, scorer)
+    means = []
+    for metric in metrics:
+        mean = average(metric, prompts, folder, scorer)
+        if isinstance(mean, Missing):
+            raise UserError(mean.reason)
+        means.append(mean)
+    estimators = scorer.provenance(folder, metrics)
+    if not any(metric.spec.of_flow for metric in metrics):
+        estimators.pop("flow", None)
+    return _with_values(_with_means(saved, means, estimators), groups, names)
+
+
+def _folder_of(saved: SavedResult) -> SampleFolder:
+    """Return a result's samples as it has read them, whatever else their folder holds."""
+    result = saved.result
+    sizes = {}
+    if result.made.model.downscaled_to:
+        sizes = {row["file"]: size_of(row) for row in saved.items if row["frames"] != "0"}
+    return SampleFolder(
+        path=saved.home,
+        suite=result.suite,
+        name=saved.name,
+        domain=result.made.model.domain,
+        samples=saved.samples,
+        prompts=len(saved.by_prompt),
+        clips=result.suite == DIVERSITY.name and saved.has_clips,
+        record=result.generation,
+        sizes=sizes,
+    )
+
+
+def _networks(names: Sequence[str], saved: SavedResult, other: SavedResult, options: NetworkOptions) -> dict[str, Any]:
+    """Return the networks of these metrics, with the weights that have measured the `other` result. Raises UserError
+    if they are not here."""
+    flow = flow_of(saved)
+    networks: dict[str, Any] = {"dis": dis_version(flow if flow and flow != RAFT else "dis-1")}
+    needed = {spec(name).network for name in names if not parse_name(name).is_by_dis} - {None}
+    if not needed:
+        return networks
+    if not can_run():
+        raise UserError("torch is not installed")
+    from pdmd.teachers.interface import check_device  # slow to import, and a comparison usually does not need it
+
+    check_device(options.device)
+    records = networks_behind(other)
+    for name in filter(needed.__contains__, SOURCES):
+        network = features.load(name, options.weights, options.device)
+        if network is None or weights_of(network.provenance()) != weights_of(records.get(name, {})):
+            raise UserError(f"its weights of {SOURCES[name].name} are not here")
+        networks[name] = network
+    return networks | features.load_shipped(needed, options.device)
+
+
+def _announce(saved: SavedResult, measurements: Sequence[str], folder: SampleFolder, scorer: Scorer) -> None:
+    line = f"measuring {saved.path.parent} again, since it has another version of {listed(titles_of(measurements))}"
+    duration = raft_time(flops_of_folder(folder), scorer.device) if "raft" in scorer.networks else ""
+    log_once_per_command(f"{line}. {duration}" if duration else line)
+
+
+def titles_of(measurements: Sequence[str]) -> list[str]:
+    return ["the check for artefacts" if name == STATISTICS else plain_title(name) for name in measurements]
+
+
+def _with_means(saved: SavedResult, means: Sequence[Metric], estimators: Mapping[str, Any]) -> SavedResult:
+    """Return `saved` with these metrics and their versions in its result. Any pass also renews the statistics."""
+    result = saved.result
+    metrics = {metric.name: metric for metric in (*result.metrics, *means)}
+    judging = {**result.provenance.get(JUDGING, {}), **judging_record(means)[JUDGING]}
+    provenance = {**result.provenance, **estimators, JUDGING: judging, STATISTICS: str(STATISTICS_VERSION)}
+    result = replace(result, metrics=tuple(metrics.values()), provenance=provenance)
+    return replace(saved, result=result, stored=saved.stored or saved)
+
+
+def _with_values(saved: SavedResult, groups: Sequence[PromptScore], names: Sequence[str]) -> SavedResult:
+    """Return `saved` with the new statistics, and the new values of the metrics `names`, in its rows."""
+    user_metrics = names_of_user_metrics(saved.result)
+    rows = {key_of(row): dict(row) for row in saved.items}
+    for group in groups:
+        for item in group.items:
+            row = rows[item.id, str(item.seed)]
+            for column, cell in fact_cells(item).items():
+                if cell is not None:
+                    row[displaced_column(column) if column in user_metrics else column] = str(cell)
+            for name in names:
+                if name in item.values or name in item.problems:
+                    row[name] = str(item.values.get(name, ""))
+
+    values_by_prompt = {group.id: group.values for group in groups}
+    prompts = []
+    for prompt_row in saved.prompts:
+        values = values_by_prompt.get(prompt_row["id"], {})
+        prompts.append({**prompt_row, **{name: str(values.get(name, "")) for name in names if name in prompt_row}})
+    return replace(saved, items=list(rows.values()), prompts=prompts)
