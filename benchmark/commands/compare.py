@@ -370,7 +370,7 @@ def _report_by_prompt(comparison: Comparison, outputs: Outputs, question: str | 
     """Report a comparison by prompts, and write the page for a blind vote if --blind asks for it. `command` is this
     command line if it has measured both sides, and otherwise empty."""
     from ..judging.votes import QUESTION, blind_pairs
-    from ..render.comparison_report.blind_page import write_blind_page
+    from ..render.blind_page import write_blind_page
     from ..render.comparison_report.comparison_reporter import ComparisonReporter
     from ..report import write_page
 

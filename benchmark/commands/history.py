@@ -35,12 +35,14 @@ def history(
 ) -> None:
     """Plot how a model's metrics changed over time or in training.
 
-    The command reads results that pdmd bench has stored, and draws a curve for each metric. It orders the checkpoints
-    of a run by their updates, and other results by date. The page also shows how the samples of one prompt changed.
+    The command reads results that pdmd bench has stored, and draws a curve for each metric. Baselines stand in the
+    order of acceptance, checkpoints in the order of training, and other results by date. The page also shows how the
+    samples of one prompt changed.
     """
     check_results_exist(results)
 
-    from ..render.result_report.history import histories, write
+    from ..render.history.page import write
+    from ..render.history.points import histories
 
     for path in write(histories(results), out, prompt):
         print(visible(path))

@@ -30,7 +30,7 @@ from ..judging.align.values import align, first_of
 from ..judging.checks import exit_code
 from ..judging.comparison import Comparison
 from ..judging.gate_files import Gates, read_gates
-from ..render.result_report.history import stored_metrics_of
+from ..render.history.points import stored_metrics_of
 from ..render.verdict.headline import with_summary
 from ..render.verdict.words import with_and
 from ..results import schema

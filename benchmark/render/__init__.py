@@ -5,6 +5,8 @@ To follow a report from the top, start at report.py in the folder above, or at c
 comparison_report/  the reports of `pdmd compare`, and the students' rows in the table of `pdmd bench`
 verdict/            the sentences and tables that explain a verdict, and the advice that follows it
 result_report/      report.md, report.html and the terminal table of `pdmd bench`
+history/            the page and the picture of `pdmd history`
+blind_page.py       the page on which people vote without knowing the models
 formats/            HTML, Markdown, JUnit, charts and embedded media
 templates/          the Jinja templates of the pages
 

@@ -2,7 +2,6 @@
 
 comparison_reporter.py  the content of the terminal, Markdown, HTML, JUnit and JSON reports
 comparison_page.py      the samples and plots that only the HTML page or a notebook shows
-blind_page.py           the page on which people vote without knowing the models
 fill_overview.py        fills the table of several models from their verdicts, with the advice and notes below it
 artefact_table.py       the table of artefact counts, for the page and for the overview
 base_ids.py             gives a student's samples the ids of their partners in the base

@@ -11,7 +11,7 @@ from PIL import Image, ImageFilter
 
 import pdmd
 from pdmd.benchmark.judging.votes import blind_pairs
-from pdmd.benchmark.render.comparison_report.blind_page import _write_copies
+from pdmd.benchmark.render.blind_page import _write_copies
 from pdmd.errors import UserError
 from pdmd.media import read_video, write_video
 

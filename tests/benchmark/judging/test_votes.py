@@ -30,8 +30,8 @@ from pdmd.benchmark.judging.votes import (
     preference,
     read_ballots,
 )
-from pdmd.benchmark.render.comparison_report import blind_page as blind
-from pdmd.benchmark.render.comparison_report.blind_page import write_blind_page
+from pdmd.benchmark.render import blind_page as blind
+from pdmd.benchmark.render.blind_page import write_blind_page
 from pdmd.errors import UserError
 from tests.support import wording
 from tests.support.browser import Browser, needs_browser

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import json
 import re
 from pathlib import Path
@@ -10,9 +11,11 @@ import numpy as np
 import pytest
 
 from pdmd.benchmark.compare.accept import accept
-from pdmd.benchmark.render.result_report.history import Point, curves, histories
+from pdmd.benchmark.render.history.page import curves, labels
+from pdmd.benchmark.render.history.points import Point, histories
 from pdmd.benchmark.results.saved import read_saved
 from pdmd.media import write_video
+from tests.support.browser import needs_browser
 from tests.support.result_folders import N, flow, put, write
 
 
@@ -22,41 +25,68 @@ def dated(folder: Path, created: str, speed: float = 1.0, n: int = N) -> Path:
     return write(folder, values, change=lambda content: put("provenance", "created")(content, created))
 
 
-def test_a_baseline_knows_the_numbers_of_those_before(tmp_path) -> None:
-    base, days = tmp_path / "base", ["2026-11-03", "2026-11-01", "2026-11-02"]
-    for speed, day in zip((1, 0.9, 0.8), days, strict=True):
-        accept(base, dated(tmp_path / day, day, speed), f"of {day}", report_only=True)
-    points = histories([base])["motion"]
-    assert [(p.day, p.reason, p.accepted) for p in points] == [(day, f"of {day}", True) for day in sorted(days)]
-    flows = [point.metrics["optical_flow_dis"].value for point in points]
-    assert np.divide(flows, flows[-1]) == pytest.approx([0.9, 0.8, 1])
-    for paths in ([base, tmp_path], [tmp_path / days[1], base]):
-        first, *others = histories(paths)["motion"]
-        assert (first.path, first.reason, first.accepted) == (tmp_path / days[1] / "result.json", f"of {days[1]}", True)
-        assert len(others) == 2  # each once
+def accepted(folder: Path, *names_and_reasons: tuple[str, str]) -> Path:
+    """Return a baseline that has accepted these results. `base` was measured last, and moves most."""
+    results = {"dmd": ("2025-11-01", 0.4), "mogan": ("2025-11-02", 0.9), "base": ("2025-11-03", 1.0)}
+    for name, (day, speed) in results.items():
+        dated(folder / "bench" / name, day, speed)
+    for name, reason in names_and_reasons:
+        accept(folder / "baseline", folder / "bench" / name, reason, report_only=True)
+    return folder / "baseline"
 
 
-def test_checkpoints_come_by_their_steps_and_others_by_date(tmp_path) -> None:
-    for step, day in ((1000, "2026-11-01"), (50, "2026-11-02"), (200, "2026-11-03")):
-        dated(tmp_path / "run" / f"step-{step}", day)
-    assert [point.model for point in histories([tmp_path])["motion"]] == ["step-50", "step-200", "step-1000"]
-    dated(tmp_path / "run" / "teacher", "2026-10-01")
-    assert [point.day[-2:] for point in histories([tmp_path])["motion"]] == ["01", "02", "03", "01"]
-
-
-def test_the_checkpoints_of_a_run_are_drawn_over_their_updates_after_the_teacher(cli, tmp_path) -> None:
-    for day, name in enumerate(["wan-step-000250", "wan-step-000050", "sprites", "wan-step-000100"], start=1):
-        dated(tmp_path / "bench" / name, f"2026-11-0{day}")
-    (points,) = histories([tmp_path / "bench"]).values()
-    assert [point.label for point in points] == ["sprites", "update 50", "update 100", "update 250"]
-    assert [(dot.position, dot.joined) for dot in curves(points)[0].dots] == [
-        (0, False),
-        (1, False),
-        (1.5, True),
-        (3, True),
+def test_baselines_stand_in_the_order_of_acceptance(tmp_path) -> None:
+    """In the order of measuring, a loss of 60 % looked like a rise."""
+    baseline = accepted(tmp_path, ("base", "the teacher"), ("dmd", "four steps"))
+    first, second = histories([baseline])["motion"]
+    assert [(first.model, first.reason), (second.model, second.reason)] == [
+        ("base", "the teacher"),
+        ("dmd", "four steps"),
     ]
-    assert cli("history", "bench") == 0
-    assert "update 250" in (tmp_path / "history/history.html").read_text()
+    assert second.values["optical_flow_dis"] / first.values["optical_flow_dis"] == pytest.approx(0.4)
+
+    points = histories([tmp_path / "bench", baseline, baseline])["motion"]
+    assert [(point.model, point.is_baseline) for point in points] == [("mogan", False), ("base", True), ("dmd", True)]
+    assert points[1].path == tmp_path / "bench/base/result.json"  # which has the samples
+    assert [dot.before and dot.before.point.model for dot in curves(points)[0].dots] == [None, None, "base"]
+
+
+def test_a_rollback_is_a_point_with_its_reason(cli, tmp_path) -> None:
+    baseline = accepted(tmp_path, ("base", "first"), ("mogan", "faster"), ("base", "users saw flicker"))
+    points = histories([baseline])["motion"]
+    assert [point.is_rollback for point in points] == [False, False, True]
+    assert labels(points) == {0: "base", 1: "mogan", 2: "back to base"}
+    assert cli("history", baseline) == 0
+    assert re.search("rollback.*users saw flicker", (tmp_path / "history/history.html").read_text())
+
+
+def test_a_replaced_baseline_without_stored_metrics_keeps_its_reason(tmp_path) -> None:
+    file = accepted(tmp_path, ("base", "first"), ("mogan", "faster")) / "result.json"
+    content = json.loads(file.read_text())
+    del content["provenance"]["accepted"][1]["replaced"]["metrics"]
+    file.write_text(json.dumps(content))
+    points = histories([file.parent])["motion"]
+    assert [(point.model, point.reason) for point in points] == [("base", "first"), ("mogan", "faster")]
+
+
+def test_a_prompt_of_a_baseline_is_not_called_unknown(tmp_path, refused) -> None:
+    baseline = accepted(tmp_path, ("base", "first"))
+    assert "a baseline has no clips" in refused("history", str(baseline), "--prompt", "m001")
+    assert "no result has it" in refused("history", str(baseline), "--prompt", "m0001")
+
+
+@needs_browser
+def test_the_page_names_its_points_and_fits_narrow_screens(cli, tmp_path, browser) -> None:
+    baseline = accepted(tmp_path, ("base", "word" * 60), ("mogan", "faster"), ("base", "back"))
+    for day in range(1, 29):
+        dated(tmp_path / "nights" / f"a-student-with-a-very-long-name-{day * 'x'}", f"2026-12-{day:02}")
+    assert cli("history", baseline, "--out", "few") == cli("history", baseline, "nights", "--out", "many") == 0
+    window = browser(tmp_path / "few/history.html", 1280)
+    assert window.see("document.querySelector('.names').innerText").split("\n") == ["base", "mogan", "back to base"]
+    for folder, width in itertools.product(("few", "many"), (768, 390)):
+        window.open(tmp_path / folder / "history.html", width)
+        window.see("document.querySelector('details').open = true")
+        assert window.see("document.documentElement.scrollWidth") <= width
 
 
 def history_of(folder: Path, names: list[str], teacher: str = "") -> list[Point]:
@@ -73,6 +103,7 @@ def history_of(folder: Path, names: list[str], teacher: str = "") -> list[Point]
 @pytest.mark.parametrize(
     "lines",
     [
+        [["step-50", "step-200", "step-1000"]],
         [["wan2.1"], ["checkpoint-500", "checkpoint-1000", "checkpoint-1500"], ["checkpoint-final"]],
         [["base"], ["epoch1-900-fp16", "epoch1-1000-fp16", "epoch2-1100-fp16"]],
         [["wan-teacher"], ["wan-step-000050", "wan-step-000100"], ["wan"]],
@@ -84,10 +115,8 @@ def test_checkpoints_stand_between_other_models_and_the_finished_student(lines: 
     expected = [name for line in lines for name in line]
     points = history_of(tmp_path, expected[::-1])
     assert [point.model for point in points] == expected
-    assert len({point.label for point in points} - {point.day for point in points}) == len(points)
     dots, starts = curves(points)[0].dots, [line[0] for line in lines]
-    assert [dot.point.model for dot in dots if not dot.joined] == starts
-    assert [dot.position for dot in dots] == sorted({dot.position for dot in dots})
+    assert [dot.point.model for dot in dots if not dot.before] == starts
 
 
 def test_a_teacher_with_the_name_of_the_run_is_not_its_finished_student(tmp_path) -> None:
@@ -106,7 +135,6 @@ def test_a_teacher_with_the_name_of_the_run_is_not_its_finished_student(tmp_path
 def test_numbers_that_are_no_steps_leave_a_history_in_the_order_of_its_dates(names: list[str], tmp_path) -> None:
     points = history_of(tmp_path, names)
     assert [point.model for point in points] == names
-    assert all(point.label == point.day for point in points)
 
 
 def test_a_curve_ends_where_the_prompts_change(tmp_path) -> None:
@@ -114,7 +142,7 @@ def test_a_curve_ends_where_the_prompts_change(tmp_path) -> None:
         dated(tmp_path / day, day, n=n)
     (points,) = histories([tmp_path]).values()
     dots = next(curve for curve in curves(points) if curve.name == "optical_flow_dis").dots
-    assert [dot.joined for dot in dots] == [False, True, False, True]
+    assert [bool(dot.before) for dot in dots] == [False, True, False, True]
 
 
 def test_two_results_of_one_minute_both_show_their_samples(cli, tmp_path) -> None:
@@ -124,7 +152,7 @@ def test_two_results_of_one_minute_both_show_their_samples(cli, tmp_path) -> Non
             write_video(folder / clip["file"], np.full((3, 16, 16, 3), 99, np.uint8), 8)
     assert cli("history", tmp_path, "--out", tmp_path / "out", "--prompt", "m001") == 0
     page = (tmp_path / "out" / "history.html").read_text()
-    assert all(f"model, 2026-11-01 10:00:0{second}" in page for second in "12")
+    assert page.count("<video ") == 2
 
 
 def test_the_command_writes_a_page_and_a_picture(cli, tmp_path, capsys) -> None:

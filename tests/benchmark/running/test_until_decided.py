@@ -20,7 +20,7 @@ from pdmd.benchmark.judging.counts.count_rules import PairedCounts, decide_artef
 from pdmd.benchmark.judging.gate_files import NON_INFERIOR, Gate, Gates
 from pdmd.benchmark.judging.gates import decide
 from pdmd.benchmark.judging.paired_tests import PairedValues
-from pdmd.benchmark.render.result_report.history import histories
+from pdmd.benchmark.render.history.points import histories
 from pdmd.benchmark.results.schema import load
 from pdmd.benchmark.samples.rounds import Round, ids_in, rounds_of
 from pdmd.benchmark.suites import DIVERSITY, MOTION, load_prompts

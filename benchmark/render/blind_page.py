@@ -23,12 +23,12 @@ from pdmd.io.outputs import write_output
 from pdmd.media import Size, read_video, write_png
 from pdmd.media.video_file import opened_video
 
-from ...judging.align.aligned_results import AlignedResults
-from ...judging.votes import QUESTION, BlindPair, blind_pairs
-from ...samples.frame_format import format_in
-from ...samples.preview import SMALL
-from ..formats import markup
-from ..formats.embedded_media import EMBED_LIMIT, encode, playable
+from ..judging.align.aligned_results import AlignedResults
+from ..judging.votes import QUESTION, BlindPair, blind_pairs
+from ..samples.frame_format import format_in
+from ..samples.preview import SMALL
+from .formats import markup
+from .formats.embedded_media import EMBED_LIMIT, encode, playable
 
 COPY_NAME = re.compile(r"[0-9a-f]{16}\.(mp4|png)")  # the file name of an anonymous copy
 MIME = {".mp4": "video/mp4", ".png": "image/png"}

@@ -1,0 +1,160 @@
+"""Reads results and baselines into the points of a history, from left to right. Each suite has its own history.
+
+A baseline gives a point for each acceptance, in the order of acceptance. Checkpoints are ordered by their steps, and
+all other results by the time at which they were measured.
+"""
+
+from __future__ import annotations
+
+import heapq
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import asdict, dataclass, replace
+from operator import attrgetter
+from pathlib import Path
+from typing import Any
+
+from pdmd.errors import UserError, note
+from pdmd.io.strict import read
+
+from ...results import schema
+from ...results.saved import saved_in
+from ...results.schema import Metric, Result
+from .checkpoint_order import checkpoints_among, names_finished_student
+
+CURVE_DETAILS = "size", "frames", "fps"  # two values of a metric can only be compared if these details agree
+
+
+@dataclass(frozen=True)
+class Point:
+    """One result in a history.
+
+    created      when it was measured, in ISO format
+    commit       the start of the commit of pdmd that measured it
+    line         a chart joins the points of one line, such as a run's checkpoints. "" leaves the point alone
+    path         its result.json; None for a baseline that was replaced
+    accepted     when it became the baseline, and `reason` says why
+    is_rollback  whether it brought an earlier baseline back
+    """
+
+    model: str
+    created: str
+    commit: str
+    metrics: Mapping[str, Metric]
+    line: str = "by date"
+    path: Path | None = None
+    is_baseline: bool = False
+    accepted: str = ""
+    reason: str = ""
+    is_rollback: bool = False
+    is_teacher: bool = False
+
+    @property
+    def when(self) -> str:
+        return self.accepted or self.created
+
+    @property
+    def values(self) -> dict[str, float]:
+        return {name: metric.value for name, metric in self.metrics.items()}
+
+
+def histories(paths: Iterable[Path]) -> dict[str, list[Point]]:
+    """Return the points of all results in these folders, in order, by suite.
+
+    A result that stopped early is left out with a note. Raises UserError if there is no result, or if one is damaged.
+    """
+    by_suite: dict[str, list[tuple[Path, Result]]] = {}
+    for path in paths:
+        files = saved_in(path)
+        if not files:
+            raise UserError(f"{path}: there is no result.json; pdmd bench and pdmd compare write them")
+        for file in files:
+            for result in schema.load_all(file):
+                if result.stopped_early:
+                    note(f"{file} is left out, since it stopped after {result.round}; {schema.HOW_TO_COMPLETE}")
+                else:
+                    by_suite.setdefault(result.suite, []).append((file, result))
+    if not by_suite:
+        raise UserError("every result stopped early, so there is nothing to plot; name a baseline or a whole result")
+    return {suite: _history(results) for suite, results in by_suite.items()}
+
+
+def _history(results: Sequence[tuple[Path, Result]]) -> list[Point]:
+    """Return the points of one suite's results, each of which comes with its file."""
+    # Copies of a result, or of a baseline, have the same keys and so count once.
+    measured: dict[tuple[str, str], Point] = {}
+    accepted: dict[tuple[int, str, str], Point] = {}
+    for file, result in results:
+        point = replace(_point(result.model, result.provenance, result.metrics), path=file)
+        if result.measured.accepted:
+            for number, baseline in enumerate(_baselines(point, result.measured.accepted)):
+                accepted.setdefault((number, baseline.model, baseline.when), baseline)
+        else:
+            measured[point.model, point.created] = replace(point, is_teacher=schema.is_teacher(result))
+
+    # A baseline stores no samples, but the result that it was made from may still have them.
+    baselines = []
+    for baseline in accepted.values():
+        original = measured.get((baseline.model, baseline.created))
+        baselines.append(replace(baseline, path=original.path) if original else baseline)
+    by_date = sorted(measured.values(), key=attrgetter("created"))
+    if by_step := _in_order_of_training(by_date):
+        return [*baselines, *by_step]
+    originals = {baseline.path for baseline in baselines}
+    others = [point for point in by_date if point.path not in originals]
+    return list(heapq.merge(baselines, others, key=attrgetter("when")))  # this keeps the order within each list
+
+
+def _point(model: str, provenance: Mapping[str, Any], metrics: Iterable[Metric]) -> Point:
+    commit = (provenance.get("git") or {}).get("commit") or ""
+    return Point(model, provenance.get("created") or "", commit[:8], {metric.name: metric for metric in metrics})
+
+
+def _baselines(current: Point, acceptances: Sequence[Mapping[str, Any]]) -> list[Point]:
+    """Return the baselines that the `current` one has replaced, and then itself.
+
+    An acceptance records when and why a result became the baseline, and which baseline it replaced. So a baseline's
+    metrics are in the acceptance after its own.
+    """
+    points: list[Point] = []
+    when = reason = ""
+    for acceptance in acceptances:
+        if replaced := acceptance.get("replaced"):
+            metrics = [read(Metric, row, str(current.path)) for row in replaced.get("metrics", ())]
+            points.append(replace(_point(replaced.get("model", ""), replaced, metrics), accepted=when, reason=reason))
+        when, reason = acceptance.get("when", ""), acceptance.get("reason", "")
+    points.append(replace(current, accepted=when, reason=reason))
+
+    baselines = []
+    earlier_values: list[dict[str, float]] = []
+    for point in points:
+        is_rollback = bool(point.values) and point.values in earlier_values and point.values != earlier_values[-1]
+        baselines.append(replace(point, line=str(current.path), is_baseline=True, is_rollback=is_rollback))
+        earlier_values.append(point.values)
+    return baselines
+
+
+def _in_order_of_training(points: Sequence[Point]) -> list[Point]:
+    """Return other models such as the teacher, then each run's checkpoints by their steps, and then finished students.
+    Return [] if there are no checkpoints."""
+    checkpoints = checkpoints_among([point.model for point in points])
+    if not checkpoints:
+        return []
+    others, of_runs, finished = [], [], []
+    for point in points:
+        if point.model in checkpoints:
+            of_runs.append(replace(point, line=f"run {checkpoints[point.model].run}"))
+        elif names_finished_student(point.model, checkpoints.values()) and not point.is_teacher:
+            finished.append(replace(point, line=""))
+        else:
+            others.append(replace(point, line=""))
+    of_runs.sort(key=lambda point: checkpoints[point.model])
+    return [*others, *of_runs, *finished]
+
+
+def stored_metrics_of(replaced: Result) -> list[dict[str, Any]]:
+    """Return the metrics of a baseline that is being replaced, in the short form in which its successor stores them."""
+    rows = []
+    for metric in replaced.metrics:
+        details = {key: metric.details[key] for key in CURVE_DETAILS if key in metric.details}
+        rows.append(asdict(replace(metric, details=details)))
+    return rows

@@ -1,0 +1,93 @@
+"""Loads one prompt's samples from the results of a history, so that the page can show how they changed."""
+
+from __future__ import annotations
+
+import tempfile
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from pdmd.errors import UserError, suggest
+from pdmd.media import read_through
+
+from ...results.saved import SavedResult, read_saved
+from ...results.values import values
+from ...samples.preview import evenly, shrunk
+from ..formats.embedded_media import COPY_SIDE, encode, picture_uri
+from ..formats.markup import data_uri
+from .points import Point
+
+MAX_RESULTS, MAX_SEEDS = 8, 4  # that the page shows
+
+
+@dataclass(frozen=True)
+class PromptSamples:
+    """A prompt's id and text, and a row for each of a few points, with the data URLs of its samples by seed."""
+
+    id: str
+    text: str
+    rows: Sequence[tuple[Point, Mapping[str, str]]]
+
+
+def samples_by_suite(by_suite: Mapping[str, Sequence[Point]], prompt_id: str | None) -> dict[str, PromptSamples]:
+    """Return the samples of a prompt, for each suite that has them. The default is the prompt that changed most.
+
+    Raises UserError if no result has the prompt `prompt_id`, or none has its samples.
+    """
+    samples = {}
+    known_ids: set[str] = set()
+    for suite, points in by_suite.items():
+        results = [(point, read_saved(point.path)) for point in points if point.path]
+        known_ids.update(*(saved.by_prompt for _, saved in results))
+        with_files = [(point, saved) for point, saved in results if _has_files(saved)]
+        shown = evenly(with_files, MAX_RESULTS)
+        chosen = prompt_id or _most_changed_prompt([saved for _, saved in shown])
+        shown = [(point, saved) for point, saved in shown if chosen in saved.by_prompt]
+        if shown:
+            rows = [(point, _previews(saved, chosen)) for point, saved in shown]
+            samples[suite] = PromptSamples(chosen, shown[0][1].first("prompt")[chosen], rows)
+    if prompt_id and prompt_id not in known_ids:
+        raise UserError(f"--prompt {prompt_id}: no result has it; {suggest(prompt_id, sorted(known_ids))}")
+    if prompt_id and not samples:
+        raise UserError(f"--prompt {prompt_id}: a baseline has no clips or images; also name a result that has its own")
+    return samples
+
+
+def _has_files(saved: SavedResult) -> bool:
+    return any(row["file"] and (saved.home / row["file"]).exists() for row in saved.items)
+
+
+def _most_changed_prompt(results: Sequence[SavedResult]) -> str:
+    """Return the id of the prompt whose value of the first metric has the widest range, or "" if there is no result."""
+    if not results:
+        return ""
+    metric = results[0].result.metrics[0].name
+    by_prompt: dict[str, list[float]] = {}
+    for saved in results:
+        if saved.result.has_prompts and saved.result.metric(metric):
+            for prompt_id, mean in values(saved, metric).means.items():
+                by_prompt.setdefault(prompt_id, []).append(mean)
+    ranges = {prompt_id: max(means) - min(means) for prompt_id, means in by_prompt.items()}
+    return max(results[0].by_prompt, key=lambda prompt_id: ranges.get(prompt_id, 0))
+
+
+def _previews(saved: SavedResult, prompt_id: str) -> dict[str, str]:
+    """Return a small copy of each readable sample of a prompt, as a data URL, by seed."""
+    by_seed = {}
+    for row in saved.by_prompt[prompt_id][:MAX_SEEDS]:
+        with suppress(UserError):
+            file = saved.file_of(row)
+            by_seed[row["seed"]] = _small_image(file) if row["frames"] == "1" else _small_clip(file)
+    return by_seed
+
+
+def _small_image(file: Path) -> str:
+    return picture_uri(shrunk(read_through(file, lambda clip: clip.pick([0])[0]), COPY_SIDE))
+
+
+def _small_clip(file: Path) -> str:
+    with tempfile.TemporaryDirectory() as folder:
+        copy = Path(folder, "clip.mp4")
+        encode(file, copy, small=True)
+        return data_uri(copy.read_bytes(), "video/mp4")
