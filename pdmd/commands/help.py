@@ -1,4 +1,4 @@
-"""Lays out the `--help` of each command: examples first, and then the options in groups, with the usual options first.
+"""Lays out the `--help` of each command: the few options that most people need, examples, and then all other options.
 
 LAYOUTS has each command's examples and groups, and cli.py gives typer the two classes below it. These classes also
 answer an unknown command or option with a "pointer", a one-line hint at what to type instead.
@@ -27,11 +27,12 @@ WAN = "Wan-AI/Wan2.1-T2V-1.3B-Diffusers"
 class Layout:
     """A command's examples, and its groups of options.
 
-    `examples` maps the purpose of each example to its command line. `groups` maps a heading to the names of its
-    options, separated by spaces. Options that no group lists come last.
+    `examples` maps the purpose of each example to its command line. `common` has the names of the few options that
+    most people need, separated by spaces, and `groups` has further names by heading. All other options come last.
     """
 
     examples: Mapping[str, str]
+    common: str = ""
     groups: Mapping[str, str] = field(default_factory=dict)
 
 
@@ -44,8 +45,9 @@ LAYOUTS = {
             "Continue a run that was stopped": "pdmd train --resume --out runs/pans-phased",
             "Follow the curves in Weights & Biases": "pdmd train --teacher pans --report-to wandb",
         },
+        "--teacher --method --set --device --out",
         {
-            "Common options": "--teacher --method --set --out --device --processes --resume --report-to",
+            "Long runs": "--resume --processes --report-to",
             "Training settings": "--recipe --student --fake --trainer",
             "Estimating the cost": "--dry-run --gpus --json",
         },
@@ -58,8 +60,9 @@ LAYOUTS = {
             "See two seeds in one picture": 'pdmd sample sprites --prompt "a red circle" --seed 0 --seed 1',
             "Sample a file of prompts": "pdmd sample runs/wan --prompts prompts.txt --out samples",
         },
+        "--prompt --prompts --seed --device --out",
         {
-            "Common options": "--prompt --prompts --image --seed --lora --lora-strength --out --device",
+            "Images and LoRAs": "--image --lora --lora-strength",
             "Size": "--frames --height --width",
             "Sampling": "--steps --guidance --negative-prompt --scheduler --shift --timesteps --dtype --teacher",
         },
@@ -72,26 +75,20 @@ LAYOUTS = {
             "Fail a CI job unless the student is as good as a stored baseline": (
                 "pdmd bench --model runs/pans-phased --base baseline --junit gates.xml"
             ),
-            "Judge a student against its teacher, with your LoRA on both": (
-                "pdmd bench --model runs/wan --lora my.safetensors --with-teacher --device cuda"
-            ),
             "Measure the diversity of a folder of images that another tool made": (
                 "pdmd bench --suite diversity --media images/"
             ),
-            "Use every metric's network, but not the 17 GB for prompt accuracy": (
-                "pdmd bench --model runs/wan --device cuda --fetch --without prompt_match"
-            ),
         },
+        "--suite --model --with-teacher --media --base --device",
         {
-            "Common options": "--suite --model --with-teacher --lora --media --device --fetch --without --dry-run "
-            "--out",
-            "Prompts and samples": "--prompts --limit --seeds --clips --images --first-frames --names --domain",
-            "Judging against a base": "--base --gates --allow-undecided --report-only --until-decided "
-            "--with-untrained --untrained-calls --untrained-solver",
-            "Sampling": "--steps --guidance --lora-strength --height --width --batch-size --dtype --negative-prompt "
-            "--scheduler --shift --timesteps --teacher",
-            "Metrics": "--metric --same-seed --weights --flow --dynamic-degree",
-            "Output": "--html --markdown --junit --json --lossless --quiet",
+            "A first trial": "--dry-run --limit",
+            "Output": "--out --html --markdown --junit --json --lossless --quiet",
+            "Prompts and samples": "--prompts --seeds --clips --images --first-frames --names --domain",
+            "Judging against a base": "--gates --allow-undecided --report-only --until-decided --with-untrained "
+            "--untrained-calls --untrained-solver",
+            "Sampling": "--lora --lora-strength --steps --guidance --height --width --batch-size --dtype "
+            "--negative-prompt --scheduler --shift --timesteps --teacher",
+            "Metrics and downloads": "--fetch --without --metric --same-seed --weights --flow --dynamic-degree",
         },
     ),
     "compare": Layout(
@@ -110,13 +107,13 @@ LAYOUTS = {
                 'pdmd compare baseline bench/motion/pans --accept --reason "first baseline"'
             ),
         },
+        "--suite --device --html --accept --reason",
         {
-            "Common options": "--suite --gates --fail-if-undecided --report-only --device --fetch --without --out",
-            "Output": "--html --markdown --junit --json --quiet",
-            "Storing a baseline": "--accept --reason",
+            "Judging": "--gates --fail-if-undecided --report-only",
+            "Output": "--out --markdown --junit --json --quiet",
             "Checking samples from the same seed": "--same-seed --tolerance --allow",
-            "Pairing and measuring": "--names --prompts --clips --images --as --other-noise --downscale --metric "
-            "--allow-swapped --weights --flow",
+            "Pairing the samples": "--names --prompts --clips --images --as --other-noise --downscale --allow-swapped",
+            "Metrics and downloads": "--fetch --without --metric --weights --flow",
             "Letting people vote": "--blind --question --votes",
         },
     ),
@@ -127,8 +124,8 @@ LAYOUTS = {
                 "pdmd reproduce fast-motion --runs runs/again --out reports/again"
             ),
         },
+        "--runs --out",
         {
-            "Common options": "--runs --out",
             "Changing the experiment": "--seeds --limit --set --teacher --i2v-teacher",
             "Metrics": "--fetch --weights",
         },
@@ -199,29 +196,33 @@ class GroupedCommand(TyperCommand):
         return pieces
 
     def format_options(self, ctx: Any, formatter: Any) -> None:  # newer versions of typer keep these types private
-        """Write the examples, the arguments and the groups of options."""
+        """Write the required arguments, the common options, the examples, and then the rest."""
         layout = LAYOUTS[str(self.name)]
-        with formatter.section("Examples"):
-            for purpose, example in layout.examples.items():
-                formatter.write(f"  # {purpose}\n  {example}\n")
-
-        arguments, options = [], {}
+        required, optional, options = [], [], {}
         for parameter in self.get_params(ctx):
             if getattr(parameter, "hidden", False):
                 continue
             if parameter.param_type_name == "argument":
+                arguments = required if parameter.required else optional
                 arguments.append((_argument_name(parameter), _description(parameter)))
             else:
                 options[parameter.opts[0]] = (_option_name(parameter), _description(parameter))
 
-        sections = {"Arguments": arguments}
-        for heading, names in layout.groups.items():
-            sections[heading] = [options.pop(name) for name in names.split()]
-        sections["Other options" if layout.groups else "Options"] = list(options.values())
-        for heading, rows in sections.items():
-            if rows:
+        def take(names: str) -> str:
+            return _two_columns([options.pop(name) for name in names.split()], formatter.width)
+
+        sections = {
+            "Arguments": _two_columns(required, formatter.width),
+            "Common options": take(layout.common),
+            "Examples": "".join(f"  # {purpose}\n  {example}\n" for purpose, example in layout.examples.items()),
+            **{heading: take(names) for heading, names in layout.groups.items()},
+            "Optional arguments": _two_columns(optional, formatter.width),
+            "Other options" if layout.common else "Options": take(" ".join(options)),
+        }
+        for heading, text in sections.items():
+            if text:
                 with formatter.section(heading):
-                    formatter.write(_two_columns(rows, formatter.width))
+                    formatter.write(text)
 
 
 def _argument_name(argument: Any) -> str:
@@ -264,4 +265,4 @@ def _two_columns(rows: Sequence[tuple[str, str]], width: int) -> str:
             lines.append(f"  {name}")
             wrapper.initial_indent = indent
         lines += wrapper.wrap(description)
-    return "\n".join(lines) + "\n"
+    return "".join(f"{line}\n" for line in lines)

@@ -44,8 +44,8 @@ WEIGHTS = (
 )
 GATES = "Change the default gates as this TOML file says (docs/gates.md)."
 FETCH = (
-    "Use every network, and not only the usual ones (docs/metrics.md). With those, the downloads take 272 MB for "
-    "motion and 1.7 GB for diversity. A large GPU also gets 17 GB unless you add --without prompt_match."
+    "Use every network, and not only the usual ones (docs/metrics.md). The downloads then take 272 MB for motion and "
+    "1.7 GB for diversity. A large GPU also gets 17 GB unless you add --without prompt_match."
 )
 WITHOUT = (
     "Waive this metric, so that its network is neither downloaded nor run: dinov3_similarity, lpips, content, "

@@ -28,7 +28,9 @@ def help_of(name: str) -> str:
 @pytest.mark.parametrize("name", COMMANDS)
 def test_every_option_is_listed_once(name: str) -> None:
     options = [parameter for parameter in COMMANDS[name].params if parameter.param_type_name == "option"]
-    listed = re.findall(r"^  (--[\w-]+)", help_of(name).partition("Examples:")[2], re.MULTILINE)
+    listed = re.findall(
+        r"^  (--[\w-]+)", re.split("Common options:|Examples:", help_of(name), maxsplit=1)[1], re.MULTILINE
+    )
     assert sorted(listed) == sorted(option.opts[0] for option in options if not option.hidden)
 
 
@@ -44,7 +46,27 @@ def test_the_examples_are_shown_and_parse(name: str) -> None:
 )
 def test_the_help_describes_every_suite_method_and_experiment(name: str, choices: Iterable[str]) -> None:
     """These lists are written by hand, so a new choice could be forgotten."""
-    assert set(choices) == set(re.findall(r"^    (\S+)  +\w", help_of(name).partition("Examples:")[0], re.MULTILINE))
+    assert set(choices) == set(
+        re.findall(r"^    (\S+)  +\w", help_of(name).partition("Common options:")[0], re.MULTILINE)
+    )
+
+
+@pytest.mark.parametrize("name", ["bench", "compare", "train", "sample"])
+def test_the_help_opens_with_a_few_options(name: str) -> None:
+    opening = help_of(name).partition("Examples:")[0]
+    assert 3 <= len(re.findall(r"^  --\w", opening.partition("Common options:")[2], re.MULTILINE)) <= 6
+    assert len(opening.splitlines()) <= 45
+
+
+def test_the_sizes_of_the_downloads_are_those_of_the_networks() -> None:
+    def megabytes(*networks: str) -> float:
+        sizes = [SOURCES[network].size.split() for network in networks]
+        return sum(float(number) * {"MB": 1, "GB": 1000}[unit] for number, unit in sizes)
+
+    motion, diversity = megabytes("raft", "dinov2", "musiq"), megabytes("dinov3", "lpips_trunk", "dinov2", "musiq")
+    text = " ".join(help_of("bench").split())
+    assert f"{motion:.0f} MB for motion and {diversity / 1000:.1f} GB for diversity" in text
+    assert f"also gets {SOURCES['qwen_vl'].size}" in text
 
 
 def test_doctor_names_every_network() -> None:
