@@ -24,8 +24,8 @@ from .judging.caveats import (
 from .judging.changes import changes_of, tone_of
 from .judging.checks import FAILED, UNDECIDED, WORST_FIRST, Caveat
 from .judging.comparison import SCHEMA_VERSION, Comparison, origin_of
-from .judging.counts.damaged_pairs import judge_pairs, with_repeats_marked
-from .judging.counts.decaying_clips import check_artefacts
+from .judging.counts.artefact_counts import check_artefacts
+from .judging.counts.damaged_pairs import check_damage, with_repeats_marked
 from .judging.counts.missing_samples import check_missing
 from .judging.distributions import coverage_of, distance_to_base
 from .judging.evidence import Check, MeasuredGate, TooEarly, UnmeasuredGate, gate_check
@@ -69,7 +69,7 @@ def apply_rules(aligned: Aligned, gates: Gates) -> Comparison:
     gates = without_other_versions(gates, results)
     check_gates(gates, results)
     gates = without_idle_subject_gates(gates, aligned)  # no gate on a subject's motion if the base has none to lose
-    damage = judge_pairs(results, gates)  # looks for damage in each sample, against the base's sample for its prompt
+    damage = check_damage(results, gates)  # looks for damage in each sample, against the base's sample for its prompt
     camera = camera_change(aligned, gates.level)
     subject_doubt = doubt_about_subjects(aligned, camera, gates.level)
 

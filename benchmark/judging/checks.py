@@ -26,6 +26,10 @@ def worst(statuses: Iterable[str]) -> str:
     return UNDECIDED
 
 
+def is_worse(status: str, than: str) -> bool:
+    return WORST_FIRST.index(status) < WORST_FIRST.index(than)
+
+
 def exit_code(verdicts: Iterable[str], allow_undecided: bool = False, report_only: bool = False) -> int:
     """Return 0 if every verdict is a pass, or if the user has waived the others, and otherwise 1."""
     green = (PASSED, UNDECIDED) if allow_undecided else (PASSED,)

@@ -25,7 +25,8 @@ from pdmd.benchmark.artefacts.faults import BLANK, detectors, find_artefacts
 from pdmd.benchmark.judge import for_round, judge
 from pdmd.benchmark.judging.align.values import align, align_saved
 from pdmd.benchmark.judging.checks import FAILED, PASSED, UNDECIDED, worst
-from pdmd.benchmark.judging.counts.count_rules import ALLOWED_RISE, PairedCounts, decide_artefacts
+from pdmd.benchmark.judging.counts.count_rules import ALLOWED_RISE, decide_artefacts
+from pdmd.benchmark.judging.counts.paired_counts import PairedCounts
 from pdmd.benchmark.judging.gate_files import Gates, default_gates
 from pdmd.benchmark.judging.gates import decide
 from pdmd.benchmark.judging.paired_tests import PairedValues

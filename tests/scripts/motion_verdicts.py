@@ -29,7 +29,8 @@ from pdmd.benchmark.artefacts.faults import detectors, find_artefacts
 from pdmd.benchmark.judge import for_round
 from pdmd.benchmark.judging.align.values import align, values_by_clip
 from pdmd.benchmark.judging.checks import FAILED, PASSED, UNDECIDED, worst
-from pdmd.benchmark.judging.counts.count_rules import PairedCounts, decide_artefacts
+from pdmd.benchmark.judging.counts.count_rules import decide_artefacts
+from pdmd.benchmark.judging.counts.paired_counts import PairedCounts
 from pdmd.benchmark.judging.gate_files import Gates, default_gates
 from pdmd.benchmark.judging.gates import decide, scales_of
 from pdmd.benchmark.judging.paired_tests import Halves, PairedValues, Ratio

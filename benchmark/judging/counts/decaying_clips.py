@@ -5,6 +5,8 @@ of every clip's colour and detail over time, for the two kinds of decay: COLOUR 
 
 Good clips change too, so a clip only counts if it decays clearly more than its partner. The difference, divided by the
 limit for that kind of decay, is the clip's `excess`. A clip decays if its excess is above 1.
+
+`decaying` finds such clips, and `check_decay` fails the student if they are the majority.
 """
 
 from __future__ import annotations
@@ -20,11 +22,11 @@ from ...artefacts.faults import DRIFTING, SOFT
 from ...metrics.table import FLOW
 from ...samples.frame_format import format_of
 from ..align.aligned_results import AlignedResults
-from ..checks import FAILED, PASSED
+from ..checks import PASSED
 from ..evidence import Check, count_check
 from ..gate_files import Gates
-from .artefact_counts import HEADLINE_PROMPTS, HEADLINE_RISE, count_artefacts, count_of
-from .count_rules import decide_majority
+from .majority import count_against_reference, decide_majority
+from .prominence import HEADLINE_PROMPTS, HEADLINE_RISE
 
 #: A clip that moves more than its partner shows more new things. So its limits grow with the ratio of the two optical
 #: flows, to the power MOTION_POWER. They grow by at most the factor MAX_ALLOWANCE, since decay causes optical flow too.
@@ -35,43 +37,6 @@ MOTION_POWER, MAX_ALLOWANCE, SLOW = 0.5, 2.0, 0.004
 GROSS = 2
 #: The student must have this many times as many decaying clips as the base, since cuts and fades occur in both.
 MIN_LEAD = 3
-
-
-def check_artefacts(results: AlignedResults, gates: Gates) -> tuple[Check, ...]:
-    """Return the checks of all counts of artefacts, including the check of decay.
-
-    `count_artefacts` counts the other artefacts, such as flicker and blur. One of them is a colour cast that grows
-    during a clip, which is nearly the same fault as decay. Both checks have the name DRIFTING, so only one of them is
-    returned. That is usually the check of decay.
-
-    The exception is if the colour casts fail and the decay does not. Decay fails only if most clips have it, whereas a
-    cast is so rare in good clips that a minority of the clips is proof enough.
-    """
-    if not has_decay_curves(results):
-        return tuple(count_check(count) for count in count_artefacts(results, gates))
-    decay = decaying(results.student_samples)
-    is_decaying = decay.excess > 0 if decay else np.zeros(1, bool)  # a single False broadcasts to all clips
-    counts = count_artefacts(results, gates, is_decaying)
-    checks = tuple(count_check(count) for count in counts)
-
-    # Choose between the check of decay and the count of colour casts.
-    decay_check = _check_decay(decay, results, gates) if decay else None
-    if decay_check is None:
-        return checks
-    colour_cast_fails = any(check.name == DRIFTING and check.status == FAILED for check in checks)
-    if colour_cast_fails and decay_check.status != FAILED:
-        return checks
-
-    # The decay replaces the colour casts. Another artefact may have been counted together with them (`joint`), as in
-    # "9 clips show colour casts or blur". Next to a failed decay, that would report the same fault again with another
-    # number. So it is marked as a repeat, which reports do not show.
-    joint = next((count.joint for count in counts if count.name == DRIFTING), None)
-    other_checks = []
-    for count in counts:
-        if count.name != DRIFTING:
-            repeats_decay = joint is not None and count.joint is joint and decay_check.status == FAILED
-            other_checks.append(replace(count_check(count), is_repeat=repeats_decay))
-    return decay_check, *other_checks
 
 
 @dataclass(frozen=True)
@@ -119,6 +84,47 @@ def decaying(student: Samples) -> Decaying | None:
     )
 
 
+def _motion_allowance(student: Samples) -> np.ndarray:
+    """Return the factor (n,) by which each clip's limits grow because the clip moves more than its partner."""
+    slow = SLOW * np.minimum(student.column("height"), student.column("width"))
+    more_motion = np.nan_to_num((student.column(FLOW) + slow) / (student.partner_column(FLOW) + slow), nan=1.0)
+    return np.minimum(np.maximum(more_motion, 1) ** MOTION_POWER, MAX_ALLOWANCE)
+
+
+def check_decay(decay: Decaying, results: AlignedResults, gates: Gates) -> Check | None:
+    """Return the check of the student's decay, or None if it is not worth showing, since good models decay at times."""
+    student = results.student_samples
+    base = Samples(student.partners, student.rows)  # the same pairs, with the roles swapped
+    base_decay = decaying(base)
+    base_excess = base_decay.excess if base_decay else np.zeros(len(base.rows))
+    base_count = int(np.count_nonzero(base_excess))
+    # A ruined clip cannot decay. It counts as damaged too, or it would keep the decaying clips from being a majority.
+    is_damaged = (decay.excess > 0) | (_is_ruined(student) & ~_is_ruined(base))
+    if np.count_nonzero(decay.excess) < 2 or is_damaged.sum() < MIN_LEAD * base_count:
+        return None
+
+    status = decide_majority(is_damaged, gates)
+    is_gross = decay.excess > GROSS
+    many_are_gross = is_gross.sum() >= HEADLINE_PROMPTS and is_gross.mean() >= HEADLINE_RISE
+    is_worth_a_headline = many_are_gross and not (base_excess > GROSS).any()
+    if status == PASSED and not is_worth_a_headline:
+        return None
+
+    description = f"{decay.description} after about {_onset_in_words(decay, student)}"
+    count = count_against_reference(DRIFTING, description, decay.excess, results, status, notable=True)
+    check = count_check(replace(count, base=base_count))
+    is_allowed_blur = decay.kind == FADING and gates.allows(SOFT)  # allowing soft samples allows this decay too
+    return check.allowed() if is_allowed_blur else check
+
+
+def _is_ruined(samples: Samples) -> np.ndarray:
+    """Return which clips are blank, pure noise or frozen, bool (n,)."""
+    return blank(samples) | pure_noise(samples) | still(samples)
+
+
+# The decay in words
+
+
 def _in_words(student: Samples, discolours: np.ndarray, fades: np.ndarray) -> str:
     """Return a description that is true of every decaying clip, such as "darken and lose their detail".
 
@@ -139,41 +145,6 @@ def _in_words(student: Samples, discolours: np.ndarray, fades: np.ndarray) -> st
     return either if fades.any() else COLOUR.description
 
 
-def _check_decay(decay: Decaying, results: AlignedResults, gates: Gates) -> Check | None:
-    """Return the check of the student's decay, or None if the decay is not worth reporting.
-
-    Good models have a few decaying clips too. So decay is only reported if most clips decay, or if many decay grossly.
-    """
-    student = results.student_samples
-    base = Samples(student.partners, student.rows)  # the same pairs, with the roles swapped
-    base_decay = decaying(base)
-    base_excess = base_decay.excess if base_decay else np.zeros(1)
-    base_count = int(np.count_nonzero(base_excess))
-    # A blank, noisy or frozen clip cannot decay. If only the student's clip is ruined in this way, it counts as damaged
-    # too, or else such clips would keep the decaying ones from being a majority.
-    cannot_decay = _is_ruined(student) & ~_is_ruined(base)
-    is_damaged = (decay.excess > 0) | cannot_decay
-    is_single_case = np.count_nonzero(decay.excess) < 2
-    base_decays_about_as_often = is_damaged.sum() < MIN_LEAD * base_count
-    if is_single_case or base_decays_about_as_often:
-        return None
-
-    status = decide_majority(is_damaged, gates)  # it can fail only if more than half of the clips are damaged
-    is_gross = decay.excess > GROSS
-    # "Many" is at least a number of clips (HEADLINE_PROMPTS), and at least a share of all clips (HEADLINE_RISE).
-    many_are_gross = is_gross.sum() >= HEADLINE_PROMPTS and is_gross.mean() >= HEADLINE_RISE
-    deserves_headline = many_are_gross and not (base_excess > GROSS).any()
-    if status == PASSED and not deserves_headline:
-        return None
-
-    description = f"{decay.description} after about {_onset_in_words(decay, student)}"
-    count = count_of(DRIFTING, description, decay.excess, results, status, notable=True)
-    check = count_check(replace(count, base=base_count))
-    # A user who allows soft samples also allows clips that lose their detail.
-    is_allowed_blur = decay.kind == FADING and gates.allows(SOFT)
-    return check.allowed() if is_allowed_blur else check
-
-
 def _onset_in_words(decay: Decaying, student: Samples) -> str:
     """Return the typical onset as a time in the worst clip, such as "2 seconds", "0.3 seconds" or "12 frames"."""
     length, unit = duration_of(student.rows[int(decay.excess.argmax())])
@@ -188,15 +159,3 @@ def duration_of(row: ItemRow) -> tuple[float, str]:
     if clip_format and clip_format.fps:
         return int(row["frames"]) / clip_format.fps, "second"
     return int(row["frames"]), "frame"
-
-
-def _motion_allowance(student: Samples) -> np.ndarray:
-    """Return the factor (n,) by which each clip's limits grow because the clip moves more than its partner."""
-    slow = SLOW * np.minimum(student.column("height"), student.column("width"))
-    more_motion = np.nan_to_num((student.column(FLOW) + slow) / (student.partner_column(FLOW) + slow), nan=1.0)
-    return np.minimum(np.maximum(more_motion, 1) ** MOTION_POWER, MAX_ALLOWANCE)
-
-
-def _is_ruined(samples: Samples) -> np.ndarray:
-    """Return which clips are blank, pure noise or frozen, bool (n,)."""
-    return blank(samples) | pure_noise(samples) | still(samples)

@@ -19,7 +19,7 @@ from ...artefacts.faults import TOTAL_FAILURES
 from ...judging.align.paired_values import contrast_gain
 from ...judging.checks import FAILED
 from ...judging.comparison import Change, Comparison
-from ...judging.counts.artefact_counts import HEADLINE_RISE
+from ...judging.counts.prominence import HEADLINE_RISE
 from ...judging.evidence import Basis, Check, Count, MeasuredGate, NotJudged, Outcome, TooEarly
 from ...metrics.table import FLOW, SHARPNESS, SIMILARITY, SUBJECT_MOTION, TOPICS, compares_seeds, parse_name
 from ...suites import DIVERSITY, FIRST_FRAMES, MOTION

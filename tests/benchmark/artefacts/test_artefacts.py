@@ -238,7 +238,7 @@ def test_clips_that_stand_still_are_counted_and_named(tmp_path) -> None:
         pdmd.compare(tmp_path / "base", tmp_path / "student", gates=lenient, out=tmp_path / "refused")
     assert not (tmp_path / "refused").exists()
     older = replace(old, items=[{key: value for key, value in row.items() if key != "look"} for row in old.items])
-    assert count_artefacts(with_same_ids(older, new), gates) == ()
+    assert not count_artefacts(with_same_ids(older, new), gates)
 
 
 @pytest.mark.long

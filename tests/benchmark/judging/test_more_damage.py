@@ -14,7 +14,8 @@ import pytest
 from pdmd.benchmark.judge import judge
 from pdmd.benchmark.judging.align.values import Aligned, align_saved
 from pdmd.benchmark.judging.checks import FAILED, WORST_FIRST, worst
-from pdmd.benchmark.judging.counts.count_rules import PairedCounts, decide_artefacts
+from pdmd.benchmark.judging.counts.count_rules import decide_artefacts
+from pdmd.benchmark.judging.counts.paired_counts import PairedCounts
 from pdmd.benchmark.judging.gate_files import default_gates
 from pdmd.benchmark.results import signatures
 from pdmd.benchmark.results.saved import SavedResult, read_saved

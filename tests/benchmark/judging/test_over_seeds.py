@@ -12,7 +12,8 @@ import pytest
 import pdmd
 from pdmd.benchmark.judging.checks import FAILED, PASSED, UNDECIDED
 from pdmd.benchmark.judging.comparison import Comparison
-from pdmd.benchmark.judging.counts.count_rules import PairedCounts, decide_artefacts
+from pdmd.benchmark.judging.counts.count_rules import decide_artefacts
+from pdmd.benchmark.judging.counts.paired_counts import PairedCounts
 from pdmd.benchmark.judging.evidence import Basis, Check, Loss, NotJudged
 from pdmd.benchmark.judging.gate_files import Gates
 from pdmd.benchmark.render.verdict.headline import headline_of

@@ -16,7 +16,7 @@ import pdmd
 from pdmd.benchmark.artefacts.faults import FAULTS, TITLES
 from pdmd.benchmark.judging.comparison import Comparison
 from pdmd.benchmark.judging.counts import artefact_counts
-from pdmd.benchmark.judging.counts.count_rules import PairedCounts
+from pdmd.benchmark.judging.counts.paired_counts import PairedCounts
 from pdmd.benchmark.render.comparison_report.comparison_reporter import ComparisonReporter
 from pdmd.benchmark.render.comparison_report.fill_overview import shares_kept
 from pdmd.benchmark.render.formats import charts, markup

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from dataclasses import replace
 from pathlib import Path
-from types import SimpleNamespace
 
 import numpy as np
 import pytest
@@ -13,7 +12,7 @@ import pdmd
 from pdmd.benchmark.artefacts.faults import FAULTS
 from pdmd.benchmark.judging.checks import FAILED, PASSED, UNDECIDED
 from pdmd.benchmark.judging.comparison import Comparison
-from pdmd.benchmark.judging.counts import decaying_clips
+from pdmd.benchmark.judging.counts.artefact_counts import with_decay
 from pdmd.benchmark.judging.evidence import ArtefactCount, count_check
 from pdmd.benchmark.render.comparison_report.comparison_page import telling_prompt
 from pdmd.benchmark.render.verdict.causes import doubtful_prompts, ranked_failures
@@ -97,7 +96,7 @@ def test_the_sample_to_look_at_has_the_counted_artefact(tmp_path) -> None:
     assert doubtful_prompts(with_count(undecided, "garish", PASSED, ("m003", "m004")))[0] == ["m004"]
 
 
-def test_a_failed_decay_is_not_counted_again_with_other_artefacts(monkeypatch) -> None:
+def test_a_failed_decay_is_not_counted_again_with_other_artefacts() -> None:
     """Colour casts and cuts fail together in 3 of 5 clips, and the check of decay finds 4 of 5."""
 
     def count(name: str, affected: int, joint: ArtefactCount | None = None) -> ArtefactCount:
@@ -105,11 +104,7 @@ def test_a_failed_decay_is_not_counted_again_with_other_artefacts(monkeypatch) -
 
     joint = count("drifting", 3)
     parts = count("drifting", 2, joint), count("cut", 1, joint)
-    monkeypatch.setattr(decaying_clips, "has_decay_curves", lambda _: True)
-    monkeypatch.setattr(decaying_clips, "decaying", lambda _: SimpleNamespace(excess=np.array([2, 2, 2, 2, 0])))
-    monkeypatch.setattr(decaying_clips, "count_artefacts", lambda *_: parts)
-    monkeypatch.setattr(decaying_clips, "_check_decay", lambda *_: count_check(count("drifting", 4)))
-    checks = decaying_clips.check_artefacts(SimpleNamespace(student_samples=None), None)
+    checks = with_decay(parts, count_check(count("drifting", 4)))
     assert [(check.name, check.status, check.is_repeat) for check in checks] == [
         ("drifting", FAILED, False),
         ("cut", FAILED, True),

@@ -16,7 +16,9 @@ from pdmd.benchmark.compare.accept import accept
 from pdmd.benchmark.generating.shard import own_shard
 from pdmd.benchmark.judge import for_round
 from pdmd.benchmark.judging.checks import FAILED, PASSED, UNDECIDED
-from pdmd.benchmark.judging.counts.count_rules import PairedCounts, decide_artefacts, decide_majority
+from pdmd.benchmark.judging.counts.count_rules import decide_artefacts
+from pdmd.benchmark.judging.counts.majority import decide_majority
+from pdmd.benchmark.judging.counts.paired_counts import PairedCounts
 from pdmd.benchmark.judging.gate_files import NON_INFERIOR, Gate, Gates
 from pdmd.benchmark.judging.gates import decide
 from pdmd.benchmark.judging.paired_tests import PairedValues

@@ -1,0 +1,94 @@
+"""Holds which samples of the base and of the student have an artefact, and how its count has changed.
+
+For example, 2 of the base's 20 clips flicker, and 7 of the student's. The `rise` is then 0.25. If 6 prompts got worse
+and 1 got better, the sign test gives `p` = 0.06.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from functools import cached_property
+
+import numpy as np
+
+from ...stats import sign_test
+
+
+@dataclass(frozen=True)
+class PairedCounts:
+    """Which samples of the two results have an artefact.
+
+    base, student  whether each sample has the artefact, bool (n,)
+    in_twos        whether one accident marks two prompts. If prompt A's sample duplicates prompt B's, both have the
+                   artefact, but the test must count them as one piece of evidence
+    """
+
+    base: np.ndarray
+    student: np.ndarray
+    base_prompt_indices: np.ndarray  # the index of each sample's prompt (n,)
+    student_prompt_indices: np.ndarray
+    in_twos: bool = False
+
+    @property
+    def rise(self) -> float:
+        """The share of the student's samples that have the artefact, minus the base's share."""
+        return float(self.student.mean() - self.base.mean())
+
+    @property
+    def worse_prompt_count(self) -> int:
+        """How many prompts have the artefact in a larger share of the student's samples than of the base's."""
+        return self._count_as_evidence(self._rise_by_prompt > 0)
+
+    @property
+    def better_prompt_count(self) -> int:
+        """How many prompts have the artefact in a smaller share of the student's samples than of the base's."""
+        return self._count_as_evidence(self._rise_by_prompt < 0)
+
+    @property
+    def p(self) -> float:
+        """The one-sided p-value of a sign test over prompts, which is small if the artefact has risen."""
+        return sign_test(self.worse_prompt_count, self.better_prompt_count)
+
+    @staticmethod
+    def together(counts: Sequence[PairedCounts]) -> PairedCounts:
+        """Return the joint count of several artefacts, in which a sample counts if it has any of them.
+
+        An artefact is ignored for a prompt in which both models show it equally often. For example, a prompt may make
+        all samples of both models flicker. These samples would all count already, so a further artefact in the
+        student's samples would not raise the count.
+        """
+        in_base, in_student = [], []
+        for paired in counts:
+            prompt_differs = paired._rise_by_prompt != 0
+            in_base.append(paired.base & prompt_differs[paired.base_prompt_indices])
+            in_student.append(paired.student & prompt_differs[paired.student_prompt_indices])
+        in_twos = any(paired.in_twos for paired in counts)
+        return replace(counts[0], base=np.any(in_base, axis=0), student=np.any(in_student, axis=0), in_twos=in_twos)
+
+    def without_falls_in(self, ruined: PairedCounts) -> PairedCounts:
+        """Return these counts without the improvements that only come from ruined samples.
+
+        In each prompt where this artefact has become rarer and `ruined` samples more frequent, this artefact is counted
+        in neither model.
+        """
+        is_hidden = (self._rise_by_prompt < 0) & (ruined._rise_by_prompt > 0)
+        base = self.base & ~is_hidden[self.base_prompt_indices]
+        student = self.student & ~is_hidden[self.student_prompt_indices]
+        return replace(self, base=base, student=student)
+
+    @cached_property
+    def _rise_by_prompt(self) -> np.ndarray:
+        """The `rise` within each prompt (prompts,)."""
+        base_shares = _share_by_prompt(self.base, self.base_prompt_indices)
+        student_shares = _share_by_prompt(self.student, self.student_prompt_indices)
+        return student_shares - base_shares
+
+    def _count_as_evidence(self, prompt_mask: np.ndarray) -> int:
+        """Return how many independent pieces of evidence the marked prompts are: one each, or half if `in_twos`."""
+        return math.ceil(prompt_mask.sum() / 2) if self.in_twos else int(prompt_mask.sum())
+
+
+def _share_by_prompt(has_artefact: np.ndarray, prompt_indices: np.ndarray) -> np.ndarray:
+    return np.bincount(prompt_indices, has_artefact) / np.bincount(prompt_indices)
