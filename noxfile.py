@@ -5,7 +5,7 @@ nox -s quickstart       the paper's result on a toy: train SGTS and Phased DMD, 
 nox -s demo             a longer run: distil a tiny Wan pipeline with Phased DMD, measure it, write the reports
 nox -s tests            the quick tests; `nox -s tests -- -k flow` passes on to pytest
 nox -s integration      those of several seconds: short trainings, benchmarks, the wheel, what releases stored
-nox -s acceptance       the manual's commands in a terminal, and programs written for earlier releases
+nox -s acceptance       the manual's commands in a terminal
 nox -s thorough         `integration` and `acceptance` in one run, as .ci/run has them
 nox -s long             those of ten seconds to a minute or two
 nox -s faults           those of kills, damaged files and simulated GPUs, with the matrix of GPU settings
@@ -27,19 +27,13 @@ Without a GPU, set PIP_EXTRA_INDEX_URL as docs/install.md says: the package inde
 
 from __future__ import annotations
 
-import argparse
-import json
 import os
 import platform
 import re
-import shutil
 import subprocess
 import sys
-import textwrap
 import tomllib
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import Any
 
 import nox
 from nox.command import CommandFailed
@@ -61,28 +55,6 @@ ALL_CORES = ["--numprocesses", "logical", "--maxprocesses", "4", "--dist", "load
 #: The marks of tests that neither `tests` nor `integration` runs.
 OTHER_SESSIONS = "long or slow or fault or acceptance"
 INTEGRATION, ACCEPTANCE = f"integration and not ({OTHER_SESSIONS})", "acceptance"
-#: What a comparison is written as, and its file's ending.
-REPORTS = {"markdown": "md", "html": "html", "junit": "xml", "json": "json"}
-#: The accepted results of the default students, each with the gates for a retraining.
-BASELINES = Path("reports/baselines")
-
-#: The quickstart's students, by their method.
-QUICKSTART_STUDENTS = {"sgts": "SGTS", "phased": "Phased DMD"}
-#: What the study on the length of training adds to the quickstart's result.
-EARLY_SGTS = (
-    "That lead depends on the length of training: SGTS loses motion as it trains, and if it is tuned and stopped "
-    "early, it keeps as much motion as Phased DMD (reports/paper/length.md)."
-)
-#: The demo's suites, each with its folder and a batch size that divides its number of samples. Large batches are
-#: faster for the built-in model.
-DEMO_SUITES = {"motion": (Path("bench/demo"), 20), "diversity": (Path("bench/demo/diversity"), 24)}
-#: The steps times the batch of the recipe `sprites`.
-DEFAULT_TRAINING_SAMPLES = 320 * 16
-#: RAFT takes seconds for a clip on a CPU, so the regression session limits it to this number of prompts, by teacher.
-RAFT_PROMPTS = {"sprites": 64, "pans": 32}
-PAPER_METRICS = "optical_flow", "dynamic_degree", "lpips", "dinov3_similarity"
-#: The JSON of `pdmd compare`, by the path of its reports without their endings.
-Comparisons = dict[Path, dict[str, Any]]
 
 #: The systems and processors that decord has wheels for. It has no source distribution.
 DECORD_PLATFORMS = {("Linux", "x86_64"), ("Windows", "AMD64")}
@@ -170,24 +142,9 @@ def install_around(session: nox.Session, folder: Path, torch: str) -> None:
     session.install("--no-deps", "-e", ".")
 
 
-def split_arguments(session: nox.Session) -> tuple[list[str], list[str]]:
-    """The arguments after `--`: each `--set KEY=VALUE`, which is for `pdmd train`, and all others."""
-    parser = argparse.ArgumentParser(allow_abbrev=False, add_help=False)
-    parser.add_argument("--set", action="append", default=[])
-    known, others = parser.parse_known_args(session.posargs)
-    return [f"--set={setting}" for setting in known.set], others
-
-
-def train(
-    session: nox.Session, run: Path, rest: str, teacher: str = "sprites", method: str = "phased", *options: str
-) -> None:
-    """The teacher's default student, or what is left of its training; `rest` is what was made from it."""
-    what = ["--method", method, "--teacher", teacher, *options]
-    if (run / "config.json").exists():
-        session.log(f"resuming {run}; to start anew, delete {run} and {rest}")
-        what = ["--resume"]
-    settings, _ = split_arguments(session)
-    session.run("pdmd", "train", *what, *settings, "--out", str(run), env=ENV)
+def run_program(session: nox.Session, name: str) -> None:
+    """Run a program of tests/sessions, with the arguments after `--`."""
+    session.run("python", "-m", f"tests.sessions.{name}", *session.posargs)
 
 
 def fetch_weights(session: nox.Session, models: dict[str, list[str]] = PUBLISHED) -> None:
@@ -239,7 +196,7 @@ def integration(session: nox.Session) -> None:
 
 @nox.session
 def acceptance(session: nox.Session) -> None:
-    """The manual's commands in a terminal, and the programs that were written for earlier releases."""
+    """The manual's commands in a terminal."""
     run_tests(session, ACCEPTANCE)
 
 
@@ -272,15 +229,6 @@ def slow(session: nox.Session) -> None:
     session.run("pytest", "-m", "slow", *session.posargs, env=ENV)
 
 
-def fetch_paper_weights(session: nox.Session, folder: Path) -> bool:
-    """Download the weights of the paper's metrics, and link them into a folder. Returns whether all arrived."""
-    try:
-        session.run("python", "-m", "tests.support.trained_weights", str(folder))
-    except CommandFailed:
-        return False
-    return True
-
-
 @nox.session
 def weights(session: nox.Session) -> None:
     """Download the makers' own weights of RAFT, AlexNet and DINOv3 (1.5 GB), and run the tests with trained weights.
@@ -290,7 +238,7 @@ def weights(session: nox.Session) -> None:
     install(session)
     install_vbench(session)
     folder = Path(session.create_tmp()).resolve() / "weights"
-    fetch_paper_weights(session, folder)
+    session.run("python", "-m", "tests.support.trained_weights", str(folder), success_codes=[0, 1])
     env = ENV | {"PDMD_TEST_WEIGHTS": str(folder), "PDMD_NO_SKIPS": "1"}
     which = ["-m", "trained_weights"] if has_decord() else ["-m", "trained_weights", "-k", "not vbench"]
     session.run("pytest", "-rs", *which, *session.posargs, env=env)
@@ -398,79 +346,9 @@ def site(session: nox.Session) -> None:
     """
     install(session)
     session.install("-c", "constraints.txt", "mkdocs", "mkdocstrings-python", "ruff")  # ruff breaks long signatures
-    runs = Path("runs/site")
-    for method in "dmd", "sgts", "phased":
-        train(session, runs / method, "site/live", "sprites", method, "--set=probe_every=0")
-        pictures = ["--recipe=mixture-paper", "--set=probe_every=0", "--set=checkpoint_every=20", "--set=keep=100"]
-        train(session, runs / f"mixture-{method}", "site/live", "mixture", method, *pictures)
+    run_program(session, "live_page")
     session.run("mkdocs", "build", env={"NO_MKDOCS_2_WARNING": "1", "LIVE_PAGE": "1"})
-    session.run("python", "docs/live/build.py", str(runs), "site/live", env=ENV)
-
-
-def train_side_by_side(session: nox.Session, runs: dict[str, Path], settings: list[str]) -> None:
-    """Train SGTS and Phased DMD on `pans`, each on one core. The recipe gives both the same training compute. Only
-    Phased DMD shows its progress."""
-    settings = ["--set=probe_every=0", *settings]  # the benchmark takes the place of validation
-
-    def train_student(method: str, silent: bool) -> None:
-        options = [f"--method={method}", "--teacher=pans", *settings, f"--out={runs[method]}", "--resume"]
-        session.run("pdmd", "train", *options, env=ENV | {"OMP_NUM_THREADS": "1"}, silent=silent)
-
-    with ThreadPoolExecutor() as pool:
-        sgts = pool.submit(train_student, "sgts", silent=True)
-        train_student("phased", silent=False)
-        sgts.result()
-
-
-def compare_quietly(session: nox.Session, base: Path, student: Path, name: str) -> dict[str, Any]:
-    """Compare two results as a CI job would, into NAME.json and NAME.xml beside them. Returns the JSON; it is empty
-    with --install-only."""
-    json_file = student.parent / f"{name}.json"
-    files = [f"--json={json_file}", f"--junit={json_file.with_suffix('.xml')}"]
-    session.run("pdmd", "compare", base, student, *files, env=ENV, success_codes=[0, 1], silent=True, log=False)
-    return dict(json.loads(json_file.read_text(encoding="utf-8"))) if json_file.exists() else {}
-
-
-def motion_kept(comparison: dict[str, Any]) -> dict[str, float] | None:
-    """The student's mean flow as a `share` of the base's, from `low` to `high`. None if it could not be compared."""
-    flows = [change for change in comparison["changes"] if change["metric"] in ("optical_flow", "optical_flow_dis")]
-    return flows[0]["kept"] if flows else None
-
-
-def verdict_lines(student: str, comparison: dict[str, Any]) -> list[str]:
-    """A student's exit code, and the headline that the report's page opens with."""
-    headline = textwrap.wrap(comparison["summary"][0], 80, initial_indent=" " * 4, subsequent_indent=" " * 4)
-    return [f"  {student} gets exit code {int(not comparison['passed'])} in CI:", *headline]
-
-
-def claim_line(phased_against_sgts: dict[str, Any]) -> str:
-    """The paper's claim, as far as the comparison of the two students shows it."""
-    kept = motion_kept(phased_against_sgts)
-    if kept is None:
-        return "The motion of the two students could not be compared."
-    figure = f"keeps {kept['share']:.2f} times as much motion as SGTS ({kept['low']:.2f} to {kept['high']:.2f})."
-    if kept["low"] > 1:
-        return f"After equal training, Phased DMD {figure} {EARLY_SGTS}"
-    return f"The paper's claim is not shown here: Phased DMD {figure}"
-
-
-def print_quickstart(session: nox.Session, out: Path) -> None:
-    """Gate both students, compare them with each other, and print the result."""
-    gated = {method: compare_quietly(session, out / "pans", out / method, method) for method in QUICKSTART_STUDENTS}
-    lead = compare_quietly(session, out / "sgts", out / "phased", "phased-against-sgts")
-    if not lead:
-        return
-    by_raft = any(change["metric"] == "optical_flow" for change in lead["changes"])
-    estimator = "RAFT" if by_raft else "OpenCV's DIS"
-    lines = ["", f"Motion against the teacher's, by {estimator}:"]
-    for method, title in QUICKSTART_STUDENTS.items():
-        lines += verdict_lines(title, gated[method])
-    if gated["phased"]["verdict"] == "undecided":
-        lines.append("These clips are too few to show that Phased DMD stays within its gates.")
-    lines += ["", "This is a toy, made to show the paper's effect; see docs/methods.md#findings."]
-    lines.append("SGTS loses less with fake_samples=finished, as in the authors' trainer.")
-    lines += [f"Open {out / 'report.html'} to see the clips.", "", *textwrap.wrap(claim_line(lead), 80)]
-    print(*lines, sep="\n", flush=True)
+    session.run("python", "docs/live/build.py", "runs/site", "site/live", env=ENV)
 
 
 @nox.session
@@ -481,46 +359,13 @@ def quickstart(session: nox.Session) -> None:
     `-- --fetch` measures with RAFT, and one clip for each prompt. `--set KEY=VALUE` goes to both trainings, and other
     arguments go to `pdmd bench`. A second run reuses the students and their clips.
     """
-    settings, for_bench = split_arguments(session)
-    wants_raft = any(argument.startswith(("--fetch", "--weights")) for argument in for_bench)
+    wants_raft = any(argument.startswith(("--fetch", "--weights")) for argument in session.posargs)
     packages = ["torch", "safetensors", *(["torchvision"] if wants_raft else [])]
     session.env.update(KEEP_BYTECODE)
     session.log("installing torch and the light install of pdmd")
     session.install("--no-compile", "-c", "constraints.txt", *packages, "-r", "compare-only.txt")
     session.install("--no-deps", "-e", ".")
-
-    runs = {method: Path("runs/quickstart", method) for method in QUICKSTART_STUDENTS}
-    train_side_by_side(session, runs, settings)
-
-    out = Path("bench/quickstart")
-    options = ["--suite=motion", "--with-teacher", *(f"--model={run}" for run in runs.values()), f"--out={out}"]
-    options += [] if wants_raft else ["--flow=dis-3"]  # also where RAFT's weights are cached
-    has_seeds = any(argument.startswith("--seeds") for argument in for_bench)
-    if wants_raft and not has_seeds:  # RAFT would take hours for more clips
-        options.append("--seeds=1")
-    options += ["--batch-size=55", "--report-only", *for_bench]  # large batches are faster for the built-in model
-    # Only the progress is shown. The table is in the report.
-    session.run("pdmd", "bench", *options, env={} if wants_raft else ENV, stdout=subprocess.DEVNULL, stderr=sys.stderr)
-    print_quickstart(session, out)
-
-
-def has_short_recipe(run: Path) -> bool:
-    """Whether a run trains on fewer samples than the default. A run left by an earlier demo keeps the default."""
-    config = json.loads((run / "config.json").read_text(encoding="utf-8"))["config"]
-    return bool(config["generator_steps"] * config["batch"] < DEFAULT_TRAINING_SAMPLES)
-
-
-def measure_demo(session: nox.Session, suite: str, runs: list[Path], arguments: list[str]) -> None:
-    """Benchmark the students, their teacher and the undistilled baseline, and write the reports of a CI job."""
-    folder, batch_size = DEMO_SUITES[suite]
-    # At 4 NFE, four steps without CFG follow the prompts better than two steps with it.
-    rows = [*(f"--model={run}" for run in runs), "--untrained-calls=4", "--untrained-solver=unguided"]
-    options = [f"--suite={suite}", *rows, f"--out={folder}", f"--batch-size={batch_size}", "--report-only"]
-    options += ["--seeds=1"] if suite == "motion" else []  # further seeds would take several times as long
-    session.run("pdmd", "bench", *options, *arguments, env={} if "--fetch" in arguments else ENV)
-    files = [f"--{kind}={folder / 'regression'}.{end}" for kind, end in REPORTS.items()]
-    sides = str(folder / "sprites"), str(folder / "demo")
-    session.run("pdmd", "compare", *sides, *files, env=ENV, success_codes=[0, 1], silent=True, log=False)
+    run_program(session, "quickstart")
 
 
 @nox.session
@@ -531,27 +376,9 @@ def demo(session: nox.Session) -> None:
     `--set KEY=VALUE` goes to `pdmd train`, as in the sessions `site` and `regression`. Other arguments go to
     `pdmd bench`: `--fetch` gets the paper's metrics.
     """
-    parser = argparse.ArgumentParser(allow_abbrev=False, add_help=False)
-    parser.add_argument("--all-methods", action="store_true")
-    parser.add_argument("--diversity", action="store_true")
-    _, others = split_arguments(session)
-    chosen, for_bench = parser.parse_known_args(others)
     session.log("minutes on a slow core: 2 to install, 4 for a short recipe, 8 to measure")
     install(session, "")
-
-    runs = {"phased": Path("runs/demo")}
-    if chosen.all_methods:
-        runs |= {method: Path(f"runs/demo-{method}") for method in ("sgts", "dmd")}
-    for method, run in runs.items():
-        # The benchmark takes the place of validation.
-        train(session, run, "bench/demo", "sprites", method, "--recipe=sprites-short", "--set=probe_every=0")
-
-    if chosen.diversity:
-        measure_demo(session, "diversity", list(runs.values()), for_bench)
-    measure_demo(session, "motion", list(runs.values()), for_bench)
-    short = [run.name for run in runs.values() if run.is_dir() and has_short_recipe(run)]  # no run with --install-only
-    if short:
-        print(f"Trained with a short recipe, not pdmd's default: {', '.join(short)}", flush=True)
+    run_program(session, "demo")
 
 
 @nox.session
@@ -569,81 +396,6 @@ def gpu(session: nox.Session) -> None:
     session.run("python", "-m", "tests.gpu_test", *session.posargs)
 
 
-def compare(session: nox.Session, base: Path, student: Path, report: Path, *options: str) -> Comparisons:
-    """Compare two results. Prints the table, and writes `report` with each ending in REPORTS."""
-    json_file = Path(f"{report}.json")
-    json_file.unlink(missing_ok=True)  # a resumed session must not read an earlier verdict
-    files = [f"--{kind}={report}.{end}" for kind, end in REPORTS.items()]
-    try:
-        session.run("pdmd", "compare", base, student, *options, *files, env=ENV, success_codes=[0, 1])
-        return {report: json.loads(json_file.read_text(encoding="utf-8"))}
-    except (CommandFailed, FileNotFoundError):
-        return {report: {"verdict": "not comparable", "outcomes": []}}
-
-
-def compare_with_baseline(session: nox.Session, name: str, result: Path, report: Path) -> Comparisons:
-    """These gates are so narrow that a sound student from another processor may be undecided (reports/gates)."""
-    gates = f"--gates={BASELINES / name / 'gates.toml'}"
-    return compare(session, BASELINES / name, result, report, gates, "--allow-undecided")
-
-
-def regress_pans(session: nox.Session, run: Path, out: Path, settings: list[str]) -> Comparisons:
-    """Train the default student of `pans`, and compare its motion with its baseline."""
-    session.run("pdmd", "train", "--method=phased", "--teacher=pans", *settings, f"--out={run}", "--resume", env=ENV)
-    options = [f"--model={run}", f"--out={out}", "--flow=dis-2", "--quiet"]  # also where RAFT's weights are cached
-    session.run("pdmd", "bench", "--suite=motion", *options, env=ENV)
-    return compare_with_baseline(session, "pans", out / run.name, out / "regression")
-
-
-def regress_sprites(session: nox.Session, runs: Path, out: Path) -> Comparisons:
-    """Train the default students of both `sprites` teachers, and compare each suite with its baseline."""
-    comparisons: Comparisons = {}
-    for teacher, suites in {"sprites": ["diversity", "motion"], "sprites-i2v": ["motion-i2v"]}.items():
-        train(session, runs / teacher, str(out), teacher)
-        options = [f"--model={runs / teacher}", f"--out={out}", "--flow=dis-1", "--quiet"]
-        session.run("pdmd", "bench", "--suite=all", *options, env=ENV)
-        for suite in suites:
-            comparisons |= compare_with_baseline(session, suite, out / suite / teacher, out / suite)
-    return comparisons
-
-
-def regress_control(session: nox.Session, run: Path, out: Path) -> Comparisons:
-    """Train a student that really loses its motion, SGTS on `pans`, and compare it with its teacher by DIS."""
-    session.run("pdmd", "train", "--teacher=pans", "--method=sgts", f"--out={run}", "--resume", env=ENV)
-    options = [f"--model={run}", f"--out={out}", "--with-teacher", "--flow=dis-2", "--report-only", "--quiet"]
-    session.run("pdmd", "bench", "--suite=motion", *options, env=ENV)
-    return compare(session, out / "pans", out / run.name, out / "comparison")
-
-
-def compare_by_paper_metrics(session: nox.Session, teacher: str, run: Path, suite: str, out: Path) -> Comparisons:
-    """Measure a student and its teacher with the cached weights, and compare them by the default gates."""
-    options = [f"--suite={suite}", f"--model={run}", f"--limit={RAFT_PROMPTS[teacher]}", f"--out={out}"]
-    session.run("pdmd", "bench", *options, "--with-teacher", "--report-only", "--quiet", env=ENV)
-    base = f"{teacher}-teacher" if run.name == teacher else teacher  # as `pdmd bench` names it
-    return compare(session, out / base, out / run.name, out)
-
-
-def conclude(session: nox.Session, students: Comparisons, controls: Comparisons, lacks_weights: bool) -> None:
-    """Print a line for each comparison. The session fails if a student fails, or a control's gate of flow does not."""
-    problems = []
-    for report, comparison in (students | controls).items():
-        verdict = comparison["verdict"]
-        gates = {gate["metric"]: gate["status"] for gate in comparison["outcomes"] if gate["status"] != "not measured"}
-        named = [f"{name} {status}" for name, status in gates.items() if name in PAPER_METRICS or status != "passed"]
-        if report in controls:
-            if gates.get("optical_flow", gates.get("optical_flow_dis")) != "failed":
-                problems.append(f"the control {report} has not failed on optical flow, so SGTS or the gate has changed")
-            verdict += " (a control, which has to fail)"
-        elif verdict not in ("passed", "undecided"):
-            problems.append(f"{report}: {verdict}")
-        print(f"{report}: {verdict}", *named, sep="; ", flush=True)
-    if lacks_weights:
-        session.warn("the paper's metrics were not measured, since their weights cannot be fetched")
-        problems += ["CI must not skip the paper's metrics"] if os.environ.get("CI") else []
-    if problems:
-        session.error("; ".join(problems))
-
-
 @nox.session
 def regression(session: nox.Session) -> None:
     """Train the default phased students, run their suites, compare each with its baseline; a failed gate fails it.
@@ -656,30 +408,5 @@ def regression(session: nox.Session) -> None:
     It begins anew, since what another state of the code has left there would be judged in place of this one;
     `-- --resume` continues.
     """
-    parser = argparse.ArgumentParser("nox -s regression --", allow_abbrev=False)
-    parser.add_argument("--pans", action="store_true")
-    parser.add_argument("--resume", action="store_true")
-    settings, others = split_arguments(session)
-    chosen = parser.parse_args(others)
     install(session)
-    if not session.run("pdmd", "--version"):  # with --install-only, there will be nothing to judge
-        return
-    runs, out = Path("runs/regression"), Path("bench/regression")
-    pans_run, pans_out = runs / "pans-phased", out / "pans"
-    if not chosen.resume:
-        for folder in (pans_run, pans_out) if chosen.pans else (runs, out):
-            shutil.rmtree(folder, ignore_errors=True)
-
-    students = regress_pans(session, pans_run, pans_out, settings if chosen.pans else [])
-    if chosen.pans:
-        conclude(session, students, {}, lacks_weights=False)
-        return
-    students |= regress_sprites(session, runs, out)
-    controls = regress_control(session, runs / "pans-sgts", out / "control")
-    has_weights = fetch_paper_weights(session, Path(session.create_tmp()) / "weights")
-    if has_weights:
-        for suite in "motion", "diversity":
-            students |= compare_by_paper_metrics(session, "sprites", runs / "sprites", suite, out / "paper" / suite)
-            students |= compare_by_paper_metrics(session, "pans", pans_run, suite, out / "paper" / f"pans-{suite}")
-        controls |= compare_by_paper_metrics(session, "pans", runs / "pans-sgts", "motion", out / "paper" / "control")
-    conclude(session, students, controls, lacks_weights=not has_weights)
+    run_program(session, "regression")

@@ -9,5 +9,7 @@ acceptance/  the manual's commands, typed into a terminal
 released/    what earlier releases offered and stored
 docs/        the manual's links, commands and tables, and the examples
 support/     helpers: tiny pipelines, simulated GPUs, damaged files
+sessions/    the programs behind `nox -s quickstart`, `demo`, `regression` and `site`
+gpu_test/    the program behind `nox -s gpu`, and its tests
 scripts/     programs that make a report's figures or a generated page
 """

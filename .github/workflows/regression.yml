@@ -8,7 +8,7 @@ on:
     - cron: "0 3 * * *"
   push:
     branches: [main]
-    paths: ["pdmd/**", "benchmark/**", "prompts/**", "reports/baselines/**", "constraints.txt"]
+    paths: ["pdmd/**", "benchmark/**", "prompts/**", "reports/baselines/**", "tests/sessions/**", "constraints.txt"]
 
 permissions:
   contents: read

@@ -27,6 +27,8 @@ TUTORIAL = "docs/tutorial.md"
 #: The other pages are marked `extended`, so that a quick run can leave them out.
 CORE_PAGES = "README.md", TUTORIAL, "docs/install.md", "docs/compare.md", "docs/measure.md", "docs/models.md"
 OWN_MODULES = ROOT / "tests/support/own_modules.py"
+#: What the sessions `quickstart` and `demo` need of the checkout.
+NOX_FILES = "noxfile.py", "tests/sessions", "tests/__init__.py"
 #: The frames, rows and columns in which README's new.mp4 is damaged.
 BLACK_TILE = np.s_[8:13, :40, -60:]
 #: A repository's code, which pans over tiles.
@@ -63,7 +65,7 @@ class Reader:
         """Make what a command reads, unless an earlier command has made it."""
         folder = self.terminal.folder
         makers: dict[str, Callable[[Path], object]] = {
-            "noxfile.py": lambda _: stand_ins.copy_from_checkout(folder, "noxfile.py"),
+            "noxfile.py": lambda _: stand_ins.copy_from_checkout(folder, *NOX_FILES),
             "examples": lambda _: stand_ins.copy_from_checkout(folder, "examples"),
             "reports/paper": lambda _: stand_ins.copy_from_checkout(folder, "reports/paper"),
             "mine.safetensors": lambda file: stand_ins.write_lora(file, self.stand_in(WAN)),

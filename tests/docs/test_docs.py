@@ -99,6 +99,7 @@ def test_links_lead_to_files_and_headings(path):
 def test_pages_that_the_source_names_exist():
     """Messages, help and docstrings send people to docs/NAME.md, sometimes with an anchor."""
     sources = [ROOT / "noxfile.py", ROOT / "pyproject.toml", ROOT / "benchmark" / "result.schema.json"]
+    sources += (ROOT / "tests" / "sessions").glob("*.py")
     for folder in SOURCE_FOLDERS:
         sources += [path for path in (ROOT / folder).rglob("*") if path.suffix in SOURCE_SUFFIXES]
     named, broken = set(), []

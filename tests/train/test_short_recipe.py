@@ -2,21 +2,18 @@
 
 from __future__ import annotations
 
-import runpy
 from pathlib import Path
 
 import pytest
 
 from pdmd.benchmark.commands.report import report_on
 from pdmd.config.recipes import find_recipe
-
-ROOT = Path(__file__).parents[2]
+from tests.sessions.demo import DEFAULT_TRAINING_SAMPLES
 
 
 def test_the_demo_knows_how_long_the_default_trains():
-    """The demo resumes what an earlier version left in runs/demo, and must not call that run short."""
     default, short = (find_recipe(Path(name), "sprites").base for name in ("sprites", "sprites-short"))
-    samples = runpy.run_path(str(ROOT / "noxfile.py"))["DEFAULT_TRAINING_SAMPLES"]
+    samples = DEFAULT_TRAINING_SAMPLES
     assert samples == default["generator_steps"] * default["batch"]
     assert samples == 4 * short["generator_steps"] * short["batch"]
 
