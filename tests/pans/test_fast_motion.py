@@ -16,7 +16,6 @@ from pdmd.reproduce.on_pans.pans_trials import RAFT, Teacher, Trial, saved_line,
 from pdmd.reproduce.on_sprites.replicates import training_compute
 from pdmd.reproduce.students import ReproduceOptions
 from pdmd.sample import load_model
-from tests.scripts import paper_tables
 
 ROOT = Path(__file__).parents[2]
 PAPER = ROOT / "reports/paper"
@@ -52,12 +51,6 @@ def test_a_user_s_files_move_aside_and_the_table_s_own_files_are_replaced(cli, t
         assert cli("reproduce", "fast-motion", "--out", "out", "--runs", runs) == 0
     kept = {file.name: file.read_text() for file in out.glob("*.earlier*")}
     assert kept == {"fast-motion.md.earlier": notes, "fast-motion-speed.png.earlier": notes}
-
-
-def test_the_paper_s_tables_come_from_the_saved_results():
-    page = (PAPER / "README.md").read_text(encoding="utf-8")
-    assert paper_tables.diversity_table() in page
-    assert paper_tables.motion_table() in page
 
 
 def test_the_ablations_are_tuned_and_tested_like_the_main_rows(monkeypatch):

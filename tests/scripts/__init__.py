@@ -10,12 +10,13 @@ To generate a page or a file:
     commands_page, settings_page, reference_tables, card_peaks   pages and tables of the manual
     ship_sets, train_tiny_sd, real_results                       data that the package or the tests carry
 
-To measure a report's figures:
+To measure the figures that describe pdmd as it is:
     the gates      motion_verdicts, gate_error_rates, flow_gate, early_verdicts, verdicts/
-    the artefacts  viewer_check, labelled_pairs, sliding_stills
-    the metrics    dis_against_raft, subject_motion, slowed_clips
-    real students  real_students, real_corrections, raft_on_noise, sound_draws
-    speed          overhead, metric_speed, pair_speed, input_sizes
-    the methods    paper_tables, training_length/, time_shift/, pans_diversity, image_diversity, saved_students
-    training       validation_warnings, vector_recipe, tiny_sd_student, pipeline_table
+    the artefacts  viewer_check, labelled_pairs
+    the metrics    subject_motion, slowed_clips
+    real students  real_students, real_corrections
+    speed          overhead, metric_speed, pair_speed
+    training       vector_recipe, tiny_sd_student, pipeline_table
+
+The program of a finished study is deleted, and its report names a commit that has it.
 """

@@ -5,5 +5,4 @@ pans_protocol.py  which students are compared, and how their learning rates are 
 pans_trials.py    trains and measures them
 pans_worlds.py    the teacher and its variants
 pans_pictures.py  the plots and the animation
-pans_spread.py    the measures of diversity, for tests/scripts/pans_diversity.py
 """

@@ -6,11 +6,12 @@ variant, such as a faster one. The entry point is `measured_values`:
     measured_values(options, [Teacher(), Trial(row, lr=2e-4, seed=0)])  # [{"speed": ..., "blur": ...}, {...}]
 
 A `row` is a distillation method with its settings. By default the camera's true speed and the frames' blur are
-measured, which the latents of this toy give exactly. Other measurements use optical flow, or the diversity of the
-clips. The protocols in reports/paper define them all.
+measured, which the latents of this toy give exactly. Other measurements use optical flow. The protocols in
+reports/paper define them all.
 
-Each measurement is saved as a line in OUT/results/PAGE.jsonl, so a later run continues with the missing measurements,
-and several processes can share the work. A line is only reused while its teacher and its settings stay the same.
+Each measurement is saved as a line in OUT/results/fast-motion.jsonl, so a later run continues with the missing
+measurements, and several processes can share the work. A line is only reused while its teacher and its settings stay
+the same.
 """
 
 from __future__ import annotations
@@ -24,7 +25,6 @@ from typing import Any
 
 import numpy as np
 
-from pdmd.benchmark import features
 from pdmd.benchmark.results import provenance
 from pdmd.benchmark.run import run_suite
 from pdmd.benchmark.running.request import Request
@@ -44,8 +44,6 @@ from ..on_sprites.replicates import Values, means_of, training_compute
 from ..saved_lines import read_line, write_line
 from ..students import ReproduceOptions
 from ..tables import FAST_MOTION
-from . import pans_spread
-from .pans_spread import LATENT_CLIPS, STUDENT_CLIPS, TEACHER_CLIPS
 from .pans_worlds import PANS, World, teacher_of
 
 #: The true speed and the blur are means over this many clips.
@@ -55,9 +53,6 @@ EARLIER_SHARE = 5 / 6
 #: The measurements of motion: the true speed and blur from the latents, and the motion suite with either estimator of
 #: optical flow.
 LATENTS, DIS, RAFT = "latents", "dis", "raft"
-#: The measurements of diversity, each with the name of its network. LPIPS also measures the true diversity.
-LPIPS, DINOV2 = "lpips_trunk", "dinov2"
-PANS_DIVERSITY = "diversity"  # the name of the page on diversity, and of its file of results
 #: The metrics that are kept of a run of the motion suite.
 SUITE_METRICS = {DIS: ("optical_flow_dis", "dynamic_degree_dis", "fidelity"), RAFT: ("optical_flow", "dynamic_degree")}
 
@@ -175,7 +170,7 @@ def measured_values(options: ReproduceOptions, models: Sequence[PansModel], meas
 
 def saved_line(options: ReproduceOptions, model: PansModel, measurement: str) -> dict[str, Any] | None:
     """Return the saved line of a measurement, or None if there is no line with this teacher and these settings."""
-    line = read_line(options, _results_file(measurement), f"{model.name} {measurement}")
+    line = read_line(options, FAST_MOTION, f"{model.name} {measurement}")
     identity = _identity(options, model, measurement)
     if line and identity.items() <= line.items():  # the line has every key and value of the identity
         return line
@@ -195,10 +190,6 @@ def _identity(options: ReproduceOptions, model: PansModel, measurement: str) -> 
     return identity
 
 
-def _results_file(measurement: str) -> str:
-    return PANS_DIVERSITY if measurement in (LPIPS, DINOV2) else FAST_MOTION
-
-
 def _measure_and_save(options: ReproduceOptions, model: PansModel, measurement: str, wait: bool) -> None:
     """Measure a model and save its line. If another process has locked the model, `wait` for it or do nothing."""
     try:
@@ -214,12 +205,10 @@ def _measure_and_save(options: ReproduceOptions, model: PansModel, measurement: 
         print(f"{model.name}: {measurement}", flush=True)
         if measurement == LATENTS:
             values = _measure_latents(options, model)
-        elif measurement in SUITE_METRICS:
-            values = _measure_by_suite(options, model, measurement)
         else:
-            values = _measure_diversity(options, model, measurement)
+            values = _measure_by_suite(options, model, measurement)
         content = _identity(options, model, measurement) | {"values": values, "commit": provenance.commit_text()}
-        write_line(options, _results_file(measurement), f"{model.name} {measurement}", content)
+        write_line(options, FAST_MOTION, f"{model.name} {measurement}", content)
 
 
 @cache
@@ -238,11 +227,6 @@ def _teacher_argument(world: World, options: ReproduceOptions) -> FlowModel | st
 @cache
 def _sha256(file: Path) -> str:
     return sha256(file)
-
-
-@cache
-def _network(name: str, weights: Path) -> Any:
-    return features.load(name, {name: weights})
 
 
 def true_motion(model: Sampler, prompts: Sequence[str]) -> Values:
@@ -283,26 +267,6 @@ def _measure_by_suite(options: ReproduceOptions, model: PansModel, measurement: 
     )
     (result,) = run_suite(request)
     return means_of(result.parent, *SUITE_METRICS[measurement])
-
-
-def _measure_diversity(options: ReproduceOptions, model: PansModel, measurement: str) -> Values:
-    """Return the measures of diversity by the network `measurement`, whose weights must be in the options.
-
-    The network sees only a few decoded clips of each prompt. LPIPS comes with the true diversity, which needs no
-    decoding. So it draws many more latents, LATENT_CLIPS, and decodes only some of them.
-    """
-    network = _network(measurement, options.weights[measurement])
-    sampler = model.load(options)
-    prompts = pans_spread.prompts_of(model.world, options.limit)
-    if isinstance(model, Trial):
-        seed, decoded_clips = model.seed, STUDENT_CLIPS
-    else:
-        seed, decoded_clips = 0, TEACHER_CLIPS
-    if measurement == DINOV2:
-        latents = pans_spread.draw_latents(sampler, prompts, seed, decoded_clips)
-        return pans_spread.similarity(latents, network)
-    latents = pans_spread.draw_latents(sampler, prompts, seed, LATENT_CLIPS)
-    return pans_spread.spread_and_lpips(latents, decoded_clips, network)
 
 
 def column(values: Sequence[Values], key: str) -> np.ndarray:
