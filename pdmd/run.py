@@ -28,10 +28,10 @@ from __future__ import annotations
 import dataclasses
 import json
 import os
-import re
 import shlex
 import shutil
 from collections.abc import Iterable, Mapping
+from itertools import chain
 from pathlib import Path
 from typing import Any
 
@@ -39,10 +39,8 @@ import numpy as np
 import torch
 
 from pdmd.config import ADVISED_CHANGES, RECORDED_CHANGES, Config
-from pdmd.config.run_record.earlier_version import EarlierVersion
 from pdmd.config.run_record.recorded_teacher import is_same_teacher, remember_place, teacher_differences
 from pdmd.config.run_record.run_config import (
-    VERSION,
     TrainerRecord,
     read_config,
     recorded_changes,
@@ -60,14 +58,12 @@ from pdmd.io.user_code.function_name import FUNCTION_NAME
 from pdmd.media import contact_sheet, write_png
 from pdmd.teachers.sources.model_files import STUDENT_FILE, SettingChange, has_student, pin_record
 from pdmd.teachers.sources.run_layout import CHECKPOINTS, PROBE_FILE, RUNS, STUDENT, best_students
+from pdmd.upgrade.logs import numbered_logs, upgraded_teacher_row
+from pdmd.upgrade.runs import VERSION
 from pdmd.version import __version__
 
 #: Libraries whose versions a run records, because another version may round differently.
 LIBRARIES = ("torch", "diffusers", "peft", "numpy")
-#: The name of a run's log. Earlier versions began a new log, with a number, every 100,000 steps.
-LOG_NAME = re.compile(r"metrics(-\d+)?\.jsonl")
-#: The version of the rules of training that a run began with, and keeps (see earlier_version.py).
-RULES = 3
 
 
 class Run:
@@ -196,24 +192,13 @@ class Run:
         began with; empty if it has not begun."""
         return self.content.get("made_of") or {}
 
-    @property
-    def earlier_version(self) -> EarlierVersion:
-        """How the version of pdmd that began the run differs from this one."""
-        return EarlierVersion.of(self.content)
-
-    @property
-    def has_earlier_rules(self) -> bool:
-        """Whether version 0.5.0 or an earlier one began the run, which then continues as it began (see RULES)."""
-        return self.earlier_version.has_earlier_rules
-
     def note_or_compare(
-        self, teacher: dict[str, Any], prompts: str, pin: str = "", earlier: Iterable[dict[str, Any]] = ()
+        self, teacher: dict[str, Any], prompts: str, pin: str = "", aliases: Iterable[dict[str, Any]] = ()
     ) -> list[str]:
         """Record in config.json what a new run begins with. For a resumed run, compare it with that record instead.
 
         The record has the `teacher`'s identity, its commit on the hub (`pin`), the checksum of the `prompts`, the
-        library versions and the number of threads. `earlier` has the identities that earlier versions of pdmd would
-        have recorded for the same teacher.
+        library versions and the number of threads. `aliases` are other identities of the same teacher.
 
         Returns lines about other versions or threads. Raises UserError if the teacher or the prompts changed.
         """
@@ -226,15 +211,15 @@ class Run:
         }
         current = json.loads(json.dumps(current))  # tuples become lists, as in the file
         if self.begun_with:
-            self.check_same(teacher, prompts, earlier)
+            self.check_same(teacher, prompts, aliases)
             return self._environment_changes(current)
-        self.content["made_of"] = current | {"with_configuration": True, "rules": RULES} | pin_record(pin)
+        self.content["made_of"] = current | pin_record(pin)
         self._write_content()
         return []
 
-    def check_same(self, teacher: dict[str, Any], prompts: str, earlier: Iterable[dict[str, Any]]) -> None:
+    def check_same(self, teacher: dict[str, Any], prompts: str, aliases: Iterable[dict[str, Any]]) -> None:
         """Raise UserError if the run began with another teacher's identity, or with another checksum of `prompts`."""
-        if not is_same_teacher(self.begun_with, teacher, earlier):
+        if not is_same_teacher(self.begun_with, chain([teacher], aliases)):
             difference = f"teacher ({teacher_differences(self.begun_with.get('teacher'), teacher)})"
         elif self.begun_with.get("prompts") != prompts:
             difference = "prompts (the checksum in its config.json differs)"
@@ -248,8 +233,7 @@ class Run:
     def _environment_changes(self, current: dict[str, Any]) -> list[str]:
         """Return lines about library versions and the number of threads, if they changed since the run began."""
         recorded = self.begun_with
-        recorded_threads = recorded.get("threads", current["threads"])  # the first release did not record them
-        old_values = recorded.get("versions", {}) | {"threads": recorded_threads}
+        old_values = recorded.get("versions", {}) | {"threads": recorded.get("threads", current["threads"])}
         new_values = current["versions"] | {"threads": current["threads"]}
         return [
             f"begun with {change.name} {change.old}, this is {change.new}: the run continues, but not bit for bit"
@@ -315,8 +299,8 @@ class Run:
 
     @property
     def logs(self) -> list[Path]:
-        """The run's log files: metrics.jsonl, and the numbered logs of earlier versions."""
-        return [path for path in self.folder.iterdir() if LOG_NAME.fullmatch(path.name)]
+        """The files of the run's log."""
+        return [path for path in (self.metrics, *numbered_logs(self.folder)) if path.exists()]
 
     @property
     def has_logged_updates(self) -> bool:
@@ -345,7 +329,7 @@ class Run:
         try:
             with self.metrics.open(encoding="utf-8") as file:
                 lines = [line for line in file if '"teacher/' in line and line.endswith("\n")]
-            return dict(parse_json(lines[-1])) if lines else {}
+            return upgraded_teacher_row(dict(parse_json(lines[-1]))) if lines else {}
         except (OSError, ValueError, TypeError):
             return {}
 

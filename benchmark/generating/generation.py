@@ -193,11 +193,6 @@ class Abilities:
         """Whether it has `encode_ahead`, which runs the text encoder for several batches in one go."""
         return hasattr(self.model, "encode_ahead")
 
-    @property
-    def has_earlier_identities(self) -> bool:
-        """Whether it has `earlier_identities`, which tells how earlier versions of pdmd identified it."""
-        return hasattr(self.model, "earlier_identities")
-
 
 def write_record(out: Path, record: Mapping[str, Any]) -> None:
     write_text(out / RECORD, json.dumps(record, indent=2) + "\n")

@@ -32,6 +32,7 @@ from pdmd.io.prompt_files.prompt_set import Prompt
 from pdmd.io.records import differences
 from pdmd.media import read_video
 from pdmd.teachers.interface import CONFIGURATION
+from pdmd.upgrade.identities import earlier_identities_of_model
 
 from ..samples.manifest import OTHER_SAMPLES, RANK_MANIFESTS, Sample, grouped, is_file, manifest_line, read_manifest
 from ..samples.record import GenerationRecord
@@ -175,7 +176,7 @@ def _follow_upgrade(generation: Generation, out: Path, wanted: Mapping[str, tupl
     """
     model: Any = generation.model
     samples = _listed_samples(out)
-    had_other_identities = CONFIGURATION in model.identity and generation.abilities.has_earlier_identities
+    had_other_identities = CONFIGURATION in model.identity and hasattr(model, "teacher")
     if not had_other_identities or all(sample.identity in wanted for sample in samples):
         return
     new_identities = _new_identities_by_old(generation, wanted)
@@ -200,7 +201,7 @@ def _new_identities_by_old(generation: Generation, wanted: Mapping[str, tuple[Pr
     has_peft_configs = "peft_configs" in (model.identity.get("fine_tune") or {})
     # The model's identity is a dict. `earlier_identities` yields the entries that had other values in some version.
     # Each variant is tried with and without the entry CONFIGURATION, and so is today's identity, which is the {}.
-    for earlier_values in ({}, *model.earlier_identities()):
+    for earlier_values in ({}, *earlier_identities_of_model(model)):
         model_identity = model.identity | earlier_values
         without_configuration = {key: value for key, value in model_identity.items() if key != CONFIGURATION}
         # Earlier versions did not record a LoRA's PEFT configuration. Today the same identity stands for that LoRA

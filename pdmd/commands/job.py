@@ -40,6 +40,7 @@ from pdmd.teachers.sources.name_checks import check_name
 from pdmd.teachers.sources.run_layout import RUNS
 from pdmd.train.run_names import announce_earlier_runs, new_folder
 from pdmd.train.trackers import reporting
+from pdmd.upgrade.runs import wrong_first_expert
 
 if TYPE_CHECKING:
     from pdmd.config import Config
@@ -80,7 +81,7 @@ def _begin(job: Job) -> tuple[Run, Task]:
 
     if not job.out and processes.rank() == 0:
         announce_earlier_runs(choice.config, job.report_to, job.log)
-    task = _load(job, choice.config, choice.recipe.teacher)
+    task = _load(job, choice.config, choice.recipe.teacher, stated=choice.stated)
 
     # 3. Make the run's folder, and train.
     folder = processes.broadcast(job.out or new_folder(choice.config))
@@ -127,7 +128,7 @@ def _resume(job: Job) -> tuple[Run, Task | None]:
         task = _load(job, config, teacher_of_run(job, run, config), run, checkpointed)
         if task.teacher.kind == MODULE:
             check_same_teacher(run, task)  # the user's code may have changed, even if the weights have not
-        if checkpointed and (warning := run.earlier_version.first_expert_warning(run.config, task.teacher.bounds)):
+        if checkpointed and (warning := wrong_first_expert(run.content, run.config.plan(), task.teacher.bounds)):
             warn_on_rank_0(warning)
 
         # 3. Train.
@@ -187,21 +188,26 @@ def _confirm_finished(job: Job, run: Run, config: Config, changes: Mapping[str, 
 
 
 def _load(
-    job: Job, config: Config, source: ModelSource, resumed: Run | None = None, checkpointed: bool = False
+    job: Job,
+    config: Config,
+    source: ModelSource,
+    resumed: Run | None = None,
+    checkpointed: bool = False,
+    stated: frozenset[str] = frozenset(),
 ) -> Task:
     """Check that the run fits this machine, load the teacher and the prompts, and return them as a Task.
 
     `resumed` is the existing run, or None for a new run. `checkpointed` says whether that run has a checkpoint.
+    `stated` names the settings that the user has set for a new run.
     """
     from pdmd.commands.training.resume_notes import announce_changes
     from pdmd.train.preparation import prepare
 
     is_new = resumed is None
     prompts_sha256 = str(resumed.begun_with.get("prompts", "")) if resumed else ""
-    checked = preflight.before_loading(job, config, source, is_new)
+    checked = preflight.before_loading(job, config, source, is_new, stated)
     if resumed:
         announce_changes(resumed.folder, resumed.config, config, checked.size, job.log)
-    tuning_log = job.log if checked.should_tune else None  # with a log, `prepare` also tunes the settings for speed
-    task = prepare(checked.config, warn_on_rank_0, prompts_sha256, checkpointed, tuning_log, source)
+    task = prepare(checked.config, warn_on_rank_0, prompts_sha256, checkpointed, checked.to_tune, job.log, source)
     preflight.after_loading(job, task, source, checked, is_new)
     return replace(task, trainer=job.own_trainer.cls, autocast=job.autocast)

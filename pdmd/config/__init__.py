@@ -236,8 +236,6 @@ def _defaults_for(recipe: Recipe, method: str, user_settings: Mapping[str, Any])
         defaults.pop("boundary", None)
     if "sizes" in user_settings:  # likewise, a recipe's shares hold only for its own sizes
         defaults.pop("size_shares", None)
-    if user_settings.keys() & {"attention", "compile", "keep_attention"}:  # `tune` would choose these three itself
-        defaults["tune"] = False
     return defaults
 
 

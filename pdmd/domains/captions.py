@@ -26,8 +26,6 @@ from itertools import count
 from random import Random
 from typing import TypeVar
 
-import numpy as np
-
 #: `{red|blue}` is a random choice. Choices in a line that have the same number agree: `{1:She|He} ... {1:her|his}`.
 CHOICE = re.compile(r"\{(?:(\d):)?([^{}]*)\}")
 # The probabilities that a caption ...
@@ -184,10 +182,3 @@ def pick(options: Sequence[T], rng: Random) -> T:
 
 def shuffled(items: Iterable[T], rng: Random) -> list[T]:
     return sorted(items, key=lambda _: rng.random())
-
-
-def earlier_captions(n: int, seed: int) -> list[str]:
-    """Return the default prompts of earlier versions, with which their runs resume: at most n random lines of
-    prompts/training.txt. The same seed gives the same lines."""
-    lines = files("pdmd.prompts").joinpath("training.txt").read_text(encoding="utf-8").splitlines()
-    return [lines[i] for i in np.random.default_rng(seed).permutation(len(lines))[:n]]

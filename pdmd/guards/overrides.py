@@ -65,10 +65,6 @@ class Overrides:
         #: The learning rates that the decay last gave the groups of the student's optimiser.
         self.decayed_rates: list[float] = []
 
-    def __setstate__(self, state: Mapping[str, Any]) -> None:
-        """Unpickle the attributes. If the trainer was pickled with 0.12.0 or before, they begin with an underscore."""
-        vars(self).update({name.removeprefix("_"): value for name, value in state.items()})
-
     def warn_once(self, text: str) -> None:
         self.log_once(f"warning: {text}")
 

@@ -19,7 +19,6 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from pdmd.io import compat
 from pdmd.io.csv_file import spreadsheet_text
 from pdmd.io.files import is_device, parse_json, write_bytes
 
@@ -77,7 +76,7 @@ def ownership_of(path: Path) -> Ownership:
 
 
 def _read_ownership(path: Path) -> Ownership:
-    """Recognise a file by its JSON keys, by its marker, or else by its wording."""
+    """Recognise a file by its JSON keys, by its marker, or by the columns of the paper's table."""
     with path.open("rb") as file:
         head = file.read(END_BYTES)
         file.seek(max(len(head), path.stat().st_size - END_BYTES))
@@ -93,7 +92,7 @@ def _read_ownership(path: Path) -> Ownership:
     has_marker_column = head.partition(b"\n")[0].endswith(f",{CSV_MARKER_COLUMN}".encode())
     if has_marker_column:
         return _from_csv_marker(path.read_bytes())
-    return _from_wording(head)
+    return Ownership(REPORT) if head.startswith(PAPER_COLUMNS) else Ownership()
 
 
 def _from_text_marker(content: bytes, marker: re.Match[bytes]) -> Ownership:
@@ -119,17 +118,6 @@ def _from_csv_marker(content: bytes) -> Ownership:
     checksum = zlib.crc32(CSV_MARKER.sub(b"", content))
     is_edited = set(CSV_MARKER.findall(content)) != {b"%08x" % checksum}
     return Ownership(REPORT, is_edited, is_marked=not is_edited)
-
-
-def _from_wording(head: bytes) -> Ownership:
-    """Recognise a file without a marker by how it begins: a report of an early version, or the paper's CSV table."""
-    if compat.matches(head, compat.COMPARISONS):
-        return Ownership(COMPARISON)
-    if compat.matches(head, compat.OTHER_REPORTS) or head.startswith(PAPER_COLUMNS):
-        return Ownership(REPORT)
-    if compat.matches(head, compat.EDITED_COMMENTS):
-        return Ownership(COMPARISON, is_edited=True)
-    return Ownership()
 
 
 def _kind_of_json(path: Path) -> str:

@@ -108,7 +108,7 @@ def _bounds_of_base(source: ModelSource) -> Sequence[float]:
         return list(student.teacher[TEACHER_BOUNDS])
     if "boundary_ratio" not in model.files.index:  # its class of pipeline has no second transformer
         return []
-    # A student of an earlier release has no record, nor has the student of a student. So ask its teacher.
+    # The student of a student has no such record. So ask its teacher.
     try:
         return _bounds_of_base(origin_of(model))
     except UserError as error:

@@ -16,7 +16,7 @@ Each holds a `Teacher`, even the student, because that object has the text encod
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import replace
 from typing import Any
@@ -41,7 +41,7 @@ from pdmd.sample.stopwatch import DECODER, DENOISING, TEXT_ENCODER, Stopwatch
 from pdmd.teachers import MODULE, PIPELINE, Compute, Cond, Teacher
 from pdmd.teachers.families.module import ModuleTeacher
 from pdmd.teachers.families.module_fingerprint import coarse_sha256, weights_sha256
-from pdmd.teachers.interface import CONFIGURATION, Guidance, Images, TokenLimit
+from pdmd.teachers.interface import Guidance, Images, TokenLimit
 from pdmd.teachers.solvers import expert_flow, guided_flow, noise
 from pdmd.teachers.sources.built_in import BUILT_IN
 from pdmd.teachers.sources.sampling import EULER, RequestedSettings, SamplingSettings
@@ -124,13 +124,6 @@ class Sampler(ABC):
 
     def token_limits(self) -> list[TokenLimit]:
         return self.teacher.token_limits()
-
-    def earlier_identities(self) -> Iterable[dict[str, Any]]:
-        """Return the entries of `identity` that earlier versions of pdmd computed differently, with their old values.
-
-        There is one dictionary for each old way of computing them. With these, old samples are still recognised.
-        """
-        return self.teacher.earlier_identities()
 
     @abstractmethod
     def flow(self, x: Tensor, cond: Cond) -> Tensor:
@@ -322,15 +315,6 @@ class Student(Sampler):
             if sha256 != self._loaded_sha256:
                 identity["changed_in_memory"] = sha256
         return identity
-
-    def earlier_identities(self) -> Iterable[dict[str, Any]]:
-        """Return the checksum that earlier versions of pdmd computed for the configuration, if there is one.
-
-        That checksum is the first of the teacher's earlier identities. The others do not apply to a student. For
-        example, old checksums of the weights also covered unused files, which a student's folder does not have.
-        """
-        first = next(iter(self.teacher.earlier_identities()), {})
-        return [first] if CONFIGURATION in first else []
 
     def flow(self, x: Tensor, cond: Cond) -> Tensor:
         x = self.teacher.from_noise(x, self.grid[0])

@@ -16,7 +16,7 @@ checksums and settings, which runs and results record to recognise the model lat
 from __future__ import annotations
 
 from abc import abstractmethod
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from pathlib import Path
@@ -43,7 +43,7 @@ EMBEDDED = ("sprites", "sprites-i2v", "mixture")
 #: The kinds of models: the built-in Gaussian mixture, an unconditional U-Net, a diffusers pipeline, and a torch module
 #: wrapped in a FlowModel. The first two take no prompts, and their `Teacher.domain` is the name of their kind.
 MIXTURE, UNCONDITIONAL, PIPELINE, MODULE = "mixture", "unconditional", "pipeline", "module"
-#: The key in a teacher's identity for the hash of its configuration files. Runs and caches of earlier versions lack it.
+#: The key in a teacher's identity for the hash of its configuration files.
 CONFIGURATION = "configuration"
 #: The guidance scale w: one number, or one for each of the teacher's experts.
 Guidance = float | Sequence[float]
@@ -254,13 +254,6 @@ class Teacher(protocol.Teacher, Protocol):
     def identity(self) -> dict[str, Any]:
         """Return what identifies the weights: their kind, path and sha256."""
 
-    def earlier_identities(self) -> Iterable[dict[str, Any]]:
-        """Return the identities that earlier versions of pdmd gave to the same files, so that their runs still match.
-
-        There is one dict for each earlier way of hashing. It has keys of `identity`, with the values of that version.
-        """
-        return ()
-
     def resize(self, size: Mapping[str, int]) -> None:
         """Make samples of another `height`, `width`, number of `frames` or `fps`. Raises UserError if it cannot."""
         raise OptionError(f"{self.name} makes samples of one size; leave out {' and '.join(size)}")
@@ -389,8 +382,7 @@ class Compute:
     def stated_with(self, weights: Mapping[str, Any]) -> dict[str, str]:
         """Return `stated` for a model with these `weights`, marked if a LoRA is merged into them in bfloat16.
 
-        Version 0.4.0 lost a part of such a LoRA to rounding, so the samples that it made must not be reused. The mark,
-        an entry "rounding", gives the model a new identity, which those samples do not match.
+        The mark, an entry "rounding", says how the merged weights are rounded, which changes the samples.
 
         `weights` is the identity of the model's weights. It has the key "fine_tune" if a LoRA is merged into them.
         """

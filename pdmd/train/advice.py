@@ -126,7 +126,7 @@ def _setting_that_saves_memory(config: Config, kind: str, activity: str) -> dict
     # 3. Keep fewer activations on the device: recompute them in the backward pass, or move them to the host.
     if activity == TRAINING_STEP:
         if config.keep_attention:
-            return {"keep_attention": False, "tune": False}  # `tune` would switch `keep_attention` on again
+            return {"keep_attention": False}
         if kind != MODULE and not config.checkpointing:
             return {"checkpointing": True}
         if kind == PIPELINE and config.device != "cpu" and not config.offload:

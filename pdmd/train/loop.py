@@ -26,6 +26,7 @@ from dataclasses import replace
 from pathlib import Path
 from types import FrameType
 
+from pdmd.config.run_record.run_config import recorded_warm_start_lr_width
 from pdmd.distributed import processes
 from pdmd.errors import Interrupted, UserError, during
 from pdmd.io.console.command import warnings_as_sigterm
@@ -52,6 +53,8 @@ from pdmd.train.validating.validation_metrics import MOTION_IN, ValidationMetric
 from pdmd.train.validating.validation_set import ValidationSet
 from pdmd.trainees import NotFinite
 from pdmd.trainer import Trainer
+from pdmd.upgrade.identities import identities_of
+from pdmd.upgrade.runs import corrected_since
 
 #: A checkpoint is written at least this often, however long a step takes.
 CHECKPOINT_SECONDS = 30 * 60
@@ -76,15 +79,13 @@ def train(run: Run, task: Task, resume: bool, report: Reporter) -> Path:
     Raises Interrupted once the state is saved, Diverged at a NaN or an infinity, and UserError for bad input.
     """
     with closing(run), advice.memory_advice(run, task.teacher.kind):
-        earlier_version = run.earlier_version  # says whether an earlier pdmd began the run, and what that means
-
         # Record the teacher and the prompts of a new run. A resumed run is compared with that record instead. It is
         # refused if they have changed, and told of other changes, such as new versions of libraries.
         if processes.rank() == 0:
-            corrections = earlier_version.corrections(run.config, task.source)
             teacher, prompts = task.teacher, task.batches.sha256
-            differences = run.note_or_compare(teacher.identity(), prompts, teacher.pin, teacher.earlier_identities())
-            for line in differences + corrections:
+            for line in run.note_or_compare(teacher.identity(), prompts, teacher.pin, identities_of(teacher)):
+                report.log(line)
+            if line := corrected_since(run.content):
                 report.log(line)
             if resume and (line := keep_earlier_work(run)):  # sets aside files that resuming would destroy
                 report.log(line)
@@ -92,9 +93,8 @@ def train(run: Run, task: Task, resume: bool, report: Reporter) -> Path:
         # Store the present settings in the run's config.json.
         saver = Saver(run, task.config)
         run.adopt(task.config, saver.step)
-        task = replace(task, changes=run.changes, earlier_rules=earlier_version.has_earlier_rules)
-        task = replace(task, scales_warm_start_lr=earlier_version.scales_warm_start_lr)
-        earlier_version.restore_shift(task.teacher)
+        warm_start_lr_width = recorded_warm_start_lr_width(run.folder, run.content)
+        task = replace(task, changes=run.changes, warm_start_lr_width=warm_start_lr_width)
 
         # Train, and write the student.
         task.batches.bars = report.bars
@@ -158,7 +158,8 @@ class _Loop:
             keeping_savable = self.saver.watching(trainer, is_short=self.longest_update < GRACE)
             has_subclass = self.task.trainer is not Trainer  # it may change its learning rates, so they are logged
             noting_rates = used_rates(trainer.trainees if has_subclass else {})
-            with during("a training step"), keeping_savable, noting_rates as learning_rates:
+            noting_factors = subclass_state.noting_rate_factors(trainer, step in (self.first_step, monitor.start + 1))
+            with during("a training step"), keeping_savable, noting_rates as learning_rates, noting_factors:
                 row = train_step(trainer)
             if step == self.first_step:  # if a subclass's state cannot be saved, fail now and not after hours
                 subclass_state.packed(trainer)
@@ -288,7 +289,7 @@ def _prepare_validation(
         prompts = task.batches.main_prompts.prompts
         validation_set = ValidationSet(task.teacher, prompts, task.batches.split, teacher_metrics, bars)
     if not teacher_metrics:  # log the teacher's metrics now: for a large teacher they took hours
-        run.add_to_log(step, **validation_set.reference.flat("teacher"), **MOTION_IN)  # MOTION_IN states motion's unit
+        run.add_to_log(step, **validation_set.reference.flat("teacher"), **MOTION_IN)
     return validation_set
 
 

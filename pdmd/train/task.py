@@ -42,11 +42,8 @@ class Task:
     start          each expert's initial weights from `start_from`; emptied once the experts have taken them
     source         where the teacher was loaded from
     changes        the settings that changed during the run, which the student records
-    earlier_rules  whether the run began in version 0.5.0 or earlier; if so, it keeps that version's way of training
     trainer        Trainer, or the user's subclass of it
     autocast       the caller's autocast state, in which the updates of that subclass run
-
-    `scales_warm_start_lr` says whether `lr_width` scales `warm_start_lr`, as in a run that began in 0.17.0 or earlier.
     """
 
     config: Config
@@ -55,15 +52,15 @@ class Task:
     start: list[StateDict] = field(default_factory=list)
     source: ModelSource | None = None
     changes: Sequence[SettingChange] = ()
-    earlier_rules: bool = False
     trainer: type[Trainer] = Trainer
     autocast: Mapping[str, str] = field(default_factory=dict)
-    scales_warm_start_lr: bool = False
+    #: The width by which a stated `warm_start_lr` is scaled, if the run has recorded one. 0 leaves the rate as it is.
+    warm_start_lr_width: int = 0
 
     @property
     def keeps_small_updates(self) -> bool:
         """Whether the run dithers its weights, so that bfloat16 does not round small updates away (rounding.py)."""
-        return self.config.compute.dtype == "bfloat16" and not self.earlier_rules
+        return self.config.compute.dtype == "bfloat16"
 
 
 def teacher_of(

@@ -5,8 +5,8 @@ hard part is `open`. A run may be stopped and resumed, so it consists of several
 in the tracker again, and learn which steps the tracker has. accelerate's trackers cannot say that.
 
 A `record` is what the run's folder remembers of its run in a tracker: the "id", and the last "step" that was sent. It
-is empty for a new run, and `open` adds what the tracker needs to find that run again. Since 0.16.0, W&B's record also
-has the "mode" of the last job, "online" or "offline".
+is empty for a new run, and `open` adds what the tracker needs to find that run again. W&B's record also has the "mode"
+of the last job, "online" or "offline".
 """
 
 from __future__ import annotations
@@ -56,11 +56,6 @@ class Client(Protocol):
         """Send the preview of a step whose metrics the tracker has, unless it has the preview too."""
 
     def close(self, outcome: Outcome) -> None: ...
-
-
-def is_of_disabled_run(record: Mapping[str, Any]) -> bool:
-    """Return whether pdmd 0.15.0 wrote this record while W&B was disabled. No server or folder has that run."""
-    return record.get("entity") == "dummy" and "mode" not in record
 
 
 def _log_used_id(variable: str, run_id: str) -> None:
@@ -118,7 +113,8 @@ class WandbClient:
                 self.run.finish()
                 raise RuntimeError(f"W&B starts no new run in place of {self.run.id}, as under a sweep's agent")
 
-        last_step = self._last_step_offline(record) if self.run.offline else self._last_step_on_server()
+        # Offline, there is no server to ask for the last step of earlier jobs.
+        last_step = int(record.get("step", NO_STEP)) if self.run.offline else self._last_step_on_server()
         mode = "offline" if self.run.offline else "online"
         record.update(id=self.run.id, entity=self.run.entity or None, project=self.run.project, mode=mode)
         return last_step
@@ -181,19 +177,6 @@ class WandbClient:
         if "_timestamp" in summary:  # a job without any rows has removed the step from the summary
             return int(self.wandb.Api().run(self.run.path).lastHistoryStep)
         return NO_STEP
-
-    def _last_step_offline(self, record: Mapping[str, Any]) -> int:
-        """Return the last step of earlier jobs. There is no server to ask, so it comes from the record."""
-        last_step = int(record.get("step", NO_STEP))
-        # With WANDB_ENTITY, a record that pdmd 0.15.0 wrote for a disabled run looks like that of a real run.
-        may_have_been_disabled = last_step != NO_STEP and record.get("entity") and "mode" not in record
-        if may_have_been_disabled and not self._local_jobs(self.run.id) - {Path(self.run.dir).parent}:
-            log_once_per_command(
-                f"{self.wandb_settings.wandb_dir} has no earlier job of the run {self.run.id}, and gets only the "
-                f"updates after {last_step}; if W&B was disabled until then, delete tracker-wandb.json from the run's "
-                f"folder after this job, and resume again"
-            )
-        return last_step
 
     def log(self, step: int, metrics: Mapping[str, float], preview: Path | None) -> None:
         if self.next_step is not None and step < self.next_step:  # a killed job's summary may lag behind its rows

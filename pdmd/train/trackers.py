@@ -29,8 +29,8 @@ from pdmd.train.tracker_clients import (
     Client,
     Outcome,
     TrackerDisabledError,
-    is_of_disabled_run,
 )
+from pdmd.upgrade.logs import upgraded_tracker_record
 
 if TYPE_CHECKING:
     from pdmd.config import Config
@@ -195,7 +195,7 @@ def read_record(path: Path) -> dict[str, Any]:
         record = dict(parse_json(path.read_bytes()))
     except (ValueError, TypeError) as error:
         raise ValueError(f"{path} is damaged, so delete it to start a new run in the tracker") from error
-    return {} if is_of_disabled_run(record) else record
+    return upgraded_tracker_record(record)
 
 
 def _warn_of_failure(name: str, cause: str) -> None:

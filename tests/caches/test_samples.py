@@ -136,19 +136,21 @@ def test_samples_of_an_earlier_version_are_reused_only_at_the_models_size(frames
     suite = Suite("one", {}, ())
     generate(Generation(suite, ONE_PROMPT, Model(), batch_size=1), tmp_path)
     model = Model(Model().identity | {CONFIGURATION: "0"})
-    model.frames, model.teacher, model.earlier_identities = frames, SimpleNamespace(size=size), list
+    model.frames, model.teacher = frames, SimpleNamespace(size=size)
     generate(Generation(suite, ONE_PROMPT, model, batch_size=1), tmp_path)
     assert model.sampled == sampled
 
 
-def test_samples_without_pefts_configuration_are_not_reused_once_it_is_there(tmp_path):
+def test_samples_without_pefts_configuration_are_not_reused_once_it_is_there(tmp_path, monkeypatch):
     """Their identity looks like that of the early releases, which did not record the configuration."""
     suite, fine_tune = Suite("one", {}, ()), {"strength": 1.0, "files": {"adapter_model.safetensors": "0"}}
     identity = Model().identity | {CONFIGURATION: "0", "fine_tune": fine_tune}
+    monkeypatch.setattr(
+        "pdmd.benchmark.generating.resume.earlier_identities_of_model", lambda _: [{"fine_tune": fine_tune}]
+    )
     for current in identity, identity | {"fine_tune": fine_tune | {"peft_configs": ["1"]}}:
         model = Model(current)
         model.frames, model.teacher = 2, SimpleNamespace(size=(16, 32))
-        model.earlier_identities = lambda: [{"fine_tune": fine_tune}]
         generate(Generation(suite, ONE_PROMPT, model, batch_size=1), tmp_path)
         assert model.sampled == 1
 

@@ -150,13 +150,7 @@ def pickled(trainer):
     return pickle.loads(pickle.dumps(trainer))
 
 
-def pickled_by_0_12(trainer):
-    older = copy.deepcopy(trainer)
-    older._pdmd_overrides.__dict__ = {f"_{name}": value for name, value in vars(older._pdmd_overrides).items()}
-    return pickled(older)
-
-
-@pytest.mark.parametrize("copied", [copy.deepcopy, pickled, pickled_by_0_12])
+@pytest.mark.parametrize("copied", [copy.deepcopy, pickled])
 def test_a_copy_of_a_subclass_continues_as_the_original(copied):
     trainer = Doubled(Gaussians(), sgts(), updates=3, batch=4)
     trainer.step()

@@ -11,11 +11,12 @@ from types import SimpleNamespace
 import pytest
 
 from pdmd.config import Config, make_config
-from pdmd.domains.captions import compose, earlier_captions, read_scenes
+from pdmd.domains.captions import compose, read_scenes
 from pdmd.io.prompt_files.prompt_summary import count_words, short_warning, summary
 from pdmd.teachers import PIPELINE, Prompts, load_teacher
 from pdmd.train.data.batches import Batches
 from pdmd.train.data.training_prompts import checksum, prompts_of
+from pdmd.upgrade.prompts import built_in_captions
 from tests.support import tiny_pipelines
 
 PARTS = {"main", "place", "light", "view", "move", "short", "together", "drawn"}
@@ -68,7 +69,7 @@ def runs(text: str) -> set[str]:
 def test_a_run_resumes_with_the_prompts_that_it_began_with(tmp_path):
     teacher = load_teacher(str(tiny_pipelines.wan(tmp_path / "wan", domain="open")))
     config = make_config(teacher=str(tmp_path / "wan"), overrides=["prompt_count=5"])
-    for prompts in compose(5, 0, clips=True), earlier_captions(5, 0):
+    for prompts in built_in_captions(5, 0, clips=True):
         begun = checksum([Prompts(prompts)])
         assert Batches(teacher, config, resumed_sha256=begun).main_prompts.prompts.texts == prompts
     assert Batches(teacher, config).main_prompts.prompts == teacher.training_prompts(5, 0, False)
@@ -77,7 +78,7 @@ def test_a_run_resumes_with_the_prompts_that_it_began_with(tmp_path):
 def test_the_summary_has_how_long_the_prompts_are_and_how_often_each_is_used():
     assert summary(["a dog", "a dog runs"], 20) == "2 prompts of 2 to 3 words (median 3); each is used about 10 times"
     assert summary(["a dog"] * 30, 10).endswith("(median 2); most are used once or never")
-    assert "at most 13 words" in short_warning(earlier_captions(2000, 0))
+    assert "at most 13 words" in short_warning(built_in_captions(2000, 0, clips=True)[1])
     assert short_warning(compose(100, 0, clips=True)) == ""
 
 

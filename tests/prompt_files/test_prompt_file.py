@@ -21,12 +21,12 @@ from pdmd.config import make_config
 from pdmd.errors import UserError
 from pdmd.io.csv_file import csv_text, read_csv, spreadsheet_text
 from pdmd.io.files import decode, parse_json, parse_toml
-from pdmd.io.prompt_files.compat import READINGS
 from pdmd.io.prompt_files.prompt_file import Row, parse_rows, prompt_content, read_rows
 from pdmd.io.prompt_files.prompt_set import parse_prompts
 from pdmd.teachers import Prompts, load_teacher
 from pdmd.train.data.batches import Batches
 from pdmd.train.data.training_prompts import checksum
+from pdmd.upgrade.prompts import READINGS
 
 TEXTS = ["A cat asleep, two dogs", "Ein Hund; müde", "two\u2028rings"]
 LINES = "".join(json.dumps({"text": text}) + "\n" for text in TEXTS)

@@ -137,8 +137,8 @@ def test_a_run_resumes_only_with_its_teachers_configuration(model, cli, tmp_path
     assert cli(*longer) == 2
     assert "not started with the same teacher" in capfd.readouterr().err
     content = json.loads((tmp_path / "run" / "config.json").read_text())
-    del content["made_of"]["with_configuration"], content["made_of"]["teacher"]["configuration"]
-    (tmp_path / "run" / "config.json").write_text(json.dumps(content))
+    del content["made_of"]["teacher"]["configuration"]
+    (tmp_path / "run" / "config.json").write_text(json.dumps(content | {"version": 1}))
     assert cli(*longer) == 0
 
 

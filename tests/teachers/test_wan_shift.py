@@ -1,22 +1,17 @@
 """Wan's 14B models have a shift of 3 for 480p, and of 5 for 720p. Version 0.5.0 gave them 3 at every size."""
 
-import json
 from pathlib import Path
-from unittest.mock import Mock
 
 import pytest
 
 from pdmd.benchmark.render.verdict.answers import other_sampling
 from pdmd.benchmark.results.schema import Result
 from pdmd.config import make_config
-from pdmd.run import Run
 from pdmd.sample import load_source
 from pdmd.teachers.load import load_teacher
 from pdmd.teachers.load_pipeline import planned_teacher
 from pdmd.teachers.sources.model_source import find_planned
-from pdmd.train import loop
 from pdmd.train.preparation import prepare
-from pdmd.train.reporter import Reporter
 from tests.support import tiny_pipelines
 from tests.support.short_settings import TINY
 
@@ -44,23 +39,8 @@ def test_the_shift_follows_a_new_size_unless_it_is_stated(like_14b):
     assert (teacher.shift, stated.shift) == (5, 3)
 
 
-def test_a_released_run_keeps_its_shift(like_14b, tmp_path, monkeypatch):
-    """Its log has the metrics of the teacher's samples at that shift."""
-
-    def shift_in_training(run: Run) -> float:
-        task = prepare(run.config)
-        loop.train(run, task, True, Reporter())
-        return task.teacher.shift
-
-    monkeypatch.setattr(loop, "_Loop", Mock())
-    monkeypatch.setattr(loop, "write_student", lambda *_: None)
-    config = make_config("sgts", str(like_14b), None, [*TINY.split(), "sizes=[720x1280]"])
-    assert shift_in_training(Run.create(tmp_path / "run", config)) == 5
-    assert shift_in_training(Run.reopen(tmp_path / "run")) == 5
-    content = json.loads((tmp_path / "run/config.json").read_text())
-    del content["made_of"]["rules"]
-    (tmp_path / "run/config.json").write_text(json.dumps(content))
-    assert shift_in_training(Run.reopen(tmp_path / "run")) == 3
+def test_a_run_takes_the_shift_of_its_size(like_14b):
+    assert prepare(make_config("sgts", str(like_14b), None, [*TINY.split(), "sizes=[720x1280]"])).teacher.shift == 5
 
 
 @pytest.mark.parametrize("scheduler", [None, "euler"])

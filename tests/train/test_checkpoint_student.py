@@ -9,6 +9,7 @@ import pytest
 import torch
 from safetensors.torch import load_file
 
+from pdmd.config import Config
 from pdmd.errors import UserError
 from pdmd.io.checksums import SUMS, sha256
 from pdmd.run import Run
@@ -115,10 +116,10 @@ def test_a_checkpoint_that_is_removed_while_it_is_read_gives_one_line(stopped, c
 
     def pruning(*arguments):
         if reads == len(done) == 0:
-            checkpoints.prune(stopped / "checkpoints", 1)
+            checkpoints.prune(stopped / "checkpoints", 1, Config())
         done.append(load(*arguments))
         if reads == len(done):
-            checkpoints.prune(stopped / "checkpoints", 1)
+            checkpoints.prune(stopped / "checkpoints", 1, Config())
 
     monkeypatch.setattr(checkpoints, "load_network", pruning)
     assert cli("sample", "run/checkpoints/step-000002") == 2

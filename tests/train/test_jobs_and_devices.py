@@ -3,6 +3,7 @@
 import json
 import os
 import shutil
+from dataclasses import replace
 from unittest import mock
 
 import numpy as np
@@ -117,17 +118,10 @@ def test_the_tuner_tries_no_kernel_from_the_hub(wan_folder, monkeypatch):
     assert {trial.compute.attention for trial in trials} == {"torch", "cudnn"}
 
 
-def test_a_resumed_run_keeps_flash3_only_if_the_user_has_chosen_it(tmp_path, capsys):
-    """The tuner of earlier releases chose it unasked, and it is code from the hub."""
-    tuned = make_config(overrides=["attention=flash3", "tune=true"])
-    assert with_changes(tmp_path, tuned, {}).attention == "torch"
-    assert "to keep it, add --set tune=false" in capsys.readouterr().err
-    assert with_changes(tmp_path, tuned, {"tune": False}).attention == "flash3"
-    for chosen in (
-        make_config(overrides=["attention=flash3"]),
-        with_changes(tmp_path, make_config(), {"attention": "flash3"}),
-    ):
-        assert with_changes(tmp_path, chosen, {}).attention == "flash3"
+def test_a_resumed_run_keeps_the_users_flash3_and_changes_nothing_else(tmp_path):
+    chosen = with_changes(tmp_path, make_config(), {"attention": "flash3"})
+    assert chosen == make_config(overrides=["attention=flash3"]) == replace(make_config(), attention="flash3")
+    assert with_changes(tmp_path, chosen, {}) == chosen
 
 
 @pytest.mark.parametrize("kernel", ["kernels-community/flash-attn3", "flash_attention_2"])

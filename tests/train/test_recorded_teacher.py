@@ -19,6 +19,8 @@ from pdmd.teachers import load_teacher
 from pdmd.teachers.sources.model_source import find_model
 from pdmd.teachers.sources.recorded_loras import RecordedLoras
 from pdmd.train.students.origin import origin_of, with_loras_of_start
+from pdmd.upgrade.identities import earlier_identities
+from pdmd.upgrade.runs import UNRECORDED
 from tests.support.random_students import student_of
 
 
@@ -58,7 +60,7 @@ def test_loras_in_another_order_are_the_same_teacher(wan_folder, loras, capsys):
     del begun["path"]
     source = replace(find_model(str(wan_folder)), recorded_loras=RecordedLoras.of(begun))
     resumed = load_teacher(source, lora=loras[::-1], check_parity=False)
-    assert is_same_teacher({"teacher": begun, "with_configuration": True}, resumed.identity(), ())
+    assert is_same_teacher({"teacher": begun}, [resumed.identity()])
     assert "warning" not in capsys.readouterr().err
 
 
@@ -100,13 +102,13 @@ def test_an_earlier_student_keeps_its_teacher_and_a_new_run_gets_the_alpha(wan_f
     new = load_teacher(source, lora=[file], check_parity=False)
     ((layer, (a, b)),) = trained.items()
     torch.testing.assert_close(new.merged[0].factors, {layer: (a, b / 2)})
-    assert all("fine_tune" not in earlier for earlier in new.earlier_identities())  # so no old sample is adopted
+    assert all("fine_tune" not in earlier for earlier in earlier_identities(new))  # so no old sample is adopted
     assert not RecordedLoras.of(new.identity()).ignored_header_alpha(Path(file))
 
 
 def test_a_run_that_began_without_pefts_configuration_continues_without_it(loras):
     file = Path(loras[0])
     begun_with = {"teacher": {"fine_tune": {"strength": 1.0, "files": {file.name: sha256(file)}}}}
-    assert RecordedLoras.of_run(begun_with | {"rules": 2}).ignored_peft_config(file)
+    assert RecordedLoras.of_run(begun_with).ignored_peft_config(file)
     # The first releases read the configuration without recording it.
-    assert not RecordedLoras.of_run(begun_with).ignored_peft_config(file)
+    assert not RecordedLoras.of_run(begun_with | {UNRECORDED: ["peft_configs"]}).ignored_peft_config(file)

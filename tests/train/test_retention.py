@@ -1,6 +1,5 @@
 """Which checkpoints a run keeps: timed saves and saves at a signal must not push out those that the user asked for."""
 
-import json
 import shutil
 from unittest.mock import Mock
 
@@ -35,12 +34,10 @@ def test_only_regular_checkpoints_count_also_after_their_interval_has_changed(tm
     assert steps_in(run) == [4, 5, 9, 10]
 
 
-def test_a_run_of_an_earlier_version_loses_its_timed_checkpoints_first(tmp_path):
-    assert steps_to_keep({50: None, 54: None, 60: None, 66: None, 72: False}, 4, Config()) == {50, 54, 60, 66, 72}
-    assert steps_to_keep({50: None, 54: None, 60: None, 66: None, 100: True}, 4, Config()) == {50, 60, 66, 100}
-    assert steps_to_keep({50: None, 54: None, 60: None}, 1, Config()) == {50, 60}
-    (tmp_path / checkpoints.NOTE).write_text(json.dumps({"version": 2}))
-    assert checkpoints.recorded_as_regular(tmp_path) is None
+def test_the_settings_say_whether_a_checkpoint_without_a_note_is_regular(tmp_path):
+    regular = {step: checkpoints.is_regular(tmp_path / f"step-{step:06d}", Config()) for step in (50, 54, 60, 66)}
+    assert steps_to_keep(regular, 3) == {50, 60, 66}
+    assert steps_to_keep(regular, 1) == {50, 66}
 
 
 @pytest.mark.parametrize(("free_bytes", "most"), [(10**12, 2), (1, 1)], ids=["with room", "on a full disk"])

@@ -1,6 +1,5 @@
 """Real teachers run in bfloat16, where a change below half a step of 0.4 % is easily rounded away."""
 
-import json
 import shutil
 from pathlib import Path
 
@@ -147,20 +146,11 @@ def saved(run: Path, step: int, group: str) -> torch.Tensor:
 
 
 @pytest.mark.long
-def test_a_new_run_dithers_every_phase_and_a_released_run_goes_on_as_it_began(cli, tmp_path, wan_folder):
+def test_a_new_run_dithers_every_phase(cli, tmp_path, wan_folder):
     options = *TINY_OPTIONS, BFLOAT16, STILL, "--set=fake_lr=1e-15", "--set=ema=0.5", "--set=checkpoint_every=1"
     assert cli("train", "--teacher", wan_folder, "--student=full", "--fake=full", *options, "--out=run") == 0
     for step, group in (1, "experts.0"), (1, "fake"), (1, "average"), (2, "experts.1"):
         assert on_grid(saved(tmp_path / "run", step, group)) < 0.01
-
-    released = shutil.copytree(tmp_path / "run", tmp_path / "released")
-    shutil.rmtree(released / "student")
-    shutil.rmtree(released / "checkpoints")
-    content = json.loads((released / "config.json").read_text())
-    del content["made_of"]["rules"]
-    (released / "config.json").write_text(json.dumps(content))
-    assert cli("train", "--resume", "--out=released") == 0
-    assert on_grid(saved(released, 2, "fake")) == on_grid(saved(released, 2, "experts.1")) == 1
 
 
 @pytest.mark.long

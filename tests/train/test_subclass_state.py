@@ -208,15 +208,58 @@ class Wound(Trainer):
     scheduler = None
 
     def update(self):
-        if self.done == 0:  # as 0.17.0 recorded it in the checkpoints of such a class
-            self._pdmd_has_late_schedule = True
         if self.scheduler is None or self.scheduler.optimizer is not self.student.optimizer:
             self.scheduler = torch.optim.lr_scheduler.ExponentialLR(self.student.optimizer, 0.5)
-            for _ in range(self.done - self.schedule[self.stage].start):
+            for _ in range(self.steps_to_wind()):
                 self.scheduler.step()
         metrics = super().update()
         self.scheduler.step()
         return metrics
+
+    def steps_to_wind(self):
+        return self.done - self.schedule[self.stage].start
+
+
+class NotWound(Wound):
+    def steps_to_wind(self):
+        return 0
+
+
+class DecaysAlongALine(Trainer):
+    """Its scheduler steps before the optimiser, and multiplies the last rate by a factor that changes."""
+
+    scheduler = None
+
+    def update(self):
+        if self.scheduler is None or self.scheduler.optimizer is not self.student.optimizer:
+            optimizer = self.student.optimizer
+            self.scheduler = torch.optim.lr_scheduler.MultiplicativeLR(optimizer, lambda _: 1 - 1 / (20 - self.done))
+        self.scheduler.step()
+        return super().update()
+
+
+class MadeOnLoading(Trainer):
+    """It makes its scheduler when it first needs it, which may be to load its state."""
+
+    made = None
+
+    def scheduler(self):
+        if self.made is None or self.made.optimizer is not self.student.optimizer:
+            self.made = torch.optim.lr_scheduler.LambdaLR(self.student.optimizer, lambda k: (k + 1) / 8)
+        return self.made
+
+    def update(self):
+        scheduler = self.scheduler()
+        metrics = super().update()
+        scheduler.step()
+        return metrics
+
+    def state_dict(self):
+        return super().state_dict() | {"scheduler": self.scheduler().state_dict()}
+
+    def load_state_dict(self, state):
+        super().load_state_dict(state)
+        self.scheduler().load_state_dict(state["scheduler"])
 
 
 class ByHandWithALog(Trainer):
@@ -240,11 +283,26 @@ class WithArrays(Trainer):
 
 
 @pytest.mark.filterwarnings("ignore:Detected call of")
-@pytest.mark.parametrize("subclass", [Wound, ByHandWithALog, WithArrays])
-def test_a_schedule_that_is_not_saved_resumes_exactly(subclass):
+@pytest.mark.parametrize("subclass", [Wound, NotWound, DecaysAlongALine, MadeOnLoading, ByHandWithALog, WithArrays])
+def test_a_schedule_that_begins_in_the_first_update_resumes_exactly(subclass):
     stopped(subclass)
     for out in "run", "whole":
         train(subclass, out=out, **SETTINGS)
+    assert log_of("run") == log_of("whole")
+
+
+@pytest.mark.filterwarnings("ignore:Detected call of")
+@pytest.mark.parametrize("subclass", [Wound, NotWound])
+def test_a_late_scheduler_never_decays_twice_however_often_the_run_stops(subclass):
+    def stop(row, step):
+        raise InterruptedError
+
+    settings = SETTINGS | {"checkpoint_every": 1}
+    for _ in range(SETTINGS["generator_steps"] - 1):
+        with pytest.raises(InterruptedError):
+            train(subclass, on_step=stop, **settings)
+    for out in "run", "whole":
+        train(subclass, out=out, **settings)
     assert log_of("run") == log_of("whole")
 
 

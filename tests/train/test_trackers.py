@@ -429,21 +429,12 @@ def test_a_disabled_run_of_0_15_is_sent_whole(server, job, tmp_path, entity, cap
     assert warnings_in(capfd) == []
 
 
-@pytest.mark.parametrize(("entity", "first_step", "warns"), [("dummy", 1, False), (None, 3, False), (ENTITY, 3, True)])
-def test_a_record_of_0_15_loses_no_update_in_silence_offline(job, tmp_path, entity, first_step, warns, capfd):
-    """Without an entity, the run was offline. With the user's entity, it may have been disabled."""
+@pytest.mark.parametrize(("entity", "first_step"), [("dummy", 1), (None, 3)])
+def test_a_record_of_0_15_continues_offline(job, tmp_path, entity, first_step):
+    """Without an entity, the run was offline."""
     write_record_of_0_15(tmp_path, entity)
     job("wandb", range(1, 4))
     assert wandb_curve(tmp_path, "gradient") == curve(first_step, 3)
-    assert ["tracker-wandb.json" in warning for warning in warnings_in(capfd)] == [True] * warns
-
-
-def test_an_offline_run_of_0_15_continues_without_a_warning(job, tmp_path, capfd):
-    record = job("wandb", range(1, 3))
-    write_record_of_0_15(tmp_path, ENTITY, trackers.read_record(record)["id"])
-    job("wandb", range(3, 5))
-    assert wandb_curve(tmp_path, "gradient") == curve(1, 4)
-    assert warnings_in(capfd) == []
 
 
 @pytest.mark.parametrize(("version", "warns"), [("0.22.0", True), ("0.28.1", True), ("0.28.2", False)])

@@ -11,6 +11,7 @@ from pdmd.train.memory import advice
 from pdmd.train.preparing import tuner
 from pdmd.train.preparing.tuner import Trial
 from tests.support.short_settings import TINY_OPTIONS
+from tests.support.simulation.card import card
 from tests.support.tiny_pipelines import FAMILIES
 
 
@@ -48,15 +49,27 @@ def test_only_a_clear_gain_replaces_plain_torch():
 
 
 @pytest.mark.integration
-@pytest.mark.parametrize(("options", "compiled"), [((), True), (("--set=compile=false",), False)])
-def test_a_long_run_keeps_the_choice_unless_the_user_made_one(
-    cli, tmp_path, wan_folder, monkeypatch, options, compiled
-):
+@pytest.mark.parametrize(
+    "stated", [{}, {"compile": False}, {"compile": True}, {"attention": "torch"}, {"keep_attention": False}], ids=str
+)
+def test_a_long_run_tunes_all_that_the_user_has_not_set(cli, tmp_path, wan_folder, monkeypatch, stated):
     monkeypatch.setattr(torch, "compile", lambda call: call)
     monkeypatch.setattr(advice, "long_run_seconds", lambda *_: 7200.0)
+    monkeypatch.setattr(advice, "should_keep_attention", lambda *_: True)
     monkeypatch.setattr(tuner, "fastest", lambda trials: trials[-1])
+    options = [f"--set={key}={value}".lower() for key, value in stated.items()]
     assert cli("train", "--teacher", wan_folder, "--out", "run", *TINY_OPTIONS, *options) == 0
-    assert json.loads((tmp_path / "run/config.json").read_text())["config"]["compile"] is compiled
+    expected = {"tune": True, "attention": "torch", "compile": True, "keep_attention": True} | stated
+    config = json.loads((tmp_path / "run/config.json").read_text())["config"]
+    assert {key: config[key] for key in expected} == expected
+
+
+def test_a_backend_that_the_user_has_set_is_the_only_one_tried(wan_folder, monkeypatch):
+    monkeypatch.setattr(tuner, "_timed", lambda *_: ([], 1.0))
+    with card(1e9):
+        teacher = load_teacher(str(wan_folder), compute=Compute(device="cuda"))
+        trials = tuner.trials(teacher, teacher.encode(["a cross"]), to_tune={"compile"})
+    assert [trial.name for trial in trials] == ["attention=torch compile=false", "attention=torch compile=true"]
 
 
 @pytest.mark.slow

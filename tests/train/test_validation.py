@@ -16,7 +16,6 @@ from pdmd.errors import UserError
 from pdmd.run import Run
 from pdmd.sample import guided_flow, load_model
 from pdmd.teachers import load_teacher
-from pdmd.teachers.solvers import noise
 from pdmd.teachers.sources.run_layout import PROBE_FILE
 from pdmd.train.loop import train
 from pdmd.train.preparation import prepare
@@ -136,14 +135,12 @@ def test_a_student_that_has_not_learned_cfg_yet_is_better_than_one_that_exaggera
     assert list(burnt.warnings(teacher)) == ["following"]
 
 
-def test_each_sample_has_its_own_noise_unless_the_reference_is_a_released_one():
+def test_each_sample_has_its_own_noise():
     teacher = load_teacher("pans")
     prompts = teacher.training_prompts(8, 0, False)
     logged = replace(TEACHER, errors={"motion": 0.1}).flat("teacher") | MOTION_IN
     new = ValidationSet(teacher, prompts, RowSplit(), ValidationMetrics.read(logged, "teacher"))
     assert len(new.z.unique(dim=0)) == len(new.z)
-    released = ValidationSet(teacher, prompts, RowSplit(), TEACHER)
-    assert torch.equal(released.z, noise(teacher, [*range(released.seeds)] * 4, teacher.frames))
 
 
 @pytest.mark.parametrize(("moved", "is_shown"), [(0.4, True), (10.62, False)])
@@ -158,14 +155,12 @@ def test_the_screen_calls_the_distance_between_a_prompts_samples_diversity():
     assert line.endswith("diversity 0.47")
 
 
-def test_metrics_come_back_from_the_log_and_those_of_an_older_run_are_measured_again() -> None:
+def test_metrics_come_back_from_the_log() -> None:
     row = figures(np.zeros((1, 1, 2, 2, 3), np.uint8)).flat("teacher")
     assert ValidationMetrics.read(row, "teacher") == ValidationMetrics(1.0, 0.0, 0.0, 0.0, None)
     del row["teacher/colour"]
     assert ValidationMetrics.read(row, "teacher") is None
     assert ValidationMetrics.read(TEACHER.flat("teacher") | MOTION_IN, "teacher") == TEACHER
-    assert ValidationMetrics.read(TEACHER.flat("teacher") | {"teacher/motion_in": "pixels"}, "teacher") == TEACHER
-    assert ValidationMetrics.read(TEACHER.flat("teacher"), "teacher") is None  # its motion is that of latents
 
 
 @pytest.mark.integration

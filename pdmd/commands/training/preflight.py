@@ -11,7 +11,7 @@ All ranks call these functions, and must reach `broadcast`, `any_rank` and `all_
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Set
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -39,14 +39,14 @@ MOST_INITIAL_SHARE = 0.5
 class Checked:
     """What `before_loading` has decided.
 
-    config       the settings, adjusted to the teacher and to this machine
-    size         the teacher's bytes and operations, or None if they are not known
-    should_tune  whether the run is long enough to be worth timing the attention backends
+    config   the settings, adjusted to the teacher and to this machine
+    size     the teacher's bytes and operations, or None if they are not known
+    to_tune  which of `attention` and `compile` to choose by timing; none unless the run is long enough for that
     """
 
     config: Config
     size: Size | None
-    should_tune: bool
+    to_tune: frozenset[str]
 
 
 def check_new_run(choice: Choice, find_lora: Callable[[str], Path | None]) -> None:
@@ -67,9 +67,9 @@ def check_new_run(choice: Choice, find_lora: Callable[[str], Path | None]) -> No
         check_teacher_loras(choice, find_lora)
 
 
-def before_loading(job: Job, config: Config, source: ModelSource, is_new: bool) -> Checked:
+def before_loading(job: Job, config: Config, source: ModelSource, is_new: bool, stated: Set[str]) -> Checked:
     """Check the settings, and whether the run fits this machine, without reading any weights. Return the settings to
-    train with. `is_new` is False for a resumed run.
+    train with. `is_new` is False for a resumed run. `stated` names the user's own settings, which are never tuned.
     """
     import torch
 
@@ -109,12 +109,13 @@ def before_loading(job: Job, config: Config, source: ModelSource, is_new: bool) 
     # 2. `keep_attention`: gradient checkpointing keeps the output of attention, if every rank has the memory for it.
     is_worth_tuning = bool(is_new and size and config.tune and advice.long_run_seconds(size, config))
     should_tune = processes.broadcast(is_worth_tuning)
-    if should_tune and size:
+    if should_tune and size and "keep_attention" not in stated:
         some_rank_declines = processes.any_rank(not advice.should_keep_attention(size, config))
         if not some_rank_declines:
             config = replace(config, keep_attention=True)
             job.log("there is room to keep attention's output: training with keep_attention=true")
-    return Checked(config, size, should_tune)
+    to_tune = frozenset({"attention", "compile"} - stated if should_tune else ())
+    return Checked(config, size, to_tune)
 
 
 def after_loading(job: Job, task: Task, source: ModelSource, checked: Checked, is_new: bool) -> None:

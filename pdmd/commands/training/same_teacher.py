@@ -21,7 +21,7 @@ from pdmd.commands.training.request import Job, warn_on_rank_0
 from pdmd.errors import UserError
 from pdmd.teachers import check_device
 from pdmd.teachers.sources.model_source import ModelSource, find_model, find_teacher
-from pdmd.teachers.sources.recorded_loras import RecordedLoras
+from pdmd.upgrade.identities import identities_of
 
 if TYPE_CHECKING:
     from pdmd.config import Config
@@ -36,7 +36,7 @@ def teacher_of_run(job: Job, run: Run, config: Config) -> ModelSource:
     Raises UserError if the run trains a module that the user has not named again, or if the user names a module for a
     run that had another teacher.
     """
-    from pdmd.config.recipes.compat import teacher_as_begun
+    from pdmd.config.run_record.recorded_teacher import teacher_as_begun
     from pdmd.config.run_record.run_config import check_fine_tune_is_there, recorded_teacher, teacher_pin, trains_module
 
     is_run_of_module = trains_module(run.content)
@@ -60,11 +60,8 @@ def teacher_of_run(job: Job, run: Run, config: Config) -> ModelSource:
     else:
         source = find_teacher(config.teacher, identity, run.folder, moved=None)
 
-    # Set it up as the run did: with the same LoRA files merged in at the same scales, and with the default settings
-    # that the run began with.
     check_fine_tune_is_there(run.folder, config)
-    source = replace(source, recorded_loras=RecordedLoras.of_run(run.begun_with))
-    return teacher_as_begun(source, run.begun_with.get("teacher"))
+    return teacher_as_begun(source, run.begun_with)
 
 
 def check_same_teacher(run: Run, task: Task) -> None:
@@ -79,7 +76,7 @@ def check_same_teacher(run: Run, task: Task) -> None:
     if not run.begun_with:  # the run stopped before it recorded anything
         return
     teacher = task.teacher
-    run.check_same(teacher.identity(), task.batches.sha256, teacher.earlier_identities())
+    run.check_same(teacher.identity(), task.batches.sha256, identities_of(teacher))
     if not isinstance(teacher, ModuleTeacher):
         return
 
@@ -124,7 +121,7 @@ def record_moved_teacher(job: Job, run: Run, config: Config) -> None:
     teacher = teacher_for_inference(config, source, device)
     if run.begun_with:
         # The recorded checksum of the prompts is passed back in, so that only the teacher is compared.
-        run.check_same(teacher.identity(), run.begun_with.get("prompts", ""), teacher.earlier_identities())
+        run.check_same(teacher.identity(), run.begun_with.get("prompts", ""), identities_of(teacher))
     moved = replace(run.config, teacher=config.teacher, teacher_lora=config.teacher_lora)
     run.adopt(moved, last_checkpoint=run.config.generator_steps)  # writes these settings to config.json
     job.log(f"recorded that the teacher of {run.folder} is {', with '.join([config.teacher, *config.lora_files])}")

@@ -7,7 +7,6 @@ A teacher is usually a diffusers pipeline. A "module" is a teacher that is a pla
 
 micro_batch.py  how many images of a teacher like Stable Diffusion fit a GPU at once
 module.py       the settings that suit a user's own torch module
-compat.py       the defaults with which runs of earlier versions resume
 """
 
 from __future__ import annotations
@@ -18,7 +17,6 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from pdmd.config.recipes import compat
 from pdmd.config.recipes.micro_batch import images_at_once
 from pdmd.config.recipes.module import FOR_SCALARS, has_scalars, module_defaults, suits_vector_recipe
 from pdmd.errors import UserError, check_known, first_line, nearest

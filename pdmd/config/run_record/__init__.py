@@ -3,5 +3,4 @@
 run_config.py        reads the run's settings, with paths that work from the current directory
 changed_settings.py  finds the settings that a command changes when it resumes the run
 recorded_teacher.py  recognises the run's teacher, and remembers where that teacher has been
-earlier_version.py   says what it means that an earlier version of pdmd began the run
 """

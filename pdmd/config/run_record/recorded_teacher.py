@@ -1,8 +1,7 @@
 """Recognises the teacher that a run has recorded in its config.json, and remembers where that teacher has been.
 
 A run records its teacher's "identity": a dict with the checksums of its weights and LoRA files, and its settings. A
-resumed run must have the same teacher (`is_same_teacher`). Earlier versions of pdmd computed other checksums from the
-same files, so `earlier_identities` lists what each would have recorded differently, such as {"sha256": OLD_CHECKSUM}.
+resumed run must have the same teacher (`is_same_teacher`).
 
 The teacher may move. A job may even name a copy that does not last, such as one on a node's scratch disk. So when a run
 records a new place, the old place goes into the list "earlier_places", newest first. An entry has the two settings
@@ -15,7 +14,7 @@ import json
 import os
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
-from itertools import chain
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -26,22 +25,30 @@ from pdmd.io.files import identity_without_path
 from pdmd.io.network import hub
 from pdmd.io.records import differences
 from pdmd.teachers import EMBEDDED, PIPELINE
-from pdmd.teachers.interface import CONFIGURATION
 from pdmd.teachers.sources.model_files import PIN
-from pdmd.teachers.sources.model_source import find_model
+from pdmd.teachers.sources.model_source import ModelSource, find_model
 from pdmd.teachers.sources.moved_files import EARLIER_PLACES
 from pdmd.teachers.sources.recorded_loras import RecordedLoras
+from pdmd.teachers.sources.sampling import Origin
+from pdmd.upgrade.defaults import stock_defaults
+from pdmd.upgrade.runs import UNRECORDED
 
 
-def is_same_teacher(
-    begun_with: Mapping[str, Any], identity: Mapping[str, Any], earlier_identities: Iterable[dict[str, Any]]
-) -> bool:
-    """Return whether a run began with the teacher of this identity. `begun_with` is "made_of" in config.json."""
-    current = _as_recorded(identity)
-    for earlier_keys in chain([{}], earlier_identities):  # today's identity first, then that of each earlier version
-        candidate = current | earlier_keys
-        if not begun_with.get("with_configuration"):  # an older run, which has no checksum of the configuration
-            candidate.pop(CONFIGURATION, None)
+def teacher_as_begun(source: ModelSource, begun_with: Mapping[str, Any]) -> ModelSource:
+    """Return a run's teacher with the run's defaults, and set to merge its LoRA files as the run did.
+
+    `begun_with` is "made_of" in config.json.
+    """
+    source = replace(source, recorded_loras=RecordedLoras.of_run(begun_with))
+    defaults = stock_defaults(source, begun_with.get("teacher"))
+    return source.with_teacher_settings(Origin.TRAINING, defaults) if defaults else source
+
+
+def is_same_teacher(begun_with: Mapping[str, Any], identities: Iterable[Mapping[str, Any]]) -> bool:
+    """Return whether a run began with one of a teacher's `identities`. `begun_with` is "made_of" in config.json."""
+    unrecorded = begun_with.get(UNRECORDED, ())
+    for identity in identities:
+        candidate = {key: value for key, value in _as_recorded(identity).items() if key not in unrecorded}
         if _without_lora_names(candidate) == _without_lora_names(begun_with.get("teacher")):
             return True
     return False

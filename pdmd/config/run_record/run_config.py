@@ -1,9 +1,9 @@
 """Reads a run's config.json, which pdmd/run.py writes. The entry point is `read_config`.
 
 The run may have been copied to another machine, or resumed from another working directory. So its paths are resolved
-anew, and settings that an earlier version of pdmd lacked get the values that this version used.
+anew.
 
-`content` is the parsed file. These are the keys that are read here:
+`content` is the parsed file, which pdmd/upgrade/runs.py has brought into today's form. These keys are read here:
 
     config      the run's settings
     started_in  the working directory from which the paths in the settings start
@@ -26,22 +26,21 @@ from shlex import quote
 from typing import Any
 
 from pdmd.config import Config, from_dict
-from pdmd.config.recipes.compat import with_missing_settings
 from pdmd.config.run_record.recorded_teacher import place_of_loras, place_of_teacher
 from pdmd.errors import UserError
 from pdmd.io.checksums import cached_sha256
 from pdmd.io.files import parse_json, with_home
+from pdmd.io.network.hub import HUB_ID
 from pdmd.io.strict import check, read
 from pdmd.plan import METHODS
-from pdmd.teachers import MODULE
-from pdmd.teachers.compat import earlier_settings
+from pdmd.teachers import EMBEDDED, MODULE
 from pdmd.teachers.sources.lora_files import is_on_disk, lora_paths
 from pdmd.teachers.sources.model_files import PIN, SettingChange, StudentFile, pin_record
+from pdmd.teachers.sources.model_source import ModelSource, find_model
 from pdmd.teachers.sources.moved_files import earlier_places, path_from_here
+from pdmd.upgrade.defaults import guidance_defaults
+from pdmd.upgrade.runs import VERSION, WARM_START_LR_WIDTH, upgraded_run
 from pdmd.version import is_newer
-
-#: The version of run folders; it rises when their layout or meaning changes.
-VERSION = 1
 
 
 def read_config(folder: Path, check_plan: bool = True, teacher: str = "") -> tuple[Config, dict[str, Any]]:
@@ -54,7 +53,7 @@ def read_config(folder: Path, check_plan: bool = True, teacher: str = "") -> tup
     """
     path = folder / "config.json"
     try:
-        content = parse_json(path.read_bytes())
+        content = upgraded_run(parse_json(path.read_bytes()))
         settings = content["config"]
         pdmd_version = str(content.get("pdmd"))
         needs_newer_pdmd = content["version"] > VERSION
@@ -64,9 +63,9 @@ def read_config(folder: Path, check_plan: bool = True, teacher: str = "") -> tup
         raise UserError(f"{path} is damaged; start the run again with another --out") from error
 
     try:
-        config = from_dict(with_missing_settings(settings), str(path))
+        config = from_dict(settings, str(path))
         config = _with_resolved_paths(folder, config, content)
-        config = _with_earlier_defaults(config, teacher or config.teacher, pdmd_version)
+        config = _with_defaults_as_begun(config, teacher or config.teacher, content)
         if check_plan:
             config.plan()  # only for its errors
     except UserError:
@@ -88,9 +87,14 @@ def stored_method(folder: Path) -> str | None:
         return None
 
 
-def _with_earlier_defaults(config: Config, teacher: str, pdmd_version: str) -> Config:
-    """Return the configuration with its unset CFG settings at the defaults of the version that made the run."""
-    defaults = earlier_settings(teacher, pdmd_version)
+def _with_defaults_as_begun(config: Config, teacher: str, content: Mapping[str, Any]) -> Config:
+    """Return the configuration with its unset CFG settings at the defaults that the teacher had when the run began."""
+
+    def find_teacher() -> ModelSource | None:
+        is_there = Path(teacher).exists() or HUB_ID.fullmatch(teacher)
+        return find_model(teacher) if is_there and teacher not in EMBEDDED else None
+
+    defaults = guidance_defaults(content, find_teacher)
     unset = {key: value for key, value in defaults.items() if getattr(config, key) is None}
     return dataclasses.replace(config, **unset)
 
@@ -189,6 +193,12 @@ def recorded_usual_ema(folder: Path, content: Mapping[str, Any]) -> float | None
     """Return the recipe's decay of the EMA if the run began too short for it. Raises UserError if it is damaged."""
     decay: float | None = check(Config, {"ema": content.get("usual_ema")}, str(folder / "config.json"))["ema"]
     return decay
+
+
+def recorded_warm_start_lr_width(folder: Path, content: Mapping[str, Any]) -> int:
+    """Return the width that scales the run's `warm_start_lr`, or 0. Raises UserError if it is damaged."""
+    width = content.get(WARM_START_LR_WIDTH, 0)
+    return int(check(Config, {"lr_width": width}, str(folder / "config.json"))["lr_width"] or 0)
 
 
 def recorded_changes(folder: Path, content: Mapping[str, Any]) -> list[SettingChange]:

@@ -7,5 +7,4 @@ foreign_prompts.py  separates a prompt from the options, tags and file names tha
 image_columns.py    finds the columns that name a prompt's images
 prompt_set.py       the prompts of a benchmark, with their ids
 prompt_summary.py   the summary of its prompts that a run logs
-compat.py           how earlier versions read these files, for resumed runs
 """

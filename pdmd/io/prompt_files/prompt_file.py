@@ -7,7 +7,7 @@ write around a prompt, such as `--ar 16:9`.
 
     ("prompts.txt, line 3", {"text": "a cat", "file_name": "cat.mp4"})
 
-Some small steps are public because a resumed run combines them as earlier versions of pdmd did.
+Some small steps are public because pdmd/upgrade/prompts.py builds its readers from them.
 """
 
 from __future__ import annotations

@@ -58,8 +58,7 @@ from pdmd.teachers.sources.sampling import (
     uses_guidance,
 )
 
-#: Up to version 0.9.0, pdmd let a flow's scheduler shift the stated levels. Today they are used as they are stated. If
-#: that makes a difference to a model, its identity gets this entry, so that the old samples are not reused.
+#: pdmd uses stated noise levels as they are. A model's identity says so if its scheduler would have shifted them.
 UNSHIFTED = {"levels": "as stated"}
 
 

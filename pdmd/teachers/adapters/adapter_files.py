@@ -82,8 +82,8 @@ LayerKeys = dict[str, str]
 class Reading:
     """What is ignored when a file is read. Usually nothing is.
 
-    only_alpha_tensors  ignore a scale in the file's header or in its adapter_config.json. Older versions of pdmd did
-                        so, and a run that they began must get the same teacher again
+    only_alpha_tensors  ignore a scale in the file's header or in its adapter_config.json. A training that left it
+                        unused must get the same teacher again (sources/recorded_loras.py)
     skipped_layers      the layers to leave out, with underscores for dots
     """
 
@@ -296,7 +296,7 @@ class ScaleOrigin(Enum):
     """Where a file's scale comes from. If a file states it in several ways, `scale_of` decides which counts."""
 
     ALPHA_TENSORS = auto()  # a tensor "alpha" for each layer
-    EARLIER_TRAINING = auto()  # the scale is 1, as in the run of an older pdmd that did not read the stated scale
+    EARLIER_TRAINING = auto()  # the scale is 1, as in a recorded training that left the stated scale unused
     DIFFUSERS_HEADER = auto()  # PEFT's configuration, in the file's header
     PEFT_FILE = auto()  # PEFT's configuration, in an adapter_config.json beside the file
     HEADER_ALPHA = auto()  # one alpha for all layers, under one of the keys HEADER_ALPHAS
@@ -336,7 +336,7 @@ class Scale:
     def header_alpha(self) -> float | None:
         """The alpha that is taken from the header; None if there is none, or if the scale is 1 anyway.
 
-        A file's identity records it, because earlier releases read the same file without that alpha.
+        A file's identity records it, so that a training can be repeated at the same scale.
         """
         if self.origin not in (ScaleOrigin.HEADER_ALPHA, ScaleOrigin.FINETRAINERS_HEADER):
             return None

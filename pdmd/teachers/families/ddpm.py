@@ -11,7 +11,7 @@ which runs and results record to recognise the model later. A "grid" is the list
 from __future__ import annotations
 
 import copy
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from functools import cached_property
 from inspect import signature
 from itertools import pairwise
@@ -188,21 +188,12 @@ class Ddpm(Teacher):
         options = [_changed_options(UNet2DModel, self.unet.config), _changed_options(DDPMScheduler, schedule)]
         return json_sha256(options, sort_keys=True)
 
-    def earlier_identities(self) -> Iterator[dict[str, Any]]:
-        """Yield the hash of the weights as earlier versions of pdmd recorded it, so that their runs still match.
-
-        That hash covered all variants of the weights in the folder, such as fp16, and not only the one that is loaded.
-        """
-        first = self.folder / self.source.files.unet_weights[0]
-        all_variants = sorted(first.parent.glob(f"diffusion_pytorch_model*{first.suffix}"))
-        yield {"sha256": self._sha256_of(all_variants)}
-
     @cached_property
     def _sha256(self) -> str:
         weights = [file for file in self.source.files.unet_weights if file.endswith(WEIGHT_SUFFIXES)]
-        return self._sha256_of([self.folder / file for file in weights])
+        return self.sha256_of([self.folder / file for file in weights])
 
-    def _sha256_of(self, files: Sequence[Path]) -> str:
+    def sha256_of(self, files: Sequence[Path]) -> str:
         """Return one hash over these files and the schedule.
 
         The schedule's noise levels are rounded, because their last digits differ between CPUs.

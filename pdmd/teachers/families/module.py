@@ -15,7 +15,7 @@ on DDPM's timesteps. `experts[0]` is the teacher's frozen copy of the network, a
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Any
@@ -77,7 +77,7 @@ class ModuleTeacher(Teacher):
             name for name, parameter in self.net.named_parameters() if not parameter.requires_grad
         }
         self.experts = [self.network().requires_grad_(False)]
-        self.sha256 = weights_sha256(self.experts[0])
+        self.sha256 = self.sha256_of_weights()
         #: Warnings about parameters that a student would not train. `check_student` fills this list.
         self.gradient_warnings: list[str] = []
         self.set_negative_prompt(model.negative_prompt)
@@ -314,10 +314,8 @@ class ModuleTeacher(Teacher):
             identity["domain"] = self.domain
         return identity
 
-    def earlier_identities(self) -> Iterator[dict[str, Any]]:
-        """Yield the hash of the weights as in version 0.5.0, with torch.compile's prefix in the layers' names."""
-        if any(COMPILED in name for name in self.net.state_dict()):
-            yield {"sha256": weights_sha256(self.experts[0], ignored_prefix="")}
+    def sha256_of_weights(self, ignored_prefix: str = COMPILED) -> str:
+        return weights_sha256(self.experts[0], ignored_prefix)
 
 
 @dataclass(frozen=True)

@@ -52,8 +52,7 @@ class Fingerprint:
         """Return the part that differs most from a recorded fingerprint, or None if none differs by more than rounding.
 
         `recorded` is a fingerprint as a dict, read from the file `where`. The result is also None if there is nothing
-        to compare: versions up to 0.5.0 recorded no fingerprint, and fingerprints for different prompts are not
-        comparable. Raises UserError if the record is damaged.
+        to compare: none is recorded, or it is for other prompts. Raises UserError if the record is damaged.
         """
         if recorded is None:
             return None

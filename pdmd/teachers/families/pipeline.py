@@ -98,8 +98,7 @@ class PipelineTeacher(Runner):
     template_tokens: ClassVar[int] = 0
     #: The text encoder's batch size.
     prompts_at_once: ClassVar[int] = 256
-    #: The one negative prompt that `identity` does not record. Early versions of pdmd used it by default and recorded
-    #: none, so leaving it out keeps their runs and results valid.
+    #: The negative prompt that `identity` leaves out. Identities are stored, so it must not change.
     unstated_prompt: ClassVar[str] = ""
     #: The licence of the family's published weights. Students inherit it unless a model card states another licence.
     licence: ClassVar[str] = UNKNOWN
@@ -207,16 +206,16 @@ class PipelineTeacher(Runner):
         self.frames, self.fps = self.settings.frames, self.settings.fps
         if hasattr(self, "multiple"):  # the generic teacher in stock/ has none, and lets its pipeline check the size
             check_size(self)
-        self.set_shift_for(*self.size)
+        self._set_shift_for_size()
 
-    def set_shift_for(self, height: int, width: int) -> None:
-        """Use the time shift that the model's makers recommend for this size.
+    def _set_shift_for_size(self) -> None:
+        """Use the time shift that the model's makers recommend for the samples' size.
 
         A student keeps its shift, and so does a model whose settings state a shift.
         """
         if self.source.student or "shift" in self.source.settings or "shift" in self.overrides:
             return
-        shift = shift_for_size(self.defaults(self.pipeline), height, width)
+        shift = shift_for_size(self.defaults(self.pipeline), *self.size)
         self.settings = replace(self.settings, shift=shift)
 
     def at_size(self, height: int, width: int) -> PipelineTeacher:
@@ -545,34 +544,12 @@ class PipelineTeacher(Runner):
             identity["added_lora"] = self.added_lora
         if self.overrides:
             identity["settings"] = self.overrides
-        identity |= self._configuration(self.source.files.configuration_sha256) | self.resized
+        identity |= self.configuration_entry(self.source.files.configuration_sha256) | self.resized
         if self.negative_prompt_text != self.unstated_prompt:
             identity["negative_prompt"] = self.negative_prompt_text
         return identity
 
-    def earlier_identities(self) -> Iterator[dict[str, Any]]:
-        """Yield the entries in which this model's identity may have differed in earlier versions of pdmd.
-
-        Each dict, laid over today's `identity`, gives one identity that an old run or result may have recorded. Three
-        entries were once computed differently: the configuration's hash, the LoRA files, and the weights' hash. The
-        first dict has only the old configuration, and the later dicts add the other two.
-        """
-        files = self.source.files
-        earlier_values = self._configuration(files.earlier_configuration_sha256)
-        yield earlier_values
-        # "own_copies" marks a model with a LoRA for each range of noise levels, each on a copy of the transformer.
-        # Earlier versions merged all these LoRAs into one transformer. That was another model, so it must not match.
-        # The same goes for a LoRA that is scaled by the alpha in its header, which they did not read.
-        if self.fine_tune and not self.fine_tune.keys() & {"own_copies", "header_alphas"}:
-            # Earlier versions recorded LoRA files by their bare names, so the last of several files with one name won.
-            # They did not record PEFT's configuration.
-            by_name = {Path(name).name: checksum for name, checksum in self.fine_tune["files"].items()}
-            earlier_values = earlier_values | {"fine_tune": {"strength": self.fine_tune["strength"], "files": by_name}}
-            yield earlier_values
-        for sha256 in files.earlier_sha256s():
-            yield earlier_values | {"sha256": sha256}
-
-    def _configuration(self, options_sha256: str) -> dict[str, Any]:
+    def configuration_entry(self, options_sha256: str) -> dict[str, Any]:
         """Return the identity's entry for the configuration: one hash of the parts' options and the samples' size.
 
         A built-in teacher needs no such entry, because its configuration never changes.

@@ -29,6 +29,7 @@ from pdmd.io.files import write_bytes
 from pdmd.io.libraries.differences import dtype_option, widen_float8
 from pdmd.io.network.hub import INDEX
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder, variant_of
+from pdmd.upgrade.identities import earlier_encoder_files
 
 #: Part of every cache key. Increase it when the same prompt and encoder give a different embedding.
 VERSION = 1
@@ -59,17 +60,17 @@ class Embeddings:
         """
         self.folder, self.files, self.encoders = folder, files, encoders
         # A changed encoder or tokenizer must not get the old embeddings, so their files are hashed into the cache keys.
-        loaded_files, all_files = [], []
+        loaded_files, earlier_files = [], []
         for encoder in (*encoders, *others):
             tokenizer = encoder.replace("text_encoder", "tokenizer")
             for part in encoder, tokenizer:
                 names = (*files.small_files_of(part), *files.weights_of(part))
                 loaded_files += sorted(files.path / name for name in names)
-                all_files += sorted(file for file in (files.path / part).glob("*") if file.is_file())
+                earlier_files += earlier_encoder_files(files.path / part)
         #: The hash of the files that are loaded for these parts. It is a part of every cache key.
         self.encoder_sha256 = _sha256_of(loaded_files)
-        #: Earlier versions hashed all files of these parts, loaded or not. This hash finds what they have cached.
-        self.earlier_encoder_sha256 = _sha256_of(all_files)
+        #: Another hash under which the cache may have the same embeddings.
+        self.earlier_encoder_sha256 = _sha256_of(earlier_files)
         self.in_memory: dict[Path, Rows] = {}
         self.bytes_in_memory = 0
 
@@ -78,10 +79,7 @@ class Embeddings:
         return Embeddings(self.folder, self.files, (part,))
 
     def path(self, prompt: str, dtype: torch.dtype = torch.float32) -> Path:
-        """Return the cache file for a prompt that is encoded in this precision.
-
-        If an earlier version of pdmd has cached the prompt under another name, that file is used.
-        """
+        """Return the cache file for a prompt that is encoded in this precision."""
         path = self._path(self.encoder_sha256, prompt, dtype)
         earlier_path = self._path(self.earlier_encoder_sha256, prompt, dtype)
         return earlier_path if earlier_path != path and earlier_path.exists() else path
@@ -89,7 +87,7 @@ class Embeddings:
     def _path(self, encoder_sha256: str, prompt: str, dtype: torch.dtype) -> Path:
         dtype_tag = "" if dtype == torch.float32 else f"{dtype} "
         key = encoder_sha256 + dtype_tag + prompt
-        if not prompt.isascii():  # version 0.1.0 tokenised some characters differently
+        if not prompt.isascii():
             key = f"{NON_ASCII_VERSION} {key}"
         return self.folder / f"{hashlib.sha256(key.encode()).hexdigest()}.safetensors"
 

@@ -26,6 +26,7 @@ from pdmd.io.console.once import log_once_per_command
 from pdmd.io.files import decode, parse_json
 from pdmd.io.strict import CountOr0, Range, check, read
 from pdmd.teachers.sources.lora_files import STRENGTHS, located_loras
+from pdmd.upgrade.students import upgraded_student
 from pdmd.version import __version__, is_newer
 
 STUDENT_FILE, SETTINGS_FILE = "student.json", "pdmd.json"
@@ -40,10 +41,8 @@ TEACHER_BOUNDS = "boundaries"
 #: A key in the model_index.json of a student that is a whole pipeline. If the key is there and student.json is not, the
 #: download was incomplete.
 STUDENT_MARK = "_pdmd_student"
-#: The format of student.json. Increase it when older versions would misread the file.
+#: The format of student.json. It rises when a key changes its meaning, with a step in pdmd/upgrade/students.py.
 FORMAT = 1
-#: Defaults for the keys that version 0.1.0 did not write.
-MISSING_KEYS = {"format": 1, "pdmd": "0.1.0"}
 #: The boundary between two experts lies this far above the noise level at which the second expert starts, because a
 #: scheduler reproduces the grid's levels only within 1e-6.
 BOUNDARY_MARGIN = 1e-4
@@ -79,7 +78,7 @@ class StudentFile:
 
     @property
     def teacher_pin(self) -> str:
-        """The teacher as owner/name@commit; empty if it was not on the hub, or if an earlier version trained it."""
+        """The teacher as owner/name@commit; empty if the student records none."""
         return str(self.teacher.get(PIN, ""))
 
     @property
@@ -138,7 +137,7 @@ def read_student(folder: Path) -> StudentFile:
     """Read a folder's student.json. Raises UserError if it is missing or damaged, or needs a newer pdmd."""
     path = folder / STUDENT_FILE
     try:
-        student = read(StudentFile, MISSING_KEYS | parse_json(path.read_bytes()), str(path))
+        student = read(StudentFile, upgraded_student(parse_json(path.read_bytes())), str(path))
         _check(student)
     except (OSError, ValueError, TypeError, UserError) as error:
         refuse_newer(folder)  # a newer pdmd's file only looks damaged, and gets its own error

@@ -15,7 +15,7 @@ from __future__ import annotations
 import hashlib
 import os
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from importlib import import_module
@@ -28,6 +28,7 @@ from pdmd.io.checksums import cached_sha256, json_sha256, sha256
 from pdmd.io.files import cache_folder, parse_json
 from pdmd.io.libraries.requirements import LibraryError, missing_class
 from pdmd.io.network.hub import INDEX, MODULAR_INDEX, shards_in
+from pdmd.upgrade.identities import earlier_weights_sha256s
 
 #: The cache of checkpoints that were converted from a single file, each in a folder with that file's checksum as name.
 CONVERTED = "converted"
@@ -249,23 +250,13 @@ class PipelineFolder:
         """
         if self.is_converted:
             return self.path.name  # the folder is named after that hash
-        return self._sha256_of(file for file in self.weights if file.endswith(WEIGHT_SUFFIXES))
-
-    def earlier_sha256s(self) -> Iterator[str]:
-        """Yield the two hashes that earlier versions of pdmd computed, and that their runs and students have recorded.
-
-        The first covers all safetensors of the parts, and the second all safetensors in the folder. Both cover only the
-        files that are downloaded.
-        """
-        files = [name for name in self.names if name.endswith(".safetensors") and (self.path / name).is_file()]
-        yield self._sha256_of(file for file in files if file.rpartition("/")[0] in self.loaded_folders)
-        yield self._sha256_of(files)
+        return self.sha256_of(file for file in self.weights if file.endswith(WEIGHT_SUFFIXES))
 
     def has_sha256(self, stated: object) -> bool:
-        """Return whether `stated` is the hash of the weights, as this version of pdmd or an earlier one computes it."""
-        return stated == self.sha256 or any(stated == earlier for earlier in self.earlier_sha256s())
+        """Return whether `stated` is a hash of these weights."""
+        return stated == self.sha256 or stated in earlier_weights_sha256s(self)
 
-    def _sha256_of(self, files: Iterable[str]) -> str:
+    def sha256_of(self, files: Iterable[str]) -> str:
         digest = hashlib.sha256()
         for file in files:
             digest.update(str(Path(file)).encode() + bytes.fromhex(cached_sha256(self.path / file)))
@@ -277,16 +268,11 @@ class PipelineFolder:
         files = []
         for folder in self.loaded_folders:
             files += self.small_files_of(folder)
-        options = self._options_sha256(files)
+        options = self.options_sha256(files)
         templates = {file: sha256(self.path / file) for file in files if "/chat_template." in file}
         return json_sha256([options, templates], sort_keys=True) if templates else options
 
-    @property
-    def earlier_configuration_sha256(self) -> str:
-        """The hash that earlier versions computed, over the configuration files of all its folders."""
-        return self._options_sha256(name for name in self.names if "/" in name)
-
-    def _options_sha256(self, files: Iterable[str]) -> str:
+    def options_sha256(self, files: Iterable[str]) -> str:
         """Return one hash over the configuration files among `files`, without their private keys and versions.
 
         It is empty for a converted checkpoint, whose files differ with the version of diffusers.

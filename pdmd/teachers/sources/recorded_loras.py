@@ -5,7 +5,7 @@ things could differ:
 
 - The order of the files. A model with two transformers takes them in turn. `in_order` restores the recorded order.
 - Their scale, alpha / rank. A file may state its alpha in its header, or in PEFT's adapter_config.json beside it.
-  Earlier versions of pdmd ignored these, so `ignored_header_alpha` and `ignored_peft_config` say what the training did.
+  `ignored_header_alpha` and `ignored_peft_config` say whether the training left such a scale unused.
 
 A run's config.json and a student's student.json both have the teacher's "identity", a dict that describes its weights.
 `RecordedLoras.of` reads the entry "fine_tune" of that dict, which looks like this:
@@ -24,6 +24,7 @@ from typing import Any
 from pdmd.io.checksums import cached_sha256
 from pdmd.io.console.once import log_once_per_command
 from pdmd.teachers.sources.lora_files import Strength
+from pdmd.upgrade.runs import UNRECORDED
 
 #: The key in the identity of LoRA files that has the alphas that were taken from headers, by each file's checksum.
 HEADER_ALPHAS = "header_alphas"
@@ -34,7 +35,7 @@ class PeftConfigs(Enum):
 
     USED = auto()
     UNUSED = auto()
-    UNKNOWN = auto()  # the first releases did not record it
+    UNKNOWN = auto()  # a student's record cannot tell this from UNUSED, but its run usually can
 
 
 @dataclass(frozen=True)
@@ -68,13 +69,11 @@ class RecordedLoras:
         return recorded.completed_by_run(begun_with) if recorded else None
 
     def completed_by_run(self, begun_with: Mapping[str, Any]) -> RecordedLoras:
-        """Return the record with `peft_configs` changed from UNKNOWN to UNUSED, if the run is recent enough to tell.
+        """Return the record with `peft_configs` changed from UNKNOWN to UNUSED, if the run can tell.
 
-        A recent run records each adapter_config.json that it uses. So if it has recorded none, it has used none.
+        A run records each adapter_config.json that it uses. So if it has recorded none, it has used none.
         """
-        # The unrelated key "rules" shows the run's age, because the same release began to record both.
-        would_have_recorded_configs = "rules" in begun_with
-        if self.peft_configs is PeftConfigs.UNKNOWN and would_have_recorded_configs:
+        if self.peft_configs is PeftConfigs.UNKNOWN and "peft_configs" not in begun_with.get(UNRECORDED, ()):
             return replace(self, peft_configs=PeftConfigs.UNUSED)
         return self
 

@@ -27,12 +27,12 @@ from pdmd.teachers.sources.model_files import (
     has_student,
 )
 from pdmd.teachers.sources.pipeline_folder import read_table
+from pdmd.upgrade.checkpoints import SINGLE_FILE_ENDING
 
 RUNS = Path("runs")  # where runs go without --out
 STUDENT = "student"  # the finished student's folder inside a run's
 CHECKPOINTS = "checkpoints"  # the folder of a run's checkpoints
-#: The name of a checkpoint. Earlier versions wrote it as a single file.
-CHECKPOINT_NAME = re.compile(r"step-\d{6,}(\.pt)?")
+CHECKPOINT_NAME = re.compile(rf"step-\d{{6,}}({SINGLE_FILE_ENDING})?")
 #: The name of the folder in which validation keeps the best student so far, such as best-000150.
 BEST_NAME = re.compile(r"best-\d{6,}")
 #: A file in a folder best-STEP, with the gap between the student's validation metrics and the teacher's.

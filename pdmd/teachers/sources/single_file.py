@@ -193,16 +193,11 @@ def _lossless_dtype(stored_dtypes: set[str]) -> str:
 def _converted_name(file: Path, checkpoint: Checkpoint) -> str:
     """Return the name of the converted folder, which also identifies the model. It is usually the file's checksum.
 
-    Earlier versions of pdmd converted two kinds of files to another model than today's:
-
-    - A file with 8-bit weights, whose scales they ignored.
-    - A file with scheduler options beyond those that its marks state (`sampling.marked`), which they ignored too.
-
-    Such a file must not find its old conversion in the cache. So its name also hashes the scheduler's options.
+    For a file with 8-bit weights, or with scheduler options beyond its marks, the name also hashes those options.
+    Results store the name, so this rule must not change.
     """
     sha256, scheduler = cached_sha256(file), checkpoint.sampling.scheduler
-    earlier_versions_differ = checkpoint.has_scales or scheduler != checkpoint.sampling.marked
-    if earlier_versions_differ:
+    if checkpoint.has_scales or scheduler != checkpoint.sampling.marked:
         return json_sha256([sha256, scheduler], sort_keys=True)
     return sha256
 
@@ -313,7 +308,7 @@ class CheckpointSampling:
     """What a checkpoint says about its sampling.
 
     scheduler  the options in which its scheduler differs from the base model's
-    marked     the part of `scheduler` that the file's marks state. Earlier versions of pdmd followed only this part
+    marked     the part of `scheduler` that the file's marks state
     clip_skip  how many of CLIP's last layers are skipped
     warnings   about a noise schedule or a prediction type that the checkpoint may need, and pdmd cannot follow
     notes      about what else it states in vain

@@ -311,7 +311,7 @@ def public_name(spec: str) -> str:
 
 
 def stated_name(teacher: Mapping[str, Any]) -> str:
-    """Return the public name of the `teacher` in a student.json. Earlier versions recorded only the teacher's path."""
+    """Return the public name of the `teacher` in a student.json. Without a name, it comes from the path."""
     return visible(teacher.get("name") or public_name(f"/{teacher.get('path')}"))
 
 

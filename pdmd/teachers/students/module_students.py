@@ -29,6 +29,7 @@ from pdmd.teachers.sources.model_files import STUDENT_FILE, StudentFile
 from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.pipeline_folder import read_table
 from pdmd.teachers.sources.run_layout import run_of_checkpoint
+from pdmd.upgrade.identities import identities_of
 
 #: The file in a student's folder that describes each sampling step, so that code without pdmd can run the student.
 STEPS_FILE = "steps.json"
@@ -72,9 +73,8 @@ def _load_student(source: ModelSource, compute: Compute) -> tuple[Teacher, list[
     """
     assert source.student
     teacher = load_teacher(source, TeacherOptions(compute))
-    # Earlier versions of pdmd hashed some weights differently, and a student may have recorded such a checksum.
-    checksums = [teacher.sha256, *(keys["sha256"] for keys in teacher.earlier_identities())]
-    if source.student.teacher.get("sha256") not in checksums:
+    recorded = source.student.teacher.get("sha256")
+    if all(identity["sha256"] != recorded for identity in identities_of(teacher)):
         raise UserError(f"{source.name} is the student of other weights than {teacher.name} has; give its own teacher")
     _warn_of_changed_code(teacher, source)
     experts = [_load_expert(source.folder, k, teacher.network()) for k in range(source.student.expert_count)]

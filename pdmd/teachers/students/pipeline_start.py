@@ -95,7 +95,7 @@ def _from_lora_student(
     # The earlier student may have been trained on a teacher with the user's LoRA merged in (the setting teacher_lora).
     # Its file then includes that LoRA. The new teacher must have the same LoRA, which must not be applied twice.
     if recorded := student.teacher.get("fine_tune"):
-        is_same = recorded.items() <= (teacher.fine_tune or {}).items()  # earlier releases recorded fewer keys
+        is_same = recorded.items() <= (teacher.fine_tune or {}).items()  # only what is recorded can be compared
         if not is_same:
             raise ValueError(f"it was trained with teacher_lora {', '.join(recorded['files'])}; set the same")
         change = _without_fine_tune(change, teacher.merged[transformer])

@@ -19,7 +19,6 @@ import re
 import shutil
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
-from itertools import chain
 from pathlib import Path
 from typing import Any
 
@@ -50,6 +49,7 @@ from pdmd.teachers.sources.recorded_loras import RecordedLoras
 from pdmd.teachers.students.model_card import card, holds_all_experts, public_name, stated_name
 from pdmd.teachers.students.other_programs import SCALED, other_programs
 from pdmd.teachers.students.publishing import clean_configurations, copy_weights_file, without_teachers_path
+from pdmd.upgrade.identities import identities_of
 
 #: Splits a key of a LoRA file for diffusers into the pipeline's part, and the tensor's name in that part.
 DIFFUSERS_KEY = re.compile(r"(?:(transformer|unet|text_encoder(?:_\d)?)\.)?(.*)", re.DOTALL)
@@ -368,9 +368,7 @@ def warn_of_other_configuration(base: PipelineTeacher, folder: Path, student: St
     has_moved = base.spec != student.lora.base
     if not has_moved or recorded is None or (folder / SETTINGS_FILE).exists():
         return
-    # An earlier version of pdmd may have computed the recorded checksum in another way, so those ways count too.
-    identities = chain([base.identity()], base.earlier_identities())
-    if all(identity.get(CONFIGURATION) != recorded for identity in identities):
+    if all(identity.get(CONFIGURATION) != recorded for identity in identities_of(base)):
         warn_once(
             f"{base.spec} has the weights of the student's teacher, but another configuration or size, so the samples "
             "may differ; compare its .json files with those of the original"

@@ -5,8 +5,7 @@ train on single frames, so prompts are returned for each of the `lengths` of a r
 have an image, such as a clip's first frame. Its "condition" is what the network gets for it, such as a text embedding.
 A teacher's "domain" says what its prompts are about: "open" for any text, or the name of a built-in test world.
 
-A run records the checksum of its prompts, and must resume with the same prompts. Earlier versions read files
-differently and had other built-in captions, so a resumed run looks for the variant that has the recorded checksum.
+A run records the checksum of its prompts, and must resume with the same prompts.
 """
 
 from __future__ import annotations
@@ -22,17 +21,16 @@ from torch import Tensor
 
 from pdmd.config import Config
 from pdmd.domains import domain_of
-from pdmd.domains.captions import compose, earlier_captions
 from pdmd.errors import UserError, during
 from pdmd.io.console.once import log_once_per_command
 from pdmd.io.console.progress import Update, add_bar, progress_bars
-from pdmd.io.prompt_files.compat import READINGS, with_only_image
 from pdmd.io.prompt_files.prompt_file import Log, Row, read_rows
 from pdmd.teachers import MIXTURE, MODULE, UNCONDITIONAL, Cond, Prompts, Teacher
 from pdmd.teachers.input_images import each_image
 from pdmd.teachers.prompt_text import prompt_warnings
 from pdmd.train.data.long_lists import training_subset
 from pdmd.train.data.prompt_images import check_columns_are_used, images_for
+from pdmd.upgrade.prompts import built_in_captions, prompts_of_file
 
 
 def prompts_of(
@@ -45,7 +43,7 @@ def prompts_of(
     """
     if not config.prompts:
         return _default_prompts(config, teacher, lengths, warn, resumed_sha256)
-    # A stored run of the toy teacher `mixture` may name prompts, which it does not use.
+    # The toy teacher `mixture` uses no prompts either, but a run that has begun is not refused for naming some.
     if teacher.domain == UNCONDITIONAL or (teacher.domain == MIXTURE and not resumed_sha256):
         raise UserError(f"teacher {teacher.name} takes no prompts: leave out --set prompts")
 
@@ -82,10 +80,7 @@ def _prompts_in(rows: Sequence[Row], path: Path, teacher: Teacher) -> Prompts:
 def _read_as_begun(
     config: Config, teacher: Teacher, lengths: Sequence[int], warn: Log | None, sha256: str
 ) -> dict[int, Prompts] | None:
-    """Return a file's prompts as they were when the run began, by trying each version's way of reading the file.
-
-    Returns None if no way gives prompts with the checksum `sha256`.
-    """
+    """Return a file's prompts as they were when the run began; None if they do not have the checksum `sha256`."""
     path = Path(config.prompts)
 
     def prompts_if_matching(rows: Sequence[Row]) -> dict[int, Prompts] | None:
@@ -95,57 +90,29 @@ def _read_as_begun(
                 return prompts
         return None
 
-    for read_as in READINGS:  # today's reader, then those of earlier versions
-        try:
-            rows = read_as(path)
-        except UserError:
-            continue
-        # Up to 0.17.0, a run took all prompts of a file, whatever its `prompt_count`.
-        if prompts := prompts_if_matching(training_subset(rows, config)) or prompts_if_matching(rows):
+    with contextlib.suppress(UserError):
+        if prompts := prompts_if_matching(training_subset(read_rows(path), config)):
             return prompts
-        prompts_have_images = teacher.first_frames
-        if not prompts_have_images:
-            continue
-        # Up to 0.4.0, a prompt's image came from a fixed column, whatever other columns there were.
-        if prompts := prompts_if_matching(with_only_image(rows)):
-            if warn:
-                warn(
-                    f"begun with an older pdmd, which took the results in {path} for the images to edit: the run "
-                    "continues with them; to train on the sources, start it again with another --out"
-                )
-            return prompts
-    return None
+    return prompts_of_file(path, prompts_if_matching, teacher.first_frames, warn)
 
 
 def _default_prompts(
     config: Config, teacher: Teacher, lengths: Sequence[int], warn: Log | None, resumed_sha256: str
 ) -> dict[int, Prompts]:
-    """Return the teacher's default prompts. A resumed run may get those of the earlier version that it began with."""
+    """Return the teacher's default prompts. A resumed run gets those that it began with."""
     prompts = {}
     for frames in lengths:
         is_for_stills = frames < teacher.frames
         prompts[frames] = teacher.training_prompts(config.prompt_count, config.seed, is_for_stills)
     if resumed_sha256 and checksum(prompts.values()) != resumed_sha256:
-        begun_with = _earlier_default_prompts(config, teacher, lengths, resumed_sha256)
-        if begun_with:
-            return begun_with
+        for captions in built_in_captions(config.prompt_count, config.seed, clips=teacher.frames > 1):
+            begun_with = dict.fromkeys(lengths, Prompts(captions))
+            if checksum(begun_with.values()) == resumed_sha256:
+                return begun_with
     # The warnings are about pdmd's captions. A teacher that is the user's torch module brings prompts of its own.
     if warn and teacher.kind != MODULE:
         _warn_about_captions(prompts[teacher.frames].texts, config.prompt_count, teacher, warn)
     return prompts
-
-
-def _earlier_default_prompts(
-    config: Config, teacher: Teacher, lengths: Sequence[int], sha256: str
-) -> dict[int, Prompts] | None:
-    """Return the built-in captions of the earlier version whose captions have this checksum; None if there is none."""
-    count, seed = config.prompt_count, config.seed
-    whole_captions = compose(count, seed, clips=teacher.frames > 1)  # 0.4.0 did not shorten them
-    for captions in whole_captions, earlier_captions(count, seed):
-        prompts = dict.fromkeys(lengths, Prompts(captions))
-        if checksum(prompts.values()) == sha256:
-            return prompts
-    return None
 
 
 def _warn_about_captions(texts: Sequence[str], count: int, teacher: Teacher, warn: Log) -> None:

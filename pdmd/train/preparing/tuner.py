@@ -10,6 +10,7 @@ from __future__ import annotations
 import copy
 import re
 import time
+from collections.abc import Collection
 from dataclasses import dataclass, replace
 from typing import Any
 
@@ -48,20 +49,25 @@ class Trial:
         return f"attention={self.compute.attention} compile={str(self.compute.compile).lower()}"
 
 
-def trials(teacher: Runner, cond: Cond, has_lora: bool = False) -> list[Trial]:
+def trials(
+    teacher: Runner, cond: Cond, has_lora: bool = False, to_tune: Collection[str] = ("attention", "compile")
+) -> list[Trial]:
     """Time every variant that the teacher's device supports, and return the outcomes, with plain torch first.
 
     `cond` is the condition of one sample. The backend flash3 is not tried, because it downloads code from the Hugging
     Face hub. pdmd runs that code only if the user asks for it. Nor is a variant tried whose kernels have a known fault,
-    which depends on whether the run `has_lora` adapters.
+    which depends on whether the run `has_lora` adapters. A setting that is not in `to_tune` keeps the teacher's value.
     """
     plain = teacher.compute
     block, args, kwargs = _block_and_inputs(teacher, cond)
     backends = ["torch", "cudnn"] if teacher.device.type == "cuda" else ["torch"]
+    if "attention" not in to_tune:
+        backends = [plain.attention]
+    compile_choices = (False, True) if "compile" in to_tune else (plain.compile,)
     reference, seconds = _timed(_copy_of_block(block, plain), args, kwargs, plain)
     outcomes = [Trial(plain, seconds)]
     for attention in backends:
-        for compiled in False, True:
+        for compiled in compile_choices:
             compute = replace(plain, attention=attention, compile=compiled)  # type: ignore[arg-type]
             if compute == plain:
                 continue

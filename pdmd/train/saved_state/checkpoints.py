@@ -11,8 +11,8 @@ torch.distributed.checkpoint each rank writes its own shard of every tensor. A t
 Everything that is not a tensor, such as a learning rate, comes from the run's configuration. A user's subclass of
 Trainer adds a file for each rank (subclass_state.py).
 
-A checkpoint is "complete" if it has its list of checksums, and "intact" if its files match that list. Earlier versions
-wrote a checkpoint as a single file step-N.pt, which compat.py reads.
+A checkpoint is "complete" if it has its list of checksums, and "intact" if its files match that list. One that is a
+single file is read by pdmd/upgrade/checkpoints.py.
 
 Start with `save` and `load`. A "trainee" is a network in training with its optimiser, and a "pool" holds cached samples
 from which a later phase starts. The "spare" checkpoint is one that a run writes before risky work, into a subfolder.
@@ -41,9 +41,10 @@ from pdmd.io.prompt_files.prompt_file import Log
 from pdmd.teachers.sources.run_layout import CHECKPOINT_NAME, CHECKPOINTS
 from pdmd.train.data.batches import Pool
 from pdmd.train.data.sizes import Bucket
-from pdmd.train.saved_state import compat, retention
+from pdmd.train.saved_state import retention
 from pdmd.train.trainers import subclass_state
 from pdmd.train.trainers.run_trainer import RunTrainer
+from pdmd.upgrade import checkpoints as upgrade
 
 #: The version of the checkpoints' format. It rises when the content changes its meaning.
 VERSION = 2
@@ -173,7 +174,7 @@ def load(trainer: RunTrainer, checkpoint: Path) -> None:
 
 @_without_needless_warnings()
 def _load_folder(trainer: RunTrainer, folder: Path) -> None:
-    """Load a checkpoint of today's format."""
+    """Load a checkpoint that is a folder."""
     import torch.distributed.checkpoint as dcp
 
     reader = dcp.HuggingFaceStorageReader(str(folder))
@@ -191,16 +192,17 @@ def _load_folder(trainer: RunTrainer, folder: Path) -> None:
 
 
 def _load_file(trainer: RunTrainer, path: Path) -> None:
-    """Load the single-file checkpoint of an earlier version."""
-    content = compat.read(path)
+    """Load a checkpoint that is a single file."""
+    parameter_names = {role: list(dict(trainee.net.named_parameters())) for role, trainee in trainer.trainees.items()}
     try:
-        saved = compat.tensors_in(content, trainer.trainees)
+        groups, pools = upgrade.read_single_file(path, parameter_names)
+        saved = _flat(groups)
         targets = _tensors_to_load_into(trainer, saved)
         if targets.keys() != saved.keys() or any(x.shape != saved[name].shape for name, x in targets.items()):
             raise ValueError("its weights have other names or shapes")
         for name, x in targets.items():
             sharding.copy_into(x, saved[name])
-        _load_pools(trainer, content.get("pools", {}))
+        _load_pools(trainer, pools)
     except (KeyError, IndexError, ValueError, RuntimeError, TypeError) as error:
         raise UserError(f"the checkpoint does not fit this teacher: {first_line(error)}") from error
 
@@ -231,8 +233,9 @@ def load_network(net: nn.Module, checkpoint: Path, group: str) -> None:
 
     targets = {f"{group}.{name}": parameter.data for name, parameter in net.named_parameters()}
     try:
-        if _is_single_file(checkpoint):
-            saved = compat.tensors_in(compat.read(checkpoint), {})
+        if upgrade.is_single_file(checkpoint):
+            groups, _ = upgrade.read_single_file(checkpoint, {})
+            saved = _flat(groups)
             for name, x in targets.items():
                 x.copy_(saved[name])
         else:
@@ -250,9 +253,8 @@ def _load_pools(trainer: RunTrainer, stored: Mapping[Any, Any]) -> None:
     """
     device = next(trainer.student.net.parameters()).device
     trainer.pools = {}
-    for key, fields in stored.items():
-        bucket = Bucket(key) if isinstance(key, int) else Bucket(*key)  # up to 0.4.0 the key was the number of frames
-        trainer.pools[bucket] = Pool(**fields | {"x": fields["x"].to(device, copy=True)})
+    for key, fields in upgrade.upgraded_pools(stored).items():
+        trainer.pools[Bucket(*key)] = Pool(**fields | {"x": fields["x"].to(device, copy=True)})
 
 
 def _tensors(trainer: RunTrainer, with_moments: bool) -> dict[str, Tensor]:
@@ -271,7 +273,16 @@ def _tensors(trainer: RunTrainer, with_moments: bool) -> dict[str, Tensor]:
         for role, trainee in trainer.trainees.items():
             moments: Any = get_optimizer_state_dict(trainee.net, trainee.optimizer)["state"]
             groups |= {f"optimizers.{role}.{name}": tensors for name, tensors in moments.items()}
-    return compat.flat_tensors(groups)
+    return _flat(groups)
+
+
+def _flat(groups: Mapping[str, Mapping[str, Tensor]]) -> dict[str, Tensor]:
+    """Return the tensors of all groups in one dict, under the names GROUP.NAME."""
+    flat = {}
+    for group, tensors in groups.items():
+        for name, x in tensors.items():
+            flat[f"{group}.{name}"] = x
+    return flat
 
 
 def _cause(error: BaseException) -> str:
@@ -299,14 +310,10 @@ def incomplete_after(folder: Path, step: int) -> list[Path]:
     return [path for path in paths if step_of(path) > step and not _is_complete(path)]
 
 
-def _is_single_file(checkpoint: Path) -> bool:
-    return bool(checkpoint.suffix)
-
-
 def _is_complete(checkpoint: Path) -> bool:
     """Return whether a checkpoint has its checksums, which are written last and removed first."""
-    if _is_single_file(checkpoint):
-        return compat.checksum_file(checkpoint).exists()
+    if upgrade.is_single_file(checkpoint):
+        return upgrade.checksum_file(checkpoint).exists()
     return (checkpoint / SUMS).exists()
 
 
@@ -374,11 +381,11 @@ def _advice_after_damage(older_checkpoints: list[Path]) -> str:
 
 def _check_version(path: Path) -> None:
     """Raise UserError if a checkpoint has a version that this pdmd cannot read."""
-    compat.check_not_pickled(path)
+    upgrade.check_not_pickled(path)
     try:
         is_newer = json.loads((path / NOTE).read_bytes())["version"] > VERSION
     except (OSError, ValueError, KeyError, TypeError):
-        is_newer = False  # the note is damaged, or of an earlier version, which wrote none
+        is_newer = False  # the note is damaged or missing
     if is_newer:
         raise UserError(f"checkpoint {path} was made by a newer pdmd; upgrade pdmd")
 
@@ -389,7 +396,7 @@ def check_intact(checkpoint: Path, groups: Collection[str] = ()) -> None:
     Call this after reading a checkpoint of a run that may still be going. The run may have removed the checkpoint
     meanwhile, and torch does not notice that the shards of some ranks are missing.
     """
-    if groups and not _is_single_file(checkpoint):
+    if groups and not upgrade.is_single_file(checkpoint):
         damaged_file = damaged_file_of_groups(checkpoint, groups)
     else:
         damaged_file = first_damaged_file(checkpoint)
@@ -402,29 +409,29 @@ def check_intact(checkpoint: Path, groups: Collection[str] = ()) -> None:
     raise UserError(f"checkpoint {damaged_file} is damaged: its checksum does not match; take another checkpoint")
 
 
-def prune(folder: Path, keep: int, config: Config | None = None) -> None:
+def prune(folder: Path, keep: int, config: Config) -> None:
     """Remove the checkpoints that retention.py does not keep, and what a killed process left half-written."""
     if processes.rank() > 0:
         return
     complete = list_checkpoints(folder)
-    kept_steps = retention.steps_to_keep({step_of(path): recorded_as_regular(path) for path in complete}, keep, config)
+    kept_steps = retention.steps_to_keep({step_of(path): is_regular(path, config) for path in complete}, keep)
     for path in list(folder.glob("step-*")):
         if CHECKPOINT_NAME.fullmatch(path.name) and not (path in complete and step_of(path) in kept_steps):
             remove(path)
 
 
-def recorded_as_regular(checkpoint: Path) -> bool | None:
-    """Return whether a checkpoint is regular; None if its note is damaged, or is that of an earlier version."""
+def is_regular(checkpoint: Path, config: Config) -> bool:
+    """Return whether a checkpoint is regular. If its note does not say, the run's `config` decides."""
     try:
         return bool(json.loads((checkpoint / NOTE).read_bytes())[REGULAR])
     except (OSError, ValueError, KeyError, TypeError):
-        return None
+        return retention.is_regular(config, step_of(checkpoint))
 
 
 def remove(checkpoint: Path) -> None:
     """Remove a checkpoint. Its checksums go first, so that a half-removed checkpoint does not count as complete."""
-    if _is_single_file(checkpoint):
-        compat.remove(checkpoint)
+    if upgrade.is_single_file(checkpoint):
+        upgrade.remove(checkpoint)
     else:
         (checkpoint / SUMS).unlink(missing_ok=True)
         shutil.rmtree(checkpoint, ignore_errors=True)
@@ -451,7 +458,7 @@ def first_damaged_file(path: Path) -> Path | None:
     """Return the first file of a checkpoint that does not match its checksum; None if all files match."""
     if path.is_dir():
         return changed_file(path / SUMS)
-    return None if compat.is_intact(path) else path
+    return None if upgrade.is_intact(path) else path
 
 
 def damaged_file_of_groups(checkpoint: Path, groups: Collection[str]) -> Path | None:

@@ -13,7 +13,6 @@ from typing import Any
 
 from pdmd.config import RECORDED_CHANGES, Config, check_files, longest_ema, resolved
 from pdmd.errors import UserError
-from pdmd.io.console.once import log_once_per_command
 from pdmd.teachers.sources.model_files import has_student
 from pdmd.teachers.sources.run_layout import CHECKPOINTS, STUDENT
 from pdmd.train.saved_state.checkpoints import last_step
@@ -35,16 +34,6 @@ def with_changes(folder: Path, config: Config, changes: Mapping[str, Any], usual
             # By default the updates are split evenly, so a new total would change the length of every phase. Fix the
             # earlier phases at their present length, as `phase_steps` would have done.
             config = replace(config, early_steps=config.stage_lengths[0])
-
-    # With `tune`, a run chooses its attention backend itself. As in a new run, a backend that the user sets ends that.
-    if "attention" in changes:
-        config = replace(config, tune=False)
-    elif config.attention == "flash3" and changes.get("tune", config.tune):
-        # With `tune` on, it was not the user who chose flash3, but the tuner of an earlier release.
-        log_once_per_command(
-            f"{folder} continues without flash3, which is code from the hub; to keep it, add --set tune=false"
-        )
-        config = replace(config, attention="torch")
 
     config = resolved(replace(config, **changes))  # turns the dtype `auto` into a definite dtype
     if usual_ema and "generator_steps" in changes:

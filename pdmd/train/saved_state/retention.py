@@ -43,24 +43,10 @@ def snapshot_steps(config: Config) -> range:
     return deleted[:: math.ceil(len(deleted) / MAX_SNAPSHOTS) or 1]
 
 
-def steps_to_keep(recorded_as_regular: Mapping[int, bool | None], keep: int, config: Config | None) -> set[int]:
-    """Return the steps whose checkpoints stay.
-
-    Up to version 0.14.0, a checkpoint recorded nothing (None), and always counted towards `keep`. It still counts, but
-    it is the first to go unless today's `config` asks for it.
-    """
-
-    def priority(step: int) -> tuple[bool, int]:
-        is_asked_for = recorded_as_regular[step] or config is None or is_regular(config, step)
-        return is_asked_for, step
-
-    steps = recorded_as_regular.keys()
-    if not steps:
-        return set()
-    irregular_steps = sorted(step for step in steps if recorded_as_regular[step] is False)
-    counted_steps = sorted(steps - irregular_steps, key=priority)
-    by_priority = [*irregular_steps, *counted_steps]
-    return {*by_priority[-keep:], max(steps)}
+def steps_to_keep(is_regular_by_step: Mapping[int, bool], keep: int) -> set[int]:
+    """Return the steps whose checkpoints stay: the newest, and `keep` steps, with regular ones preferred."""
+    by_priority = sorted(is_regular_by_step, key=lambda step: (is_regular_by_step[step], step))
+    return {*by_priority[-keep:], max(by_priority)} if by_priority else set()
 
 
 def kept_in_words(config: Config, steps: Sequence[int]) -> str:

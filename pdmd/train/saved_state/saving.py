@@ -163,7 +163,7 @@ class Saver:
         if self.spare_folder.is_dir() and _lacks_room(self.spare_folder, MAX_GROWTH):
             self.remove_spare()
         saved = checkpoints.list_checkpoints(self.folder)
-        has_extra = len(saved) > self.config.keep and not checkpoints.recorded_as_regular(saved[-1])
+        has_extra = len(saved) > self.config.keep and not checkpoints.is_regular(saved[-1], self.config)
         if has_extra and _lacks_room(saved[-1], MAX_GROWTH_OF_TIMED):
             checkpoints.remove(saved[-1])
 

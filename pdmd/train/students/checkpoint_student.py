@@ -18,8 +18,7 @@ from typing import Any
 import torch
 
 from pdmd.config import Config
-from pdmd.config.recipes.compat import teacher_as_begun
-from pdmd.config.run_record.recorded_teacher import is_same_teacher
+from pdmd.config.run_record.recorded_teacher import is_same_teacher, teacher_as_begun
 from pdmd.config.run_record.run_config import (
     check_fine_tune_is_there,
     read_config,
@@ -43,13 +42,13 @@ from pdmd.teachers.sources.model_source import (
     find_teacher,
     needs_module,
 )
-from pdmd.teachers.sources.recorded_loras import RecordedLoras
 from pdmd.teachers.sources.run_layout import STUDENT, run_of_checkpoint
 from pdmd.teachers.sources.sampling import Origin
 from pdmd.train.networks import first_experts
 from pdmd.train.saved_state import checkpoints
 from pdmd.train.schedule import stage_of, stage_steps
 from pdmd.train.task import teacher_for_inference
+from pdmd.upgrade.identities import identities_of
 
 
 def student_of(
@@ -134,12 +133,11 @@ def _load_teacher(
         # place may be the bare model, so apply the settings that the run has recorded.
         source = source.with_teacher_settings(Origin.TRAINING, recorded_teacher(content).get("settings", {}))
     check_fine_tune_is_there(run, config)
-    source = replace(source, recorded_loras=RecordedLoras.of_run(begun_with))
     try:
-        teacher = teacher_for_inference(config, teacher_as_begun(source, begun_with.get("teacher")), device)
+        teacher = teacher_for_inference(config, teacher_as_begun(source, begun_with), device)
     except UserError as error:
         raise UserError(f"the checkpoints of {run} need its teacher: {error}") from error
-    if not is_same_teacher(begun_with, teacher.identity(), teacher.earlier_identities()):
+    if not is_same_teacher(begun_with, identities_of(teacher)):
         problem = f"{config.teacher} has changed; restore it"
         if has_moved:
             problem = f"{source.name} has another configuration; compare its .json files with those of the original"

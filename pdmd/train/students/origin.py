@@ -21,7 +21,6 @@ of a model.
 from __future__ import annotations
 
 from dataclasses import replace
-from itertools import chain
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -39,6 +38,7 @@ from pdmd.teachers.sources.public_students import recognise_public_student
 from pdmd.teachers.sources.recorded_loras import RecordedLoras
 from pdmd.teachers.sources.run_layout import names_checkpoint, run_of_checkpoint
 from pdmd.teachers.sources.sampling import EULER, Layer, Origin
+from pdmd.upgrade.identities import identities_of
 
 #: The settings that a base shares with a model that is built on it, so that their samples can be compared.
 SHARED_WITH_BASE = (*SIZE_KEYS, "domain", "image")
@@ -233,8 +233,7 @@ def check_unchanged(teacher: Teacher, origin: ModelSource) -> None:
     assert source.student
     recorded, identity = source.student.teacher, teacher.identity()
     checksum = recorded.get("sha256")
-    identities = chain([identity], teacher.earlier_identities())  # earlier versions hashed the same files differently
-    has_same_weights = any(candidate.get("sha256") == checksum for candidate in identities)
+    has_same_weights = any(candidate.get("sha256") == checksum for candidate in identities_of(teacher))
     if not has_same_weights:
         changed = origin.name
         advice = "restore it, or name the right model with --teacher FOLDER"
@@ -249,7 +248,7 @@ def check_unchanged(teacher: Teacher, origin: ModelSource) -> None:
 def _same_adapters(recorded: dict[str, Any], current: dict[str, Any]) -> bool:
     """Return whether two fine-tunes have files with the same checksums, under any names, and the same PEFT settings.
 
-    Earlier releases recorded no PEFT configurations, so these are compared only if they were recorded.
+    A record without PEFT settings does not say whether there were any (recorded_loras.py), so it matches either way.
     """
     if "peft_configs" in recorded and recorded["peft_configs"] != current.get("peft_configs"):
         return False

@@ -23,6 +23,7 @@ from pdmd.io.modes import ordinary_modes
 from pdmd.teachers import PIPELINE, UNCONDITIONAL
 from pdmd.teachers.sources.model_source import ModelSource, MovedTeacher, find_model, find_module, find_sampled
 from pdmd.teachers.sources.run_layout import CHECKPOINTS, names_checkpoint
+from pdmd.upgrade.identities import identities_of
 
 
 @ordinary_modes()
@@ -104,9 +105,7 @@ def _checksums_of_unet(source: ModelSource) -> list[str]:
     too, so the U-Net has to be loaded."""
     from pdmd.teachers.load import load_teacher  # loads torch
 
-    teacher = load_teacher(source)
-    identities = [teacher.identity(), *teacher.earlier_identities()]
-    return [identity["sha256"] for identity in identities if "sha256" in identity]
+    return [identity["sha256"] for identity in identities_of(load_teacher(source))]
 
 
 def check_is_used(moved: MovedTeacher | None, models: Sequence[ModelSource]) -> None:

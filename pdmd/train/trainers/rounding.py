@@ -35,7 +35,7 @@ def keep_small_updates(trainer: RunTrainer) -> None:
     `config.student` and `config.fake` (the critic) are each "full" or "lora". If either is a LoRA, the adapters are
     fused with their layers, which serves the same purpose.
 
-    This does nothing in float32, or in a run that an earlier version began without it.
+    This does nothing in float32.
     """
     if not trainer.task.keeps_small_updates:
         return

@@ -49,9 +49,6 @@ class RunTrainer(Trainer):
     """
 
     teacher: Teacher
-    # Up to 0.17.0, a checkpoint could record the next two values. subclass_state.py reads them, and saves them again.
-    #: Whether the subclass made its schedule only during its first update.
-    _pdmd_has_late_schedule = False
     #: By role, the factor by which an update changed each parameter group's learning rate before its step.
     _pdmd_rate_factors: Mapping[str, list[float]] = MappingProxyType({})
 
@@ -117,8 +114,8 @@ class RunTrainer(Trainer):
 
     def _trainee(self, role: Literal["student", "critic"], net: nn.Module, lr: float) -> Trainee:
         """Return a network with its optimiser. The learning rate of LoRA adapters is scaled by the network's width."""
-        is_stated = self.stage == WARM_START and self.warm_start_lr and not self.task.scales_warm_start_lr
-        width = 0 if is_stated else reference_width(self.config, role)
+        is_stated = self.stage == WARM_START and self.warm_start_lr
+        width = self.task.warm_start_lr_width if is_stated else reference_width(self.config, role)
         trainee = super()._trainee(role, net, learning_rate_of(net, lr, width))
         # With context parallelism, a rank has only the gradient of its own tokens. The loss scale makes up for that.
         return replace(trainee, loss_scale=self.config.context)

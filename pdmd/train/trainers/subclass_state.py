@@ -5,19 +5,17 @@ resumed run needs both to continue exactly. checkpoints.py stores the networks a
 subclass it also stores the bytes from `packed`, and calls `restore` after loading. Each rank has a file of its own,
 since a subclass's running means come from that rank's rows of the batches. The files hold:
 
-    state              what the subclass's `state_dict` adds
-    groups             by role, the settings of each parameter group that training has changed, as a scheduler does
-    base_rates         by role, each group's learning rate before any scheduler changed it
-    has_late_schedule  present if the subclass has a late schedule (see below)
-    rate_factors       with a late schedule: by role, the factor by which the last update changed each group's rate
+    state         what the subclass's `state_dict` adds
+    groups        by role, the settings of each parameter group that training has changed, as a scheduler does
+    base_rates    by role, each group's learning rate before any scheduler changed it
+    rate_factors  by role, the factor by which the last update changed each group's rate before its step
 
 A "role" says whose optimiser is meant: "expert" for the student's, and "fake" for the critic's. `trainer.task.trainer`
 is the user's class. Attributes that begin with `_pdmd_` are the run's own notes on the trainer, such as
 `_pdmd_initial_groups`, the settings of each parameter group when its optimiser was made.
 
-A "late schedule" is a scheduler that the subclass makes in its first update, and does not save. It makes that scheduler
-again after resuming, so the saved settings have to be restored later than usual. That rare case has its own section.
-Only runs that began in 0.17.0 or earlier have recorded one.
+A "late schedule" is a scheduler that the subclass makes in its first update. It makes that scheduler again after
+resuming, so the saved settings have to be restored later than usual. That rare case has its own section.
 """
 
 from __future__ import annotations
@@ -26,7 +24,8 @@ import io
 import math
 import pickle
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -38,10 +37,13 @@ from torch.utils._pytree import tree_leaves
 
 from pdmd.distributed import processes
 from pdmd.errors import UserError, first_line
+from pdmd.guards.overrides import learning_rates_of
 from pdmd.io.console.once import log_once_per_command
+from pdmd.plan import WARM_START
 from pdmd.train.trainers.run_trainer import RunTrainer
 from pdmd.train.trainers.subclass_optimizers import GroupSettings, group_changes
 from pdmd.trainer import Trainer
+from pdmd.upgrade.checkpoints import upgraded_subclass_state
 
 #: The keys of a parameter group that are scaled if the user resumes with another learning rate.
 RATES = ("lr", "initial_lr")
@@ -68,9 +70,12 @@ def packed(trainer: RunTrainer, verify: bool = True) -> bytes:
         groups[role] = [_plain_settings(trainer, changed) for changed in changes]
         base_rates[role] = [_base_rate(group) for group in initial_groups]
     state = added_state(trainer)
-    content: dict[str, object] = {"state": state, "groups": groups, "base_rates": base_rates}
-    if trainer._pdmd_has_late_schedule:
-        content |= {"has_late_schedule": True, "rate_factors": dict(trainer._pdmd_rate_factors)}
+    content = {
+        "state": state,
+        "groups": groups,
+        "base_rates": base_rates,
+        "rate_factors": dict(trainer._pdmd_rate_factors),
+    }
     try:
         return _to_bytes(content, verify)
     except NOT_STORABLE as error:
@@ -132,48 +137,50 @@ def restore(trainer: RunTrainer, checkpoint: Path) -> None:
     if saved_ranks:  # if the run has more processes than before, several ranks read the same file
         content = _read(checkpoint / file_name(processes.rank() % saved_ranks), trainer.teacher.device)
 
-    trainer._pdmd_has_late_schedule = bool(content.get("has_late_schedule"))
     trainer._pdmd_rate_factors = content.get("rate_factors", {})
-    has_rescaled_schedule = _restore_optimizers(trainer, content)
+    groups_by_role, has_rescaled_schedule = _saved_groups(trainer, content)
+    late_roles = [role for role, groups in groups_by_role.items() if _lacks_scheduler(trainer, role, groups)]
+    for role in groups_by_role.keys() - late_roles:
+        _restore_groups(trainer.trainees[role].optimizer, groups_by_role[role])
 
     name = type(trainer).__name__
-    state = content.get("state")
-    if not state:
+    if state := content.get("state"):
+        _check_process_count(trainer, state, checkpoint, saved_ranks)
+        if has_rescaled_schedule:
+            log_once_per_command(
+                f"if {name} restores a scheduler, that may keep the old learning rate; metrics.jsonl shows the rates"
+            )
         if has_state_dict(trainer):
-            log_once_per_command(f"{checkpoint} was saved without {name}.state_dict, so that state starts over")
-        return
-    _check_process_count(trainer, state, checkpoint, saved_ranks)
-    if has_rescaled_schedule:
-        log_once_per_command(
-            f"if {name} restores a scheduler, that may keep the earlier learning rate; metrics.jsonl shows the rates"
-        )
-    if has_state_dict(trainer):
-        with _without_base_state(trainer):
-            trainer.load_state_dict(state)
+            with _without_base_state(trainer):
+                trainer.load_state_dict(state)
+    elif has_state_dict(trainer):
+        log_once_per_command(f"{checkpoint} was saved without {name}.state_dict, so that state starts over")
+
+    for role in late_roles:
+        if _lacks_scheduler(trainer, role, groups_by_role[role]):
+            _restore_at_first_step(trainer, role, groups_by_role[role])
+        else:  # `load_state_dict` has made it
+            _restore_groups(trainer.trainees[role].optimizer, groups_by_role[role])
 
 
-def _restore_optimizers(trainer: RunTrainer, content: Mapping[str, Any]) -> bool:
-    """Restore the settings of the optimisers' groups from the `content` of a rank's file.
+def _saved_groups(trainer: RunTrainer, content: Mapping[str, Any]) -> tuple[dict[str, list[GroupSettings]], bool]:
+    """Return by role the settings to restore from the `content` of a rank's file, at the run's present learning rates.
 
-    Returns whether the run resumes with a new learning rate in a group that has a scheduler.
+    Also returns whether the run resumes with a new learning rate in a group that has a scheduler.
     """
-    has_rescaled_schedule = False
+    groups_by_role, has_rescaled_schedule = {}, False
     for role, saved_groups in content.get("groups", {}).items():
-        optimizer = trainer.trainees[role].optimizer
         initial_groups = trainer._pdmd_initial_groups[role]
         old_rates = content["base_rates"][role]
-        if not len(optimizer.param_groups) == len(saved_groups) == len(old_rates):
+        if not len(trainer.trainees[role].optimizer.param_groups) == len(saved_groups) == len(old_rates):
             log_once_per_command("an optimiser has other groups than in the checkpoint, so its settings start over")
             continue
         for saved_group, initial_group, old_rate in zip(saved_groups, initial_groups, old_rates, strict=True):
             is_rescaled = _rescale_rates(saved_group, old_rate, _base_rate(initial_group))
             if is_rescaled and "initial_lr" in initial_group:  # torch's schedulers add that key
                 has_rescaled_schedule = True
-        if trainer._pdmd_has_late_schedule:
-            _restore_at_first_step(trainer, role, saved_groups)
-        else:
-            _restore_groups(optimizer, saved_groups)
-    return has_rescaled_schedule
+        groups_by_role[role] = saved_groups
+    return groups_by_role, has_rescaled_schedule
 
 
 def _check_process_count(trainer: RunTrainer, state: Mapping[str, Any], checkpoint: Path, saved_ranks: int) -> None:
@@ -195,7 +202,8 @@ def _check_process_count(trainer: RunTrainer, state: Mapping[str, Any], checkpoi
 def _read(file: Path, device: torch.device) -> dict[str, Any]:
     """Return the content of a rank's file. Tensors that were on any GPU are loaded onto this rank's `device`."""
     try:
-        return dict(torch.load(file, map_location=dict.fromkeys(GPUS, str(device)), weights_only=True))
+        content = torch.load(file, map_location=dict.fromkeys(GPUS, str(device)), weights_only=True)
+        return upgraded_subclass_state(dict(content))
     except Exception as error:  # a damaged file may raise anything
         raise UserError(f"checkpoint {file} is damaged: {first_line(error)}; delete its folder, and resume") from error
 
@@ -220,7 +228,39 @@ def _restore_groups(optimizer: Optimizer, changes: list[GroupSettings]) -> None:
             group[key] = np.array(value) if isinstance(group.get(key), np.ndarray) else value
 
 
-# Loading with a late schedule
+# Late schedules
+
+
+def _lacks_scheduler(trainer: RunTrainer, role: str, saved_groups: list[GroupSettings]) -> bool:
+    """Return whether an optimiser had a scheduler when it was saved, which the subclass has not made again yet.
+
+    torch's schedulers add the key "initial_lr" to each group. So does pdmd's own decay, which is no scheduler.
+    """
+    if role == "expert" and (trainer.lr_decay or trainer.stage == WARM_START):
+        return False
+    pairs = zip(saved_groups, trainer.trainees[role].optimizer.param_groups, strict=False)
+    return any("initial_lr" in saved and "initial_lr" not in group for saved, group in pairs)
+
+
+@contextmanager
+def noting_rate_factors(trainer: RunTrainer, is_first_update: bool) -> Iterator[None]:
+    """Note by what factor the update in this block changes each learning rate before its step, for `_continued_rate`.
+
+    The first update of a stage or of a resumed run starts from the initial rates, so it does not show the trend.
+    """
+    factors: dict[str, list[float]] = {}
+
+    def note(role: str, rates_before: list[float], optimizer: Optimizer, *_: object) -> None:
+        pairs = zip(learning_rates_of(optimizer), rates_before, strict=False)
+        factors.setdefault(role, [rate / before if before else 1.0 for rate, before in pairs])
+
+    with ExitStack() as hooks:
+        for role in trainer._pdmd_initial_groups:  # none without a subclass
+            optimizer = trainer.trainees[role].optimizer
+            hooks.enter_context(optimizer.register_step_pre_hook(partial(note, role, learning_rates_of(optimizer))))
+        yield
+    if not is_first_update:
+        trainer._pdmd_rate_factors = factors
 
 
 def _restore_at_first_step(trainer: RunTrainer, role: str, saved_groups: list[GroupSettings]) -> None:

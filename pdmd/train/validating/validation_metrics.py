@@ -31,12 +31,8 @@ FLICKER = 16
 CLEAR_MOTION, CLEAR_FOLLOWING = 0.1 * GREY_LEVEL, 0.3
 #: A difference from the teacher counts only if it exceeds this many standard errors (reports/gates/validation.md).
 STANDARD_ERRORS = 1.5
-#: Up to version 0.4.0, `motion` was measured in latents, and such values cannot be compared with today's, in pixels. So
-#: a run logs this mark with the teacher's metrics, and `read` rejects rows without it. It is a number, like every value
-#: in the log.
+#: A run logs the unit of `motion` with the teacher's metrics. It is a number, like every value in the log.
 MOTION_IN = {"teacher/motion_in_pixels": 1}
-#: The same mark as version 0.5.0 wrote it.
-MOTION_IN_AS_TEXT = {"teacher/motion_in": "pixels"}
 #: The run warns if the critic's mean loss over LOSS_WINDOW steps grows to MAX_LOSS_GROWTH times its lowest value.
 LOSS_WINDOW, MAX_LOSS_GROWTH = 8, 20.0
 #: The metrics that every validation has.
@@ -93,7 +89,7 @@ class ValidationMetrics:
                built-in test world, and is None elsewhere
     following  how well the samples follow their prompts, as the teacher judges it: 0 if they ignore them, 1 for the
                teacher's samples without CFG, and more with CFG
-    errors     the standard errors of these metrics, by name; runs that began before version 0.7.0 have none
+    errors     the standard errors of these metrics, by name
     """
 
     distance: float
@@ -116,16 +112,10 @@ class ValidationMetrics:
 
     @staticmethod
     def read(row: Mapping[str, float], prefix: str) -> ValidationMetrics | None:
-        """Return the metrics that `flat` has put into a row of the log.
-
-        Returns None if a required metric is missing, or if an earlier version measured the motion in latents.
-        """
+        """Return the metrics that `flat` has put into a row of the log; None if a required metric is missing."""
         try:
             distance, motion, colour, contrast = (row[f"{prefix}/{name}"] for name in REQUIRED_METRICS)
         except KeyError:
-            return None
-        has_pixel_mark = MOTION_IN.items() <= row.items() or MOTION_IN_AS_TEXT.items() <= row.items()
-        if motion and not has_pixel_mark:  # a motion of 0, as images have, needs no mark
             return None
         fidelity, following = row.get(f"{prefix}/fidelity"), row.get(f"{prefix}/following")
         errors = {name: row[f"{prefix}/{name}_error"] for name in LIMITS if f"{prefix}/{name}_error" in row}

@@ -90,11 +90,6 @@ class ValidationSet:
         self.prompts = prompts[rows]
 
         noise_seeds = [FIRST_SEED + i for i in range(len(rows))]
-        # The student must get the noise that the `reference` was measured with. Before version 0.7.0, all prompts
-        # shared their noise. A reference from that time can be recognised because it has no standard errors.
-        is_old_reference = reference and not reference.errors
-        if is_old_reference:
-            noise_seeds = [i % self.seeds for i in range(len(rows))]
         #: The noise (n, ...) and the encoded prompts of the samples.
         self.z = noise(teacher, noise_seeds, teacher.frames)
         self.cond = teacher.encode(self.prompts.texts, self.prompts.images).to(teacher.device)

@@ -21,6 +21,7 @@ from pdmd.teachers.adapters.layer_names import LayerNames
 from pdmd.teachers.adapters.original_names import original_layers
 from pdmd.teachers.families.stock.arguments import default_settings
 from pdmd.teachers.load import load_teacher
+from pdmd.upgrade.identities import earlier_identities
 from tests.support import stock_pipelines
 from tests.support.random_students import student_of
 from tests.support.round_trip import card_code, difference, run_card
@@ -205,7 +206,7 @@ def test_a_cards_code_is_the_student_or_the_export_says_so(stock, tmp_path, caps
     teacher = load_teacher(str(stock("flux1")), lora=list(map(str, files)), embeddings=tmp_path / "cache")
     assert len(teacher.identity()["fine_tune"]["files"]) == 2
     last_only = {"strength": 1.0, "files": {"adapter.safetensors": sha256(files[1])}}
-    assert last_only in [keys.get("fine_tune") for keys in teacher.earlier_identities()]
+    assert last_only in [keys.get("fine_tune") for keys in earlier_identities(teacher)]
     folder = student_of(teacher, tmp_path / "student")
     student = load_model(str(folder))
     torch.testing.assert_close(weights_of_encoders(student.teacher), weights_of_encoders(teacher))

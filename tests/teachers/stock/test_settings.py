@@ -8,13 +8,14 @@ import pytest
 import torch
 
 from pdmd.config import make_config
-from pdmd.config.recipes.compat import teacher_as_begun
+from pdmd.config.run_record.recorded_teacher import teacher_as_begun
 from pdmd.errors import UserError
 from pdmd.sample import Guided
 from pdmd.teachers.load import load_teacher
 from pdmd.teachers.sources.model_files import Settings
 from pdmd.teachers.sources.model_source import find_model
 from pdmd.teachers.sources.published import WAN_NEGATIVE
+from pdmd.upgrade.identities import earlier_identities
 from tests.support import tiny_pipelines
 from tests.support.foreign_models import write_lora
 from tests.support.stock_pipelines import PROMPTS
@@ -154,27 +155,27 @@ def test_wan_with_an_image_encoder_has_its_makers_settings(stock, monkeypatch):
 
 def test_a_run_of_wan_resumes_with_the_defaults_that_it_began_with(wan_with_a_call):
     begun = load_teacher(wan_with_a_call, settings={"guidance": 5.0, "shift": 0.0, "negative_prompt": ""}).identity()
-    assert load_teacher(teacher_as_begun(find_model(wan_with_a_call), begun)).identity() == begun
+    assert load_teacher(teacher_as_begun(find_model(wan_with_a_call), {"teacher": begun})).identity() == begun
 
 
 @pytest.mark.parametrize(("guidance", "resumes"), [(0.0, True), (2.0, False)])
 def test_a_run_that_began_with_a_guidance_of_0_resumes_only_without_guidance(changed, guidance, resumes):
     """The first version 0.4.0 recorded the 0, which is now recorded as 1."""
     teacher = load_teacher(str(changed("sd15", guidance=guidance)))
-    begun = teacher.identity() | next(teacher.earlier_identities())  # with the earlier hash of its configuration
+    begun = teacher.identity() | next(earlier_identities(teacher))  # with the earlier hash of its configuration
     begun |= {"settings": teacher.settings.stated | {"guidance": 0.0}, "guidance_off": 0.0}
-    assert (begun in [teacher.identity() | keys for keys in teacher.earlier_identities()]) == resumes
+    assert (begun in [teacher.identity() | keys for keys in earlier_identities(teacher)]) == resumes
 
 
 def test_a_run_of_z_image_resumes_with_the_guidance_that_it_began_with(tmp_path):
     """Version 0.4.0 passed its guidance of 4 to the pipeline, where it means 5."""
     folder = tiny_pipelines.z_image(tmp_path / "model", call={})
     today = load_teacher(str(folder))
-    configuration = next(today.earlier_identities())  # its hash did not cover the chat template
+    configuration = next(earlier_identities(today))  # its hash did not cover the chat template
     begun = today.identity() | configuration | {"guidance_off": 0.0}
-    teacher = load_teacher(teacher_as_begun(find_model(str(folder)), begun))
+    teacher = load_teacher(teacher_as_begun(find_model(str(folder)), {"teacher": begun}))
     assert teacher.survey.guided.arguments["guidance_scale"] == 4
-    assert begun in [teacher.identity() | keys for keys in teacher.earlier_identities()]
+    assert begun in [teacher.identity() | keys for keys in earlier_identities(teacher)]
 
 
 @pytest.mark.parametrize(

@@ -20,7 +20,7 @@ from __future__ import annotations
 import copy
 import math
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import replace
 from functools import cached_property, partial
@@ -464,22 +464,9 @@ class StockTeacher(PipelineTeacher):
     def identity(self) -> dict[str, Any]:
         return super().identity() | {"settings": self.settings.stated, "guidance_off": self.guidance_off}
 
-    def earlier_identities(self) -> Iterator[dict[str, Any]]:
-        """Yield the keys of `identity` with the values that earlier versions of pdmd gave them.
-
-        The first build of version 0.4.0 recorded the guidance differently: as the pipeline's own guidance_scale, and
-        as 0 if guidance was off. That can differ from today's record if guidance is off, or if the pipeline turns it
-        off at 0 and not at 1. Each identity of the base class is then yielded a second time, with the older guidance.
-        """
-        variants: list[dict[str, Any]] = [{}]
-        is_off = self.guidance_by_expert[0] in GUIDANCE_OFF
-        convention = arguments.GuidanceConvention.of(self.pipeline_class)
-        if is_off or convention.is_off_at_zero:
-            scale = 0.0 if is_off else self.guidance_by_expert[0] - convention.offset
-            settings = self.settings.stated | {"guidance": max(0.0, scale)}
-            variants.append({"settings": settings, "guidance_off": 0.0})
-        for keys in super().earlier_identities():
-            yield from (keys | variant for variant in variants)
+    @property
+    def guidance_convention(self) -> arguments.GuidanceConvention:
+        return arguments.GuidanceConvention.of(self.pipeline_class)
 
     @property
     def lora_formats(self) -> dict[str, str]:

@@ -1,20 +1,22 @@
-"""Reads a file of prompts in the ways that earlier versions of pdmd did.
+"""Finds the prompts with which an earlier release began a run. The run has recorded only their checksum.
 
-Over time pdmd has learnt to leave out more of what is not a prompt, so the same file can give other prompts today. A
-resumed run must continue with the prompts that it began with.
-
-So the run tries each function in READINGS, until one gives the prompts that it has recorded. Each function returns a
-`Row` for each prompt, such as ("prompts.txt, line 3", {"text": "a cat"}). It is built from the steps of today's reader:
-`raw_rows` parses the file, with a filter for the lines of plain text, and `clean_prompts` removes other programs'
-options, such as `--ar 16:9`.
+pdmd has learnt to leave out more of what is not a prompt, so the same file can give other prompts today. A resumed run
+tries each reader in READINGS, until one gives the recorded prompts. A reader returns a `Row` for each prompt, such as
+("prompts.txt, line 3", {"text": "a cat"}), and is built from the steps of today's reader.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from importlib.resources import files
 from pathlib import Path
+from typing import TypeVar
 
+import numpy as np
+
+from pdmd.domains.captions import compose
+from pdmd.errors import UserError
 from pdmd.io.prompt_files.caption_folder import folder_rows
 from pdmd.io.prompt_files.prompt_file import (
     LineFilter,
@@ -30,11 +32,46 @@ from pdmd.io.prompt_files.prompt_file import (
 )
 from pdmd.io.prompt_files.prompt_table import Row
 
+T = TypeVar("T")
 #: What 0.2.0 left out as options after a prompt. It also matches parts of some sentences.
 OPTIONS_OF_0_2 = re.compile(
     r"(?:^|\s+)(?:(?:--|—)[a-z]+[\s=]+[\d.]|--[a-z]+(?=\s*$|\s+--[a-z])|--(?:n|no|neg|i|ei|ci|cn|ctr|style|[cs]ref)\s).*",
     re.IGNORECASE | re.DOTALL,
 )
+
+
+def prompts_of_file(
+    path: Path, if_recorded: Callable[[Sequence[Row]], T | None], with_images: bool, warn: Log | None
+) -> T | None:
+    """Return a run's prompts as an earlier release read them from a file; None if no release read them so.
+
+    `if_recorded` returns the prompts in some rows if they have the recorded checksum, and otherwise None.
+    """
+    for read_as in READINGS:
+        try:
+            rows = read_as(path)
+        except UserError:
+            continue
+        if prompts := if_recorded(rows):
+            return prompts
+        if with_images and (prompts := if_recorded(_with_only_image(rows))):
+            if warn:
+                warn(
+                    f"begun with an older pdmd, which took the results in {path} for the images to edit: the run "
+                    "continues with them; to train on the sources, start it again with another --out"
+                )
+            return prompts
+    return None
+
+
+def built_in_captions(count: int, seed: int, clips: bool) -> list[list[str]]:
+    """Return the lists of default prompts that earlier releases had.
+
+    0.4.0 did not shorten its composed captions. Before them, pdmd took random lines of prompts/training.txt.
+    """
+    lines = files("pdmd.prompts").joinpath("training.txt").read_text(encoding="utf-8").splitlines()
+    random_lines = [lines[i] for i in np.random.default_rng(seed).permutation(len(lines))[:count]]
+    return [compose(count, seed, clips=clips), random_lines]
 
 
 def _earlier_rows(path: Path, filter_lines: LineFilter) -> list[Row]:
@@ -88,7 +125,7 @@ def _all_lines(path: Path) -> list[Row]:
     return [("", {"text": line.strip()}) for line in lines if line.strip()]
 
 
-def with_only_image(rows: Sequence[Row]) -> list[Row]:
+def _with_only_image(rows: Sequence[Row]) -> list[Row]:
     """Return the rows with only their prompt and the image that pdmd chose up to 0.4.0.
 
     That image was the column `image`, or else `file_name`, whatever other columns there were.
@@ -96,5 +133,5 @@ def with_only_image(rows: Sequence[Row]) -> list[Row]:
     return [(where, {"text": row["text"], "image": row.get("image") or row.get("file_name")}) for where, row in rows]
 
 
-#: Today's reader, then the earlier readers from the newest to the oldest.
+#: The readers from the newest to the oldest. Up to 0.17.0, a run took all of today's rows, whatever its `prompt_count`.
 READINGS = (read_rows, _as_in_0_15, _as_in_second_0_3, _as_in_0_3, _as_in_0_2, _with_comments, _all_lines)

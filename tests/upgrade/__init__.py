@@ -1,0 +1,1 @@
+"""Tests of pdmd/upgrade/. tests/released opens what the releases have really stored."""
