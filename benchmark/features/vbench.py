@@ -10,7 +10,7 @@ decides. Two things to know:
 - Its threshold is 6 min(H, W) / 256 at any frame rate. Some revisions of its public repository multiply it by
   max(1, 8 / fps); the released package does not, and neither do we.
 
-VBench requires numpy < 2 and transformers 4.33, which conflicts with pdmd. INSTALL leaves out its requirements.
+VBench requires numpy < 2 and transformers 4.33, which conflicts with pdmd, so it is installed without them.
 """
 
 from __future__ import annotations
@@ -29,12 +29,11 @@ import cv2  # noqa: F401
 import torch
 
 from pdmd.errors import UserError
+from pdmd.io.libraries.requirements import INSTALL_VBENCH
 
 from ..metrics.dynamic_degree import Dynamic
 from .estimators import NETWORK_LOCK, Network
 from .raft import from_raft_names, load_weights
-
-INSTALL = "pip install --no-deps vbench==0.1.5 decord==0.6 easydict==1.14"
 
 
 class VBench(Network):
@@ -48,7 +47,7 @@ class VBench(Network):
             from easydict import EasyDict
             from vbench.dynamic_degree import RAFT, DynamicDegree
         except ImportError as error:
-            raise UserError(f"VBench cannot be imported ({error}); install it with: {INSTALL}") from error
+            raise UserError(f"VBench cannot be imported ({error}); install it with: {INSTALL_VBENCH}") from error
 
         class Recording(DynamicDegree):
             """Keeps the scores; DynamicDegree returns only the verdict."""

@@ -31,6 +31,7 @@ from .lacking_networks import check_networks
 from .thumbnails import BETWEEN_SEEDS
 
 VERSIONS = "versions"  # the name of a check
+ACCEPT = "--accept --allow-undecided --reason upgrade"
 
 
 def checks_of_gaps(results: AlignedResults, gates: Gates, outcomes: Sequence[Outcome]) -> list[Check]:
@@ -61,10 +62,10 @@ def _other_versions(results: AlignedResults, gates: Gates) -> Iterator[Check]:
     for side, saved in ("base", results.base), ("student", results.student):
         if not all(is_current(saved.result, name) for name in names):
             sides.append(f"the {side}")
-            steps.append(f"measure the {side} again with: {_command_to_repeat(saved)}")
+            steps.append(f"benchmark the {side}'s own model or samples again with: {_command_to_repeat(saved)}")
     if results.base.result.is_baseline and "the base" in sides:
         baseline = shlex.quote(str(results.base.path.parent))
-        steps.append(f"accept that result with: pdmd compare {baseline} RESULT --accept --allow-undecided")
+        steps.append(f"accept that result with: pdmd compare {baseline} RESULT {ACCEPT}")
     text = f"{sides[0]} has another version of {listed(titles_of(names))}"
     advice = f"{results.why_not_measured_again}, so {'; then '.join(steps)}"
     yield Check(VERSIONS, UNDECIDED, text, evidence=NotJudged(advice))

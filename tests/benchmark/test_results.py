@@ -7,7 +7,7 @@ import json
 import os
 import subprocess
 from collections.abc import Callable
-from dataclasses import fields, replace
+from dataclasses import fields
 from importlib.resources import files
 from pathlib import Path
 from typing import Any
@@ -178,18 +178,16 @@ def test_a_result_names_no_folder_of_its_machine(written: str, expected: str) ->
     assert provenance.without_folders({"a": [written, 1]}) == {"a": [expected, 1]}
 
 
-def test_the_sentences_of_an_earlier_result_give_the_causes_that_a_new_one_records() -> None:
+def test_a_result_records_why_it_lacks_a_metric_or_a_file() -> None:
     missing = (
         schema.NoWeights("lpips", "no AlexNet weights in the caches", "pdmd weights"),
         schema.FailedNetwork("content", "DINOv2 has failed", "none: remove that cause, and repeat the command"),
         schema.UnusableFiles("sharpness", "no prompt could be scored", "none: correct the files that Problems lists"),
     )
     left_out = {"grid.png": NotASample("is not a sample but a grid"), "cat.png": "does not fit --names"}
-    problems = {file: {"left out": reason} for file, reason in left_out.items()}
-    earlier = schema.Result(1, "diversity", "a", {}, {"command": "pdmd bench --flow dis-1"}, 1, (), missing, problems)
     new = schema.Result(1, "diversity", "a", {}, causes_record(missing, left_out, "option"), 1, (), (), {})
-    assert causes_of(earlier) == Causes(("lpips",), ("content",), ("sharpness",), ("grid.png",), True)
-    assert causes_of(new) == replace(causes_of(earlier), flow_chosen_by="option", unavailable=("dinov2",))
+    expected = Causes(("lpips",), ("content",), ("sharpness",), ("grid.png",), True, "option", unavailable=("dinov2",))
+    assert causes_of(new) == expected
 
 
 def test_a_result_gives_each_sampling_setting_under_its_own_name(tmp_path) -> None:

@@ -149,14 +149,6 @@ def test_first_frames_are_used(stored):
     assert [frame.path.suffix for frame in frames if frame] == [".png", ".png"]
 
 
-def test_what_is_no_longer_needed_is_accepted(stored, cli, capsys):
-    gates = stored / "gates.toml"
-    gates.write_text("without_fidelity = true\n" + gates.read_text())
-    words = ("baseline/sprites", "result/sprites", "--gates", "gates.toml")
-    assert cli("compare", *words) == 1  # a verdict, and no refusal
-    assert capsys.readouterr().err.count("is no longer needed") == 1
-
-
 @pytest.mark.parametrize("stored", WITH_A_UNET, indirect=True, ids=lambda path: path.name.removesuffix(".tar.gz"))
 def test_the_run_of_a_unet_draws_the_same_picture_and_continues(stored, cli):
     assert cli("sample", "unet-run", "--seed", "3", "--out", "now.png") == 0

@@ -11,6 +11,8 @@ from dataclasses import dataclass, field
 from pdmd.errors import UserError
 from pdmd.io.libraries.installed import OPENCV, install_command, is_before, package_of, version_of
 
+#: VBench's own requirements conflict with pdmd's, so this command leaves them out.
+INSTALL_VBENCH = "pip install --no-deps vbench==0.1.5 decord==0.6.0 easydict==1.14"
 #: The lowest supported version of each package, its "floor", as in pyproject.toml. pdmd checks them itself, because
 #: pip may not have: a user who only compares samples can install pdmd with just a few of these packages.
 FLOORS = {

@@ -17,7 +17,6 @@ from pdmd import compare
 from pdmd.benchmark.artefacts.clip_statistics import ClipStatistics
 from pdmd.benchmark.artefacts.detectors import Samples
 from pdmd.benchmark.artefacts.faults import detectors, find_artefacts
-from pdmd.benchmark.artefacts.sliding_stills import only_camera_moves, uncounted_sliding_stills
 from pdmd.benchmark.judge import judge
 from pdmd.benchmark.judging.align.comparable import with_same_ids
 from pdmd.benchmark.judging.align.values import align
@@ -149,23 +148,7 @@ def test_an_older_result_keeps_its_reading_and_gives_no_false_sliding_stills() -
     assert counted(fast | tracked, fast | tracked)
     assert not counted(fast | tracked, fast)
     assert not counted(slow | tracked, fast)
-    assert counted(slow | tracked, lively)
-    for flow in 3, 4, 6:  # `own_change` has followed this clip's camera, and so its partner's
-        assert counted(older(0.01, flow) | tracked, fast)
-
-
-@pytest.mark.parametrize(
-    ("own_change", "flows", "counted", "uncounted"),
-    [(0.01, [4, 4], 2, 0), (0.01, [2, 4], 2, 0), (0.01, [1, 2], 0, 2), (0.9, [4, 4], 0, 2)],
-)
-def test_a_sliding_still_against_an_older_base_is_counted_or_named(own_change, flows, counted, uncounted) -> None:
-    """A student of sliding stills passed without a word if the camera was fast."""
-    clip = {"height": "144", "width": "224", "fps": "16", "untracked_share": "0.01", "untracked_pixels": "0.1"}
-    rows = [clip | {"own_change": str(own_change), "optical_flow_dis": str(flow)} for flow in flows]
-    partner = clip | {"own_change": "0.8", "optical_flow_dis": "4", "untracked_share": "", "untracked_pixels": ""}
-    student = Samples(rows, [partner] * 2)
-    assert only_camera_moves(student.column, student.partner_column).sum() == counted
-    assert uncounted_sliding_stills(student.column, student.partner_column).sum() == uncounted
+    assert not counted(slow | tracked, lively)
 
 
 def test_a_late_start_counts_only_if_the_base_is_known_to_start_sooner(scene_statistics) -> None:

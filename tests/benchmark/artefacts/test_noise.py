@@ -7,9 +7,8 @@ import numpy as np
 import pytest
 
 from pdmd.benchmark.artefacts.clip_statistics import image_statistics
-from pdmd.benchmark.artefacts.detectors import Samples, judged_by_thumbnail
+from pdmd.benchmark.artefacts.detectors import Samples
 from pdmd.benchmark.artefacts.faults import find_artefacts
-from pdmd.benchmark.artefacts.frame_statistics import structure
 from tests.support.film_clips import FILMS, blobs, film
 
 SIZE = 448, 256
@@ -23,11 +22,6 @@ def row(image: np.ndarray) -> dict[str, str]:
     return {"id": "a prompt"} | {name: str(value) for name, value in image_statistics(image).values().items()}
 
 
-def as_in_older_results(statistics: dict[str, str]) -> dict[str, str]:
-    newer_columns = structure(photo(0))
-    return {name: value for name, value in statistics.items() if name not in newer_columns}
-
-
 def artefacts(sample: dict[str, str], partner: dict[str, str]) -> set[str]:
     return {name for name, has_it in find_artefacts(Samples([sample], [partner])).items() if has_it[0]}
 
@@ -37,7 +31,6 @@ def test_noise_of_any_grain_is_static_and_nothing_else(grain: int, channels: int
     """A student with decoded latent noise passed, "but it has 41 % more colour"."""
     noise, partner = row(blobs(SIZE, grain, channels)), row(photo(1))
     assert artefacts(noise, partner) == {"static"}
-    assert artefacts(noise, as_in_older_results(partner)) == {"static"}
 
 
 def test_black_bars_do_not_hide_noise() -> None:
@@ -46,7 +39,7 @@ def test_black_bars_do_not_hide_noise() -> None:
 
 def test_gravel_is_no_noise_if_its_partner_shows_gravel() -> None:
     gravel, partner = (row(blobs(SIZE, 6, channels=1, seed=seed)) for seed in range(2))
-    assert "static" not in artefacts(gravel, partner) | artefacts(gravel, as_in_older_results(partner))
+    assert "static" not in artefacts(gravel, partner)
 
 
 def test_one_picture_among_the_textures_of_a_base_does_not_make_its_partner_noise() -> None:
@@ -55,15 +48,6 @@ def test_one_picture_among_the_textures_of_a_base_does_not_make_its_partner_nois
     assert not find_artefacts(Samples(gravel[:4], [row(photo(1)), *gravel[4:]]))["static"].any()
     among_pictures = Samples(gravel[:3], [row(photo(1)), row(photo(2)), gravel[3]])
     assert find_artefacts(among_pictures)["static"].tolist() == [True, True, False]
-
-
-def test_light_on_an_older_partner_s_gravel_does_not_make_it_a_picture() -> None:
-    """Its thumbnail shows only the light."""
-    light = np.linspace(0.9, 1.1, SIZE[0])[:, None]
-    gravel = row(blobs(SIZE, 3, channels=1, seed=0))
-    partner = as_in_older_results(row(np.uint8((light * blobs(SIZE, 3, channels=1, seed=1)).clip(0, 255))))
-    assert "static" not in artefacts(gravel, partner)
-    assert judged_by_thumbnail(Samples([gravel], [partner])).all()  # which gives a caveat
 
 
 def test_photographs_patterns_and_blank_pictures_are_no_noise() -> None:

@@ -104,7 +104,7 @@ def test_results_of_0_11_are_judged_by_what_they_recorded(results: Path, tmp_pat
     for name in "same", "reworded", "plain":
         file = shutil.copytree(results / name / "clips", tmp_path / name) / "result.json"
         content = json.loads(file.read_text())
-        del content["provenance"][USER_CODE]
+        del content["provenance"][USER_CODE], content["provenance"]["statistics"]
         file.write_text(json.dumps(content))
     assert pdmd.compare(tmp_path / "same", results / "same" / "clips").statuses["glow"] == "passed"
     edited = pdmd.compare(tmp_path / "reworded", results / "same" / "clips")

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import csv
-import json
 from dataclasses import replace
 from pathlib import Path
 
@@ -13,13 +11,11 @@ import pytest
 import pdmd
 from pdmd.benchmark.features.dis import Dis
 from pdmd.benchmark.judging.comparison import Comparison
-from pdmd.benchmark.metrics.motion.subject_motion import ACROSS, AREA, CAMERA_X, CAMERA_Y, VERSION_1_COLUMNS
 from pdmd.benchmark.render.comparison_report.comparison_page import exhibits
 from pdmd.benchmark.render.formats.subject_overlay import tinted_frames
 from pdmd.benchmark.render.verdict.headline import headline_of
 from pdmd.benchmark.render.verdict.next_step import next_step
 from pdmd.benchmark.render.verdict.tables import TableRow, table_rows
-from pdmd.benchmark.scoring.single_metric import subject_motion_v1
 from pdmd.media import read_through, write_video
 from tests.support.moving_subjects import FPS, Shot
 
@@ -155,41 +151,6 @@ def test_subjects_that_are_too_fast_for_dis_are_left_out_and_counted(tmp_path: P
     assert comparison.compared[SUBJECTS].prompts[0].id == "scene7.mp4"  # only its base is too fast
     assert row_of(comparison, "subject motion").cells[0].endswith(", 6 prompts")
     assert row_of(comparison, "sharpness").cells[0] == "sharpness"
-
-
-def test_a_baseline_of_version_1_is_compared_by_that_version(tmp_path: Path) -> None:
-    """Version 2 reads a bounce higher, so against version 1, the same clips would seem to gain motion."""
-    bounce = replace(PAN, turns=2, heading=np.pi / 2, speed=1.5, frames=8)
-    clips = bounce.write(tmp_path / "base", SCENES), replace(bounce, blur=0.3).write(tmp_path / "student", SCENES)
-    today = compare_folders(*clips, tmp_path / "out")
-    store_as_version_1(tmp_path / "out" / "base")
-    comparison = compare_folders(tmp_path / "out" / "base", tmp_path / "out" / "student", tmp_path / "again")
-
-    subjects = comparison.compared[SUBJECTS]
-    in_version_1 = np.mean([subject_motion_v1(bounce.clip(scene), Dis()) for scene in range(SCENES)])
-    assert subjects.base == pytest.approx(in_version_1, rel=0.15)
-    assert subjects.base < 0.8 * today.compared[SUBJECTS].base
-    assert subjects.change == pytest.approx(0, abs=0.1)
-    assert not any("version" in caveat for caveat in comparison.caveats)
-
-
-def store_as_version_1(folder: Path) -> None:
-    """Rewrite a result with the columns and the values that 0.16.0 stored."""
-    with (folder / "items.csv").open() as file:
-        rows = list(csv.DictReader(file))
-    for row in rows:
-        del row[AREA]
-        for column, stored_as in zip((SUBJECTS, ACROSS, CAMERA_X, CAMERA_Y), VERSION_1_COLUMNS, strict=True):
-            row[column] = row.pop(stored_as)
-    with (folder / "items.csv").open("w", newline="") as file:
-        writer = csv.DictWriter(file, list(rows[0]))
-        writer.writeheader()
-        writer.writerows(rows)
-    result = json.loads((folder / "result.json").read_text())
-    result["provenance"]["judging"][SUBJECTS]["version"] = "1"
-    metric = next(metric for metric in result["metrics"] if metric["name"] == SUBJECTS)
-    metric["value"] = float(np.mean([float(row[SUBJECTS]) for row in rows]))
-    (folder / "result.json").write_text(json.dumps(result))
 
 
 @pytest.mark.parametrize("frames", [2, 3, 9])

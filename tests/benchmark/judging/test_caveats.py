@@ -335,13 +335,3 @@ def test_a_changed_metric_is_named(monkeypatch) -> None:
     compare()
     monkeypatch.setitem(METRICS, "glow", replace(TINY_RATIO, version=2))
     assert says(only_caveat(compare("out/base")), wording.METRIC_CHANGED, metric="glow", before=1, after=2)
-
-
-def test_a_base_whose_prompts_an_earlier_version_misread_is_named() -> None:
-    for folder, start in ("base", "||"), ("student", ""):
-        lines = []
-        for file in sorted(Path(folder).iterdir()):
-            animal, seed = file.stem.split("_seed")
-            lines.append(json.dumps({"id": animal, "seed": seed, "file": file.name, "prompt": f"{start}a {animal}"}))
-        Path(folder, "manifest.jsonl").write_text("\n".join(lines))
-    assert any("began with ||" in caveat for caveat in compare().caveats)

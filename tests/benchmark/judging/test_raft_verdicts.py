@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import itertools
+import json
 import shutil
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -12,10 +13,8 @@ import numpy as np
 import pytest
 
 import pdmd
-from pdmd.benchmark.artefacts import clip_statistics
 from pdmd.benchmark.features import raft as raft_module
 from pdmd.benchmark.judging.comparison import Comparison
-from pdmd.benchmark.judging.gate_fit import MARKED_AS_BLANK
 from pdmd.benchmark.render.comparison_report.comparison_reporter import ComparisonReporter
 from pdmd.benchmark.render.formats.reporter import Medium
 from pdmd.benchmark.scoring import blank_frames, scorer
@@ -53,12 +52,20 @@ class Bench:
         pdmd.bench("motion", [], media=[clips], out=out, quiet=True, **self.options)
         return out / clips.name
 
-    def measure_as_0_16(self, clips: Path) -> Path:
-        """That version marked every pair of a fast tracking shot, and recorded no version of its rule."""
+    def measure_as_0_16(self, clips: Path, blank: Sequence[bool] = (True,)) -> Path:
+        """That version marked every pair of a fast tracking shot, and recorded no version of its rule. `blank` says
+        in turn which pairs of frames get marked."""
+        turns = itertools.cycle(blank)
         with self.monkeypatch.context() as patch:
-            patch.setattr(blank_frames, "fit_of", lambda flow, before, after: blank_frames.Fit(0, 0))
+            patch.setattr("pdmd.benchmark.score.cores", lambda: 1)
+            patch.setattr(blank_frames.BlankPairs, "is_blank", lambda self, pair: next(turns))
             patch.setattr(scorer, "flow_provenance", lambda estimator: estimator.provenance())
-            return self.measure(clips)
+            folder = self.measure(clips)
+        result = json.loads((folder / "result.json").read_text())
+        del result["provenance"]["statistics"]
+        result["provenance"]["judging"]["subject_motion"]["version"] = "1"
+        (folder / "result.json").write_text(json.dumps(result))
+        return folder
 
 
 @pytest.fixture
@@ -118,7 +125,7 @@ def test_grain_only_casts_doubt_on_a_flow_that_it_could_have_caused(bench: Bench
 
 def lose_the_clips(bench: Bench) -> str:
     shutil.rmtree(bench.folder / "base")
-    return "clips are gone"
+    return "samples are not here"
 
 
 def replace_the_clips(bench: Bench) -> str:
@@ -129,7 +136,7 @@ def replace_the_clips(bench: Bench) -> str:
 
 def lose_the_weights(bench: Bench) -> str:
     bench.options = {}
-    return "weights of RAFT are not here"
+    return "weights of RAFT"
 
 
 def ask_for_an_absent_device(bench: Bench) -> str:
@@ -139,7 +146,7 @@ def ask_for_an_absent_device(bench: Bench) -> str:
 
 def replace_the_weights(bench: Bench) -> str:
     bench.weights.write_bytes(b"other weights")
-    return "weights of RAFT are not here"
+    return "weights of RAFT"
 
 
 @pytest.mark.integration
@@ -148,12 +155,11 @@ def replace_the_weights(bench: Bench) -> str:
     [
         (SLOW, "failed", None),
         (SOUND, "passed", None),
-        (SLOW, "failed", lose_the_clips),
-        (SOUND, "passed", lose_the_clips),
-        (SLOW, "failed", replace_the_clips),
-        (SOUND, "passed", lose_the_weights),
-        (SLOW, "failed", replace_the_weights),
-        (SOUND, "passed", ask_for_an_absent_device),
+        (SLOW, "undecided", lose_the_clips),
+        (SLOW, "undecided", replace_the_clips),
+        (SOUND, "undecided", lose_the_weights),
+        (SLOW, "undecided", replace_the_weights),
+        (SOUND, "undecided", ask_for_an_absent_device),
     ],
 )
 def test_an_earlier_baseline_gives_the_right_verdict(
@@ -168,12 +174,13 @@ def test_an_earlier_baseline_gives_the_right_verdict(
     comparison = pdmd.compare(baseline, student, quiet=True, **bench.options)
     assert "no effect" not in capsys.readouterr().err
     assert comparison.verdict == verdict
-    assert flow_kept(comparison) == pytest.approx(shot.speed / FOLLOWED.speed)
-    caveats = [caveat for caveat in comparison.caveats if "uncorrected" in caveat]
-    assert len(caveats) == bool(mishap)
-    assert all("6 of the base's clips" in caveat and reason in caveat for caveat in caveats)
-    # The subject's motion has no uncorrected value, and its stored value of 0 would make any student look better.
-    assert ("subject_motion" in comparison.scales) == (mishap is None)
+    if mishap:
+        (check,) = comparison.not_judged
+        assert reason in check.evidence.advice
+        assert "pdmd bench" in check.evidence.advice
+        assert not {"optical_flow", "subject_motion"} & comparison.scales.keys()
+    else:
+        assert flow_kept(comparison) == pytest.approx(shot.speed / FOLLOWED.speed)
     assert (baseline / "items.csv").read_bytes() == stored
 
 
@@ -185,8 +192,8 @@ def test_an_earlier_baseline_is_measured_again_once_and_then_equals_a_new_one(be
     baseline = bench.measure_as_0_16(clips)
 
     before = bench.raft.clips_measured
-    for options in bench.options, {}:  # the cache then serves a job without the weights
-        comparison = pdmd.compare(baseline, student, quiet=True, **options)
+    for _ in range(2):
+        comparison = pdmd.compare(baseline, student, quiet=True, **bench.options)
         assert bench.raft.clips_measured == before + 6
         assert comparison.statuses == expected.statuses
         changes = [[change.change for change in side.changes] for side in (comparison, expected)]
@@ -203,41 +210,28 @@ def test_an_unchanged_model_needs_neither_the_clips_of_its_baseline_nor_a_caveat
     assert not comparison.caveats
 
 
-def test_two_earlier_results_are_compared_uncorrected_and_without_running_raft(bench: Bench) -> None:
-    base = bench.measure_as_0_16(bench.clips("base", FOLLOWED))
-    student = bench.measure_as_0_16(bench.clips("student", SLOW))
+def test_two_earlier_results_are_compared_as_they_were_stored(bench: Bench) -> None:
+    """Without its stored marks, a student of nothing but cuts had plenty of motion, and passed."""
+    base = bench.measure_as_0_16(bench.clips("base", FOLLOWED), blank=[False])
+    student = bench.measure_as_0_16(bench.clips("student", SOUND))
     before = bench.raft.clips_measured
     comparison = pdmd.compare(base, student, quiet=True, **bench.options)
     assert "optical_flow" in comparison.failed
-    assert any("uncorrected" in caveat for caveat in comparison.caveats)
+    assert flow_kept(comparison) == 0
     assert bench.raft.clips_measured == before
-    assert not comparison.results.with_incomparable_subjects  # one rule has measured the subjects of both
 
 
-@pytest.mark.parametrize("had_marks", [True, False], ids=["marked by both rules", "missed by the earlier rule"])
-def test_a_cut_on_both_sides_is_no_loss_against_an_earlier_baseline(bench: Bench, had_marks: bool) -> None:
-    """With all of its flow counted, only the base would gain the flow across the cut."""
-    turns = itertools.cycle([False, True])  # each clip has two pairs of frames, and the second one is the cut
-    with bench.monkeypatch.context() as patch:
-        patch.setattr("pdmd.benchmark.score.cores", lambda: 1)
-        patch.setattr(clip_statistics, "count_cuts", lambda jumps: 1)
-        patch.setattr(blank_frames.BlankPairs, "is_blank", lambda self, pair: pair.stride == 1 and next(turns))
-        student = bench.measure(bench.clips("student", SOUND))
-        if not had_marks:
-            patch.setattr(blank_frames.BlankPairs, "is_blank", lambda self, pair: False)
-        baseline = bench.measure_as_0_16(bench.clips("base", FOLLOWED))
+def test_a_sound_student_does_not_fail_against_an_earlier_baseline_with_cuts(bench: Bench) -> None:
+    """With the flow across its cuts counted, the base seemed to move far more. A gate that the user requires is not
+    judged either."""
+    baseline = bench.measure_as_0_16(bench.clips("base", FOLLOWED), blank=[False, True])
+    student = bench.measure(bench.clips("student", replace(FOLLOWED, speed=4.0)))
     lose_the_clips(bench)
-    comparison = pdmd.compare(baseline, student, quiet=True)
-    assert flow_kept(comparison) == pytest.approx(SOUND.speed / FOLLOWED.speed)
-
-
-def test_a_required_gate_names_the_earlier_marks_if_they_leave_no_subjects(bench: Bench) -> None:
-    baseline = bench.measure_as_0_16(bench.clips("base", FOLLOWED))
-    student = bench.measure(bench.clips("student", SOUND))
-    lose_the_clips(bench)
-    (bench.folder / "gates.toml").write_text("[gate.subject_motion]\nmargin = 0.3")
-    comparison = pdmd.compare(baseline, student, bench.folder / "gates.toml", quiet=True)
-    assert [gate.reason for gate in comparison.outcomes if gate.status == "failed"] == [MARKED_AS_BLANK]
+    (bench.folder / "gates.toml").write_text('extends = "none"\n[gate.optical_flow]\nmargin = 0.2')
+    for gates in None, bench.folder / "gates.toml":
+        comparison = pdmd.compare(baseline, student, gates, quiet=True)
+        assert comparison.verdict == "undecided"
+        assert [check.name for check in comparison.not_judged] == ["versions"]
 
 
 @pytest.mark.integration
@@ -246,5 +240,4 @@ def test_a_benchmark_against_an_earlier_baseline_judges_as_the_comparison_does(b
     clips = bench.clips("student", SLOW)
     pdmd.bench("motion", [], media=[clips], base=baseline, out=bench.folder / "job", **bench.options)
     assert "keeps only 12 % of the motion" in (bench.folder / "job" / "report.md").read_text(encoding="utf-8")
-    assert "measured again" in " ".join("".join(capsys.readouterr()).split())
-    assert "blank or noise" not in (bench.folder / "job" / "report.md").read_text(encoding="utf-8")
+    assert "has another version" in " ".join("".join(capsys.readouterr()).split())

@@ -16,7 +16,7 @@ from pdmd import media
 from pdmd.benchmark.features import estimators
 from pdmd.benchmark.features import raft as raft_module
 from pdmd.benchmark.features.raft import Raft
-from pdmd.benchmark.features.vbench import INSTALL, VBench
+from pdmd.benchmark.features.vbench import VBench
 from pdmd.benchmark.metrics.dynamic_degree import Dynamic
 from pdmd.benchmark.results import schema
 from pdmd.benchmark.run import Request, run_suite
@@ -28,6 +28,7 @@ from pdmd.benchmark.scoring.single_metric import dynamic_verdict
 from pdmd.benchmark.suites import MOTION
 from pdmd.cli import app
 from pdmd.errors import UserError
+from pdmd.io.libraries.requirements import INSTALL_VBENCH
 from tests.support.added_metrics import without_added
 from tests.support.exact_clips import write_exact
 
@@ -38,7 +39,7 @@ pytestmark = [pytest.mark.integration, pytest.mark.filterwarnings("ignore")]  # 
 def checkpoint(tmp_path_factory) -> Path:
     """Random weights in the layout of raft-things.pth, made by VBench's own network. Louder correlations and a
     quieter flow head than its initialisation bring the scores near the threshold, textured clips over it."""
-    pytest.importorskip("vbench", reason=f"VBench is not installed: {INSTALL}")
+    pytest.importorskip("vbench", reason=f"VBench is not installed: {INSTALL_VBENCH}")
     from easydict import EasyDict
     from vbench.third_party.RAFT.core.raft import RAFT
 
@@ -168,7 +169,7 @@ def test_small_sides(checkpoint, tmp_path, monkeypatch) -> None:
 
 def test_the_command_installs_the_tested_versions() -> None:
     tested = (Path(__file__).parents[3] / "constraints.txt").read_text().split()
-    pins = [word for word in INSTALL.split() if "==" in word]
+    pins = [word for word in INSTALL_VBENCH.split() if "==" in word]
     assert len(pins) == 3
     assert set(pins) <= set(tested)
 
@@ -177,5 +178,5 @@ def test_without_vbench_the_error_is_one_line_with_the_command(tmp_path, monkeyp
     monkeypatch.setitem(sys.modules, "vbench.dynamic_degree", None)
     with pytest.raises(UserError) as caught:
         VBench(tmp_path / "absent.pth")
-    assert INSTALL in str(caught.value)
+    assert INSTALL_VBENCH in str(caught.value)
     assert "\n" not in str(caught.value)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import hashlib
 import json
 import shutil
 from dataclasses import replace
@@ -184,7 +183,7 @@ def test_weights_of_another_model_are_one_clear_line(folder, tmp_path) -> None:
 
 @pytest.mark.integration
 def test_fetched_weights_have_the_identity_of_a_copy(folder, model, tmp_path) -> None:
-    """The hub's blobs may link on to files named by a Xet hash. A result of 0.10.0 has a digest of those names."""
+    """The hub's blobs may link on to files named by a Xet hash."""
     snapshot, xet_hashes = shutil.copytree(folder, tmp_path / "snapshot"), []
     (tmp_path / "blobs").mkdir()
     for number, file in enumerate(sorted(snapshot.glob("*.safetensors"))):
@@ -193,24 +192,3 @@ def test_fetched_weights_have_the_identity_of_a_copy(folder, model, tmp_path) ->
         blob.symlink_to(file.rename(tmp_path / xet_hashes[-1]))
         file.symlink_to(blob)
     assert QwenVL(snapshot).digest == model.digest
-
-    (tmp_path / "clips").mkdir()
-    for i, prompt in enumerate(load_prompts(MOTION, "open", limit=2).prompts):
-        write_video(tmp_path / "clips" / f"{prompt.id}.mkv", np.roll(clip(5), 8 * i, axis=2), 8, LOSSLESS)
-    settings = {"media": [tmp_path / "clips"], "weights": {"qwen_vl": snapshot}, "limit": 2}
-    (new,) = run_suite(Request(MOTION, [], tmp_path / "out", quiet=True, reports=False, **settings))
-    old = shutil.copytree(new.parent, new.parent.with_name("old")) / new.name
-
-    def record_in_old(digest: str) -> None:
-        text = new.read_text().replace(model.digest, digest).replace(model.digest[:8], digest[:8])
-        content = json.loads(text)
-        del content["provenance"]["prompt_match"]["earlier_sha256"]
-        old.write_text(json.dumps(content))
-
-    for digest in model.digest, hashlib.sha256(bytes.fromhex("".join(xet_hashes))).hexdigest():
-        record_in_old(digest)
-        for sides in (old, new), (new, old):
-            assert "prompt_match" in [change.metric for change in compare(*sides).changes]
-    record_in_old("cd" * 32)
-    with pytest.raises(UserError, match=r"estimator of prompt_match differs.*fetched.*measure once"):
-        compare(old, new)

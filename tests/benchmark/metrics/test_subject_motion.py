@@ -10,7 +10,6 @@ import numpy as np
 import pytest
 
 import pdmd
-from pdmd.benchmark import score
 from pdmd.benchmark.features.dis import Dis
 from pdmd.benchmark.judging.align.availability import NO_SUBJECT
 from pdmd.benchmark.judging.comparison import Comparison
@@ -134,26 +133,12 @@ def test_a_gates_file_that_starts_from_no_gates_has_none_on_the_subjects(tmp_pat
     assert compared(tmp_path, PAN, SLOW, 'extends = "none"\n[gate.optical_flow_dis]\nmargin = 0.2').passed
 
 
-def test_a_stored_base_without_the_metric_is_compared_as_before(tmp_path: Path, monkeypatch) -> None:
-    monkeypatch.setenv("PDMD_CACHE", str(tmp_path / "cache"))
+def test_a_stored_base_without_the_metric_is_named(tmp_path: Path) -> None:
     earlier_suite = replace(MOTION, metrics=tuple(name for name in MOTION.metrics if name != "subject_motion"))
     with mock.patch.dict(SUITES, motion=earlier_suite):
-        before = compared(tmp_path, PAN, SLOW)
-
-    with mock.patch.object(score, "score_clip", side_effect=AssertionError("the cached flow was not used")):
-        from_cache = compare(tmp_path, "out/base", "student", out="from-cache")
-    monkeypatch.setenv("PDMD_CACHE", str(tmp_path / "empty-cache"))
+        compared(tmp_path, PAN, SLOW)
     anew = compare(tmp_path, "out/base", "student", out="anew")
-
-    assert anew.results.student.result.metric(METRIC)  # so the student has the gate once it is accepted as the baseline
-    for comparison in from_cache, anew:
-        assert (comparison.outcomes, comparison.summary) == (before.outcomes, before.summary)
-        assert not any("subject" in caveat for caveat in comparison.caveats)
-        assert comparison.newer_than_base == ("subject_motion",)
-
-    # A user who sets an optional gate is told once why it is skipped, although the file names only RAFT's metric.
-    gated = compare(tmp_path, "out/base", "anew/student", "[gate.subject_motion]\noptional = true")
-    about_subjects = [caveat for caveat in gated.caveats if caveat.startswith(("subject", "the gate on subject"))]
+    about_subjects = [caveat for caveat in anew.caveats if caveat.startswith(("subject", "the gate on subject"))]
     assert about_subjects == ["subject motion (DIS) was not judged (the base was measured without it)"]
     assert compare(tmp_path, "out/base", "anew/student", "[gate.subject_motion]").failed == ["subject_motion"]
 

@@ -13,9 +13,10 @@ import pytest
 
 import pdmd
 from pdmd.benchmark.features.raft import Raft
-from pdmd.benchmark.features.vbench import INSTALL, VBench
+from pdmd.benchmark.features.vbench import VBench
 from pdmd.benchmark.results.schema import load
 from pdmd.benchmark.scoring.single_metric import dynamic_verdict
+from pdmd.io.libraries.requirements import INSTALL_VBENCH
 from pdmd.media import read_video, write_png, write_video
 from tests.support.blank_clips import BLANK_CLIPS
 from tests.support.trained_weights import NETWORKS, PICTURES, file_or_skip
@@ -76,7 +77,7 @@ def test_small_frames_have_their_flow_in_their_own_pixels(raft_file, meadow) -> 
     ("name", "dynamic"), [("a_rabbit_runs_across_a_field", True), ("a_brook_runs_through_a_meadow", False)]
 )
 def test_the_dynamic_degree_of_a_real_clip_is_vbenchs(raft, raft_file, tmp_path, name, dynamic) -> None:
-    pytest.importorskip("vbench", reason=f"VBench is not installed: {INSTALL}")
+    pytest.importorskip("vbench", reason=f"VBench is not installed: {INSTALL_VBENCH}")
     frames = [cv2.resize(frame, (228, SIDE), interpolation=cv2.INTER_AREA) for frame in film(name)[:6:2]]
     write_video(tmp_path / "clip.mp4", np.stack(frames), 8)
     video = read_video(tmp_path / "clip.mp4")

@@ -361,12 +361,12 @@ def test_an_edit_does_not_pass_against_a_result_of_0_11(scale: str) -> None:
     """Such a result cannot tell a comment from a new scale, which may hide a loss of any size."""
     compared(EXPOSURE, out="earlier")
     content = json.loads(Path("earlier/base/result.json").read_text())
-    del content["provenance"]["user_metric_code"]
+    del content["provenance"]["user_metric_code"], content["provenance"]["statistics"]
     Path("earlier/base/result.json").write_text(json.dumps(content))
     FILE.write_text(FILE.read_text().replace("/ 255", scale))
     comparison = pdmd.compare("earlier/base", "student", metrics=[EXPOSURE], quiet=True)
     assert "exposure" in comparison.failed
-    assert "pdmd 0.11.0 counts any edit); repeat the base's pdmd bench" in str(comparison)
+    assert "any edit of its file counts); repeat the base's pdmd bench" in str(comparison)
 
 
 def test_a_black_student_gets_its_verdict_although_a_metric_has_no_value() -> None:

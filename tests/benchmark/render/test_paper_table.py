@@ -1,11 +1,7 @@
 """table.csv and table.tex go into papers, so a wrong bold value or a lost file of the user's would be costly."""
 
-import csv
-import io
-import re
 import shutil
 import subprocess
-from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 
@@ -128,24 +124,6 @@ def test_the_table_compiles_by_itself_and_in_a_paper(results, tmp_path) -> None:
 
 
 @pytest.mark.parametrize("name", TABLES)
-@pytest.mark.parametrize("begun_by_pdmd", [False, True])
-def test_a_users_own_table_stays_where_it_is(results, tmp_path, name, begun_by_pdmd) -> None:
-    """A nightly job may append its own lines to a file of this name."""
-    if begun_by_pdmd:
-        report_on(results[:2], tmp_path)
-    table = tmp_path / name
-    with table.open("a") as file:
-        file.write("monday,passed\n")
-    content = table.read_text()
-    delete_reports(tmp_path)
-    report_on(results[:2], tmp_path)
-    assert f"pdmd-{name}" in paper_table.tables_in_words(tmp_path)
-    delete_reports(tmp_path)
-    assert list(tmp_path.glob("*table*")) == [table]
-    assert table.read_text() == content
-
-
-@pytest.mark.parametrize("name", TABLES)
 def test_only_the_users_work_is_kept(results, tmp_path, name) -> None:
     table = tmp_path / name
     report_on(results[:2], tmp_path)
@@ -158,43 +136,23 @@ def test_only_the_users_work_is_kept(results, tmp_path, name) -> None:
     assert not table.exists()
 
 
-def resaved(change: Callable[[pd.DataFrame], pd.DataFrame], **options: object) -> Callable[[str], str]:
-    return lambda text: change(pd.read_csv(io.StringIO(text))).to_csv(**{"index": False} | options)
+@pytest.mark.parametrize("name", TABLES)
+def test_a_table_without_the_marker_moves_aside(results, tmp_path, name: str) -> None:
+    table = tmp_path / name
+    for content in "monday", "tuesday":
+        table.write_text(content)
+        delete_reports(tmp_path)
+        assert table.read_text() == content
+        report_on(results[:3], tmp_path)
+        assert "slow" in table.read_text()
+    assert [path.read_text() for path in sorted(tmp_path.glob("*.earlier*"))] == ["monday", "tuesday"]
 
 
-def without_marker(table: pd.DataFrame) -> pd.DataFrame:
-    return table.drop(columns="pdmd-output")
-
-
-TIDIED = {
-    "csv without its marker": resaved(without_marker),
-    "csv with an index and semicolons": resaved(without_marker, index=True, sep=";"),
-    "csv in quotes": resaved(lambda table: table, quoting=csv.QUOTE_ALL),
-    "csv with a date": resaved(lambda table: table.assign(date="monday")),
-    "csv of two columns": resaved(lambda table: table[["model", "optical flow (DIS)"]]),
-    "csv transposed": resaved(lambda table: without_marker(table).set_index("model").T, index=True),
-    "tex without comments": lambda text: re.sub(r"(?m)^%.*\n", "", text),
-    "tex with only the tabular": lambda text: re.search(r"(?s)\\begin{tabular}.*\\end{tabular}", text)[0],
-}
-OWN = {
-    "csv with like titles": lambda text: "model,NFE,FID,LPIPS (AlexNet)\nours,4,3.1,0.4\n",
-    "csv of two nights": resaved(lambda table: without_marker(pd.concat([table, table]))),
-    "csv with a line appended": lambda text: resaved(without_marker)(text) + "monday,passed\n",
-    "tex of a paper": lambda text: "\\begin{tabular}{lc}\nMethod & FID $\\downarrow$ \\\\\n\\end{tabular}\n",
-}
-
-
-@pytest.mark.parametrize("edit", TIDIED | OWN)
-def test_a_tidied_table_is_renewed_and_a_users_own_is_not(results, tmp_path, edit: str) -> None:
-    """A job that dropped the marker before it published the table kept publishing the first night's numbers."""
-    table = tmp_path / f"table.{edit[:3]}"
-    report_on(results[:2], tmp_path)
-    edited = (TIDIED | OWN)[edit](table.read_text())
-    table.write_text(edited)
-    report_on(results[:3], tmp_path)
-    new, old = (table, f"{table.name}.earlier") if edit in TIDIED else (tmp_path / f"pdmd-{table.name}", table.name)
-    assert "slow" in new.read_text()
-    assert (tmp_path / old).read_text() == edited
+def test_a_table_under_the_name_of_0_17_goes_with_its_report(tmp_path) -> None:
+    """A job would go on publishing its numbers."""
+    (tmp_path / "pdmd-table.csv").write_text(marked_csv([["model"], ["old"]]), encoding="utf-8")
+    delete_reports(tmp_path)
+    assert not list(tmp_path.iterdir())
 
 
 def test_every_edited_version_of_the_latex_table_is_kept(results, tmp_path) -> None:
@@ -229,37 +187,3 @@ def test_a_folder_may_be_called_table_tex(results, tmp_path, cli, capsys) -> Non
     assert cli("report", *results[:2], "--out", tmp_path) == 0
     assert "cannot write" in capsys.readouterr().err
     assert (tmp_path / "table.tex" / "report.md").is_file()
-
-
-@pytest.mark.parametrize("keeps_report", [True, False])
-def test_a_leaderboard_under_pdmds_titles_stays(results, tmp_path, keeps_report) -> None:
-    table, nights = tmp_path / "table.csv", []
-    for student in results[1:3]:
-        report_on([results[0], student], tmp_path)
-        nights.append(without_marker(pd.read_csv(table)))
-    leaderboard = pd.concat(nights).drop_duplicates("model").to_csv(index=False)
-    table.write_text(leaderboard)
-    if not keeps_report:
-        (tmp_path / "report.md").unlink()
-    for models in [results[0], results[3]], results, results:  # in the end, the report has all of its models
-        report_on(models, tmp_path)
-        assert table.read_text() == leaderboard
-        assert "noisy" in (tmp_path / "pdmd-table.csv").read_text()
-
-
-def test_a_leaderboard_in_latex_stays(results, tmp_path) -> None:
-    table = tmp_path / "table.tex"
-    report_on(results[:2], tmp_path)
-    tabular = re.search(r"\\begin\{tabular}.*\\end\{tabular}", table.read_text(), re.DOTALL)[0]
-    leaderboard = tabular.replace("\\bottomrule", "monday & 1 & 2 & 3 \\\\\n\\bottomrule")
-    table.write_text(leaderboard)
-    report_on(results[:2], tmp_path)
-    assert table.read_text() == leaderboard
-
-
-def test_a_tidied_table_with_renamed_models_is_still_renewed(results, tmp_path) -> None:
-    table = tmp_path / "table.csv"
-    report_on(results[:2], tmp_path)
-    without_marker(pd.read_csv(table)).replace({"good": "Ours"}).to_csv(table, index=False)
-    report_on([results[0], results[2]], tmp_path)
-    assert "slow" in table.read_text()

@@ -3,21 +3,16 @@
 from __future__ import annotations
 
 import shlex
-import shutil
 import sys
 from dataclasses import replace
 from pathlib import Path
-from unittest import mock
 
 import numpy as np
 import pytest
 
 import pdmd
-from pdmd.benchmark.render.comparison_report.comparison_reporter import ComparisonReporter
 from pdmd.benchmark.render.verdict.headline import MAX_WORDS, headline_of
-from pdmd.benchmark.render.verdict.unchecked import unchecked_line
 from pdmd.benchmark.results import embeddings
-from pdmd.benchmark.suites import MOTION, SUITES
 from pdmd.media import write_video
 from tests.support import wording
 from tests.support.film_clips import film
@@ -54,23 +49,6 @@ def typed(cli, capfd, monkeypatch):
         return capfd.readouterr().out
 
     return run
-
-
-def test_a_base_that_is_too_old_for_a_gate_is_named_and_can_be_measured_again(typed) -> None:
-    write_pans()
-    earlier_suite = replace(MOTION, metrics=tuple(name for name in MOTION.metrics if name != "subject_motion"))
-    with mock.patch.dict(SUITES, motion=earlier_suite):
-        old_base = pdmd.compare(BASE, STUDENT, out="old", quiet=True).results.base.path
-    comparison = pdmd.compare(old_base, STUDENT, quiet=True)
-    line = unchecked_line([comparison])
-    assert says(line, wording.BASE_TOO_OLD, metric="subject motion")
-    assert not says(typed(line.partition("run: ")[2]), wording.BASE_TOO_OLD, metric="subject motion")
-    reporter = ComparisonReporter(comparison)
-    for report in reporter.markdown(), reporter.page(), str(comparison):
-        assert report.count(wording.NOT_CHECKED) == 1
-
-    shutil.rmtree(BASE)
-    assert "repeat the pdmd bench" in unchecked_line([pdmd.compare(old_base, STUDENT, quiet=True)])
 
 
 def headline(motion: float, sharpness: float, fidelity: float = 1.0) -> str:

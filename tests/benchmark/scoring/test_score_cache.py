@@ -28,15 +28,13 @@ from pdmd.benchmark.results.saved import read_saved
 from pdmd.benchmark.results.values import values
 from pdmd.benchmark.samples.manifest import Sample
 from pdmd.benchmark.samples.sample_folder import SampleFolder
-from pdmd.benchmark.score import one_pass, score, score_groups
+from pdmd.benchmark.score import score
 from pdmd.benchmark.scoring import cache
 from pdmd.benchmark.scoring.blank_frames import flow_pairs
-from pdmd.benchmark.scoring.items import Item, PromptScore
 from pdmd.benchmark.scoring.scorer import Scorer
 from pdmd.benchmark.suites import SUITES, get_suite
 from pdmd.errors import UserError
 from pdmd.io import checksums
-from pdmd.io.console.progress import no_progress
 from tests.support.measured import measure
 from tests.support.read_folders import match
 
@@ -102,27 +100,6 @@ NUMBERS = {
     "camera_followed": (1, 0.12500),  # the camera's way to the right
 }
 STATISTICS = (5, {"noise": 0.3211, "softness": 1.9295, "colour": 104.1095, "hues": 120.8333, "unrest": 0.0594})
-
-
-def test_a_clip_that_an_earlier_version_has_cached_keeps_its_flow_and_gets_the_new_statistics(
-    one_clip, monkeypatch
-) -> None:
-    scorer = Scorer(SUITES["motion"], {"raft": Cheap()}, "again")
-    earlier, present = {"own_change": 0.9}, {"own_change": 0.9, "untracked_pixels": 0.1}
-    metrics_of_calls = []
-
-    def score_clip(folder, scorer, metrics, samples, task) -> PromptScore:
-        metrics_of_calls.append(metrics)
-        values, statistics = ({"optical_flow": 2.0}, earlier) if metrics else ({}, present)
-        return PromptScore([replace(Item.of(samples[0]), frames=6, values=values, statistics=statistics)])
-
-    groups, metrics = [one_clip.samples], scorer.metrics_for(one_clip)
-    monkeypatch.setattr("pdmd.benchmark.score.score_clip", score_clip)
-    one_pass(one_clip, groups, scorer, metrics, no_progress)
-    for _ in range(2):
-        (cached,) = score_groups(one_clip, groups, scorer, no_progress)
-        assert (cached.items[0].values, cached.items[0].statistics) == ({"optical_flow": 2.0}, present)
-    assert metrics_of_calls == [metrics, []]
 
 
 def test_a_changed_number_needs_a_new_version() -> None:

@@ -1,0 +1,141 @@
+"""Each step brings an old record into today's form, and a second upgrade changes nothing: a baseline is saved again."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from pdmd.benchmark.judging.align.versions import other_versions, version_in
+from pdmd.benchmark.judging.gate_files import parse_gates
+from pdmd.benchmark.metrics.table import spec
+from pdmd.benchmark.results import schema
+from pdmd.benchmark.results.causes import Causes, causes_of
+from pdmd.benchmark.results.schema import Metric, Missing, Result
+from pdmd.benchmark.upgrade import results, samples, versions
+from pdmd.teachers.interface import AS_PIPELINE
+
+IMAGE = {"frames": "1", "grey_spread": "9", "layout_correlation": "0.5"}
+CLIP = IMAGE | {"frames": "8", "colour_decay": "0", "own_change": "1", "untracked_pixels": "2"}
+RAFT = {"name": "raft_large"}
+
+
+def metric(name: str, estimator: str = "") -> Metric:
+    return Metric(name, 1.0, spec(name).unit, "higher", 17, 3, None, estimator, False)
+
+
+def opened(**fields: Any) -> Result:
+    stored = replace(Result(1, "motion", "a", {}, {}, 20, (), (), {}), **fields)
+    result = schema.from_json(json.loads(schema.to_json(stored, Path())), Path("result.json"))
+    assert schema.from_json(json.loads(schema.to_json(result, Path())), Path("result.json")) == result
+    return result
+
+
+def of_release(release: str, metrics: list[Metric], row: dict = CLIP, prompts: tuple = (), **provenance: Any) -> Result:
+    provenance = versions.upgraded({"packages": {"pdmd": release}, **provenance}, metrics, [row], prompts)
+    assert versions.upgraded(provenance, metrics, [row], prompts) == provenance
+    return Result(1, "motion", "a", {}, provenance, 1, tuple(metrics), (), {})
+
+
+def judging(**version_of: str) -> dict[str, Any]:
+    return {name: {"scale": "ratio", "version": version, "max_margin": 1.0} for name, version in version_of.items()}
+
+
+def test_counts_of_clips_become_counts_of_prompts() -> None:
+    result = opened(generation={"prompts": {"n": 10}}, metrics=(metric("optical_flow"),))
+    assert (result.expected, result.metrics[0].n, result.metrics[0].missing) == (10, 9, 1)
+
+
+def test_a_pipeline_without_a_kind_of_noise_drew_its_own() -> None:
+    assert opened(generation={"model": {"call": {}}}).sampling.noise == AS_PIPELINE
+    assert opened(generation={"model": {"call": {}}, "noise": "other"}).sampling.noise == "other"
+    assert opened(generation={"model": {}}).sampling.noise is None
+
+
+def test_sentences_become_causes() -> None:
+    missing = (
+        Missing("lpips", "no AlexNet weights in the caches", "pdmd weights"),
+        Missing("content", "DINOv2 has failed", "none: remove that cause, and repeat the command"),
+        Missing("sharpness", "no prompt could be scored", "none: correct the files that Problems lists"),
+    )
+    problems = {"grid.png": {"left out": "is not a sample but a grid"}, "cat.png": {"left out": "does not fit --names"}}
+    result = opened(provenance={"command": "pdmd bench --flow dis-1"}, missing=missing, problems=problems)
+    assert causes_of(result) == Causes(("lpips",), ("content",), ("sharpness",), ("grid.png",), True)
+
+
+def test_rounded_seeds_of_embeddings_become_positions() -> None:
+    assert results.seeds_of_embeddings(["a", "a", "b"], [1e19, 1e19, 3.0]) == [0, 1, 0]
+    assert results.seeds_of_embeddings(["a", "a"], ["7", str(2**64)]) == [7, 2**64]
+
+
+def test_a_result_without_versions_gets_those_of_its_time() -> None:
+    scripts = replace(metric("sharpness"), unit="a script's unit")
+    result = of_release("0.6.0", [metric("optical_flow_dis"), metric("fidelity"), scripts])
+    assert [version_in(result, metric.name) for metric in result.metrics] == ["2", "1", ""]
+
+
+def test_a_diversity_that_includes_black_images_is_another_version() -> None:
+    black, prompts = IMAGE | {"look": "000", "light": "0"}, ({"id": "a", "lpips": "1"},)
+    today = of_release("0.17.0", [metric("lpips")], IMAGE, judging=judging(lpips="1"))
+    assert other_versions(of_release("0.6.0", [metric("lpips")], black, prompts), today) == ("lpips",)
+    assert other_versions(of_release("0.6.0", [metric("lpips")], IMAGE, prompts), today) == ()
+
+
+def test_a_judge_s_wrong_checksum_is_never_compared() -> None:
+    stored = {"judging": judging(prompt_match="1"), "prompt_match": {"sha256": "a", "earlier_sha256": "b"}}
+    unsure, sure = (of_release(release, [metric("prompt_match")], **stored) for release in ("0.10.0", "0.17.0"))
+    assert other_versions(unsure, sure) == ("prompt_match",)
+    assert sure.provenance["prompt_match"] == {"sha256": "a"}
+
+
+def test_a_user_s_metric_gets_the_record_of_its_code() -> None:
+    stored = {"judging": judging(glow="c0de"), "user_metrics": {"glow": {}}}
+    result = of_release("0.11.0", [metric("glow")], CLIP | {"glow": "1"}, ({"id": "a"},), **stored)
+    assert result.provenance["user_metric_code"] == {"glow": {"version": "c0de", "had_middle_frames": True}}
+
+
+def test_the_factors_of_pans_without_direction_and_speed_are_another_version() -> None:
+    sides = []
+    for reader in "pdmd.pans.reader", "pdmd.pans.reader with direction and speed":
+        sides.append(of_release("0.11.0", [metric("factor_diversity", reader)], judging=judging(factor_diversity="1")))
+    assert other_versions(*sides) == ("factor_diversity",)
+
+
+@pytest.mark.parametrize(("release", "differing"), [("0.15.0", ("subject_motion_dis",)), ("0.17.0", ())])
+def test_a_base_from_before_the_subject_s_motion_cannot_skip_its_gate(release: str, differing: tuple) -> None:
+    flow, subjects = metric("optical_flow_dis"), metric("subject_motion_dis")
+    base = of_release(release, [flow], judging=judging(optical_flow_dis="2"))
+    student = of_release("0.17.0", [flow, subjects], judging=judging(optical_flow_dis="2", subject_motion_dis="2"))
+    assert other_versions(base, student) == differing
+
+
+def test_each_rule_for_blank_frames_is_a_version_of_the_flow() -> None:
+    marked = CLIP | {"optical_flow_without_blank": "0"}
+    flows, steadiness = set(), set()
+    for row, record in (CLIP, RAFT), (marked, RAFT), (marked, RAFT | {"guard_version": 2}):
+        result = of_release("0.16.0", [], row, flow=record, judging=judging(optical_flow="2", steadiness="1"))
+        flows.add(version_in(result, "optical_flow"))
+        steadiness.add(version_in(result, "steadiness"))
+    assert (len(flows), len(steadiness)) == (3, 1)
+
+
+@pytest.mark.parametrize(
+    ("row", "lacking", "is_complete"),
+    [(CLIP, "", True), (IMAGE, "", True), (CLIP, "untracked_pixels", False), (IMAGE, "layout_correlation", False)],
+)
+def test_the_columns_tell_the_version_of_the_statistics(row: dict, lacking: str, is_complete: bool) -> None:
+    stored = {column: cell for column, cell in row.items() if column != lacking}
+    assert (version_in(of_release("0.14.0", [], stored), "statistics") == "5") == is_complete
+
+
+def test_a_gates_file_may_still_say_without_fidelity() -> None:
+    gates = 'extends = "none"\n[gate.sharpness]\nmargin = 0.1'
+    assert parse_gates(f"without_fidelity = true\n{gates}", "old").gates == parse_gates(gates, "new").gates
+
+
+def test_a_cached_clip_without_the_tracked_camera_is_incomplete() -> None:
+    scores = [{"items": [{"signs": signs}]} for signs in ({"own_change": 1}, CLIP, IMAGE)]
+    assert list(map(samples.is_incomplete_score, scores)) == [True, False, False]
