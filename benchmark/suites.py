@@ -188,8 +188,7 @@ def for_clips_only(suite: Suite) -> Suite:
     return replace(suite, frames=None) if suite.name == DIVERSITY.name else suite
 
 
-#: By suite, the domains for which `--suite all` leaves that suite out. They got their prompts in a later release, and
-#: `--suite all` still runs the same suites for them as before.
+#: By suite, the domains for which `--suite all` leaves that suite out.
 NOT_IN_ALL = {DIVERSITY.name: {"pans"}}
 
 

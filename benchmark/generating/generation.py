@@ -76,13 +76,9 @@ class Generation:
     def is_in_round(self, prompt: Prompt) -> bool:
         return self.round_ids is None or prompt.id in self.round_ids
 
-    def identity(self, prompt: Prompt, seed: int, earlier: Mapping[str, Any] | None = None) -> str:
-        """Return the hash of everything that determines a sample.
-
-        To get the hash that an earlier version of pdmd gave the sample, pass that version's identity of the model as
-        `earlier`.
-        """
-        model = identity_without_path(earlier or self.model.identity)
+    def identity(self, prompt: Prompt, seed: int, model_identity: Mapping[str, Any] | None = None) -> str:
+        """Return the hash of everything that determines a sample. A `model_identity` replaces the model's own."""
+        model = identity_without_path(model_identity or self.model.identity)
         inputs = [prompt.id, prompt.text, seed, self.suite.frames, self.batch_size, codec_record(self.codec)]
         content = [model, float(self.model.fps), *inputs]
         if prompt.first_frame:

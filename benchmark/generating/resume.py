@@ -30,12 +30,10 @@ from pdmd.io.outputs import keeping_earlier, move_aside
 from pdmd.io.prompt_files.prompt_file import count
 from pdmd.io.prompt_files.prompt_set import Prompt
 from pdmd.io.records import differences
-from pdmd.media import read_video
-from pdmd.teachers.interface import CONFIGURATION
-from pdmd.upgrade.identities import earlier_identities_of_model
 
 from ..samples.manifest import OTHER_SAMPLES, RANK_MANIFESTS, Sample, grouped, is_file, manifest_line, read_manifest
 from ..samples.record import GenerationRecord
+from ..upgrade.samples import with_todays_identities
 from .earlier import RECORD, make_room, record_in, recorded_schedule, warn_of_other_libraries
 from .generation import Generation, write_record
 from .shard import Shard
@@ -47,7 +45,8 @@ def resume(generation: Generation, out: Path, wanted: Mapping[str, tuple[Prompt,
     Another model's samples are moved aside. Only rank 0 calls this.
     """
     # In two rare cases a sample is still good although its identity has changed. It then gets the new identity.
-    _follow_upgrade(generation, out, wanted)
+    if adopted := with_todays_identities(_listed_samples(out), generation, wanted, out):
+        _write_manifest(out / "manifest.jsonl", adopted)
     _follow_edited_list(generation, out, wanted)
     record = generation.record()
     has_wanted_samples = any(sample.identity in wanted for sample in _listed_samples(out))
@@ -160,64 +159,6 @@ def check_same_model(generation: Generation, out: Path, rank: int) -> None:
             f"rank {rank} has another {generation.model.name} than rank 0: its {change.name} differs ({change.new} "
             f"against {change.old}); give all processes the same files, and the same versions of libraries"
         )
-
-
-# Samples from an earlier version of pdmd
-
-
-def _follow_upgrade(generation: Generation, out: Path, wanted: Mapping[str, tuple[Prompt, int]]) -> None:
-    """Give today's identities to the samples that an earlier version of pdmd has made, so that they are reused.
-
-    Earlier versions computed a model's identity differently, so after an upgrade its samples would look like another
-    model's. This finds them by the identities that they would have had then, and rewrites their lines in the manifest.
-
-    Some old identities left out the model's configuration, which sets the size of the samples. So the samples are
-    adopted only if the first of them has the size and length that the model makes today.
-    """
-    model: Any = generation.model
-    samples = _listed_samples(out)
-    had_other_identities = CONFIGURATION in model.identity and hasattr(model, "teacher")
-    if not had_other_identities or all(sample.identity in wanted for sample in samples):
-        return
-    new_identities = _new_identities_by_old(generation, wanted)
-    outdated = [sample for sample in samples if sample.identity in new_identities]
-    if not outdated:
-        return
-    try:
-        if read_video(out / outdated[0].file).frames.shape[:3] != _sample_shape(generation):
-            return
-    except UserError:  # the file is unreadable, so the samples are made again
-        return
-    adopted = []
-    for sample in samples:
-        adopted.append(replace(sample, identity=new_identities.get(str(sample.identity), sample.identity)))
-    _write_manifest(out / "manifest.jsonl", adopted)
-
-
-def _new_identities_by_old(generation: Generation, wanted: Mapping[str, tuple[Prompt, int]]) -> dict[str, str]:
-    """Map each identity that an earlier version of pdmd may have given a wanted sample to today's identity."""
-    model: Any = generation.model
-    new_identities = {}
-    has_peft_configs = "peft_configs" in (model.identity.get("fine_tune") or {})
-    # The model's identity is a dict. `earlier_identities` yields the entries that had other values in some version.
-    # Each variant is tried with and without the entry CONFIGURATION, and so is today's identity, which is the {}.
-    for earlier_values in ({}, *earlier_identities_of_model(model)):
-        model_identity = model.identity | earlier_values
-        without_configuration = {key: value for key, value in model_identity.items() if key != CONFIGURATION}
-        # Earlier versions did not record a LoRA's PEFT configuration. Today the same identity stands for that LoRA
-        # without its configuration file, which is applied at another scale. Its samples must not be adopted.
-        may_have_other_scale = has_peft_configs and "fine_tune" in earlier_values
-        for new_identity, (prompt, seed) in wanted.items():
-            if not may_have_other_scale:
-                new_identities[generation.identity(prompt, seed, model_identity)] = new_identity
-            new_identities[generation.identity(prompt, seed, without_configuration)] = new_identity
-    return new_identities
-
-
-def _sample_shape(generation: Generation) -> tuple[int, ...]:
-    """Return the frames, height and width of the samples. The model must be of one of pdmd's own classes."""
-    model: Any = generation.model
-    return generation.suite.frames or model.frames, *model.teacher.size
 
 
 # Samples from before an edit of the file of prompts

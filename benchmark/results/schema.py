@@ -261,7 +261,7 @@ def media_folder(measured: Result, file: Path) -> Path | None:
     if not model.is_media:
         return None
     path = str(model.path or "")
-    # The path is relative to result.json, or in older results to the working folder. `name_on_disk` restores a name
+    # The path is relative to result.json, or else to the working folder. `name_on_disk` restores a name
     # whose bytes had to be stored as Latin-1 text.
     candidates = []
     for start in (file.parent.resolve(), Path()):

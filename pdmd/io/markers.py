@@ -181,15 +181,6 @@ def add_marker(file: Path, kind: str) -> None:
         write_bytes(file, content + (8 + len(marker)).to_bytes(4) + b"free" + marker)
 
 
-def ends_with_marker(path: Path) -> bool:
-    """Return whether the last line of a text or CSV file has pdmd's marker, so that nobody has appended to the file."""
-    try:
-        last_line = path.read_bytes().rstrip().rpartition(b"\n")[2]
-    except OSError:
-        return False
-    return bool(TEXT_MARKER.search(last_line) or CSV_MARKER.search(last_line))
-
-
 def is_file(path: Path) -> bool:
     """Return whether a path names an ordinary file. /dev/stdout does not, even if it is redirected into a file."""
     return os.path.isfile(path) and not is_device(path)

@@ -10,7 +10,6 @@ from collections.abc import Collection
 from dataclasses import replace
 from pathlib import Path
 
-import numpy as np
 import pytest
 
 import pdmd
@@ -69,7 +68,8 @@ def test_the_old_side_is_measured_again_and_its_files_stay(side: str) -> None:
     assert comparison.passed
     assert comparison.statuses == expected.statuses
     assert comparison.results.rows == expected.results.rows
-    assert np.allclose(*[[change.change for change in each.changes] for each in (comparison, expected)])
+    changes = {change.metric: change.change for change in comparison.changes}
+    assert changes == pytest.approx({change.metric: change.change for change in expected.changes})
     assert {file: file.read_bytes() for file in stored} == stored
 
 
