@@ -1,0 +1,114 @@
+"""Orders several students by the suite's question, and finds the neighbours that the samples cannot tell apart:
+
+Ranked by motion: phased (96 %), trajectory (94 %), sgts (42 %, FAILED). The samples cannot tell phased from trajectory.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from itertools import pairwise
+
+import numpy as np
+
+from ...judging.base import nfe_of
+from ...judging.changes import equal_tails
+from ...judging.checks import PASSED, word
+from ...judging.comparison import Change
+from ...judging.evidence import Basis
+from ...judging.gates import losses_of
+from ...judging.paired_tests import PairedValues
+from ...metrics.table import SHARPNESS, plain_title
+from ...samples.speed import speedup
+from ..wording.numbers import amount, with_and
+from ..wording.shares import estimated_share, has_risen_too_far, may_be_inflated, noun_of
+from .models import Student
+
+LEVEL = 0.95  # the confidence with which two students are told apart
+#: An undistilled teacher keeps as much as a student if none of its shares is lower by more than this.
+SHARE_TOLERANCE = 0.03
+
+
+def ranking_of(students: Sequence[Student]) -> tuple[list[Student], str]:
+    """Return the students from best to worst, and that order in words, or "" if fewer than two can be ranked.
+
+    A student whose figure is missing, or may come from artefacts, is not ranked and comes last.
+    """
+    entries: list[tuple[Student, Change]] = []
+    for student in students:
+        change = student.main_change
+        if change is None or change.has_still_base or has_risen_too_far(change):
+            continue
+        if not may_be_inflated(change, student.comparison):
+            entries.append((student, change.on_basis(change.main_figure.basis)))
+    entries = [(student, change) for student, change in entries if change.metric == entries[0][1].metric]
+    entries.sort(key=lambda entry: entry[1].judged.change * (-1 if entry[1].direction == "higher" else 1))
+    ranked = [student for student, _ in entries]
+    unranked = [student for student in students if student.label not in [other.label for other in ranked]]
+    if len(entries) < 2:
+        return ranked + unranked, ""
+
+    topic = noun_of(entries[0][1]) or plain_title(entries[0][1].metric)
+    sentences = [f"Ranked by {topic}: {', '.join(_with_figure(*entry) for entry in entries)}."]
+    ties = [f"{one.label} from {other.label}" for one, other in pairwise(ranked) if not _can_tell_apart(one, other)]
+    if len(ties) == len(ranked) - 1 > 1:
+        sentences.append("The samples cannot tell any of them from the next.")
+    elif ties:
+        sentences.append(f"The samples cannot tell {', nor '.join(ties)}.")
+    if unranked:
+        sentences.append(f"Not ranked: {with_and([student.label for student in unranked])}.")
+    return ranked + unranked, " ".join(sentences)
+
+
+def _with_figure(student: Student, change: Change) -> str:
+    """Return an entry such as "sgts (42 %, FAILED)". A metric without a share gives its difference from the base."""
+    share = estimated_share(change) if noun_of(change) else None
+    figure = amount(change.judged.change, change.scale, sign="+") if share is None else f"{100 * share:.0f} %"
+    verdict = "" if student.status in (PASSED, "") else f", {word(student.status)}"
+    return f"{student.label} ({figure}{verdict})"
+
+
+def _can_tell_apart(one: Student, other: Student) -> bool:
+    """Return whether the paired interval of two students' difference, over the prompts that both have, excludes 0."""
+    assert one.main_change
+    first, second = _values_by_prompt(one), _values_by_prompt(other)
+    shared = [prompt for prompt in first if prompt in second]
+    if not shared:
+        return False
+    sides = np.array([first[prompt] for prompt in shared]), np.array([second[prompt] for prompt in shared])
+    values = PairedValues(one.main_change.metric, one.main_change.direction, *sides, scale_name=one.main_change.scale)
+    loss = next(loss for loss in losses_of(values, equal_tails(LEVEL)) if loss.basis in (Basis.PLAIN, Basis.MEAN))
+    return loss.interval is not None and (loss.interval.low > 0 or loss.interval.high < 0)
+
+
+def _values_by_prompt(student: Student) -> dict[str, float]:
+    assert student.main_change
+    return {student.base_ids.get(prompt.id, prompt.id): prompt.student for prompt in student.main_change.prompts}
+
+
+def against_undistilled(students: Sequence[Student]) -> list[str]:
+    """Say what training has gained: a student's speed-up over the cheapest undistilled teacher that keeps as much."""
+    teachers = sorted(
+        (model for model in students if model.is_undistilled), key=lambda model: nfe_of(model.saved.result)
+    )
+    lines = []
+    for student in students:
+        if not teachers or student.is_undistilled or student.has_failed:
+            continue
+        rival = next((teacher for teacher in teachers if _keeps_as_much(teacher, student)), None)
+        if rival is None:
+            most = nfe_of(teachers[-1].saved.result)
+            lines.append(f"no undistilled teacher with up to {most} NFE keeps as much as {student.label}")
+            continue
+        gain = speedup(rival.saved.result.speed, student.saved.result.speed) or "not timed"
+        doubt = "" if SHARPNESS in student.kept else " (but sharpness was not measured)"
+        about_rival = f"the cheapest undistilled teacher that keeps as much{doubt}"
+        lines.append(f"{student.label} against {rival.label}, {about_rival}: {gain}")
+    return lines
+
+
+def _keeps_as_much(teacher: Student, student: Student) -> bool:
+    """A share of the student above 100 % counts as 100 %."""
+    for topic, kept in student.kept.items():
+        if topic not in teacher.kept or teacher.kept[topic].share < min(kept.share, 1) - SHARE_TOLERANCE:
+            return False
+    return not teacher.has_failed

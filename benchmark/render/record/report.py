@@ -1,0 +1,207 @@
+"""The record of a report, which the terminal, Markdown and the page only lay out.
+
+A report has a base and any number of students. `pdmd compare` has one student, `pdmd bench` may have several, and a
+single model is a base without students.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from ...judge import Verdict
+from ...judging.checks import UNDECIDED, Statement
+from ...judging.comparison import Comparison
+from ...judging.gate_files import NON_INFERIOR
+from ...judging.paired_tests import MIN_PROMPTS
+from ...results.saved import SavedResult
+from ..result_report.paper import not_run
+from ..wording.headline import reservations
+from ..wording.next_step import advised_seeds
+from ..wording.numbers import counted, with_and
+from ..wording.summary import further_findings
+from .artefacts import suspicions
+from .models import Model, Student, ValueToBase, model_of, student_of
+from .ranking import against_undistilled, ranking_of
+from .results import summary, warnings_on_means
+from .rows import NO_CLEAR_LOSS, prompt_count
+from .tables import Table, table_of_artefacts, tables_of
+
+EARLY_STOP = (
+    "an early stop biases the figures, and overstates a loss that fails; for a table or a baseline, repeat the "
+    "benchmark without --until-decided"
+)
+HOW_TO_READ = (
+    "a gate passes if its whole range is within the allowed change, and fails if its whole range is worse",
+    f'"{NO_CLEAR_LOSS}" marks an undecided secondary metric, which does not affect the verdict',
+    '"typical" gives each moving prompt the same weight; sharpness and tone are geometric means',
+    "noise and artefacts also raise motion, diversity and sharpness, so more than 100 % is not always a gain",
+)
+NON_INFERIOR_RULE = "a non-inferior gate fails if any part of its range is worse than the allowed change"
+
+
+@dataclass(frozen=True)
+class Report:
+    """Everything that a report says, from the top.
+
+    headline       the first line: a single student's verdict, the ranking of several, or a single model's summary
+    answers        the lines below it: a single student's remarks, or each student's headline and then the reservations
+    table          the whole table, whose form depends on the number of students (tables.py)
+    screen_tables  its shorter forms for the screen, the widest first
+    legend         one sentence on the table's intervals
+    notes          what was left out or looks wrong, and what training has gained
+    next_step      the one thing to do; empty if all students have passed
+    method         how to read the table, and how the models were compared; not for the screen
+    ranked         the students from best to worst, without the undistilled teachers
+    ranking        that order in words; empty unless two students can be ranked
+    paper_note     which of the paper's metrics did not run, and how to get them
+    """
+
+    base: Model
+    students: Sequence[Student]
+    headline: str
+    answers: Sequence[Statement]
+    table: Table
+    screen_tables: Sequence[Table]
+    legend: str
+    notes: Sequence[str]
+    next_step: str
+    artefact_table: Table
+    method: Sequence[str]
+    ranked: Sequence[Student]
+    ranking: str
+    paper_note: str
+
+    @property
+    def suite(self) -> str:
+        return self.base.saved.result.suite
+
+    @property
+    def models(self) -> list[Model]:
+        return [self.base, *self.students]
+
+
+def report_of(
+    results: Mapping[str, SavedResult],
+    verdicts: Mapping[str, Verdict] | None = None,
+    command: str = "",
+    to_base: Mapping[str, Mapping[str, ValueToBase]] | None = None,
+) -> Report:
+    """Return the report of these results, the first of which is the base. All mappings are by label.
+
+    Each result with a verdict is a student. `command` is the benchmark that has just made the results, and `to_base`
+    has the values of --same-seed.
+    """
+    base = model_of(*next(iter(results.items())))
+    students = []
+    for label, verdict in (verdicts or {}).items():
+        student = student_of(label, results[label], base.saved, verdict.comparison, verdict.refusal, command)
+        students.append(replace(student, to_base=(to_base or {}).get(label, {})))
+    return _report(base, students)
+
+
+def report_of_comparison(comparison: Comparison) -> Report:
+    base, student = comparison.results.base, comparison.results.student
+    students = [student_of(comparison.student.model, student, base, comparison)]
+    return _report(model_of(comparison.base_label, base), students)
+
+
+def _report(base: Model, students: Sequence[Student]) -> Report:
+    # Undistilled teachers only get their rows in the table, unless there is no other student.
+    featured = [student for student in students if not student.is_undistilled] or students
+    ranked, ranking = ranking_of(featured)
+    table, screen_tables = tables_of(base, students)
+    return Report(
+        base=base,
+        students=students,
+        headline=_headline(base, featured, ranking),
+        answers=_answers(ranked),
+        table=table,
+        screen_tables=screen_tables,
+        legend=_legend(featured),
+        notes=_notes(base, students, featured),
+        next_step=_next_step(ranked),
+        artefact_table=table_of_artefacts([base, *students]),
+        method=_method(students),
+        ranked=ranked,
+        ranking=ranking,
+        paper_note=not_run(base.saved.result),
+    )
+
+
+def _headline(base: Model, students: Sequence[Student], ranking: str) -> str:
+    suite = base.saved.result.suite
+    if not students:
+        return f"{suite}: {base.label}: {summary(base.saved.result)}"
+    if len(students) == 1:
+        return f"{suite}: {students[0].label} against {base.label}: {students[0].answer}"
+    return f"{suite}: {len(students)} models against {base.label}. {ranking}".rstrip()
+
+
+def _answers(students: Sequence[Student]) -> list[Statement]:
+    if len(students) == 1:
+        return [Statement("", "", remark) for remark in students[0].remarks]
+    headlines = [Statement(student.label, student.status, student.headline) for student in students]
+    remarks = {}
+    for student in students:
+        remarks[student.label] = reservations(student.comparison) + further_findings(student.comparison)
+    return headlines + [Statement("", "", line) for line in _each_once(remarks)]
+
+
+def _each_once(lines_by_label: Mapping[str, Sequence[str]]) -> list[str]:
+    """Return each line once, after the labels that have it. A line that all of them have needs no label."""
+    labels_by_line: dict[str, list[str]] = {}
+    for label, lines in lines_by_label.items():
+        for line in dict.fromkeys(lines):
+            labels_by_line.setdefault(line, []).append(label)
+    everybody = len(lines_by_label)
+    return [
+        line if len(labels) == everybody else f"{with_and(labels)}: {line}" for line, labels in labels_by_line.items()
+    ]
+
+
+def _legend(students: Sequence[Student]) -> str:
+    """Say which question the intervals answer: about prompts like these, or about these very prompts."""
+    if not students:
+        return ""
+    comparison = max((student.comparison for student in students), key=prompt_count)
+    count = prompt_count(comparison)
+    if count < MIN_PROMPTS:
+        return f"An interval needs {MIN_PROMPTS} {comparison.units} or more."
+    if comparison.results.is_over_seeds:
+        return f"Ranges are confidence intervals on these {count} prompts, over their seeds."
+    return f"Ranges are confidence intervals over {counted(count, comparison.units)}."
+
+
+def _notes(base: Model, students: Sequence[Student], featured: Sequence[Student]) -> list[str]:
+    if not students:
+        return suspicions(base.artefacts, base.saved) + warnings_on_means(base.saved.result)
+    by_student = {}
+    for student in featured:
+        comparison = student.comparison
+        by_student[student.label] = [note for note in comparison.notes if note not in comparison.background]
+        if comparison.speedup and comparison.speedup.problem:
+            by_student[student.label].append(comparison.speedup.problem)
+    notes = _each_once(by_student) + against_undistilled(students)
+    return [*notes, EARLY_STOP] if any(student.saved.result.stopped_early for student in students) else notes
+
+
+def _next_step(ranked: Sequence[Student]) -> str:
+    """Return the advice for the best student that may still pass, or else for the best that has failed.
+
+    One benchmark has one --seeds for all its models, so the student that needs the most seeds comes first.
+    """
+    advised = [student for student in ranked if student.next_step]
+    if len(ranked) < 2 or not advised:
+        return advised[0].next_step if advised else ""
+    first = max(advised, key=lambda student: (student.status == UNDECIDED, advised_seeds(student.comparison)))
+    labels = [student.label for student in advised if student.next_step == first.next_step]
+    return f"{with_and(labels)}: {first.next_step}"
+
+
+def _method(students: Sequence[Student]) -> list[str]:
+    lines = list(HOW_TO_READ) if students else []
+    for student in students:
+        if any(gate.require == NON_INFERIOR for gate in student.comparison.outcomes):
+            lines = [*HOW_TO_READ, NON_INFERIOR_RULE]
+    return lines + _each_once({student.label: student.method for student in students})

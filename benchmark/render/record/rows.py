@@ -1,0 +1,179 @@
+"""The rows that compare one student with its base:
+
+metric              base  student  change              allowed  verdict
+optical flow, mean  2.10  1.34     -36 % (-38 to -34)  -20 %    FAILED
+"""
+
+from __future__ import annotations
+
+import math
+from dataclasses import dataclass, replace
+
+from ...judging.checks import UNDECIDED, word
+from ...judging.comparison import Change, Comparison, Figure, as_change
+from ...judging.evidence import Basis, Outcome
+from ...judging.gate_files import NON_INFERIOR
+from ...judging.paired_tests import VISIBLE_SHARE, Ratio
+from ...metrics.table import FLOW, SUBJECT_MOTION, title
+from ...results.stored_user_metrics import user_metrics_of
+from ...samples.speed import rounded
+from ...stats import ROUNDING, Interval
+from ..wording.numbers import amount, counted, digits_beside, is_open_ended, number
+from ..wording.shares import as_quoted, main_change
+
+HEAD = "metric", "base", "student", "change", "allowed", "verdict"
+NO_CLEAR_LOSS = "no clear loss"  # the verdict of an undecided secondary gate, which does not count
+TONE_DECIMALS = 3
+#: Two means fit a relative change if their ratio is this close to it.
+FITS = 0.02
+
+
+@dataclass(frozen=True)
+class Row:
+    """One figure of a metric, or of the camera, the tone or the speed.
+
+    metric   the metric's name; empty for the other rows
+    means    the base's and the student's; None if the change does not follow from two means
+    scale    how the change is expressed, such as "ratio" for a relative change
+    change   from the base to the student, as a number or in words
+    allowed  the change at the gate's margin, such as -0.2; None without a gate
+    status   such as "passed"; empty without a gate
+    is_key   whether the screen shows the row
+    """
+
+    title: str
+    metric: str = ""
+    means: tuple[float, float] | None = None
+    scale: str = ""
+    change: float | str = ""
+    interval: Interval | None = None
+    allowed: float | None = None
+    status: str = ""
+    is_key: bool = False
+
+    @property
+    def cells(self) -> list[str]:
+        """The text for each column of HEAD."""
+        means = [f"{mean:.4g}" for mean in self.means] if self.means else ["", ""]
+        change = self.change if isinstance(self.change, str) else self._with_interval(self.change)
+        allowed = "" if self.allowed is None else amount(self.allowed, self.scale, digits=3, sign="+")
+        return [self.title, *means, change, allowed, word(self.status)]
+
+    def _with_interval(self, change: float) -> str:
+        text = amount(change, self.scale, sign="+")
+        if self.interval is None:
+            return text
+        ends = self.interval.low, self.interval.high
+        low, high = (number(end, self.scale, digits_beside(end, self.allowed), sign="+") for end in ends)
+        rise_is_loss = self.allowed is not None and self.allowed > 0
+        if self.scale == Ratio.name and not rise_is_loss and is_open_ended(change, *ends):
+            return f"{text} (at worst {low})"
+        return text if low == high else f"{text} ({low} to {high})"
+
+
+def rows_of(comparison: Comparison) -> list[Row]:
+    """Return the rows of the metrics, with the camera's below those of the flow, then of the tone and the speed."""
+    main = main_change(comparison)
+    rows = []
+    for metric, change in comparison.compared.items():
+        gate = comparison.metric_gates.get(metric)
+        is_key = (main is not None and metric == main.metric) or (
+            gate.decides if gate else _is_users(change, comparison)
+        )
+        for figure in _figures_to_show(change):
+            row = replace(_figure_row(change, figure, comparison), is_key=is_key)
+            rows.append(_with_gate(row, figure, gate, change.direction) if gate else row)
+        if change.quantity == FLOW:
+            rows += _camera_rows(comparison)
+    for tone in comparison.tone:
+        row = Row(tone.aspect, "", (tone.base, tone.student), Ratio.name, round(tone.change, TONE_DECIMALS))
+        rows.append(replace(row, interval=tone.interval))
+    return rows + _speed_rows(comparison)
+
+
+def prompt_count(comparison: Comparison) -> int:
+    return max((change.n for change in comparison.changes), default=0)
+
+
+def _is_users(change: Change, comparison: Comparison) -> bool:
+    return change.metric in user_metrics_of(comparison.results.student.result)
+
+
+def _figures_to_show(change: Change) -> list[Figure]:
+    """Optical flow shows both its figures, because each can reveal a loss that the other hides. Sharpness shows both if
+    the contrast matters for its gate."""
+    quoted = as_quoted(change).judged
+    statuses = {figure.status for figure in change.figures}
+    if change.quantity == FLOW or len(statuses) > 1 or quoted != change.main_figure:
+        return sorted(change.figures, key=lambda figure: figure.basis not in (Basis.PLAIN, Basis.MEAN))
+    return [quoted]
+
+
+def _figure_row(change: Change, figure: Figure, comparison: Comparison) -> Row:
+    name = title(change.metric)
+    if figure.basis is not Basis.PLAIN:
+        name += f", {figure.basis.removesuffix(' prompt')}"
+    if figure.n not in (0, prompt_count(comparison)):
+        name += f", {counted(figure.n, 'prompts' if comparison.has_prompts else 'groups')}"
+    row = Row(name, change.metric, _means(change, figure), change.scale, figure.change, figure.interval)
+    if change.has_still_base:
+        return replace(row, means=change.measured_means, change="the base is still", interval=None)
+    # In a ratio of motion, a clip that stands still counts with VISIBLE_SHARE of its partner's motion.
+    has_floor = change.quantity in (FLOW, SUBJECT_MOTION) and figure.basis is not Basis.MEAN
+    if has_floor and math.isclose(1 + figure.change, VISIBLE_SHARE, abs_tol=ROUNDING):
+        return replace(row, change=f"{amount(figure.change, change.scale)} or more", interval=None)
+    return row
+
+
+def _means(change: Change, figure: Figure) -> tuple[float, float] | None:
+    """Return the two means that a figure compares. For a ratio such as sharpness, they are geometric means.
+
+    Motion is corrected against the other side, so one base would show other means beside each student. Its means are
+    therefore shown as measured, and only if they fit the change.
+    """
+    if change.measured_means is None:
+        return figure.base, figure.student
+    base, student = change.measured_means
+    fits = figure.basis is Basis.MEAN and base > 0 and abs(student / base - 1 - figure.change) <= FITS
+    return change.measured_means if fits else None
+
+
+def _with_gate(row: Row, figure: Figure, gate: Outcome, direction: str) -> Row:
+    status = figure.status
+    if status == UNDECIDED and not gate.decides:
+        status = NO_CLEAR_LOSS
+    elif status == UNDECIDED and gate.require == NON_INFERIOR:  # that is enough to fail such a gate
+        status = gate.status
+    return replace(row, allowed=as_change(gate.margin, direction), status=status)
+
+
+def _camera_rows(comparison: Comparison) -> list[Row]:
+    """The screen shows the camera if it may explain why the motion has not passed."""
+    camera = comparison.camera
+    if camera is None:
+        return []
+    gates = [check.outcome for check in comparison.current_checks if check.outcome and check.blocks_pass]
+    is_key = camera.matters and any(gate.quantity in (FLOW, SUBJECT_MOTION) for gate in gates)
+    row = Row(title(camera.metric), "", (camera.base, camera.student), Ratio.name, camera.change, camera.interval)
+    if camera.is_base_still:
+        row = replace(row, change="hardly any in the base", interval=None)
+    return [replace(row, is_key=is_key)]
+
+
+def _speed_rows(comparison: Comparison) -> list[Row]:
+    """Return rows for the NFE and for the speed-up from prompt to pixels, as far as they can be compared."""
+    base, student = comparison.results.base.result.speed, comparison.results.student.result.speed
+    speedup, gate = comparison.speedup, comparison.speed_gate
+    if base is None or student is None or speedup is None:
+        return []
+    rows = []
+    before, after = base.network_calls, student.network_calls
+    if before and after and before != after:
+        rows.append(Row("NFE", means=(before, after), change=f"{after} instead of {before}", is_key=True))
+    about = "about " if speedup.doubt else ""
+    if speedup.end_to_end is not None:
+        rows.append(Row("speed", change=f"{about}{rounded(speedup.end_to_end)} times as fast", is_key=True))
+    if speedup.denoising is not None:
+        change = f"{about}{rounded(speedup.denoising)} times as fast"
+        rows.append(Row("speed of denoising", change=change, status=gate.status if gate else "", is_key=bool(gate)))
+    return rows

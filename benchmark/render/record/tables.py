@@ -1,0 +1,223 @@
+"""The tables of a report, as text. The main table depends on the number of students:
+
+    none     a row for each metric, with its mean
+    one      a row for each figure that compares the student with the base (rows.py)
+    several  a row for each model, with what it costs and what it keeps of the base
+
+Each kind has ever narrower forms for the screen, which shows the first that fits.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from enum import IntEnum
+from itertools import chain
+
+from ...artefacts.faults import FAULTS
+from ...judging.checks import FAILED, word
+from ...metrics.table import SHARPNESS, title
+from ...results.schema import Metric, Result
+from ...samples.speed import rounded
+from ..formats.charts import figure
+from ..wording.shares import changes_by_topic, noun_of
+from .artefacts import sample_noun
+from .models import Model, Student
+from .results import main_metrics
+from .rows import HEAD, Row
+
+ABSENT = "–"  # a cell without a value
+
+
+@dataclass(frozen=True)
+class Table:
+    """The `head` and the cells of a table. `statuses` has each row's verdict, or "", and may be empty."""
+
+    head: Sequence[str]
+    rows: Sequence[Sequence[str]]
+    statuses: Sequence[str] = ()
+
+
+def tables_of(base: Model, students: Sequence[Student]) -> tuple[Table, list[Table]]:
+    """Return the whole table, and its forms for the screen, the widest first."""
+    if not students:
+        table = _table_of_metrics(base.saved.result)
+        return table, [table]
+    if len(students) == 1:
+        rows = [*students[0].rows]
+        rows += [Row(name, change=str(value), is_key=True) for name, value in students[0].to_base.items()]
+        on_screen = table_of_rows([row for row in rows if row.is_key] or rows)
+        without_means = [[cells[0], *cells[3:]] for cells in (HEAD, *on_screen.rows)]
+        return table_of_rows(rows), [on_screen, Table(without_means[0], without_means[1:], on_screen.statuses)]
+    columns = _columns_of_models(base, students)
+    statuses = ["", *(student.status for student in students)]
+    tables = [_table_of_columns(columns, statuses, least_need) for least_need in _Need]
+    return tables[0], tables[1:]
+
+
+def table_of_rows(rows: Sequence[Row]) -> Table:
+    return Table(HEAD, [row.cells for row in rows], [row.status for row in rows])
+
+
+def _table_of_metrics(result: Result) -> Table:
+    rows = []
+    for metric in result.metrics:
+        rows.append([title(metric.name), _mean(metric), _ends(metric) or ABSENT, str(metric.n)])
+    return Table(["metric", "mean", "95 % interval", f"n of {result.planned}"], rows)
+
+
+def _mean(metric: Metric) -> str:
+    return figure(metric.value, metric.unit).replace("\xa0", " ")
+
+
+def _ends(metric: Metric) -> str:
+    if metric.interval is None:
+        return ""
+    ends = f"{figure(metric.interval.low, metric.unit)} to {figure(metric.interval.high, metric.unit)}"
+    return ends.replace("\xa0%", "")
+
+
+# Several models
+
+
+class _Need(IntEnum):
+    """How much a reader needs a column, or the intervals in it. A narrow screen leaves out the lower levels."""
+
+    ONLY_IN_FILES = 0
+    DETAIL = 1
+    MEAN = 2
+    COST = 3
+    INTERVAL = 4
+    ANSWER = 5
+
+
+@dataclass(frozen=True)
+class _Column:
+    """`cells` has a text and an interval for each model, the base first. The interval may be empty."""
+
+    head: str
+    need: _Need
+    cells: Sequence[tuple[str, str]]
+    need_of_intervals: _Need = _Need.INTERVAL
+
+
+def _table_of_columns(columns: Sequence[_Column], statuses: Sequence[str], least_need: _Need) -> Table:
+    shown = [column for column in columns if column.need >= least_need]
+    texts = []
+    for column in shown:
+        has_intervals = column.need_of_intervals >= least_need
+        texts.append([f"{text} ({ends})" if ends and has_intervals else text for text, ends in column.cells])
+    return Table([column.head for column in shown], list(zip(*texts, strict=True)), statuses)
+
+
+def _columns_of_models(base: Model, students: Sequence[Student]) -> list[_Column]:
+    """Return all columns in which some model has a value."""
+    models = base, *students
+    results = [model.saved.result for model in models]
+    verdicts = ["base", *(word(student.status) or ABSENT for student in students)]
+    columns = [
+        _plain("model", _Need.ANSWER, [model.label for model in models]),
+        *_columns_of_samples(results),
+        *_columns_of_costs(results, students),
+        *_columns_of_means(results),
+        *_columns_of_shares(students),
+        *_columns_to_base(students),
+        _plain("verdict", _Need.ANSWER, verdicts),
+    ]
+    return [column for column in columns if any(text != ABSENT for text, _ in column.cells)]
+
+
+def _plain(head: str, need: _Need, values: Sequence[object]) -> _Column:
+    return _Column(head, need, [(str(value or ABSENT), "") for value in values])
+
+
+def _columns_of_samples(results: Sequence[Result]) -> list[_Column]:
+    """The numbers of prompts and of seeds get a column if the rounds have left the models with different samples."""
+    prompts, seeds = [result.expected for result in results], [len(result.made.suite.seeds) for result in results]
+    columns = [_plain("prompts", _Need.ANSWER, prompts)] if any(result.stopped_early for result in results) else []
+    return [*columns, _plain("seeds", _Need.ANSWER, seeds)] if len(set(seeds) - {0}) > 1 else columns
+
+
+def _columns_of_costs(results: Sequence[Result], students: Sequence[Student]) -> list[_Column]:
+    """Unreliable times are left out."""
+    speeds = [result.speed for result in results]
+    seconds = [rounded(speed.seconds) if speed and not speed.doubt else "" for speed in speeds]
+    factors = [""]
+    for speedup in (student.comparison.speedup for student in students):
+        factors.append(
+            f"{rounded(speedup.end_to_end)}x" if speedup and speedup.end_to_end and not speedup.doubt else ""
+        )
+    return [
+        _plain("NFE", _Need.INTERVAL, [speed and speed.network_calls for speed in speeds]),
+        _plain("seconds", _Need.ONLY_IN_FILES, seconds),
+        _plain("speed-up", _Need.COST, factors),
+    ]
+
+
+def _columns_of_means(results: Sequence[Result]) -> list[_Column]:
+    names: dict[str, None] = {}
+    for result in results:
+        names |= dict.fromkeys(metric.name for metric in main_metrics(result))
+    columns = []
+    for index, name in enumerate(names):
+        metrics = [result.metric(name) for result in results]
+        cells = [(_mean(metric), _ends(metric)) if metric else (ABSENT, "") for metric in metrics]
+        columns.append(_Column(title(name), _Need.DETAIL if index else _Need.MEAN, cells, _Need.ONLY_IN_FILES))
+    return columns
+
+
+def _columns_of_shares(students: Sequence[Student]) -> list[_Column]:
+    """A share is needed most if it answers the suite's question, and next if it keeps a student from passing."""
+    needs: dict[str, _Need] = {}
+    for student in students:
+        needs = dict.fromkeys(student.kept, _Need.ONLY_IN_FILES) | needs
+        for change in changes_by_topic(student.comparison).values():
+            main_noun = noun_of(change.on_basis(change.main_figure.basis))
+            is_asked = student.main_change is not None and change.metric == student.main_change.metric
+            need = _Need.COST if change.metric == SHARPNESS else _Need.DETAIL
+            needs[main_noun] = max(needs.get(main_noun, need), _Need.ANSWER if is_asked else need)
+            if student.cause and student.cause.name == change.metric and not student.is_undistilled:
+                needs[noun_of(change)] = max(needs.get(noun_of(change), need), _Need.INTERVAL)
+    columns = []
+    for noun, need in needs.items():
+        if any(noun in student.kept for student in students):
+            cells = [_share_cell(student, noun) for student in students]
+            columns.append(_Column(f"{noun} kept", need, [("100 %", ""), *cells]))
+    return columns
+
+
+def _share_cell(student: Student, noun: str) -> tuple[str, str]:
+    if noun not in student.kept:
+        return ABSENT, ""
+    kept = student.kept[noun]
+    return (
+        (f"{kept.percent} (no gain)", "")
+        if student.has_false_gain(noun)
+        else (kept.percent, kept.interval("all alike"))
+    )
+
+
+def _columns_to_base(students: Sequence[Student]) -> list[_Column]:
+    """Return the columns of --same-seed. The user has asked for them, so they stay on the screen."""
+    columns = []
+    for head in dict.fromkeys(chain.from_iterable(student.to_base for student in students)):
+        values = [None, *(student.to_base.get(head) for student in students)]
+        cells = [(value.text, value.ends) if value else (ABSENT, "") for value in values]
+        columns.append(_Column(head, _Need.ANSWER, cells, _Need.COST))
+    return columns
+
+
+# Artefacts
+
+
+def table_of_artefacts(models: Sequence[Model]) -> Table:
+    """Return a row for each artefact that any model has, with cells such as "9 of 59 (base: 1): FAILED"."""
+    rows: dict[str, list[str]] = {}
+    for index, model in enumerate(models, start=1):
+        for artefact in model.artefacts:
+            cell = f"{artefact.affected} of {artefact.total}"
+            cell += f" (base: {artefact.in_base})" if artefact.in_base else ""
+            cell += f": {word(FAILED)}" if artefact.status == FAILED else ""
+            rows.setdefault(artefact.name, [artefact.description, *[ABSENT] * len(models)])[index] = cell
+    head = [f"{sample_noun(models[0].saved)} that", *(model.label for model in models)]
+    return Table(head, [rows[name] for name in FAULTS if name in rows])

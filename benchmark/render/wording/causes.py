@@ -1,0 +1,179 @@
+"""Chooses the check that a comparison is about. The headline, the advice and the top of the page all follow it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+from enum import IntEnum, auto
+
+from ...artefacts.faults import TOTAL_FAILURES
+from ...judging.checks import FAILED, UNDECIDED
+from ...judging.comparison import Change, Comparison
+from ...judging.evidence import Check, Count
+from ...metrics.table import FLOW, SHARPNESS, SUBJECT_MOTION, TOPICS, compares_seeds, parse_name, plain_title
+from ...results.schema import Result
+from ...suites import DIVERSITY, FIRST_FRAMES, MOTION
+from .shares import SIMILARITIES, as_quoted, doubt_words
+
+#: A rise of an artefact is proven if its p-value is at most this. It may still be too small to fail the student.
+PROVEN = 0.05
+SINCE_FIRST = " since the first baseline"
+
+
+def cause_of(comparison: Comparison) -> Check | None:
+    """Return the main reason why the student has not passed, or None if it has passed.
+
+    For an undecided verdict, that is the first of these: a count that blocks the pass, something that was not judged
+    unless a large loss is likely, a notable artefact, and the most worrying gate.
+    """
+    if comparison.verdict == FAILED:
+        return ranked_failures(comparison)[0]
+    if comparison.verdict != UNDECIDED:
+        return None
+    blocking, estimates = open_checks(comparison), ranked_estimates(comparison)
+    candidates = [check for check in blocking if check.count]
+    if not any(estimate.is_beyond_margin for estimate in estimates):
+        candidates += comparison.not_judged
+    candidates += [check for check in risen_artefacts(comparison) if check.count and check.count.notable]
+    candidates += [estimate.check for estimate in estimates] + blocking
+    return next(iter(candidates), None)
+
+
+def open_checks(comparison: Comparison) -> list[Check]:
+    """Return the failed and undecided checks that keep the student from passing."""
+    return _without_repeats(check for check in comparison.checks if check.blocks_pass)
+
+
+def risen_artefacts(comparison: Comparison) -> list[Check]:
+    """Return the counts that do not block the pass, but are notable or have provably risen. The largest is first."""
+    risen = []
+    for check, count in sorted(comparison.counts, key=lambda pair: -pair[1].student):
+        if not check.blocks_pass and (count.notable or is_proven(count, comparison)):
+            risen.append(check)
+    return _without_repeats(risen)
+
+
+def is_proven(count: Count, comparison: Comparison) -> bool:
+    is_guess = is_read_exactly(count.name, comparison.results.student.result)
+    return count.student > count.base and count.p <= PROVEN and not is_guess
+
+
+def is_read_exactly(artefact: str, result: Result) -> bool:
+    """Return whether an artefact is only a guess from thumbnails at what a toy world's `fidelity` reads exactly."""
+    return artefact in ("twin", "stranger", "dead") and result.metric("fidelity") is not None
+
+
+def _without_repeats(checks: Iterable[Check]) -> list[Check]:
+    """Return the checks with each fault once. Artefacts that were judged by one joint count are one fault."""
+    by_fault: dict[object, Check] = {}
+    for check in checks:
+        if not check.is_repeat:
+            fault = check.count.as_judged if check.count else check.name
+            by_fault.setdefault((fault, check.since_first), check)
+    return list(by_fault.values())
+
+
+def check_title(check: Check) -> str:
+    """Return a check's name for a sentence, such as "optical flow" or "flicker since the first baseline"."""
+    return (plain_title(check.name) if check.outcome else check.title) + since(check)
+
+
+def since(check: Check) -> str:
+    return SINCE_FIRST if check.since_first else ""
+
+
+def change_of(check: Check, comparison: Comparison) -> Change | None:
+    """Return the change that a gate has judged, or None if the check is no gate or has no comparable values."""
+    source = comparison.first if check.since_first and comparison.first is not None else comparison
+    change = source.compared.get(check.name)
+    return as_quoted(change) if change and check.outcome and check.outcome.losses else None
+
+
+# Failures
+
+
+class _Rank(IntEnum):
+    """The kinds of failure, the most important first."""
+
+    ROOT_CAUSE = auto()  # samples that are missing, show nothing or stand still, or a fault that causes others
+    IN_MOST_SAMPLES = auto()  # an artefact that a viewer sees at once
+    MAIN_METRIC = auto()  # what the suite asks about, such as the motion
+    ARTEFACT = auto()
+    SHARPNESS = auto()
+    UNNAMED_DAMAGE = auto()  # no detector has a better name for it
+    OTHER = auto()
+    GUESS = auto()  # see `is_read_exactly`
+
+
+def ranked_failures(comparison: Comparison) -> list[Check]:
+    """Return the failed checks, the most important first. Those against the first baseline come last."""
+
+    def order(check: Check) -> tuple[bool, _Rank, int]:
+        return check.since_first, _rank(check, comparison), -check.count.student if check.count else 0
+
+    return sorted(_without_repeats(comparison.failed_checks), key=order)
+
+
+def _rank(check: Check, comparison: Comparison) -> _Rank:
+    count = check.count
+    if count is None:
+        if is_main_metric(check.name, comparison.suite):
+            return _Rank.MAIN_METRIC
+        return _Rank.SHARPNESS if check.name == SHARPNESS else _Rank.OTHER
+    if is_read_exactly(count.name, comparison.results.student.result):
+        return _Rank.GUESS
+    if count.fault.is_root_cause or count.name in TOTAL_FAILURES:
+        return _Rank.ROOT_CAUSE
+    if count.fault.is_catch_all:
+        return _Rank.UNNAMED_DAMAGE
+    is_in_most_samples = not count.joint and 2 * (count.student - count.base) > count.total
+    return _Rank.IN_MOST_SAMPLES if is_in_most_samples else _Rank.ARTEFACT
+
+
+def is_main_metric(metric: str, suite: str) -> bool:
+    """Return whether a metric measures what the suite asks about, as optical flow does for the suite motion."""
+    if suite == DIVERSITY.name:
+        return metric in (*TOPICS[suite], *SIMILARITIES) or compares_seeds(metric)
+    if suite in (MOTION.name, FIRST_FRAMES):
+        return parse_name(metric).quantity in (FLOW, "dynamic_degree", SUBJECT_MOTION)
+    return metric in TOPICS.get(suite, ())
+
+
+# Undecided gates
+
+
+@dataclass(frozen=True)
+class Estimate:
+    """What the gate of a `check` suggests. `loss` and `margin` are in the gate's unit."""
+
+    check: Check
+    change: Change
+    loss: float
+    margin: float
+
+    @property
+    def is_beyond_margin(self) -> bool:
+        return self.loss > self.margin
+
+    def __str__(self) -> str:
+        return doubt_words(self.change, self.is_beyond_margin) + since(self.check)
+
+
+def estimate_of(check: Check, comparison: Comparison) -> Estimate | None:
+    change, gate = change_of(check, comparison), check.outcome
+    if change is None or gate is None:
+        return None
+    loss = next(loss.loss for loss in gate.losses if loss.basis is change.judged.basis)
+    return Estimate(check, change, loss, gate.margin)
+
+
+def ranked_estimates(comparison: Comparison) -> list[Estimate]:
+    """Return the estimates of the undecided gates, the most worrying first. The suite's main metrics win a tie."""
+
+    def concern(estimate: Estimate) -> tuple[bool, ...]:
+        is_probable = estimate.is_beyond_margin and estimate.change.shows_a_loss
+        is_main = is_main_metric(estimate.change.metric, comparison.suite)
+        return is_probable, estimate.is_beyond_margin, estimate.loss > estimate.margin / 2, is_main
+
+    estimates = [estimate_of(check, comparison) for check in open_checks(comparison) if check.status == UNDECIDED]
+    return sorted(filter(None, estimates), key=concern, reverse=True)

@@ -1,0 +1,205 @@
+"""Says which samples would decide a verdict whose confidence intervals are too wide. It is the first of these:
+
+1. the prompts that --limit has left out, which cost as much as more seeds, and also show losses that only some have;
+2. more seeds, as in "sample more seeds (about 4 min): pdmd bench --model base --model student --seeds 4";
+3. more prompts;
+4. none, if nobody could afford enough.
+"""
+
+from __future__ import annotations
+
+import math
+import re
+from pathlib import Path
+
+from pdmd.train.memory.machine import duration
+
+from ...judging.align.values import values_by_clip
+from ...judging.comparison import Comparison
+from ...judging.evidence import Outcome
+from ...judging.gates import scales_of
+from ...metrics.sets.pairs import MAX_IMAGES
+from ...results.saved import SavedResult
+from ...samples.rounds import SEED_ROUNDS
+from ...stats import ROUNDING
+from ...suites import FIRST_FRAMES, MOTION, SUITES, UNCONDITIONAL, load_prompts
+
+MAX_ADVISED_SEEDS = 16  # for each prompt
+MAX_ADVISED_SAMPLES = 220 * MAX_ADVISED_SEEDS  # the largest suite has 220 prompts
+#: Nobody is asked for more prompts than the suite has, unless they are at most this many, or twice the present number.
+MAX_OWN_PROMPTS = 50
+BY_EYE = "so judge the samples by eye"
+BENCH_COMMAND = re.compile(r"(python -m )?pdmd(\.exe)? bench\b")
+SEEDS_OPTION = re.compile(r" --seeds[ =]\d+")
+LIMIT_OPTION = re.compile(r" --limit[ =](\d+)")
+
+
+def advice_on_samples(comparison: Comparison, command: str = "") -> str:
+    """Return the advice. `command` is the benchmark that has just made the results, if any."""
+    if seeds := seeds_to_add(comparison):
+        command = _command_for_both(comparison, command)
+        return how_to_add_seeds(seeds, command, _sampling_time(comparison, seeds)) + then_accept(comparison)
+    if _is_out_of_reach(comparison):
+        return f"no affordable number of samples is likely to decide it, {BY_EYE}"
+    if not comparison.has_prompts:
+        return f"{more_prompts(comparison)} (a larger --limit in the benchmark of both models)"
+
+    in_suite, listing = _suite_prompts(comparison)
+    realistic = max(in_suite, MAX_OWN_PROMPTS, 2 * _prompt_count(comparison))
+    advice = f"for a verdict, {more_prompts(comparison, in_suite)}"
+    if _was_limited(comparison):
+        return f"{advice}: leave out --limit{then_accept(comparison)}"
+    if comparison.prompts_needed > realistic:
+        return f"a verdict would probably take more than {realistic} prompts, {BY_EYE}"
+    if _has_suite_prompts(comparison) or not in_suite:
+        return f"{advice}, from a longer file of your own with --prompts"
+    source = "starting with" if comparison.prompts_needed > in_suite else "which you can pick from"
+    return f"{advice}, {source} the suite's {in_suite}: {listing}"
+
+
+def then_accept(comparison: Comparison) -> str:
+    """Return a reminder if the base is a baseline, because only the samples that both sides have are compared."""
+    is_baseline = comparison.results.base.result.is_baseline
+    return "; then make the base's new result the baseline with --accept" if is_baseline else ""
+
+
+# More seeds
+
+
+def seeds_to_add(comparison: Comparison) -> int:
+    """Return the number for `pdmd bench --seeds`. It is 0 unless pdmd can sample both models, and few enough decide."""
+    results = comparison.results
+    if results.base.is_from_another_tool or results.student.is_from_another_tool or _was_limited(comparison):
+        return 0
+    needed = seeds_needed(comparison)
+    return needed if _seed_count(comparison) < needed <= MAX_ADVISED_SEEDS else 0
+
+
+def seeds_needed(comparison: Comparison) -> int:
+    """Estimate how many seeds per prompt would decide the verdict on the same prompts, or return 0 if no number would.
+
+    Seeds only reduce the scatter between seeds, and one seed does not show how large that is. So with one seed, more
+    are only advised for a large suite of motion, whose interval is then over seeds (reports/gates).
+    """
+    gate, results = comparison.deciding_gate, comparison.results
+    if gate is None or not comparison.has_prompts:
+        return 0
+    if not results.has_halves:
+        return SEED_ROUNDS[-1] if results.is_whole_large_suite else 0
+    # For example, suppose that half of the variance has to go, and 3/4 of it is between seeds. That takes 3 times the
+    # seeds, which leave 1/4 + 3/4 / 3.
+    to_remove = 1 - _prompt_count(comparison) / comparison.prompts_needed
+    between_seeds = _share_between_seeds(gate, comparison)
+    if between_seeds <= to_remove:
+        return 0
+    return math.ceil(results.seed_count * between_seeds / (between_seeds - to_remove) - ROUNDING)
+
+
+def _share_between_seeds(gate: Outcome, comparison: Comparison) -> float:
+    """Return the share of the variance of a gate's worst loss that is between seeds, or 0 if it cannot be measured."""
+    clips = values_by_clip(comparison.results, [gate.metric]).get(gate.metric)
+    scale = scales_of(clips).get(gate.losses[0].basis) if clips else None
+    if scale is None or not scale.n:
+        return 0.0
+    return 1.0 if comparison.results.is_over_seeds else scale.share_between_seeds
+
+
+def how_to_add_seeds(seeds: int, command: str, time: str = "") -> str:
+    cost = f" ({time})" if time else ""
+    if BENCH_COMMAND.match(command):
+        return f"sample more seeds{cost}: {SEEDS_OPTION.sub('', command)} --seeds {seeds}"
+    return f"repeat the benchmark of both models with --seeds {seeds}, or seeds={seeds} in Python{cost}"
+
+
+def _sampling_time(comparison: Comparison, seeds: int) -> str:
+    """Say how long both models take for the further samples at their recorded speed, or "" if one was not timed."""
+    base, student = comparison.results.base.result.speed, comparison.results.student.result.speed
+    if base is None or student is None:
+        return ""
+    further_samples = (seeds - _seed_count(comparison)) * _prompt_count(comparison)
+    return f"about {duration(further_samples * (base.seconds + student.seconds))} of sampling"
+
+
+def _command_for_both(comparison: Comparison, running: str) -> str:
+    """Return the one command that has made both results, or "" if there is none that works from this folder."""
+    base, student = comparison.results.base, comparison.results.student
+    recorded = str(student.result.measured.command or "")
+    if base.result.measured.command != recorded or base.result.model == student.result.model:
+        return ""
+    return running or (recorded if _is_found_here(base) and _is_found_here(student) else "")
+
+
+def _is_found_here(saved: SavedResult) -> bool:
+    """Return whether a result lies inside the current folder, and its student's recorded path exists from here."""
+    model = saved.result.made.model
+    has_model = not model.is_student or Path(str(model.path)).exists()
+    return has_model and saved.path.resolve().is_relative_to(Path.cwd().resolve())
+
+
+# More prompts
+
+
+def more_prompts(comparison: Comparison, in_suite: int = 0) -> str:
+    """Return advice such as "compare more prompts (roughly 200)". The estimate is rough, so 137 is rounded up to 200,
+    but not beyond the `in_suite` prompts of the suite if these are enough."""
+    count = _number_needed(comparison)
+    advice = f"compare more {'prompts' if comparison.has_prompts else 'samples'}"
+    step = 10 ** max(1, len(str(count)) - 1)
+    rounded = math.ceil(count / step) * step
+    return f"{advice} (roughly {min(rounded, in_suite) if count <= in_suite else rounded})" if count else advice
+
+
+def _number_needed(comparison: Comparison) -> int:
+    """Return how many prompts would decide, or 0 if that is not known. Without prompts, it is a number of samples."""
+    base = comparison.results.base
+    samples_per_group = 1 if comparison.has_prompts else len(base.items) / len(base.by_prompt)
+    return int(comparison.prompts_needed * samples_per_group)
+
+
+def _is_out_of_reach(comparison: Comparison) -> bool:
+    if comparison.has_prompts:
+        return comparison.prompts_needed * _seed_count(comparison) > MAX_ADVISED_SAMPLES
+    return comparison.suite != UNCONDITIONAL or _number_needed(comparison) > MAX_IMAGES
+
+
+def _suite_prompts(comparison: Comparison) -> tuple[int, str]:
+    """Return how many prompts pdmd ships for such a comparison, or 0, and the command that lists them."""
+    student = comparison.results.student
+    is_image_to_video = (
+        comparison.suite == MOTION.name and student.is_from_another_tool and comparison.shares_first_frames
+    )
+    suite = SUITES.get(FIRST_FRAMES if is_image_to_video else comparison.suite)
+    if suite is None or "open" not in suite.prompt_files:
+        return 0, ""
+    domain = str(student.result.made.prompts.domain)
+    if domain == "open" or domain not in suite.prompt_files:
+        return len(load_prompts(suite, "open").prompts), f"pdmd prompts {suite.name}"
+    return len(load_prompts(suite, domain).prompts), f"pdmd prompts {suite.name} --domain {domain}"
+
+
+def _has_suite_prompts(comparison: Comparison) -> bool:
+    """Return whether the student was sampled with all prompts of its suite. A user's file has the version 0."""
+    in_suite, _ = _suite_prompts(comparison)
+    return bool(comparison.results.student.result.made.prompts.version) and _prompt_count(comparison) >= in_suite
+
+
+def _was_limited(comparison: Comparison) -> bool:
+    """Return whether the benchmark used only the first of its prompts. A result does not record the length of a user's
+    file, so such a file counts as longer if it has filled the --limit."""
+    student = comparison.results.student.result
+    prompts = student.made.prompts
+    if prompts.version:
+        in_suite, _ = _suite_prompts(comparison)
+        return 0 < prompts.n < in_suite
+    limit = LIMIT_OPTION.search(str(student.measured.command))
+    return comparison.has_prompts and limit is not None and int(limit[1]) == prompts.n
+
+
+def _prompt_count(comparison: Comparison) -> int:
+    _, student_samples_by_prompt = comparison.results.readable
+    return len(student_samples_by_prompt)
+
+
+def _seed_count(comparison: Comparison) -> int:
+    _, student_samples_by_prompt = comparison.results.readable
+    return min(map(len, student_samples_by_prompt.values()), default=1)
