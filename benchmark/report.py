@@ -19,18 +19,17 @@ from typing import Any
 
 from pdmd.errors import UserError, note, visible
 from pdmd.io.markers import COMPARISON
-from pdmd.io.outputs import remove_output, write_output
+from pdmd.io.outputs import write_output
 
 from .judge import Verdict
 from .metrics.quality.to_base import PAIR_METRICS
 from .render.comparison_report.fill_overview import model_rows, overview_with_sentences, warn_of_fast_base
+from .render.contact_sheet import write_picture
 from .render.formats.reporter import Reporter
-from .render.result_report.contact_sheet import write_picture
+from .render.paper_table import paper_tables
 from .render.result_report.markdown import joint, markdown
 from .render.result_report.overview import ModelRow, Overview, ValueToBase
-from .render.result_report.paper_table import paper_tables
 from .render.result_report.results_page import results_page
-from .results.reports import TABLES
 from .results.saved import SavedResult, with_rows
 from .results.schema import Result
 from .same_seed.check import Rule
@@ -97,23 +96,12 @@ def write_joint_report(results: Mapping[str, SavedResult], overview: Overview | 
     }
     for path, text in reports.items():
         write_output(path, text)
-    _write_tables(paper_tables(results, overview.rows if overview else ()), out)
-    return list(reports)
-
-
-def _write_tables(tables: Mapping[str, str], out: Path) -> None:
-    """Write the tables, which are given by file name, and remove an earlier table that gets no successor.
-
-    A table that cannot be written, as when a folder has its name, only gives a note.
-    """
-    for name in TABLES:
+    for name, text in paper_tables(results, overview.rows[1:] if overview else ()).items():
         try:
-            if name in tables:
-                write_output(out / name, tables[name], kind="")  # the text has its marker already
-            else:
-                remove_output(out / name)
-        except UserError as error:
+            write_output(out / name, text, kind="")  # the text has its marker already
+        except UserError as error:  # as when a folder has the table's name, which must not cost the reports
             note(str(error))
+    return list(reports)
 
 
 def write_comparison(

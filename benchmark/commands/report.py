@@ -43,8 +43,8 @@ def report(
     """
     check_results_exist(results)
 
-    from ..render.result_report.paper_table import tables_in_words
     from ..render.result_report.terminal import show_overview
+    from ..results.reports import tables_in_words
 
     paths, overview = report_on(results, out, base)
     if overview:

@@ -2,6 +2,8 @@
 
 To follow a report from the top, start at report.py in the folder above, or at comparison_report/comparison_reporter.py.
 
+paper_table.py      table.csv and table.tex, for a user's own paper
+contact_sheet.py    the picture in report.md
 comparison_report/  the reports of `pdmd compare`, and the students' rows in the table of `pdmd bench`
 verdict/            the sentences and tables that explain a verdict, and the advice that follows it
 result_report/      report.md, report.html and the terminal table of `pdmd bench`

@@ -16,7 +16,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from urllib.parse import quote, unquote_to_bytes
 
-from pdmd.errors import UserError, note
+from pdmd.errors import UserError, note, visible
 from pdmd.io.markers import ownership_of
 from pdmd.io.outputs import remove_output
 
@@ -81,3 +81,9 @@ def _linked_folders(out: Path) -> list[Path]:
         return []
     links = LINK.findall(report.read_text("utf-8", "replace"))
     return [out / os.fsdecode(unquote_to_bytes(link)) for link in links]
+
+
+def tables_in_words(folder: Path, full_paths: bool = False) -> str:
+    """Name the tables that pdmd has written into a report's folder, such as "table.csv and table.tex", or return ""."""
+    paths = [folder / name for name in TABLES if ownership_of(folder / name).is_disposable]
+    return " and ".join(visible(path) if full_paths else path.name for path in paths)

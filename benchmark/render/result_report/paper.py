@@ -104,25 +104,16 @@ def paper_rows(result: Result) -> tuple[PaperRow, ...]:
 
 
 def not_run(result: Result) -> str:
-    """Return sentences on which of the paper's metrics did not run, what stands in, and how to get the weights.
+    """Return sentences on which of the paper's metrics did not run, and how to get the weights.
 
     Return "" if all of the paper's metrics in this suite ran.
     """
     lacking = lacking_metrics(result)
     if not lacking:
         return ""
-    sentence = f"The {_did_not_run(lacking)}"
-    stand_ins = _stand_in_titles(result, lacking)
-    if stand_ins:
-        verb = "stands" if len(stand_ins) == 1 else "stand"
-        sentence += f"; {' and '.join(stand_ins)} {verb} in"
+    by_raft = " by RAFT" if "raft" in _networks(lacking) else ""
+    sentence = f"The paper's {' and '.join(map(title, lacking))}{by_raft} did not run"
     return f"{sentence}. {how_to_run(result)}"
-
-
-def _did_not_run(metrics: Sequence[str]) -> str:
-    """Return a clause without its article, such as "paper's optical flow by RAFT did not run"."""
-    by_raft = " by RAFT" if "raft" in _networks(metrics) else ""
-    return f"paper's {' and '.join(map(title, metrics))}{by_raft} did not run"
 
 
 def how_to_run(result: Result) -> str:
@@ -162,9 +153,3 @@ def lacking_metrics(result: Result) -> list[str]:
 
 def _networks(metrics: Sequence[str]) -> list[str]:
     return list(dict.fromkeys(str(spec(name).network) for name in metrics))
-
-
-def _stand_in_titles(result: Result, lacking: Sequence[str]) -> list[str]:
-    """Return the titles of the metrics that a result has in place of the `lacking` ones, each once."""
-    stand_ins = [result.first_metric(STAND_INS[name]) for name in lacking]
-    return list(dict.fromkeys(title(metric.name) for metric in stand_ins if metric))

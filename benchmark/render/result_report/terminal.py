@@ -29,12 +29,12 @@ from pdmd.io.console.terminal import print_for_people, show, width_for_tables
 from ...judging.base import is_teacher_of
 from ...judging.checks import FAILED, PASSED, UNDECIDED
 from ...metrics.table import TOPICS, title
+from ...results.reports import tables_in_words
 from ...results.saved import with_rows
 from ...results.schema import LEFT_OUT, NOT_AVERAGED, Result, load
 from ..formats.charts import figure
 from ..formats.findings import bullets, shortened, with_commands
 from .overview import ACCURACY, NFE, SECONDS, SPEEDUP, Overview
-from .paper_table import tables_in_words
 from .summary import blank_note, counted, summary
 from .visible_artefacts import unpaired_table
 

@@ -10,13 +10,14 @@ import pandas as pd
 import pytest
 
 from pdmd.benchmark.commands.report import report_on
+from pdmd.benchmark.render import paper_table
+from pdmd.benchmark.render.formats.charts import figure
 from pdmd.benchmark.render.formats.latex_text import escape
-from pdmd.benchmark.render.result_report import paper_table
 from pdmd.benchmark.results.reports import delete_reports
 from pdmd.benchmark.results.saved import read_saved
 from pdmd.benchmark.results.schema import load
 from pdmd.io.markers import marked_csv, ownership_of
-from tests.support.result_folders import flow, write
+from tests.support.result_folders import N, flow, write
 
 TABLES = "table.csv", "table.tex"
 ODD_NAMES = "a_b & 50%", "=1+1", '[x] ~^\\{#$}<|>"`--', "*Fréchet ß λ 圆"
@@ -32,7 +33,7 @@ def model(folder: Path, motion: float = 1.0, accuracy: float = 1.0, **identity: 
 
 def latex_rows(text: str) -> dict[str, list[str]]:
     rows = [line.removesuffix(r" \\").split(" & ") for line in text.splitlines() if line.endswith(r"\\")]
-    return {name: cells for name, *cells in rows}
+    return {name: cells for name, *cells in reversed(rows)}  # the name "" gets the head's second line
 
 
 @pytest.fixture(scope="module")
@@ -54,14 +55,43 @@ def test_only_the_best_sound_student_is_bold(results, tmp_path) -> None:
     assert rows["Method"] == [f"{title} $\\uparrow$" for title in ("Optical flow", "Dynamic degree", "Prompt accuracy")]
     assert rows[""][:2] == ["(DIS)", "(DIS)"]
     assert [name for name, cells in rows.items() if "textbf" in cells[0]] == ["good"]
-    assert [name for name, cells in rows.items() if "textbf" in cells[1]] == ["good", "slow"]  # a tie
-    assert [name for name, cells in rows.items() if "dagger" in cells[0]] == ["noisy"]
+    assert [name for name, cells in rows.items() if "textbf" in cells[1]] == ["good"]  # `slow` ties, but has failed
+    assert [name for name, cells in rows.items() if "dagger" in cells[0]] == ["noisy (failed)"]
 
     table = pd.read_csv(tmp_path / "table.csv", index_col="model")
     assert list(table["role"]) == ["base", "student", "student", "student", "undistilled teacher"]
     assert table.loc["slow", "verdict"] == "failed"
     stored = [load(folder / "result.json").metric("optical_flow_dis").value for folder in results]
     assert list(table["optical flow (DIS)"]) == pytest.approx(stored, rel=1e-12)
+
+
+def test_a_blurred_student_shows_its_sharpness_and_gets_no_bold(tmp_path) -> None:
+    """It had the most flow, and the table gave no hint that it had failed."""
+    folders = []
+    for name, motion, sharpness in ("teacher", 1, 600), ("sound", 0.98, 600), ("blurred", 1.2, 120):
+        values = flow(0) | {"sharpness": sharpness * np.linspace(0.5, 1.5, N)}
+        values["optical_flow_dis"] *= motion
+        folders.append(write(tmp_path / name, values))
+    report_on(folders, tmp_path, base="teacher")
+    rows = latex_rows((tmp_path / "table.tex").read_text())
+    assert (rows["Method"][-1], rows["blurred (failed)"][-1]) == ("Sharpness kept", r"20\,\%")
+    assert "textbf" not in "".join(rows["blurred (failed)"])
+    assert pd.read_csv(tmp_path / "table.csv")["sharpness kept"][1:].tolist() == pytest.approx([1, 0.2])
+
+
+def test_nobody_is_bold_if_all_have_failed(tmp_path) -> None:
+    folders = [model(tmp_path / name, motion) for name, motion in (("teacher", 1), ("slow", 0.5), ("slower", 0.3))]
+    report_on(folders, tmp_path, base="teacher")
+    assert "textbf" not in (tmp_path / "table.tex").read_text()
+
+
+def test_both_tables_have_the_stored_intervals(results, tmp_path) -> None:
+    report_on(results[:2], tmp_path)
+    interval = load(results[1] / "result.json").metric("optical_flow_dis").interval
+    table = pd.read_csv(tmp_path / "table.csv", index_col="model")
+    ends = table.loc["good", ["optical flow (DIS) low", "optical flow (DIS) high"]]
+    assert list(ends) == pytest.approx([interval.low, interval.high])
+    assert f"({figure(interval.low)} to {figure(interval.high)})" in (tmp_path / "table.tex").read_text()
 
 
 def test_a_single_student_is_not_the_best(results, tmp_path) -> None:
@@ -170,14 +200,6 @@ def test_every_edited_version_of_the_latex_table_is_kept(results, tmp_path) -> N
 def test_a_table_with_a_byte_order_mark_is_recognised(tmp_path) -> None:
     (tmp_path / "table.csv").write_text(marked_csv([["model"], ["圆"]]), encoding="utf-8")
     assert ownership_of(tmp_path / "table.csv").is_disposable
-
-
-def test_without_pandas_no_earlier_latex_survives(results, tmp_path, monkeypatch) -> None:
-    report_on(results[:3], tmp_path)
-    monkeypatch.setattr(paper_table, "unmet", lambda feature: {"pandas": "2.2.2"})
-    report_on(results[:2], tmp_path)
-    assert [path.name for path in tmp_path.glob("table.*")] == ["table.csv"]
-    assert "pandas" in paper_table.tables_in_words(tmp_path)
 
 
 def test_a_folder_may_be_called_table_tex(results, tmp_path, cli, capsys) -> None:

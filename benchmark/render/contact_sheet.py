@@ -16,11 +16,10 @@ import numpy as np
 from pdmd.errors import UserError
 from pdmd.media import path_inside, read_through, write_png
 
-from ...metrics.quality.words_right import asked_words
-from ...metrics.table import METRICS, TOPICS, spec, title
-from ...results.saved import SavedResult
-from ...samples.preview import evenly, preview_of
-from ..formats.markdown_text import escape
+from ..metrics.table import METRICS, TOPICS, spec, title
+from ..results.saved import SavedResult
+from ..samples.preview import evenly, preview_of
+from .formats.markdown_text import escape
 
 FLOW_METRICS = TOPICS["motion"]  # the first that a result has sorts its clips
 MAX_ROWS = 8  # clips or prompts in the picture
@@ -54,7 +53,7 @@ def _sheet_of_clips(saved: SavedResult) -> tuple[str, str, list[Row]]:
         except UserError:
             continue
         facts = f"{item['id']}, seed {item['seed']}, flow {float(item[flow_metric]):.2f} px a frame"
-        rows.append((frames, f"{item['prompt']} ({facts})" if item["prompt"] else facts))
+        rows.append((frames, f"{item['prompt']} ({facts})".strip()))
     return "clips.png", "Clips from least to most flow, first to last frame", rows
 
 
@@ -71,16 +70,9 @@ def _sheet_of_images(saved: SavedResult) -> tuple[str, str, list[Row]]:
         items = saved.by_prompt[prompt["id"]]
         files = [path_inside(saved.home, item["file"]) for item in items]
         images = [read_through(file, lambda clip: clip.pick([len(clip) // 2])[0]) for file in files]
-        text = items[0]["prompt"]
-        if sort_metric == "words_right":  # the prompts ask for written words in the image
-            text = " ".join(asked_words(text))
-        facts = prompt["id"]
-        if sort_metric:
-            facts += f", {title(sort_metric)} {float(prompt[sort_metric]):.2f}"
-        rows.append((images, f"{text} ({facts})" if text else facts))
-    if sort_metric == "words_right":
-        return "seeds.png", "Each row shows the words that one prompt asks for, and its images", rows
-    order = f", from least to most diverse by {title(sort_metric)}" if sort_metric else ""
+        value = f", {title(sort_metric)} {float(prompt[sort_metric]):.2f}" if sort_metric else ""
+        rows.append((images, f"{items[0]['prompt']} ({prompt['id']}{value})".strip()))
+    order = f", from worst to best by {title(sort_metric)}" if sort_metric else ""
     return "seeds.png", f"Each row shows one prompt with all its seeds{order}", rows
 
 
@@ -99,17 +91,13 @@ def _worst_prompts_first(saved: SavedResult, metric: str) -> list[Mapping[str, s
 
 
 def _first_measured(metrics: Sequence[str], rows: Sequence[Mapping[str, str]]) -> str:
-    for metric in metrics:
-        if any(row.get(metric) for row in rows):
-            return metric
-    return ""
+    """Return the first of these metrics that has a value in any row, or ""."""
+    return next((metric for metric in metrics if any(row.get(metric) for row in rows)), "")
 
 
 def _draw(rows: Sequence[Row]) -> np.ndarray:
     """Return the whole picture, uint8 (H, W, 3), with the rows below each other on white."""
-    strips = []
-    for images, _ in rows:
-        strips.append(np.concatenate([_cell(image) for image in images], axis=1))
+    strips = [np.hstack(list(map(_cell, images))) for images, _ in rows]
     width = max(strip.shape[1] for strip in strips)
     padded = [np.pad(strip, ((0, GAP), (0, width - strip.shape[1]), (0, 0)), constant_values=255) for strip in strips]
     return np.concatenate(padded)

@@ -1,0 +1,320 @@
+"""The main table of several results in two forms for a paper: table.csv and table.tex.
+
+Both have a row for each model, the base first, and a column for each of the suite's main metrics, with its interval.
+The CSV file has unrounded numbers. The LaTeX table follows the tables of the Phased DMD paper: arrows show the better
+direction, and the best student is bold, unless it has failed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from itertools import chain
+from string import Template
+
+from pdmd.errors import visible
+from pdmd.io.markers import marked_csv, marked_latex
+
+from ..features.weights_sources import SOURCES
+from ..judging.base import nfe_of
+from ..judging.checks import FAILED
+from ..metrics.table import PICTURES_ALIKE, SHARPNESS, TOPICS, plain_title, title
+from ..results.reports import TABLE_CSV, TABLE_TEX
+from ..results.saved import SavedResult
+from ..results.schema import Metric, Result, is_undistilled
+from ..results.stored_user_metrics import code_in, spec_in, user_metrics_of
+from .formats.charts import figure
+from .formats.latex_text import escape
+from .result_report.overview import ModelRow
+from .result_report.paper import STAND_INS
+from .result_report.summary import blank_note, counted
+
+BASE, STUDENT, UNDISTILLED = "base", "student", "undistilled teacher"
+#: Noise and artefacts look like motion and diversity to these metrics.
+RAISED_BY_ARTEFACTS = {*STAND_INS, *TOPICS["factors"]}.union(*STAND_INS.values())
+#: The networks that LPIPS can run on, as the stored name of its estimator spells them.
+LPIPS_TRUNKS = "AlexNet", "VGG-16"
+NETWORK_NAMES = {"ocr": "RapidOCR", "sprites": "sprites encoder"} | {key: SOURCES[key].name for key in SOURCES}
+SHARPNESS_KEPT = "sharpness kept"
+
+ARROWS = {"higher": r" $\uparrow$", "lower": r" $\downarrow$", "": ""}
+DAGGER = r"\rlap{$^\dagger$}"  # takes no width, so that the digits of a column stay aligned
+# LaTeX's document classes define \section. Without it, the file is being compiled by itself, and needs a preamble.
+LATEX = r"""% To use this table, put \usepackage{booktabs} into your preamble, and \input{table} into your text.
+% The lines around the table only let this file compile by itself: pdflatex table.tex
+\ifdefined\section\else
+\documentclass{article}\usepackage{booktabs}\usepackage[landscape]{geometry}\def\pdmdalone{}\begin{document}
+\fi
+\begin{table}
+\centering
+\caption{$caption}
+\smallskip\small
+\begin{tabular}{l$alignments}
+\toprule
+$head
+\midrule
+$body
+\bottomrule
+\end{tabular}
+\end{table}
+\ifdefined\pdmdalone\def\pdmdalone{\end{document}}\expandafter\pdmdalone\fi
+"""
+
+
+def paper_tables(results: Mapping[str, SavedResult], students: Sequence[ModelRow] = ()) -> dict[str, str]:
+    """Return the text of table.csv and table.tex, by file name.
+
+    `results` are by label, the base first. `students` are the models that were judged against the base, if any.
+    """
+    judged = {student.label: student for student in students}
+    metric_columns = _metric_columns(results, judged)
+    rows = []
+    for label, saved in results.items():
+        counts = [column.cells[label].n for column in metric_columns if label in column.cells]
+        rows.append(Row(label, saved.result, _role(label, saved, judged), min(counts, default=0), judged.get(label)))
+    columns = [*metric_columns, *_same_seed_columns(students), *_sharpness_column(students)]
+    return {TABLE_CSV: marked_csv(_csv(rows, columns)), TABLE_TEX: marked_latex(_latex(rows, columns))}
+
+
+@dataclass(frozen=True)
+class Row:
+    """One model. `n` counts the prompts that have all its values, and `judged` has its verdict against the base."""
+
+    label: str
+    result: Result
+    role: str
+    n: int
+    judged: ModelRow | None
+
+    @property
+    def has_failed(self) -> bool:
+        return self.judged is not None and self.judged.status == FAILED
+
+
+@dataclass(frozen=True)
+class Cell:
+    """One model's value in a column.
+
+    text, ends       the value and its interval, rounded for print
+    low, high        the ends of the interval for the CSV file, if it has them
+    n, estimator     the number of prompts, and what has measured them. Values are only ranked if both are equal
+    may_be_inflated  whether the value may come from artefacts, or from blank clips
+    """
+
+    value: float
+    text: str
+    ends: str = ""
+    low: float | None = None
+    high: float | None = None
+    n: int = 0
+    estimator: str = ""
+    may_be_inflated: bool = False
+
+
+@dataclass(frozen=True)
+class Column:
+    """One metric as one `network` has measured it, with its `cells` by label. `direction` says whether "higher" or
+    "lower" values are better, and is empty if the column does not rank the models."""
+
+    title: str
+    network: str
+    direction: str
+    cells: dict[str, Cell] = field(default_factory=dict)
+
+    @property
+    def full_title(self) -> str:
+        return f"{self.title} ({self.network})" if self.network else self.title
+
+
+def _role(label: str, saved: SavedResult, judged: Mapping[str, ModelRow]) -> str:
+    if label not in judged:
+        return BASE if judged else ""
+    return UNDISTILLED if is_undistilled(saved.result) else STUDENT
+
+
+def _metric_columns(results: Mapping[str, SavedResult], judged: Mapping[str, ModelRow]) -> list[Column]:
+    """Return a column for each main metric of any result, and for each network that has measured that metric."""
+    names = chain.from_iterable(_main_metrics(saved.result) for saved in results.values())
+    columns: dict[tuple[str, str], Column] = {}
+    for name in dict.fromkeys(names):
+        for label, saved in results.items():
+            if metric := saved.result.metric(name):
+                network, code = _network(metric, saved.result), code_in(saved, name)
+                direction = "" if code and not code.states_direction else metric.direction
+                column = Column(plain_title(name) if network else title(name), network, direction)
+                fails_on_quality = label in judged and judged[label].fails_on_quality
+                columns.setdefault((name, network), column).cells[label] = _metric_cell(metric, fails_on_quality)
+    return list(columns.values())
+
+
+def _main_metrics(result: Result) -> list[str]:
+    """Return the paper's metrics or their stand-ins, then one metric for each further topic, and then the user's own.
+
+    A result without prompts has none of these, and gives all its metrics.
+    """
+    # Each entry lists metrics that measure the same thing, the preferred one first.
+    alternatives = [(name, *stand_ins) for name, stand_ins in STAND_INS.items()] + list(TOPICS.values())
+    metrics = filter(None, map(result.first_metric, alternatives))
+    names = [metric.name for metric in metrics if metric.name != SHARPNESS] + list(user_metrics_of(result))
+    return names or [metric.name for metric in result.metrics]
+
+
+def _network(metric: Metric, result: Result) -> str:
+    """Return a short name of what has measured a metric, such as "DIS" or "VGG-16", or "" if that is not known."""
+    spec = spec_in(result, metric.name)
+    if metric.name in user_metrics_of(result):
+        return ""
+    if metric.is_by_dis:
+        return "DIS"
+    if metric.name == PICTURES_ALIKE:
+        return "thumbnails"
+    if spec.needs_reader:
+        return "built-in reader"
+    if spec.network == "lpips_trunk":
+        return next((trunk for trunk in LPIPS_TRUNKS if trunk in metric.estimator), "")
+    return NETWORK_NAMES.get(spec.network or "", "")
+
+
+def _metric_cell(metric: Metric, fails_on_quality: bool) -> Cell:
+    def rounded(value: float) -> str:
+        return figure(value, metric.unit, digits=2)  # a share of videos has two decimals, as in the paper
+
+    may_be_inflated = (fails_on_quality and metric.name in RAISED_BY_ARTEFACTS) or bool(blank_note(metric))
+    cell = Cell(metric.value, rounded(metric.value), n=metric.n, estimator=metric.estimator)
+    if interval := metric.interval:
+        ends = f"{rounded(interval.low)} to {rounded(interval.high)}".replace("\xa0%", "")
+        cell = replace(cell, ends=ends, low=interval.low, high=interval.high)
+    return replace(cell, may_be_inflated=may_be_inflated)
+
+
+def _same_seed_columns(students: Sequence[ModelRow]) -> list[Column]:
+    """Return the columns of --same-seed, such as the PSNR to the base's samples."""
+    columns: dict[str, Column] = {}
+    for student in students:
+        for name, entry in student.to_base.items():
+            column = columns.setdefault(name, Column(name, "", entry.direction))
+            column.cells[student.label] = Cell(entry.value, entry.text, entry.ends)
+    return list(columns.values())
+
+
+def _sharpness_column(students: Sequence[ModelRow]) -> list[Column]:
+    """Return the column of the sharpness as a share of the base's, or [] if no student has that share.
+
+    It has no best value, because noise and halos raise the sharpness too.
+    """
+    cells = {}
+    for student in students:
+        if kept := student.kept.get("sharpness"):
+            text, ends = f"{100 * kept.share:.0f}\xa0%", f"{100 * kept.low:.0f} to {100 * kept.high:.0f}"
+            cells[student.label] = Cell(kept.share, text, ends, kept.low, kept.high)
+    return [Column(SHARPNESS_KEPT, "", "", cells)] if cells else []
+
+
+def _csv(rows: Sequence[Row], columns: Sequence[Column]) -> list[list[object]]:
+    """Return the header and a line for each model. The intervals and the sharpness follow the verdict."""
+    titles = [column.full_title for column in columns if column.title != SHARPNESS_KEPT]
+    first_titles = ["model", "role", "n", "NFE", *titles, "verdict", "fails on quality"]
+    records = []
+    for row in rows:
+        record: dict[str, object] = {"model": visible(row.label), "role": row.role, "n": row.n}
+        record["NFE"] = nfe_of(row.result) or None
+        if row.judged and row.judged.status:
+            record |= {"verdict": row.judged.status, "fails on quality": row.judged.fails_on_quality}
+        for column in columns:
+            if cell := column.cells.get(row.label):
+                record[column.full_title] = cell.value
+                if cell.low is not None:
+                    record |= {f"{column.full_title} low": cell.low, f"{column.full_title} high": cell.high}
+        records.append(record)
+    header = list(dict.fromkeys(chain(first_titles, *records)))
+    return [list(header)] + [list(map(record.get, header)) for record in records]
+
+
+def _latex(rows: Sequence[Row], columns: Sequence[Column]) -> str:
+    """Return the file's text. The head has the networks in a second line, and each model has its intervals there."""
+    columns = [*_count_columns(rows), *columns]
+    titles = [escape(column.title[:1].upper() + column.title[1:]) + ARROWS[column.direction] for column in columns]
+    networks = [f"({column.network})" if column.network else "" for column in columns]
+    body = []
+    for row in rows:
+        remark = " (base)" if row.role == BASE else " (failed)" if row.has_failed else ""
+        body.append(_line(escape(row.label) + remark, [_value(column, row.label, rows) for column in columns]))
+        intervals = [_interval(column.cells.get(row.label)) for column in columns]
+        if any(intervals):
+            body.append(_line("", intervals))
+    return Template(LATEX).substitute(
+        caption=_caption(rows, columns),
+        alignments="c" * len(columns),
+        head="\n".join([_line("Method", titles), _line("", networks)]),
+        body="\n".join(body),
+    )
+
+
+def _count_columns(rows: Sequence[Row]) -> list[Column]:
+    """Return a column with the numbers of prompts if they differ, and a column with the NFE if any is known."""
+    prompts = {row.label: Cell(row.n, str(row.n)) for row in rows}
+    nfes = {row.label: Cell(nfe, str(nfe)) for row in rows if (nfe := nfe_of(row.result))}
+    columns = [Column("n", "", "", prompts)] if len({row.n for row in rows}) > 1 else []
+    return [*columns, Column("NFE", "", "", nfes)] if nfes else columns
+
+
+def _line(first: str, others: Sequence[str]) -> str:
+    return " & ".join([first, *others]) + r" \\"
+
+
+def _number(text: str) -> str:
+    return escape(text).replace("-", "$-$")
+
+
+def _interval(cell: Cell | None) -> str:
+    return rf"{{\scriptsize ({_number(cell.ends)})}}" if cell and cell.ends else ""
+
+
+def _value(column: Column, label: str, rows: Sequence[Row]) -> str:
+    cell = column.cells.get(label)
+    if cell is None:
+        return "--"
+    if label in _best_students(column, rows):
+        return rf"\textbf{{{_number(cell.text)}}}"
+    return _number(cell.text) + (DAGGER if cell.may_be_inflated else "")
+
+
+def _best_students(column: Column, rows: Sequence[Row]) -> list[str]:
+    """Return the labels of the students that have the best rounded value and have not failed.
+
+    A value that artefacts may inflate does not compete. Nobody wins unless at least two students were measured in the
+    same way, and without an early stop, which biases a mean.
+    """
+    students = [row for row in rows if row.role == STUDENT and row.label in column.cells]
+    cells = [column.cells[row.label] for row in students]
+    is_fair = len({(cell.estimator, cell.n) for cell in cells}) == 1 and not _stopped_early(students)
+    candidates = [cell for cell in cells if not cell.may_be_inflated]
+    if len(students) < 2 or not (is_fair and candidates and column.direction):
+        return []
+    choose = max if column.direction == "higher" else min
+    best = choose(candidates, key=lambda cell: cell.value)
+    winners = [cell for cell in candidates if cell.text == best.text]
+    return [row.label for row in students if column.cells[row.label] in winners and not row.has_failed]
+
+
+def _stopped_early(rows: Sequence[Row]) -> bool:
+    return any(row.result.stopped_early for row in rows)
+
+
+def _caption(rows: Sequence[Row], columns: Sequence[Column]) -> str:
+    """Return the suite, the number of prompts, and what the table's marks mean."""
+    first = rows[0].result
+    prompts = f", on {counted(rows[0].n, first.units)}" if len({row.n for row in rows}) == 1 else ""
+    sentences = [rf"Results of the suite \emph{{{escape(first.suite)}}}{prompts}."]
+    cells = list(chain.from_iterable(column.cells.values() for column in columns))
+    if any(cell.ends for cell in cells):
+        sentences.append(r"Brackets hold 95\,\% confidence intervals.")
+    if any(column.title == SHARPNESS_KEPT for column in columns):
+        sentences.append("The sharpness is a share of the base's, with the interval that its gate judges.")
+    if _stopped_early(rows):
+        sentences.append("The benchmark stopped early, which biases the values.")
+    if any(_best_students(column, rows) for column in columns):
+        sentences.append("The best student is in bold, unless it has failed a gate.")
+    if any(cell.may_be_inflated for cell in cells):
+        sentences.append(r"$^\dagger$Not ranked, because artefacts in the samples may distort this value.")
+    return " ".join(sentences)
