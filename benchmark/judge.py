@@ -18,11 +18,10 @@ from .judging.camera import camera_change, caveats_on_subjects, doubt_about_subj
 from .judging.caveats import (
     caveats_of,
     other_gates_than_benchmark,
-    replaced_margins,
     turned_off_gates,
 )
-from .judging.changes import changes_of, tone_of
-from .judging.checks import FAILED, UNDECIDED, WORST_FIRST, Caveat
+from .judging.changes import changes_of
+from .judging.checks import FAILED, UNDECIDED, Caveat, is_worse
 from .judging.comparison import SCHEMA_VERSION, Comparison, origin_of
 from .judging.counts.artefact_counts import check_artefacts
 from .judging.counts.damaged_pairs import check_damage, with_repeats_marked
@@ -35,7 +34,7 @@ from .judging.gate_fit import check_gates, gates_for, unjudged_gates, without_id
 from .judging.gates import decide, decide_speed
 from .judging.inflated_values import mark_inflated
 from .judging.not_judged import checks_of_gaps
-from .judging.thumbnails import NEEDS_NETWORK, needs_network
+from .judging.tone import tone_of
 from .judging.votes import Ballots, count_votes
 from .results.saved import SavedResult
 from .results.stored_user_metrics import code_in
@@ -51,12 +50,12 @@ def judge(aligned: Aligned, gates: Gates | None = None, ballots: Ballots | None 
 
     Raises UserError if the gates do not fit the results, or if no vote is about their clips.
     """
-    if gates is not NO_GATES:
+    if gates is NO_GATES:  # only describe the changes, and count the faults
+        comparison = _judge_by(aligned, NO_GATES)
+    else:
         gates = gates_for(aligned.results, gates)
         comparison = _judge_by(aligned, gates)
         comparison = comparison.with_caveats(*_caveats_on_gates(comparison, gates))
-    else:  # only describe the changes, and count the faults
-        comparison = _judge_by(aligned, gates)
     if ballots:
         people, left_out = count_votes(ballots, aligned.results)
         comparison = replace(comparison, people=people, notes=(*comparison.notes, *left_out))
@@ -129,10 +128,7 @@ def _judge_by(aligned: Aligned, gates: Gates) -> Comparison:
     if round and comparison.passed and not round.may_pass:  # too few prompts so far, so the pass becomes undecided
         comparison = replace(comparison, checks=(*comparison.checks, TOO_EARLY))
     gaps = checks_of_gaps(aligned.results, gates, comparison.outcomes)
-    comparison = replace(comparison, checks=(*comparison.checks, *gaps))
-    if needs_network(aligned.results, gates, comparison.outcomes):  # only thumbnails have judged the diversity
-        comparison = replace(comparison, checks=(*comparison.checks, NEEDS_NETWORK))
-    return comparison
+    return replace(comparison, checks=(*comparison.checks, *gaps))
 
 
 def _against_both_baselines(aligned: Aligned, first: Aligned | str, gates: Gates) -> Comparison:
@@ -157,7 +153,6 @@ def for_round(gates: Gates, round: Round) -> Gates:
 def _caveats_on_gates(comparison: Comparison, gates: Gates) -> Iterator[Caveat]:
     yield from turned_off_gates(comparison, gates)
     yield from other_gates_than_benchmark(comparison.results.student.result, gates)
-    yield from replaced_margins(comparison, gates)
 
 
 def _judged_both_ways(
@@ -176,8 +171,7 @@ def _judged_both_ways(
     swapped = {values.metric: values.swapped for values in aligned.values}
     swapped_outcomes = decide(gates, {name: swapped[name]}, {})
     status = next(other.status for other in swapped_outcomes if other.metric == name)
-    swapped_is_worse = WORST_FIRST.index(status) < WORST_FIRST.index(outcome.status)
-    if not swapped_is_worse:
+    if not is_worse(status, than=outcome.status):
         return outcome
     line = f'{name} = MetricSpec(unit="no unit", direction=..., of_sample={name})'
     question = f'{name} may have risen, so its gate needs the better direction, "higher" or "lower"; write {line}'

@@ -25,7 +25,7 @@ from .checks import NOT_MEASURED, PASSED, UNDECIDED, Caveat
 from .comparison import Comparison
 from .corrections import Rule
 from .evidence import Outcome
-from .gate_files import SMALL_FRAMES, Gate, Gates
+from .gate_files import Gate, Gates
 from .paired_tests import PairedValues
 
 #: The cause of a caveat about a user's metric that was edited but still states the same version.
@@ -253,23 +253,3 @@ def other_gates_than_benchmark(student: Result, gates: Gates) -> Iterator[Caveat
     else:
         cause = f"to judge by those, give pdmd compare --gates {shlex.quote(file)}"
     yield Caveat("its benchmark had other gates", cause)
-
-
-def replaced_margins(comparison: Comparison, gates: Gates) -> Iterator[Caveat]:
-    """Yield a caveat for each gate that has not passed under a stricter margin than the one in the user's file.
-
-    A default gate's `relative_margin` or `small_frames_margin` still applies if the file sets only `margin`.
-    """
-    for gate in gates.gates:
-        settings = gates.settings_for(gate.metric)
-        applied = comparison.metric_gates.get(gate.metric)
-        if "margin" not in settings or applied is None or applied.status == PASSED or applied.margin >= gate.margin:
-            continue
-        if applied.margin != gate.small_frames_margin:
-            cause = "relative_margin limits it to a share of the base's value; widen that too"
-        elif "small_frames_margin" not in settings:
-            cause = f"small_frames_margin applies below {SMALL_FRAMES} pixels; set that too"
-        else:
-            continue
-        claim = f"{title(gate.metric)} had the stricter margin {applied.margin:.3g}, not your {gate.margin:g}"
-        yield Caveat(claim, cause)

@@ -1,7 +1,13 @@
 """Describes for the reports how each metric changed from the base to the student, as in "optical flow: -25 %".
 
-The gates have judged losses, which are positive if the student is worse. `changes_of` turns them into changes, which
-are student minus base, and adds the change of each prompt. `tone_of` does the same for the tone, which has no gate.
+A gate thinks in losses, which are positive if the student is worse. A reader thinks in changes, which are student minus
+base. So three records describe a student whose flow has fallen by a quarter:
+
+    Loss    loss = +0.25     what the gate has judged, with its interval
+    Figure  change = -0.25   the same number and interval, with the reader's sign
+    Change                   everything about the metric: its figures, both means, and the change of each prompt
+
+Most metrics have one loss, and so one figure. Optical flow and sharpness have two (`Basis`).
 """
 
 from __future__ import annotations
@@ -13,19 +19,14 @@ import numpy as np
 
 from ..stats import Interval, t_interval
 from .align.aligned_results import AlignedResults
-from .align.paired_values import CONTRAST, statistic_by_prompt
 from .align.values import Aligned
 from .checks import UNDECIDED
-from .comparison import Change, Figure, PromptChange, ShareOfBase, ToneChange, as_change
+from .comparison import Change, Figure, PromptChange, ShareOfBase, as_change
 from .evidence import Basis, Loss, Outcome
 from .gates import losses_of
 from .paired_tests import FLOW_FLOOR, PairedValues, Ratio, RatioOfMeans, Share
 
 BETTER, SAME, WORSE = "better", "same within margin", "worse"
-#: The column of items.csv behind each aspect of tone. All are in grey levels.
-TONE_COLUMNS = {"contrast": CONTRAST, "colour": "colour", "brightness": "grey_mean"}
-#: Less than this many grey levels can hardly be seen, such as the colour of a grey picture.
-LEAST_VISIBLE = 4.0
 NEGLIGIBLE = 5e-7  # a change by a smaller share of the values is a rounding error
 
 
@@ -35,7 +36,7 @@ def changes_of(aligned: Aligned, outcomes: Sequence[Outcome], level: float) -> t
     changes = []
     for values in aligned.values:
         change = change_of(values, level, outcome_of.get(values.metric))
-        changes.append(replace(change, prompts=tuple(prompt_changes(values, aligned.results))))
+        changes.append(replace(change, prompts=tuple(_prompt_changes(values, aligned.results))))
     return tuple(changes)
 
 
@@ -44,73 +45,47 @@ def change_of(values: PairedValues, level: float, outcome: Outcome | None = None
 
     If the metric has a gate, pass its `outcome`, so that the change shows the very intervals that decided the gate.
     """
-    tails = equal_tails(level)
-    losses = outcome.losses if outcome and outcome.losses else losses_of(values, tails)
-    judged = losses[0]  # a gate lists its worst loss first
-    # The fields `change` and `interval` are on the metric's own scale, which for optical flow is the geometric mean.
-    overall_loss = next(loss for loss in losses if loss.basis in (Basis.PLAIN, Basis.TYPICAL))
-    overall = _figure(replace(overall_loss, interval=overall_loss.interval or _rough_interval(values, level)), values)
-    margin = outcome.margin if outcome else None
+    losses = outcome.losses if outcome and outcome.losses else losses_of(values, equal_tails(level))
+    worst_loss = losses[0]  # a gate lists its worst loss first
+    overall = _overall_figure(values, losses, level)
+    verdict = UNDECIDED if values.problem else verdict_on_loss(worst_loss.interval, outcome.margin if outcome else None)
     return Change(
         metric=values.metric,
         unit=values.unit,
         direction=values.direction,
         scale=values.scale.name,
         n=len(values.base),
-        base=_mean(values.base),
-        student=_mean(values.student),
+        base=float(values.base.mean()) if len(values.base) else 0.0,
+        student=float(values.student.mean()) if len(values.student) else 0.0,
         change=overall.change,
         interval=overall.interval,
         test=values.losses.p_value() if overall.interval else None,
-        verdict=UNDECIDED if values.problem else verdict_on_loss(judged.interval, margin),
+        verdict=verdict,
         problem=values.problem,
         prompts=(),
-        judged=_figure(judged, values),
-        kept=_share_of_base(values, losses, tails),
-        figures=tuple(_figure(loss, values) for loss in losses),
+        judged=as_figure(worst_loss, values),
+        kept=_share_of_base(values, losses, level),
+        figures=tuple(as_figure(loss, values) for loss in losses),
         wording=values.wording,
         measured_means=values.measured_means,
     )
 
 
-def _rough_interval(values: PairedValues, level: float) -> Interval | None:
-    """Return an interval of the loss to show when there are too few prompts for a gate, or None for a single prompt.
+def as_figure(loss: Loss, values: PairedValues) -> Figure:
+    """Return a loss and its interval with the sign of student minus base. Rounding errors become 0."""
+    is_a_share = values.scale.name == Ratio.name
+    rounding_error = NEGLIGIBLE * (1.0 if is_a_share else max(abs(loss.base), abs(loss.student)))
 
-    It is a plain t interval over the prompts, widened if necessary to include the estimated loss.
-    """
-    losses = values.losses
-    # Only `losses.n` prompts are `counted`: clips that stand still in both models are not. With fewer than 2, use all.
-    drops = losses.drops[losses.counted] if losses.n > 1 else losses.drops
-    bounds = t_interval(drops, level)
-    if bounds is None:
-        return None
-    if isinstance(losses, Share):  # equal yes-or-no answers would give the t interval no width
-        return losses.interval(equal_tails(level))
-    low, high = losses.as_loss(bounds.low), losses.as_loss(bounds.high)
-    return replace(bounds, low=min(low, losses.loss), high=max(high, losses.loss))
+    def to_change(amount: float) -> float:
+        return as_change(amount, values.direction) if abs(amount) > rounding_error else 0.0
 
-
-def tone_of(results: AlignedResults, level: float) -> tuple[ToneChange, ...]:
-    """Return the relative change of each aspect of tone that both results have and that is visible in either.
-
-    Good students change the tone too, so it has no gate.
-    """
-    tone = []
-    for name, column in TONE_COLUMNS.items():
-        base_means, student_means = statistic_by_prompt(results, column)
-        ids = [key for key in base_means if key in student_means]
-        base = np.maximum([base_means[key] for key in ids], LEAST_VISIBLE)
-        student = np.maximum([student_means[key] for key in ids], LEAST_VISIBLE)
-        if ids and max(base.max(), student.max()) > LEAST_VISIBLE:
-            values = PairedValues(name, "higher", base, student, scale_name=Ratio.name)
-            (loss,) = losses_of(values, equal_tails(level))
-            tone.append(ToneChange(**vars(_figure(loss, values)), aspect=name))
-    return tuple(tone)
-
-
-def equal_tails(level: float) -> tuple[float, float]:
-    """Return the chances that the truth lies below and above a symmetric interval of this confidence."""
-    return (1 - level) / 2, (1 - level) / 2
+    interval = loss.interval
+    if interval:
+        low, high = sorted([to_change(interval.low), to_change(interval.high)])
+        interval = replace(interval, low=low, high=high)
+    return Figure(
+        loss.n, to_change(loss.loss), interval, values.stopped, loss.basis, loss.status, loss.base, loss.student
+    )
 
 
 def verdict_on_loss(loss: Interval | None, margin: float | None) -> str:
@@ -130,42 +105,48 @@ def verdict_on_loss(loss: Interval | None, margin: float | None) -> str:
     return UNDECIDED
 
 
-def _figure(loss: Loss, values: PairedValues) -> Figure:
-    """Return a loss and its interval with the sign of student minus base. Rounding errors become 0."""
-    # A loss is a rounding error if it is tiny beside `magnitude`. On the scale Ratio, a loss is a share already.
-    magnitude = 1.0 if values.scale.name == Ratio.name else max(abs(loss.base), abs(loss.student))
-
-    def to_change(amount: float) -> float:
-        return as_change(amount, values.direction) if abs(amount) > NEGLIGIBLE * magnitude else 0.0
-
-    interval = loss.interval
-    if interval:
-        low, high = sorted([to_change(interval.low), to_change(interval.high)])
-        interval = replace(interval, low=low, high=high)
-    change = to_change(loss.loss)
-    return Figure(loss.n, change, interval, values.stopped, loss.basis, loss.status, loss.base, loss.student)
+def equal_tails(level: float) -> tuple[float, float]:
+    """Return the chances that the truth lies below and above a symmetric interval of this confidence."""
+    return (1 - level) / 2, (1 - level) / 2
 
 
-def _share_of_base(values: PairedValues, losses: Sequence[Loss], tails: tuple[float, float]) -> ShareOfBase | None:
-    """Return the student's mean as a share of the base's mean. For optical flow, the gate's interval is used.
+def _overall_figure(values: PairedValues, losses: Sequence[Loss], level: float) -> Figure:
+    """Return the figure in which every prompt has the same weight. For optical flow, that is the typical prompt."""
+    loss = next(loss for loss in losses if loss.basis in (Basis.PLAIN, Basis.TYPICAL))
+    return as_figure(replace(loss, interval=loss.interval or _rough_interval(values, level)), values)
+
+
+def _rough_interval(values: PairedValues, level: float) -> Interval | None:
+    """Return a plain t interval of the loss, to show when there are too few prompts for a gate; None for one prompt."""
+    scale = values.losses
+    # Prompts that stand still in both models are not `counted`, but have to serve if fewer than two others remain.
+    drops = scale.drops[scale.counted] if scale.n > 1 else scale.drops
+    bounds = t_interval(drops, level)
+    if bounds is None:
+        return None
+    if isinstance(scale, Share):  # equal yes-or-no answers would give the t interval no width
+        return scale.interval(equal_tails(level))
+    low, high = scale.as_loss(bounds.low), scale.as_loss(bounds.high)
+    return replace(bounds, low=min(low, scale.loss), high=max(high, scale.loss))  # it must include the estimate
+
+
+def _share_of_base(values: PairedValues, losses: Sequence[Loss], level: float) -> ShareOfBase | None:
+    """Return the student's mean as a share of the base's mean, as in "keeps 75 % (70 to 81)".
 
     Returns None if lower values are better, if there is only one prompt, or if the base has nothing to lose.
     """
-    floor = FLOW_FLOOR if values.is_flow else 0.0  # a base at or below this has nothing to lose
-    if values.direction != "higher" or len(values.base) < 2 or values.base.mean() <= floor:
+    nothing_to_lose = FLOW_FLOOR if values.is_flow else 0.0
+    if values.direction != "higher" or len(values.base) < 2 or values.base.mean() <= nothing_to_lose:
         return None
     share = float(values.student.mean() / values.base.mean())
-    intervals = {loss.basis: loss.interval for loss in losses}
-    judged = values.judged
-    loss = intervals.get(Basis.MEAN) or RatioOfMeans(judged.base, judged.student, halves=judged.halves).interval(tails)
-    return ShareOfBase(share, min(share, 1 - loss.high), max(share, 1 - loss.low))
+    lost = next((loss.interval for loss in losses if loss.basis is Basis.MEAN), None)  # the flow's gate has judged this
+    if lost is None:
+        judged = values.judged
+        lost = RatioOfMeans(judged.base, judged.student, halves=judged.halves).interval(equal_tails(level))
+    return ShareOfBase(share, min(share, 1 - lost.high), max(share, 1 - lost.low))
 
 
-def _mean(x: np.ndarray) -> float:
-    return float(x.mean()) if len(x) else 0.0
-
-
-def prompt_changes(values: PairedValues, results: AlignedResults) -> Iterator[PromptChange]:
+def _prompt_changes(values: PairedValues, results: AlignedResults) -> Iterator[PromptChange]:
     """Yield the change of every prompt, from the greatest loss to the greatest gain. Ties keep the prompts' order."""
     texts, losses = results.base.first("prompt"), values.losses.drops
     base_files, student_files = results.base.first("file"), results.student.first("file")

@@ -20,7 +20,7 @@ from ..metrics.sets.pairs import MIN_IMAGES
 from ..samples.preview import evenly
 from ..stats import Interval, t_interval
 from .align.aligned_results import AlignedResults
-from .align.embedding_values import MIN_CONTENT_PROMPTS, content_embeddings
+from .align.paired_embeddings import MIN_CONTENT_PROMPTS, content_embeddings
 
 #: At most this many evenly spaced pairs are used, because the cost is quadratic in their number.
 MAX_PAIRS = 2000

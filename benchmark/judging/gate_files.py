@@ -1,4 +1,4 @@
-"""Reads and checks gates files, which say how much worse than its base a student may be and still pass.
+"""Reads gates files, which say how much worse than its base a student may be and still pass.
 
 Each suite has a default file in benchmark/gates/, and --gates names a user's file. For example:
 
@@ -8,26 +8,28 @@ Each suite has a default file in benchmark/gates/, and --gates names a user's fi
     [gate.sharpness]
     enabled = false       # no gate on this metric
 
-A file changes only what it names, unless it starts from no gates with extends = "none". `read_gates` checks such a
-file. Once the suite is known, `extended` merges it into the default gates.
+A file changes only what it names, unless it starts from no gates with extends = "none". `read_gates` reads such a
+file (gate_schema.py has its keys). Once the suite is known, `extended` merges it into the default gates.
+
+A metric of the flow has a name for each estimator, such as optical_flow and optical_flow_dis. A table for one name
+holds for both, unless each has its own.
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
-from dataclasses import asdict, dataclass, field, fields, replace
+from dataclasses import dataclass, field, replace
 from importlib.resources import files
 from pathlib import Path
-from typing import Annotated, Any, Final, Literal
+from typing import Any, Final
 
 from pdmd.errors import UserError, check_known, first_line
 from pdmd.io.files import parse_toml
-from pdmd.io.strict import Positive, Range, read
+from pdmd.io.strict import Positive
 
 from .. import stats
-from ..artefacts.faults import FAULTS, MISSING, names_of_counts
+from ..artefacts.faults import FAULTS, names_of_counts
 from ..metrics.quality.to_base import PAIR_METRICS
-from ..metrics.reserved_names import RESERVED_NAMES
 from ..metrics.table import (
     BACKS_UP,
     CONTENT,
@@ -38,7 +40,7 @@ from ..metrics.table import (
     parse_name,
     spec,
 )
-from ..upgrade.gates import upgraded
+from .gate_schema import check_margin, checked_file
 
 #: Pixels on the short side. In smaller frames, a viewer sees every pixel.
 SMALL_FRAMES = 128
@@ -46,7 +48,6 @@ SMALL_FRAMES = 128
 NOT_WORSE: Final = "not-worse"
 NON_INFERIOR: Final = "non-inferior"
 DEFAULT_FILES = files("pdmd.benchmark").joinpath("gates")
-TO_TURN_OFF = "to turn the gate off, write enabled = false"
 
 
 def read_gates(path: Path) -> Gates:
@@ -55,6 +56,35 @@ def read_gates(path: Path) -> Gates:
         return parse_gates(path.read_bytes(), str(path))
     except OSError as error:
         raise UserError(f"cannot read the gates {path}: {error.strerror or error}") from error
+
+
+def parse_gates(text: str | bytes, where: str) -> Gates:
+    """Parse the text of a gates file, which messages call `where`. Raises UserError if the text is invalid.
+
+    A text that extends the default has no gates yet, since these depend on the suite. `extended` adds them.
+    """
+    try:
+        content = parse_toml(text)
+    except ValueError as error:
+        raise UserError(f"gates {where}: not TOML ({first_line(error)})") from error
+    file = checked_file(content, where)
+    count_names = names_of_counts()  # maps synonyms, such as "blur", to the name of their count
+    gates = Gates(
+        where,
+        (),
+        file.level,
+        file.suite,
+        allow=None if file.allow is None else tuple(count_names[name] for name in file.allow),
+        min_speedup=file.min_speedup,
+        is_default=file.extends == "default",
+        forbid=tuple(count_names[name] for name in file.forbid),
+        pair_limits=file.pair_limits,
+        has_suite_gates=bool(file.gate or file.min_speedup or file.allow or file.forbid),
+        content=content,
+    )
+    if gates.is_default:
+        return gates
+    return replace(gates, gates=tuple(Gate(metric, **keys) for metric, keys in gates.user_settings.items()))
 
 
 def default_gates(suite: str) -> Gates:
@@ -147,7 +177,11 @@ class Gates:
     @property
     def user_settings(self) -> Mapping[str, Mapping[str, Any]]:
         """The keys that a user's file sets under each [gate.METRIC], by metric, unless it turns that gate off."""
-        return _enabled_tables(self.content)
+        settings = {}
+        for metric, table in self.content.get("gate", {}).items():
+            if table.get("enabled", True):
+                settings[metric] = {key: value for key, value in table.items() if key != "enabled"}
+        return settings
 
     @property
     def asked_for(self) -> list[Gate]:
@@ -157,11 +191,10 @@ class Gates:
     @property
     def turned_off(self) -> list[str]:
         """The metrics whose table says `enabled = false`."""
-        enabled = self.user_settings
-        return [metric for metric in self.content.get("gate", {}) if metric not in enabled]
+        return [metric for metric in self.content.get("gate", {}) if metric not in self.user_settings]
 
     def settings_for(self, metric: str) -> dict[str, Any]:
-        """Return the keys that the file sets for a gate. A key holds for both estimators, unless each has its own."""
+        """Return the keys that the file sets for a gate."""
         keys: dict[str, Any] = {}
         for name in *for_each_estimator(metric), metric:  # the metric's own table comes last, and so wins
             keys |= self.user_settings.get(name, {})
@@ -174,8 +207,7 @@ class Gates:
         return any(name in self.content.get("gate", {}) for name in for_each_estimator(metric))
 
     def is_off(self, metric: str) -> bool:
-        """Return whether the file turns off a metric's gate. A table holds for both estimators of the flow, unless each
-        has its own."""
+        """Return whether the file turns off a metric's gate."""
         return metric not in self.user_settings and any(name in self.turned_off for name in for_each_estimator(metric))
 
     def allows(self, count: str) -> bool:
@@ -224,25 +256,17 @@ def extended(gates: Gates, suite: str, measured: Collection[str], user_metrics: 
         is_built_in = spec(name) is not UNKNOWN_METRIC and parse_name(name).quantity not in user_metrics
         if is_built_in and "margin" in table:
             check_margin(gates.source, name, table["margin"], spec(name).max_margin)
+
     default = default_gates(suite) if gates.extends_default and suite in _suites_with_gates() else gates
     by_metric = {gate.metric: gate for gate in default.gates}
     if gates.is_default:
         by_metric = {metric: gate for metric, gate in by_metric.items() if gate.quantity not in user_metrics}
     for name in gates.user_settings:
-        names = for_each_estimator(name)  # two names for a metric of the flow, and otherwise just `name`
-        for metric in names:
-            keys = {"optional": False} | gates.settings_for(metric)  # a gate that the user names is required
-            gate = _changed(by_metric.get(metric), metric, keys, gates.source)
-            # Only one estimator of the flow runs, so its two gates cannot both be required. If the base has neither
-            # metric, the gate that the file names stays required.
-            is_of_flow = len(names) > 1
-            base_has_either = any(other in measured for other in names)
-            if is_of_flow and (metric not in gates.user_settings or base_has_either):
-                gate = replace(gate, optional=True)
-            by_metric[metric] = gate
+        for metric in for_each_estimator(name):
+            by_metric[metric] = _users_gate(metric, by_metric.get(metric), gates, measured)
     enabled = {metric: gate for metric, gate in by_metric.items() if not gates.is_off(metric)}
 
-    # A secondary gate that the file does not name is never stricter than the file's gate on the main metric.
+    # A secondary gate that the file does not name follows the file's gate on the main metric.
     for secondary, main in BACKS_UP.items():
         if secondary in enabled and gates.mentions(main) and not gates.mentions(secondary):
             if main in enabled:
@@ -255,6 +279,23 @@ def extended(gates: Gates, suite: str, measured: Collection[str], user_metrics: 
     return replace(gates, gates=tuple(enabled.values()), allow=allow, forbid=tuple(dict.fromkeys(forbid)))
 
 
+def _users_gate(metric: str, default: Gate | None, gates: Gates, measured: Collection[str]) -> Gate:
+    """Return a gate that the user's file names: the `default` gate, if there is one, with the file's keys."""
+    keys = {"optional": False} | gates.settings_for(metric)
+    if "margin" in keys:  # the default's narrower margins for special cases go with the default's margin
+        keys = {"small_frames_margin": None, "relative_margin": None} | keys
+    elif default is None:
+        raise UserError(f"gates {gates.source}, gate.{metric}: margin is missing, and the suite has no default for it")
+
+    # Only one estimator of the flow runs, so its two gates cannot both be required. If the base has neither metric,
+    # the gate that the file names stays required.
+    estimators = for_each_estimator(metric)
+    base_has_either = any(name in measured for name in estimators)
+    if len(estimators) > 1 and (base_has_either or metric not in gates.user_settings):
+        keys["optional"] = True
+    return replace(default, **keys) if default else Gate(metric, **keys)
+
+
 def _no_stricter(secondary: Gate, main: Gate) -> Gate:
     """Return the `secondary` gate, widened to the loss that the `main` gate allows. Both margins are shares."""
 
@@ -265,155 +306,6 @@ def _no_stricter(secondary: Gate, main: Gate) -> Gate:
     return replace(secondary, margin=widened(main.margin), small_frames_margin=for_small_frames)
 
 
-def _changed(default: Gate | None, metric: str, table: Mapping[str, Any], where: str) -> Gate:
-    """Return a `default` gate with the keys of a file's table, or a new gate if the metric has no default gate."""
-    if default is None:
-        if "margin" not in table:
-            raise UserError(f"gates {where}, gate.{metric}: margin is missing, and the suite has no default for it")
-        return Gate(metric, **table)
-    gate = replace(default, **table)
-    if gate.small_frames_margin and "small_frames_margin" not in table:  # a tightened margin holds for small frames too
-        gate = replace(gate, small_frames_margin=min(gate.small_frames_margin, gate.margin))
-    return gate
-
-
-# Parsing and checking a file
-
-
-@dataclass(frozen=True)
-class _GateTable:
-    """The schema of a table [gate.METRIC]. An enabled gate needs a `margin`, unless a default gate has one."""
-
-    enabled: bool = True
-    margin: float | None = None
-    require: Literal["not-worse", "non-inferior"] = NOT_WORSE
-    optional: bool = False
-    small_frames_margin: Annotated[float, Range(0, 1, without=(0, 1))] | None = None
-    relative_margin: Annotated[float, Range(0, 1, without=(0, 1))] | None = None
-
-
-@dataclass(frozen=True)
-class _GatesFile:
-    """The schema of a gates file. The last three keys are the limits for --same-seed."""
-
-    extends: Literal["default", "none"] = "default"
-    gate: Mapping[str, _GateTable] = field(default_factory=dict)
-    level: Annotated[float, Range(0.5, 1, without=(0.5, 1))] = stats.LEVEL
-    suite: str | None = None
-    allow: tuple[str, ...] | None = None
-    forbid: tuple[str, ...] = ()
-    min_speedup: Positive | None = None
-    min_psnr: Positive | None = None
-    min_ssim: Annotated[float, Range(0, 1)] | None = None
-    max_lpips_to_base: Positive | None = None
-
-
-def parse_gates(text: str | bytes, where: str) -> Gates:
-    """Parse the text of a gates file, which messages call `where`. Raises UserError if the text is invalid.
-
-    A text that extends the default has no gates yet, since these depend on the suite. `extended` adds them.
-    """
-    try:
-        content = parse_toml(text)
-        _check_places(content, where)
-        file = read(_GatesFile, upgraded(content), f"gates {where}")
-    except ValueError as error:
-        raise UserError(f"gates {where}: not TOML ({first_line(error)})") from error
-    pair_limits = _pair_limits(file)
-    extends_default = file.extends == "default"
-    has_a_gate = _enabled_tables(content) or file.min_speedup or pair_limits
-    if not content or not (extends_default or has_a_gate):
-        advice = "write [gate.METRIC] and a margin, or for two files and --same-seed a limit such as min_psnr = 25"
-        raise UserError(f"gates {where}: there is no gate; {advice}")
-    _check_gate_tables(file, where)
-    count_names = names_of_counts()  # maps synonyms, such as "blur", to the name of their count
-    _check_count_names(file, count_names, where)
-
-    return Gates(
-        where,
-        () if extends_default else _gates_in(file),
-        file.level,
-        file.suite,
-        allow=None if file.allow is None else tuple(count_names[name] for name in file.allow),
-        min_speedup=file.min_speedup,
-        is_default=extends_default,
-        forbid=tuple(count_names[name] for name in file.forbid),
-        pair_limits=pair_limits,
-        has_suite_gates=bool(file.gate or file.min_speedup or file.allow or file.forbid),
-        content=content,
-    )
-
-
-def _check_places(content: Mapping[str, Any], where: str) -> None:
-    """Raise UserError for a key that is in the wrong place. TOML puts a key into the nearest table above it."""
-    for key in fields(_GateTable):
-        if key.name in content:
-            raise UserError(f"gates {where}: {key.name} is a key of a gate; move it below a line [gate.METRIC]")
-    tables = content.get("gate")
-    if not isinstance(tables, Mapping):
-        return
-    for metric, table in tables.items():
-        keys = table if isinstance(table, Mapping) else [metric]  # the second is a key directly below [gate]
-        for key in fields(_GatesFile):
-            if key.name in keys:
-                place = f"[gate.{metric}]" if keys is table else "[gate]"
-                raise UserError(
-                    f"gates {where}: {key.name} stands below {place}, but is a key of the whole file; move it above "
-                    "the first gate"
-                )
-        if table is False:
-            raise UserError(f"gates {where}: gate.{metric} is not a table; {TO_TURN_OFF} below [gate.{metric}]")
-
-
-def _enabled_tables(content: Mapping[str, Any]) -> dict[str, dict[str, Any]]:
-    tables = {}
-    for metric, table in content.get("gate", {}).items():
-        if table.get("enabled", True):
-            tables[metric] = {key: value for key, value in table.items() if key != "enabled"}
-    return tables
-
-
-def _gates_in(file: _GatesFile) -> tuple[Gate, ...]:
-    gates = []
-    for metric, table in file.gate.items():
-        keys = asdict(table)
-        if keys.pop("enabled"):
-            gates.append(Gate(metric, **keys))
-    return tuple(gates)
-
-
-def _pair_limits(file: _GatesFile) -> dict[str, float]:
-    """Return the limits that a file sets for --same-seed, such as `min_psnr`, by the name of their metric."""
-    limits = {name: getattr(file, metric.gate) for name, metric in PAIR_METRICS.items()}
-    return {name: limit for name, limit in limits.items() if limit is not None}
-
-
-def _check_gate_tables(file: _GatesFile, where: str) -> None:
-    """Raise UserError for a gate on a metric that no gate can judge, and for a missing or bad margin."""
-    for name, table in file.gate.items():
-        if not table.enabled:
-            continue
-        if not spec(name).by_prompt:
-            raise UserError(f"gates {where}: {name} is not a mean over prompts, and a gate can only judge such means")
-        if table.margin is None:
-            if file.extends == "default":
-                continue
-            raise UserError(f"gates {where}, gate.{name}: margin is missing")
-        # Any other name may be that of a user's metric, so only a margin of 0 or less is sure to be wrong.
-        is_built_in = spec(name) is not UNKNOWN_METRIC and parse_name(name).quantity in RESERVED_NAMES
-        if is_built_in or table.margin <= 0:
-            check_margin(where, name, table.margin, spec(name).max_margin)
-
-
-def _check_count_names(file: _GatesFile, count_names: Mapping[str, str], where: str) -> None:
-    """Raise UserError if `allow` or `forbid` has a name that it does not take."""
-    for name in file.allow or ():
-        check_known(f"gates {where}: allow names no artefact {name!r}", name, count_names)
-    can_be_forbidden = [name for name in count_names if name != MISSING]
-    for name in file.forbid:
-        check_known(f"gates {where}: forbid names no artefact {name!r}", name, can_be_forbidden)
-
-
 # What other steps ask of the gates
 
 
@@ -421,14 +313,6 @@ def for_small_frames(gates: Gates) -> Gates:
     """Return the gates with each `small_frames_margin` in place of the usual margin."""
     adapted = [replace(gate, margin=gate.small_frames_margin or gate.margin) for gate in gates.gates]
     return replace(gates, gates=tuple(adapted))
-
-
-def check_margin(where: str, metric: str, margin: float, max_margin: float) -> None:
-    """Raise UserError unless a gate's margin lies strictly between 0 and `max_margin`."""
-    allowed = Range(0, max_margin, without=(0, max_margin))
-    if margin not in allowed:
-        advice = f"; {TO_TURN_OFF}" if margin == max_margin else ""  # a larger margin is probably in per cent
-        raise UserError(f"gates {where}, gate.{metric}: margin = {margin:g} is out of range: {allowed}{advice}")
 
 
 def check_suite(gates: Gates, suite: str) -> None:

@@ -1,7 +1,6 @@
 """Chooses the gates for two results, and makes sure that no gate that somebody asked for is skipped in silence.
 
-judge.py calls the five public functions in their order here. If a gate's metric cannot be compared, one of three things
-happens:
+Usually both results have a gate's metric, and the gate is judged. Otherwise one of three things happens:
 
 - Neither result has the metric, as after a typing error. `check_gates` refuses the gates with an error.
 - Only one result has it, or the two were measured with different code. `unjudged_gates` makes the gate fail.
@@ -20,7 +19,8 @@ from ..results.judging import custom_names, judging_of
 from ..results.stored_user_metrics import user_metrics_of
 from .align.aligned_results import AlignedResults
 from .align.values import Aligned
-from .gate_files import Gate, Gates, check_margin, default_gates, extended
+from .gate_files import Gate, Gates, default_gates, extended
+from .gate_schema import check_margin
 
 
 def gates_for(results: AlignedResults, gates: Gates | None) -> Gates:
@@ -95,25 +95,29 @@ def without_idle_subject_gates(gates: Gates, aligned: Aligned) -> Gates:
 
 def unjudged_gates(gates: Gates, aligned: Aligned) -> dict[str, str]:
     """Return the reason, by metric, for each gate that fails because it has no comparable values."""
-    compared = {values.metric for values in aligned.values}
-    reasons = {}
-    for gate in gates.gates:
-        availability = aligned.results.availability(gate.metric)
-        lacks_subjects = availability.is_subject_motion and gate.metric not in compared
-        is_one_sided = availability.in_base != availability.in_student
-        # Dropping a metric must not get a student past its gate, even if the gate is optional.
-        could_have_it = availability.student_could_have_it and not availability.lacks_network
-        student_dropped_it = availability.only_in_base and could_have_it
-        # Of a metric's two gates for the flow's estimators, the user has asked for the one that the base has.
-        is_named = gates.mentions(gate.metric) and not gates.settings_for(gate.metric).get("optional")
-        is_required = not gate.optional or (is_named and availability.in_base)
-        if lacks_subjects and is_required:
-            reasons[gate.metric] = availability.why_unpaired
-        elif availability.why_incomparable:
-            reasons[gate.metric] = availability.why_incomparable
-        elif student_dropped_it or (is_one_sided and not gate.optional):
-            cause = f" ({availability.why_lacking})" if availability.why_lacking else ""
-            reasons[gate.metric] = availability.why_one_sided() + cause
-        elif is_named and is_required and gate.metric not in compared:
-            reasons[gate.metric] = availability.why_unpaired or "the two results have no pair of its values"
-    return reasons
+    reasons = {gate.metric: _why_unjudged(gate, gates, aligned) for gate in gates.gates}
+    return {metric: reason for metric, reason in reasons.items() if reason is not None}
+
+
+def _why_unjudged(gate: Gate, gates: Gates, aligned: Aligned) -> str | None:
+    """Return why a gate fails without being judged, or None if it can be judged or may be skipped."""
+    availability = aligned.results.availability(gate.metric)
+    has_values = any(values.metric == gate.metric for values in aligned.values)
+    is_named = gates.mentions(gate.metric) and not gates.settings_for(gate.metric).get("optional")
+    # A named metric of the flow has two optional gates, one for each estimator. The user means the base's estimator.
+    is_required = not gate.optional or (is_named and availability.in_base)
+
+    if is_required and availability.is_subject_motion and not has_values:
+        return availability.why_unpaired
+    if availability.why_incomparable:
+        return availability.why_incomparable
+    # Dropping a metric must not get a student past its gate, even if the gate is optional.
+    student_dropped_it = (
+        availability.only_in_base and availability.student_could_have_it and not availability.lacks_network
+    )
+    is_one_sided = availability.in_base != availability.in_student
+    if student_dropped_it or (is_one_sided and not gate.optional):
+        return availability.why_one_sided() + (f" ({availability.why_lacking})" if availability.why_lacking else "")
+    if is_named and is_required and not has_values:
+        return availability.why_unpaired or "the two results have no pair of its values"
+    return None

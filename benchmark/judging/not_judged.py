@@ -28,7 +28,7 @@ from .checks import NOT_MEASURED, UNDECIDED
 from .evidence import Check, NotJudged, Outcome
 from .gate_files import Gates
 from .lacking_networks import check_networks
-from .thumbnails import BETWEEN_SEEDS
+from .thumbnails import BETWEEN_SEEDS, NEEDS_NETWORK, needs_network
 
 VERSIONS = "versions"  # the name of a check
 ACCEPT = "--accept --allow-undecided --reason upgrade"
@@ -41,6 +41,8 @@ def checks_of_gaps(results: AlignedResults, gates: Gates, outcomes: Sequence[Out
     if gates.is_default:  # with extends = "none", the user has chosen what is judged
         checks += _diversity_without_seeds(results, gates, outcomes)
         checks += _unjudged_main_metric(results, gates, outcomes)
+    if needs_network(results, gates, outcomes):  # only thumbnails have judged the diversity
+        checks.append(NEEDS_NETWORK)
     return checks
 
 

@@ -31,7 +31,7 @@ from pdmd.io.user_code.python_file import run_file
 from pdmd.io.user_code.python_imports import sha256_with_imports, users_imports
 
 from ..features.weights_sources import SOURCES
-from ..judging.gate_files import check_margin
+from ..judging.gate_schema import check_margin
 from ..metrics.common.spec import DefaultVersion, MetricSpec
 from ..metrics.reserved_names import RESERVED_NAMES
 from ..metrics.table import METRICS, name_by_dis, parse_name

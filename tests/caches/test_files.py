@@ -11,7 +11,7 @@ import pytest
 import torch
 from safetensors.torch import save_file
 
-from pdmd.benchmark.judging.align import equal_noise
+from pdmd.benchmark.judging.align import added_noise
 from pdmd.benchmark.render.formats.embedded_media import load_sample
 from pdmd.benchmark.samples.manifest import Sample
 from pdmd.benchmark.samples.preview import preview_of
@@ -181,7 +181,9 @@ def test_the_flow_with_added_noise_is_that_of_an_empty_cache(tmp_path, monkeypat
         measured, estimators = [], [Network(weights) for _ in range(3)]
         for cache, estimator in zip(["cache", "cache", f"empty-{number}"], estimators, strict=True):
             monkeypatch.setenv("PDMD_CACHE", str(tmp_path / cache))
-            measured.append(equal_noise._with_noise("optical_flow", tmp_path / "clip.mkv", size, noise, estimator))
+            measured.append(
+                added_noise.measure_with_noise("optical_flow", tmp_path / "clip.mkv", size, noise, estimator)
+            )
         assert (measured, estimators[1].calls) == ([measured[2]] * 3, 0)
         flows.add(measured[2])
     assert len(flows) == len(inputs)

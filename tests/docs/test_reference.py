@@ -6,7 +6,7 @@ import re
 from pathlib import Path
 
 from pdmd.benchmark.artefacts.faults import TITLES
-from pdmd.benchmark.judging import gate_files
+from pdmd.benchmark.judging import gate_files, gate_schema
 from pdmd.benchmark.judging.gate_files import extended
 from pdmd.benchmark.metrics.table import BUILT_IN
 from pdmd.benchmark.results.schema import Result
@@ -72,8 +72,8 @@ def test_every_recipe_and_built_in_teacher_is_explained():
 
 def test_the_manual_has_exactly_the_keys_of_a_gates_file():
     not_explained = {"gate", "without_fidelity"}  # the tables of the gates, and a key that has no effect
-    assert names_in_table("gates.md", "The keys of the file") == fields_of(gate_files._GatesFile) - not_explained
-    assert names_in_table("gates.md", "The keys of a gate") == fields_of(gate_files._GateTable)
+    assert names_in_table("gates.md", "The keys of the file") == fields_of(gate_schema.GatesFile) - not_explained
+    assert names_in_table("gates.md", "The keys of a gate") == fields_of(gate_schema.GateTable)
 
 
 def documented_gates(words: str) -> gate_files.Gates:

@@ -1,6 +1,6 @@
 """Compares the motion of two clips at equal noise levels, because estimators of optical flow take noise for motion.
 
-If a clip is noisier than its partner, noise is added to the partner, which is then measured again with OpenCV's DIS.
+If a clip is noisier than its partner, noise is added to the partner, which is then measured again (added_noise.py).
 For example, a grainy student's clip has a flow of 1.5, and the base's clean clip has 1.0. With the same grain added,
 the base's clip gets 1.4. The comparison then uses 1.5 against 1.4.
 """
@@ -8,32 +8,25 @@ the base's clip gets 1.4. The comparison then uses 1.5 against 1.4.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from functools import partial
-from itertools import cycle
-from pathlib import Path
 from statistics import median
 
-import cv2
 import numpy as np
 
 from pdmd.errors import UserError
-from pdmd.io.checksums import digest, file_state
-from pdmd.media import Frames, Size, read_through
 
 from ...artefacts.detectors import ItemRow, newly_pure_noise
-from ...features.dis import VERSIONS, halved
-from ...features.estimators import FlowEstimator
-from ...metrics.table import FLOW, SUBJECT_MOTION, spec
+from ...features.dis import VERSIONS
+from ...metrics.table import FLOW, SUBJECT_MOTION
 from ...results.saved import key_of
 from ...results.values import without_blank_frames
 from ...samples.frame_format import size_of
-from ...scoring import cache
-from ...scoring.single_metric import mean_flow, subject_motion
 from ...scoring.workers import TaskProgress, in_parallel
 from ..corrections import Rule
 from ..paired_tests import PairedValues
+from .added_noise import measure_with_noise
 from .aligned_results import AlignedResults
 from .estimators import RAFT, flow_of
 from .paired_values import ON_PURE_NOISE
@@ -42,22 +35,12 @@ from .uncorrected import corrected
 #: Noise is a standard deviation (SD) in grey levels. If the noise of two clips differs by more than this, it affects
 #: their flow. The noise of clean films differs by up to 0.8.
 NOISE_TOLERANCE = 1
-#: The most noise that may remain in the frames once DIS has downscaled them. At 8 to 10, DIS misses up to four fifths
-#: of the motion.
-MAX_NOISE = 5
 #: Compression leaves noise above this level nearly unchanged.
 STRONG_NOISE = 4
-#: This many noise images are used in rotation, so that consecutive frames never share their noise.
-NOISE_IMAGES = 3
 #: Noise hardly misleads RAFT. Each grey level adds at most this flow, as a share of the short side (reports/real).
 RAFT_FLOW_PER_NOISE = 4e-4
 #: A clip needs no correction if even that much would be at most this share of its flow.
 NEGLIGIBLE_SHARE = 0.2
-#: What can be measured again, by its column in items.csv
-MEASURES: dict[str, Callable[[Frames, FlowEstimator], float]] = {
-    FLOW: mean_flow,
-    SUBJECT_MOTION: subject_motion,
-}
 BASE, STUDENT = 0, 1  # the two sides, as indices into tuples
 
 
@@ -220,7 +203,7 @@ def _paired_clips(paired: PairedValues, results: AlignedResults) -> Iterator[Pai
 
 
 def _value_of_partner(results: AlignedResults, metric: str, clip: PairedClip, progress: TaskProgress) -> float | None:
-    """Return one of MEASURES of a clip's partner with the extra noise, or None if it cannot be measured."""
+    """Return a metric of a clip's partner with the extra noise, or None if it cannot be measured."""
     progress.advance(0)  # only to raise if the work has been stopped, as by Ctrl-C
     estimator = VERSIONS.get(results.base.result.measured.flow_name)
     if not estimator:  # only DIS can be run here
@@ -228,7 +211,7 @@ def _value_of_partner(results: AlignedResults, metric: str, clip: PairedClip, pr
     try:
         saved = results.base if clip.partner_side == BASE else results.student
         path = saved.file_of(clip.partner)
-        return _with_noise(metric, path, size_of(clip.partner), clip.extra_noise, estimator())
+        return measure_with_noise(metric, path, size_of(clip.partner), clip.extra_noise, estimator())
     except (OSError, UserError):
         return None
 
@@ -240,39 +223,3 @@ def _mostly_blank(row: ItemRow, metric: str) -> bool:
     """
     without_blank = without_blank_frames(row, metric)
     return without_blank is not None and without_blank < float(row[metric]) / 2
-
-
-class NoisyFrames:
-    """A clip's frames with added `noise`, in grey levels (SD), the same for red, green and blue. Iterating raises
-    UserError if the noise is too strong for DIS to see the motion."""
-
-    def __init__(self, frames: Frames, noise: float) -> None:
-        self.frames, self.noise = frames, noise
-
-    def __len__(self) -> int:
-        return len(self.frames)
-
-    def __iter__(self) -> Iterator[np.ndarray]:
-        rng = np.random.default_rng(0)
-        grains: list[np.ndarray] = []
-        for grain_index, frame in zip(cycle(range(NOISE_IMAGES)), self.frames, strict=False):
-            if len(grains) < NOISE_IMAGES:
-                grain = rng.normal(0, self.noise, frame.shape[:2]).astype(np.float32)
-                if halved(grain).std() > MAX_NOISE:
-                    raise UserError("noise hides the motion")
-                grains.append(cv2.merge([grain.round().astype(np.int16)] * 3))
-            yield cv2.add(frame, grains[grain_index], dtype=cv2.CV_8U)
-
-
-def _with_noise(metric: str, path: Path, size: Size, noise: float, estimator: FlowEstimator) -> float:
-    """Return one of MEASURES of a clip with added `noise`, from the cache of scores if possible. Raises OSError or
-    UserError if the flow cannot be measured."""
-    measure = MEASURES[metric]
-    versions = {} if metric == FLOW else {metric: spec(metric).version}
-    scores = cache.ScoreCache({"flow": estimator.provenance(), "noise": noise}, versions)
-    cache_file = scores.named([digest(path), size], {path: file_state(path)})
-    if row := cache.read(cache_file):
-        return float(row["flow"])
-    flow = read_through(path, lambda clip: measure(NoisyFrames(clip, noise), estimator), moving=True, size=size)
-    cache.write(cache_file, {"flow": flow})
-    return flow

@@ -87,10 +87,31 @@ def test_gates_that_do_what_they_say_need_no_caveat(text: str) -> None:
     assert not caveats_with(comparison, "gate") + caveats_with(comparison, "margin")
 
 
-def test_a_widened_margin_names_the_relative_margin_that_still_fails() -> None:
-    comparison = judged(EXTENDS + "[gate.fidelity]\nmargin = 0.5\nrelative_margin = 0.15", fidelity=0.7, sharpness=1.0)
-    assert comparison.failed == ["fidelity"]
-    assert caveats_with(comparison, "0.105", "your 0.5", "relative_margin")
+@pytest.mark.parametrize(
+    ("table", "margin"),
+    [
+        ("", 0.15),
+        ("margin = 0.5", 0.5),
+        ("margin = 0.25", 0.25),
+        ("margin = 0.1", 0.1),
+        ("margin = 0.5\nsmall_frames_margin = 0.2", 0.2),
+    ],
+)
+def test_a_stated_margin_holds_for_small_frames_too(table: str, margin: float) -> None:
+    def make_small(rows: list[list]) -> None:
+        for row in rows:
+            row[5:7] = 32, 32
+
+    write(Path("base"), {"sharpness": VALUES}, rows=make_small)
+    write(Path("student"), {"sharpness": 0.78 * VALUES}, rows=make_small)
+    Path("mine.toml").write_text(f"[gate.sharpness]\n{table}")
+    gate = pdmd.compare("base", "student", gates="mine.toml").metric_gates["sharpness"]
+    assert (gate.margin, gate.status) == (margin, "passed" if margin > 0.22 else "failed")
+
+
+@pytest.mark.parametrize(("limit", "failed"), [("", []), ("relative_margin = 0.15", ["lpips"])])
+def test_only_the_user_limits_a_stated_margin_to_a_share_of_the_base(limit: str, failed: list[str]) -> None:
+    assert judged(f"[gate.lpips]\nmargin = 0.3\n{limit}", "diversity", lpips=0.7, sharpness=1.0).failed == failed
 
 
 @pytest.mark.parametrize(("kept", "verdict"), [(-1.0, "failed"), (0.1, "failed"), (0.85, "passed")])

@@ -1,0 +1,65 @@
+"""Loads the image embeddings that two results have stored, for the samples that can be compared.
+
+`Embeddings` are vectors by prompt id, and then by seed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Set
+from itertools import chain
+
+from ...metrics.table import CONTENT
+from ...results import embeddings
+from ...results.embeddings import Embeddings
+from ...results.saved import Key, SavedResult, key_of
+from .aligned_results import AlignedResults
+from .availability import embeddings_file, has_dinov2
+
+MIN_CONTENT_PROMPTS = 3  # what is computed from DINOv2's embeddings compares prompts with each other
+
+
+def content_embeddings(results: AlignedResults, skipped: Set[Key] | None = None) -> tuple[Embeddings, Embeddings]:
+    """Return DINOv2's embeddings of the base and of the student, with the same prompts in the same order.
+
+    They cover the samples that both sides can read, without the `skipped` ones. By default, those are the pairs with a
+    black image or a ruined base. Both are empty if either result has no embeddings.
+    """
+    if not (has_dinov2(results.base) and has_dinov2(results.student)):
+        return {}, {}
+    skipped = results.skipped_pairs if skipped is None else skipped
+    sides = []
+    for saved, readable in zip((results.base, results.student), results.readable, strict=True):
+        compared = set(map(key_of, chain.from_iterable(readable.values())))
+        not_compared = set(map(key_of, saved.items)) - compared
+        sides.append(_without(load_embeddings(saved, CONTENT[0]), not_compared.union(skipped)))
+    base, student = sides
+    shared = [prompt for prompt in base if prompt in student]
+    return {prompt: base[prompt] for prompt in shared}, {prompt: student[prompt] for prompt in shared}
+
+
+def _without(vectors: Embeddings, keys: Set[Key]) -> Embeddings:
+    remaining: Embeddings = {}
+    for prompt, by_seed in vectors.items():
+        for seed, vector in by_seed.items():
+            if (prompt, str(seed)) not in keys:
+                remaining.setdefault(prompt, {})[seed] = vector
+    return remaining
+
+
+def load_embeddings(saved: SavedResult, metric: str) -> Embeddings:
+    """Load a result's embeddings for a metric, under the ids and seeds that its samples have in this comparison.
+
+    Pairing can rename a sample. For example, cat_7.png was stored as the prompt "cat_7" with the seed 0, and is
+    compared as the prompt "cat" with the seed 7. The file of embeddings still has the stored names.
+    """
+    new_prompts = {stored_prompt: prompt for (stored_prompt, _), (prompt, _) in saved.renamed.items()}
+    vectors: Embeddings = {}
+    for stored_prompt, by_seed in embeddings.load(embeddings_file(saved, metric)).items():
+        for stored_seed, vector in by_seed.items():
+            stored_key = stored_prompt, str(stored_seed)
+            if stored_key in saved.renamed:
+                prompt, seed = saved.renamed[stored_key]
+            else:  # it keeps its seed, and stays with the other samples of its prompt
+                prompt, seed = new_prompts.get(stored_prompt, stored_prompt), str(stored_seed)
+            vectors.setdefault(prompt, {})[int(seed)] = vector
+    return vectors

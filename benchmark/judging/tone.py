@@ -1,0 +1,35 @@
+"""Describes how the contrast, the colour and the brightness have changed, as in "contrast: +12 %".
+
+Good students change the tone too, so it has no gate, and is only reported.
+"""
+
+from __future__ import annotations
+
+import numpy as np
+
+from .align.aligned_results import AlignedResults
+from .align.paired_values import CONTRAST, statistic_by_prompt
+from .changes import as_figure, equal_tails
+from .comparison import ToneChange
+from .gates import losses_of
+from .paired_tests import PairedValues, Ratio
+
+#: The column of items.csv behind each aspect of tone. All are in grey levels.
+TONE_COLUMNS = {"contrast": CONTRAST, "colour": "colour", "brightness": "grey_mean"}
+#: Less than this many grey levels can hardly be seen, such as the colour of a grey picture.
+LEAST_VISIBLE = 4.0
+
+
+def tone_of(results: AlignedResults, level: float) -> tuple[ToneChange, ...]:
+    """Return the relative change of each aspect of tone that both results have, and that is visible in either."""
+    tone = []
+    for name, column in TONE_COLUMNS.items():
+        base_means, student_means = statistic_by_prompt(results, column)
+        ids = [key for key in base_means if key in student_means]
+        base = np.maximum([base_means[key] for key in ids], LEAST_VISIBLE)
+        student = np.maximum([student_means[key] for key in ids], LEAST_VISIBLE)
+        if ids and max(base.max(), student.max()) > LEAST_VISIBLE:
+            values = PairedValues(name, "higher", base, student, scale_name=Ratio.name)
+            (loss,) = losses_of(values, equal_tails(level))
+            tone.append(ToneChange(**vars(as_figure(loss, values)), aspect=name))
+    return tuple(tone)
