@@ -8,57 +8,27 @@ theme:
 nav:
   - Start:
       - Install: install.md
-      - Tutorial: tutorial.md
-      - Concepts: concepts.md
-      - Index of the manual: contents.md
+      - Tutorial and terms: start.md
   - Train:
-      - A diffusers model: train.md
-      - Stable Diffusion and other pipelines: pipelines.md
+      - Train a student: train.md
+      - GPUs, memory and cost: gpus.md
+      - Export: export.md
+      - Troubleshoot: symptoms.md
       - Your own PyTorch module: python.md
-      - An unconditional U-Net: cifar.md
-      - GPUs and memory: teachers.md
-      - Watch a run: monitor.md
-      - Log to a tracker: logging.md
-      - Resume or move a run: resume.md
-      - Use a student elsewhere: export.md
-      - Troubleshoot a student: symptoms.md
+      - Methods and findings: methods.md
   - Evaluate:
-      - Benchmark a model: models.md
-      - Measure existing files: measure.md
-      - Compare two models: compare.md
-      - Read a report: reading.md
+      - Evaluate a model: evaluate.md
       - Fail a CI job: ci.md
-      - The GitHub action: github.md
       - Check one sample: same-seed.md
-      - The paper's tables: paper-tables.md
-      - Let people vote: vote.md
-      - Work offline: offline.md
-  - Extend:
-      - Change the method: extend.md
-      - Add a metric: own-metric.md
-      - Add a model family: own-family.md
+  - Extend: extend.md
   - Reference:
-      - Glossary: glossary.md
-      - Commands: commands.md
+      - Commands: commands.md  # the hook generates it
       - Settings: settings.md
-      - Methods and recipes: methods.md
-      - Supported models: supported-models.md
-      - pdmd.json: pdmd-json.md
-      - Suites: suites.md
-      - Metrics: metrics.md
-      - Artefacts: artefacts.md
+      - Supported models: models.md
+      - Suites and metrics: metrics.md
       - Gates and verdicts: gates.md
-      - The metrics' weights: weights.md
-      - Files: files.md
-      - JSON: json.md
+      - Files and JSON: files.md
       - Python: api.md
-      - Environment and versions: environment.md
-      - Upgrade: upgrade.md
-  - Background:
-      - How distillation works: method.md
-      - How the benchmark works: benchmark.md
-      - Findings: findings.md
-      - The paper's experiments: paper.md
 not_in_nav: index.md  # the site's name links to it
 hooks: [docs/live/website.py]
 extra_css: [website.css]
@@ -66,7 +36,7 @@ exclude_docs: |
   *.py
   __pycache__/
   live/
-markdown_extensions: [tables, toc]
+markdown_extensions: [fenced_code, tables, toc]
 plugins:
   - search
   - mkdocstrings:

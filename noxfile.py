@@ -333,6 +333,7 @@ def lint(session: nox.Session) -> None:
 @nox.session
 def docs(session: nox.Session) -> None:
     """Build the website of the documentation in site/; `nox -s docs -- serve` shows it while you write."""
+    install(session, "")  # the reference of the commands comes from their help
     session.install("-c", "constraints.txt", "mkdocs", "mkdocstrings-python", "ruff")  # ruff breaks long signatures
     session.run("mkdocs", *(session.posargs or ["build"]), env={"NO_MKDOCS_2_WARNING": "1"})
 

@@ -1,5 +1,8 @@
-"""A hook of mkdocs: README.md is the website's first page. Of what it links to outside docs/, pictures are copied, and
-links to other files lead to the repository. api.md also gets the docstrings that docstrings.txt lists."""
+"""A hook of mkdocs, which adds what the website has beyond docs/.
+
+README.md is the first page, commands.md has the commands' help, and api.md gets the docstrings in docstrings.txt. Of
+what the pages link to outside docs/, pictures are copied, and links to other files lead to the repository.
+"""
 
 from __future__ import annotations
 
@@ -8,7 +11,11 @@ import re
 from pathlib import Path
 from typing import Any
 
+import typer
 from mkdocs.structure.files import File, Files
+from typer.testing import CliRunner
+
+from pdmd.cli import DOCS, app
 
 ROOT = Path(__file__).resolve().parents[2]
 LIVE = "examples/README.md#the-browser-demo"  # README's link to it leads to the page itself with `nox -s site`
@@ -24,9 +31,21 @@ def on_config(config: Any) -> Any:
 
 
 def on_files(files: Files, config: Any) -> Files:
-    """Add README.md as index.md."""
+    """Add README.md as index.md, and the page of the commands."""
     files.append(File.generated(config, "index.md", content=(ROOT / "README.md").read_text(encoding="utf-8")))
+    files.append(File.generated(config, "commands.md", content=commands_page()))
     return files
+
+
+def commands_page() -> str:
+    """Return a page with the help of pdmd and of each of its commands."""
+    names = typer.main.get_command(app).commands  # type: ignore[attr-defined]
+    sections = ["# Commands"]
+    for words in [[], *([name] for name in names)]:
+        text = CliRunner().invoke(app, [*words, "--help"], prog_name="pdmd", terminal_width=100).stdout
+        title = " ".join(["pdmd", *words])
+        sections.append(f"## {title}\n\n```text\n{text.replace(str(DOCS), 'docs')}```")
+    return "\n\n".join(sections) + "\n"
 
 
 def on_page_markdown(markdown: str, page: Any, config: Any, files: Files) -> str:

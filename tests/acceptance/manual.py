@@ -23,7 +23,6 @@ SLOW_GRAPHS = "the export takes a minute; `nox -s slow` exports graphs and sampl
 #: The documented commands that no acceptance test runs, with the reason.
 NOT_RUN = {
     "pip install nox && nox -s tests": "it runs these tests",
-    "python examples/phased_dmd.py": "tests/docs/test_examples.py runs it at full length",
     "pip install nox && nox -s site": "it needs npm, and trains for 20 minutes; the workflow docs.yml runs it",
     "python -m http.server --bind 127.0.0.1 --directory site": "tests/docs/test_live.py tests the page that it serves",
     "pdmd train --resume --processes 8 --teacher wan2.1-1.3b --device cuda --out runs/job &": (
@@ -33,8 +32,6 @@ NOT_RUN = {
     "--extra-index-url https://download.pytorch.org/whl/cu126": NEEDS_INDEX,
     "hf download Wan-AI/Wan2.1-T2V-1.3B-Diffusers": "it is Hugging Face's program, and only fills its cache",
     "pdmd doctor --fetch raft --fetch dinov3 --fetch lpips_trunk --fetch dinov2": NEEDS_WEIGHTS,
-    "pdmd bench --suite diversity --clips --model runs/wan --with-teacher --device cuda "
-    "--weights lpips_trunk=timm/vgg16.tv_in1k": NEEDS_WEIGHTS,
     "pip install -c constraints.txt -e .": f"{NEEDS_INDEX}; every session of nox runs it",
     "pip list --format=freeze --exclude pdmd > mine.txt": "it only prepares the next command, which installs",
     'pip install -c mine.txt "./light[all]"': NEEDS_INDEX,
@@ -46,7 +43,7 @@ NOT_RUN = {
 
 #: What is replaced in a command that is typed, because tests have no GPU and no server with the metrics' weights.
 WITHOUT_GPU = {"--device cuda": "--device cpu", " --fetch": ""}
-#: How docs/paper.md starts pdmd on eight machines.
+#: How docs/methods.md starts pdmd on eight machines.
 PAPERS_LAUNCHER = (
     "torchrun --nnodes 8 --nproc-per-node 8 --rdzv-backend c10d --rdzv-endpoint node1:29500 --rdzv-id paper "
     "--signals-to-handle SIGTERM,SIGINT,SIGHUP,SIGUSR1 --shutdown-timeout 600 -m pdmd"
@@ -61,7 +58,6 @@ REPLACED = {
     "--seeds 4 --out bench": "--out bench",  # the baselines of docs/ci.md
     "generator_steps=1200": "generator_steps=6",
     "--out runs/paper-": "--set 'sizes=[32x32]' --set frames=5 --out runs/paper-",
-    "frames=49 --set generator_steps=720": "frames=5",
 }
 SHORT_TRAINING = "--set batch=2 --set accumulate=1 --set pool=4 --set prompt_count=8"
 UPDATES = 4
@@ -114,8 +110,8 @@ def documented_code(page: str, words: str) -> str:
 
 
 def github_job() -> dict[str, Any]:
-    """The job of the workflow in docs/github.md."""
-    page = (ROOT / "docs/github.md").read_text(encoding="utf-8")
+    """The job of the workflow in docs/ci.md."""
+    page = (ROOT / "docs/ci.md").read_text(encoding="utf-8")
     (workflow,) = re.findall(r"^    on: .*\n(?:    .*\n)+", page, re.MULTILINE)
     return dict(yaml.safe_load(workflow)["jobs"]["motion"])
 

@@ -19,6 +19,8 @@ TRAINING_BAR = r"^(phase \d|warm start), step" + BAR
 LOSSES = r"^  (critic|error) \d+\.\d+  \|g\| \d+\.\d+"
 #: Neither a crash nor a library's warning, which names a line of source.
 CRASH = r"Traceback|\.py:\d+: \w*Warning"
+#: Validation's warnings about a bad student. A shortened run makes one.
+BAD_STUDENT = r"step \d+: |the student in "
 SERVER_IS_UP = r"^TensorBoard .* at http://localhost:\d+"
 
 
@@ -33,6 +35,11 @@ def run(terminal: Terminal, line: str) -> Shown:
         assert shown.code == 0 or (shown.code == 1 and kind in ("bench", "compare")), shown
     CHECKS[kind](shown, terminal.folder)
     return shown
+
+
+def warnings(shown: Shown) -> list[str]:
+    """The first line of each warning on a screen, apart from those about a bad student."""
+    return re.findall(rf"^warning: (?!{BAD_STUDENT}).*", shown.text, re.MULTILINE)
 
 
 def suggestions(shown: Shown) -> list[str]:

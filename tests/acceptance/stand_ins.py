@@ -19,7 +19,7 @@ from tests.support import stock_pipelines, tiny_pipelines
 from tests.support.single_files import original_checkpoint
 from tests.support.tiny_pipelines import in_bfloat16
 
-from .manual import ROOT
+from .manual import ROOT, documented_code
 
 WAN, Z_IMAGE = "Wan-AI/Wan2.1-T2V-1.3B-Diffusers", "Tongyi-MAI/Z-Image"
 WAN_I2V, QWEN_EDIT = "Wan-AI/Wan2.2-I2V-A14B-Diffusers", "Qwen/Qwen-Image-Edit"
@@ -115,8 +115,8 @@ def write_lora(file: Path, model: Path, network: str = "transformer", seed: int 
 
 
 def write_function(file: Path) -> None:
-    """The example in docs/models.md, for a tiny model on a CPU."""
-    code = (ROOT / "docs" / "models.md").read_text(encoding="utf-8").split("```python\n")[1].partition("```")[0]
+    """The example in docs/evaluate.md, for a tiny model on a CPU."""
+    code = documented_code("docs/evaluate.md", "def make")
     changes = {'.to("cuda")': "", "bfloat16": "float32", "fps = 16": "fps = 8"}
     changes["height=480, width=832, num_frames=81"] = "height=32, width=32, num_frames=5, num_inference_steps=4"
     for old, new in changes.items():

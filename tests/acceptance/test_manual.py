@@ -1,4 +1,7 @@
-"""Every command of the manual works when it is typed. A page's commands run in their order, in one folder."""
+"""Every command of the manual works when it is typed, and prints no warning.
+
+A page's commands run in their order, in one folder.
+"""
 
 from __future__ import annotations
 
@@ -19,17 +22,17 @@ from tests.support.film_clips import changed, film, setting
 
 from . import screens, stand_ins
 from .manual import NOT_RUN, PAGES, ROOT, commands_of, documented_code, github_job, kind_of, shortened
-from .stand_ins import SD15, WAN, WAN_A14B, WAN_I2V, Z_IMAGE
+from .stand_ins import SD15, WAN, WAN_I2V, Z_IMAGE
 from .terminal import Shown, Terminal
 
-THREE_USES = "Three uses"
-TUTORIAL = "docs/tutorial.md"
+THREE_COMMANDS = "Train, measure, check"
+TUTORIAL = "docs/start.md"
 #: The other pages are marked `extended`, so that a quick run can leave them out.
-CORE_PAGES = "README.md", TUTORIAL, "docs/install.md", "docs/compare.md", "docs/measure.md", "docs/models.md"
+CORE_PAGES = "README.md", TUTORIAL, "docs/install.md", "docs/evaluate.md"
 OWN_MODULES = ROOT / "tests/support/own_modules.py"
 #: What the sessions `quickstart` and `demo` need of the checkout.
 NOX_FILES = "noxfile.py", "tests/sessions", "tests/__init__.py"
-#: The frames, rows and columns in which README's new.mp4 is damaged.
+#: The frames, rows and columns in which the manual's new.mp4 is damaged.
 BLACK_TILE = np.s_[8:13, :40, -60:]
 #: A repository's code, which pans over tiles.
 ENGINE = """
@@ -58,7 +61,9 @@ class Reader:
         for line in lines:
             line = shortened(line)
             self.bring_files(line)
-            shown.append(screens.run(self.terminal, line))
+            screen = screens.run(self.terminal, line)
+            assert screens.warnings(screen) == [], screen
+            shown.append(screen)
         return shown
 
     def bring_files(self, line: str) -> None:
@@ -70,27 +75,20 @@ class Reader:
             "reports/paper": lambda _: stand_ins.copy_from_checkout(folder, "reports/paper"),
             "mine.safetensors": lambda file: stand_ins.write_lora(file, self.stand_in(WAN)),
             "my.safetensors": lambda file: stand_ins.write_lora(file, self.stand_in(Z_IMAGE)),
-            "my-style.safetensors": lambda file: stand_ins.write_lora(file, self.stand_in(SD15), "unet"),
             "my-fine-tune.safetensors": lambda file: stand_ins.write_checkpoint(file, self.stand_in(SD15)),
-            "style.safetensors": lambda file: stand_ins.write_lora(file, self.stand_in(WAN), seed=2),
-            "high.safetensors": lambda file: stand_ins.write_lora(file, self.stand_in(WAN_A14B)),
-            "low.safetensors": lambda file: stand_ins.write_lora(file, self.stand_in(WAN_A14B), seed=1),
             "gates.toml": lambda file: file.write_text(documented_code("docs/ci.md", "[gate.optical_flow]")),
             "models/my-wan": lambda model: shutil.copytree(self.stand_in(WAN), model),
             "mine.py": stand_ins.write_function,
-            "my_metrics.py": lambda file: file.write_text(documented_code("docs/own-metric.md", "def redness")),
+            "my_metrics.py": lambda file: file.write_text(documented_code("docs/extend.md", "def redness")),
             "recipe.toml": lambda file: file.write_text(documented_code("docs/settings.md", "teacher = ")),
             "my_teacher.py": lambda file: file.write_text(f"{OWN_MODULES.read_text()}\nmake = images\n"),
             "prompts.txt": lambda file: file.write_text("a dog runs\na boat drifts away\n"),
             "frames.jsonl": stand_ins.write_prompts_with_images,
-            "edits.jsonl": stand_ins.write_prompts_with_images,
-            "other-edits.jsonl": stand_ins.write_prompts_with_images,
-            "clips": lambda clips: stand_ins.write_clips(clips, ["m001", "m002", "m003", "m004"]),
             "reference.mp4": lambda file: write_video(file, film(0), 8),
             "new.mp4": lambda file: write_video(file, changed(0, setting(BLACK_TILE, 0)), 8),
             "votes": self.vote,
             "runs/wan": lambda _: self.train(f"--teacher {WAN} --out runs/wan"),
-            "runs/my-student": lambda _: self.train_from_images("runs/my-student"),
+            "runs/i2v": lambda _: self.train_from_images("runs/i2v"),
         }
         if "--resume" in line:  # it reads the run that it writes
             read = line
@@ -136,7 +134,7 @@ class Reader:
 
 def lines_of(page: str) -> list[str]:
     """The commands that the test of a page types."""
-    commands = [command for command in commands_of(page) if command.heading != THREE_USES]
+    commands = [command for command in commands_of(page) if command.heading != THREE_COMMANDS]
     return [command.line for command in commands if command.line not in NOT_RUN]
 
 
@@ -148,26 +146,22 @@ def test_every_documented_command_is_run_or_has_a_reason() -> None:
 
 
 @pytest.mark.integration
-@pytest.mark.parametrize("teacher", ["pans", "sprites"])
-def test_the_three_uses_of_readme(teacher, cold_terminal, stand_in) -> None:
-    """README shows them with `pans`. Without --teacher, they use `sprites`."""
-    lines = [command.line for command in commands_of("README.md") if command.heading == THREE_USES]
-    if teacher != "pans":
-        lines = [line.replace("--teacher pans ", "").replace("pans", teacher) for line in lines]
-        lines = [re.sub('--prompt ".*"', '--prompt "a red circle"', line) for line in lines]
+def test_the_three_commands_of_readme(cold_terminal, stand_in) -> None:
+    lines = [command.line for command in commands_of("README.md") if command.heading == THREE_COMMANDS]
     trained = screens.run(cold_terminal, f"{shortened(lines[0])} --set pool=128")  # a small pool shows no bar
-    _, measured, compared = Reader(cold_terminal, stand_in).follow(lines[1:])
+    measured, checked = Reader(cold_terminal, stand_in).follow(lines[1:])
+    assert screens.warnings(trained) == [], trained
     for phase in 1, 2:
         assert trained.had_row(f"^phase {phase}, step" + screens.BAR), trained
-    assert teacher == "pans" or trained.had_row("^samples for the next phase" + screens.BAR), trained
+    assert trained.had_row("^samples for the next phase" + screens.BAR), trained
     assert re.search(r"step +━{10,} .*\n  critic \d.*\n  validation: prompt accuracy \d", trained.text), trained
-    assert f"student: runs/{teacher}-phased/student" in trained.text
-    assert measured.had_row(rf"^{teacher} +80 "), measured
-    assert re.search(rf"{teacher}-phased (passed|is undecided|FAILED)", measured.prose), measured
-    assert measured.had_row(rf"^{teacher}-phased +4 .* \d+ %"), measured
-    assert f"motion: {teacher}-phased against {teacher}: " in compared.prose
+    assert "student: runs/sprites-phased/student" in trained.text
+    assert re.search(r"sprites-phased (passed|is undecided|FAILED)", measured.prose), measured
+    assert measured.had_row(r"^sprites +80 "), measured
+    assert measured.had_row(r"^sprites-phased +4 .* \d+ %"), measured
+    assert checked.code == measured.code, checked
     failures = list(ET.parse(cold_terminal.folder / "gates.xml").iter("failure"))
-    assert bool(failures) == (compared.code == 1)
+    assert bool(failures) == (checked.code == 1)
 
 
 def check_tutorial(shown: list[Shown], folder: Path) -> None:
@@ -175,7 +169,7 @@ def check_tutorial(shown: list[Shown], folder: Path) -> None:
     text = (ROOT / TUTORIAL).read_text(encoding="utf-8")
     printed = "\n".join(screen.text for screen in shown)
     lines_with_paths = re.findall(r"^    ((?:student|report|page|baseline): .*)", text, re.MULTILINE)
-    assert len(lines_with_paths) >= 4
+    assert len(lines_with_paths) >= 3
     assert [line for line in lines_with_paths if line not in printed] == []
     assert '<section class="opening">' in (folder / "bench/motion/report.html").read_text(encoding="utf-8")
     (in_ci,) = [screen for screen in shown if "--base baseline" in screen.command]
@@ -196,15 +190,16 @@ def test_the_commands_of_a_page(page: str, terminal, stand_in) -> None:
             assert screen.code == 1, screen
             by_sample = ".mp4" in screen.command or "--same-seed" in screen.command
             assert ("the motion freezes" if by_sample else "FAILED: 5 of 10 clips stand still") in screen.prose
-    if page == "README.md":
+    if page == "docs/same-seed.md":
         (pair,) = [screen for screen in shown if "new.mp4" in screen.command]
         (documented,) = re.findall(r"new\.mp4 against .*", (ROOT / page).read_text(encoding="utf-8"))
         assert pair.code == 1, pair
         assert documented in pair.prose
     if page == TUTORIAL:
         check_tutorial(shown, terminal.folder)
-    if page == "docs/cifar.md":  # so what an unconditional training suggests has run, too
-        assert set(screens.suggestions(shown[0])) <= set(lines_of(page))
+    if page == "docs/train.md":  # so what an unconditional training suggests has run, too
+        (unconditional,) = [screen for screen in shown if stand_ins.CIFAR in screen.command]
+        assert set(screens.suggestions(unconditional)) <= set(lines_of(page))
 
 
 @pytest.mark.acceptance

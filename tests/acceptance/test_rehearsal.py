@@ -113,14 +113,13 @@ class Machine:
         assert list((self.folder / "my-student").glob("*.safetensors"))
 
     def bench_and_gate(self, bench: str, student: str, metrics: Sequence[str] = ("prompt_match",)) -> dict[str, Any]:
-        """Benchmark a student and its base, and compare them as README does. Returns the base's identity."""
+        """Benchmark a student and its base, and compare them. Returns the base's identity."""
         assert self.run(f"{bench} --report-only") == 0  # the weights are random
         suite = Path("bench", re.findall(r"--suite (\S+)", bench)[0])
         (base,) = {path.parent.name for path in (self.folder / suite).glob("*/result.json")} - {student}
         for name in base, student:
             self.check_result(suite / name, metrics)
-        compare = documented("README.md", "pdmd compare", "--junit")
-        self.check_gate(re.sub(r"bench/\S+ bench/\S+", f"{suite / base} {suite / student}", compare))
+        self.check_gate(f"pdmd compare {suite / base} {suite / student} --junit gates.xml")
         return read_json(self.folder / suite / base / "generation.json")["model"]
 
     def check_result(self, folder: Path, metrics: Sequence[str]) -> None:
@@ -176,7 +175,7 @@ def test_wan21_from_training_to_the_gate(machine) -> None:
 def test_wan22_and_lightning_from_training_to_the_gate(machine) -> None:
     """Two experts in training, and a public student whose base is the unmodified pipeline."""
     machine.train_sample_and_export(WAN_A14B)
-    base = machine.bench_and_gate(documented("docs/models.md", WAN_LIGHTNING) + " --fetch", "Wan2.2-Lightning")
+    base = machine.bench_and_gate(documented("docs/evaluate.md", WAN_LIGHTNING) + " --fetch", "Wan2.2-Lightning")
     assert base["sampler"] == "UniPCMultistepScheduler"
 
 
@@ -236,7 +235,7 @@ def test_readmes_commands_with_every_network_in_its_published_layout(cli, model_
 @pytest.mark.acceptance
 def test_two_processes_benchmark_two_experts(hub, tmp_path) -> None:
     """Only rank 0 warms up and measures, so the ranks hang if sampling has any collective. Each has its own card."""
-    line = documented("docs/models.md", "torchrun", "bench")
+    line = documented("docs/gpus.md", "torchrun", "bench")
     line = shortened(f"{line} --report-only", {"runs/wan": WAN_LIGHTNING}, on_card=True)
     words = shlex.split(line.replace("-m pdmd", f"-m tests.support.simulation {CARD}"))
     environment = {"PYTHONPATH": f"{ROOT}:{AT_STARTUP}", "HF_ENDPOINT": hub.address, "HF_HUB_OFFLINE": "0"}

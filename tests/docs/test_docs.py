@@ -12,45 +12,24 @@ from pkgutil import resolve_name
 
 import pytest
 import typer
-import yaml
 
 import pdmd
 from pdmd.cli import app
 from pdmd.config import Config
-from tests.scripts import commands_page
 from tests.scripts.settings_page import page, sections
 
 ROOT = Path(__file__).resolve().parents[2]
 FOLDERS = "docs", "reports", "prompts", "examples", "pdmd", "benchmark", "tests", ".github"
 PAGES = sorted([*ROOT.glob("*.md"), *(path for folder in FOLDERS for path in (ROOT / folder).rglob("*.md"))])
 #: Other files that may name a page of the manual. Tests are left out, because they also name pages of an installation.
-SOURCE_FOLDERS = "pdmd", "benchmark", "examples", "docs", ".github"
-SOURCE_SUFFIXES = {".py", ".toml", ".j2", ".js", ".yml", ".ipynb"}
-#: The pages and sections that released messages and help texts name. People find them in old logs and comments.
-NAMED_BY_A_RELEASE = """
-api ci cifar compare export extend files findings gates install#an-older-driver measure method methods metrics#in-python
-models own-family own-metric#add-a-suite paper paper-tables pipelines python resume same-seed settings suites
-supported-models symptoms teachers train#images vote
-""".split()
-#: A guide takes at most ten minutes to read.
-WORDS_OF_A_GUIDE = 2000
+SOURCE_FOLDERS = "pdmd", "benchmark", "examples", "docs", "reports", "light", ".github"
+SOURCE_SUFFIXES = {".py", ".toml", ".j2", ".js", ".yml", ".ipynb", ".json", ".md", ".html"}
+MANUAL = [ROOT / "README.md", *ROOT.glob("docs/*.md")]
 
 
 def test_the_settings_page_is_up_to_date():
     text = (ROOT / "docs" / "settings.md").read_text(encoding="utf-8")
     assert text == page(), "run: python -m tests.scripts.settings_page > docs/settings.md"
-
-
-def test_the_commands_page_is_up_to_date():
-    text = (ROOT / "docs" / "commands.md").read_text(encoding="utf-8")
-    assert text == commands_page.page(), "run: python -m tests.scripts.commands_page > docs/commands.md"
-
-
-def test_the_commands_page_has_a_row_for_every_option():
-    """The page is parsed from the help, so a new layout of the help could lose rows."""
-    for name, command in typer.main.get_command(app).commands.items():
-        options = [param.opts[0] for param in command.params if param.opts[0].startswith("--") and not param.hidden]
-        assert sorted(re.findall(r"^\| `(--[\w-]+)", commands_page.section(name), re.MULTILINE)) == sorted(options)
 
 
 def test_every_setting_has_a_sentence():
@@ -97,8 +76,8 @@ def test_links_lead_to_files_and_headings(path):
 
 
 def test_pages_that_the_source_names_exist():
-    """Messages, help and docstrings send people to docs/NAME.md, sometimes with an anchor."""
-    sources = [ROOT / "noxfile.py", ROOT / "pyproject.toml", ROOT / "benchmark" / "result.schema.json"]
+    """Messages, help, model cards, pages and schemas send people to docs/NAME.md, sometimes with an anchor."""
+    sources = [ROOT / "noxfile.py", ROOT / "pyproject.toml"]
     sources += (ROOT / "tests" / "sessions").glob("*.py")
     for folder in SOURCE_FOLDERS:
         sources += [path for path in (ROOT / folder).rglob("*") if path.suffix in SOURCE_SUFFIXES]
@@ -112,39 +91,29 @@ def test_pages_that_the_source_names_exist():
     assert broken == []
 
 
-@pytest.mark.parametrize("place", NAMED_BY_A_RELEASE)
-def test_a_page_that_a_release_names_still_exists(place):
-    name, _, anchor = place.partition("#")
-    assert anchor in anchors(ROOT / "docs" / f"{name}.md")
+def test_the_manual_stays_short():
+    """To make room, delete a whole passage. The website has one more page, for the commands."""
+    words = {path.name: len(path.read_text(encoding="utf-8").split()) for path in MANUAL}
+    assert len(words) < 20
+    assert sum(words.values()) <= 32_000
+    assert words["README.md"] <= 1000
 
 
-def test_no_guide_is_too_long():
-    guides = [ROOT / "README.md"]
-    for section in yaml.safe_load((ROOT / "mkdocs.yml").read_text(encoding="utf-8"))["nav"]:
-        ((title, entries),) = section.items()
-        if title != "Reference":
-            guides += [ROOT / "docs" / name for entry in entries for name in entry.values()]
-    assert len(guides) > 20
-    assert [path.name for path in guides if len(path.read_text(encoding="utf-8").split()) > WORDS_OF_A_GUIDE] == []
+def test_readme_links_every_page():
+    linked = set(re.findall(r"\]\(docs/([\w-]+\.md)\)", (ROOT / "README.md").read_text(encoding="utf-8")))
+    assert linked == {path.name for path in ROOT.glob("docs/*.md")}
 
 
-def test_the_manual_names_todays_version():
+def test_the_changelog_names_todays_version():
     """A version in development need not be named yet."""
     if ".dev" not in pdmd.__version__:
-        for name in "CHANGELOG.md", "docs/upgrade.md", "docs/paper.md":
-            first_version = re.search(r"\d+\.\d+\.\d+", (ROOT / name).read_text(encoding="utf-8"))
-            assert first_version[0] == pdmd.__version__, name
+        first_version = re.search(r"^## (.*)", (ROOT / "CHANGELOG.md").read_text(encoding="utf-8"), re.MULTILINE)
+        assert first_version[1] == pdmd.__version__
 
 
 def test_the_website_lists_every_page():
     navigation = set(re.findall(r"[\w-]+\.md", (ROOT / "mkdocs.yml").read_text(encoding="utf-8")))
-    assert navigation == {"index.md", *(path.name for path in ROOT.glob("docs/*.md"))}
-
-
-def test_every_page_is_two_clicks_from_readme():
-    assert "](docs/contents.md)" in (ROOT / "README.md").read_text(encoding="utf-8")
-    indexed = set(re.findall(r"\]\(([\w-]+\.md)\)", (ROOT / "docs/contents.md").read_text(encoding="utf-8")))
-    assert {*indexed, "contents.md"} == {path.name for path in ROOT.glob("docs/*.md")}
+    assert navigation == {"index.md", "commands.md", *(path.name for path in ROOT.glob("docs/*.md"))}
 
 
 def test_pictures_in_the_manual_are_markdown():

@@ -63,13 +63,14 @@ def test_a_notebooks_links_lead_to_files(path):
 @pytest.mark.long
 def test_the_clips_that_the_manual_compares(tmp_path):
     comparison = pdmd.compare(EXAMPLES / "base", EXAMPLES / "student", out=tmp_path, quiet=True)
-    page = (EXAMPLES.parent / "docs" / "compare.md").read_text(encoding="utf-8")
-    assert comparison.summary[0] in " ".join(page.split())  # the page shows it wrapped, as a terminal does
+    page = (EXAMPLES.parent / "docs" / "evaluate.md").read_text(encoding="utf-8")
+    (shown,) = re.findall(r"\$ pdmd compare examples/base examples/student\n((?: {4}.*\n)+)", page)
+    assert " ".join(shown.split()) in comparison.summary[0]
 
 
 @pytest.mark.long
 def test_the_one_file_shows_that_phases_keep_the_modes():
-    """docs/method.md quotes its answer, whose digits depend on the processor."""
+    """Its digits depend on the processor."""
     done = subprocess.run([sys.executable, EXAMPLES / "phased_dmd.py"], capture_output=True, text=True, check=True)
     sgts, phased = map(int, re.findall(r"(\d+)% of the points are in the wrong mode", done.stdout))
     assert phased <= 13
@@ -122,7 +123,7 @@ def test_the_manuals_example_of_a_module(tmp_path, monkeypatch):
     lines = "".join(blocks)
     monkeypatch.chdir(tmp_path)
     torch.save(alexnet().state_dict(), "alexnet.pth")
-    lines = lines.replace("=200", "=4").replace("fetch=True", "limit=2, weights={'lpips_trunk': 'alexnet.pth'}")
+    lines = lines.replace("=200", "=4").replace("* 4", "* 4, limit=2, weights={'lpips_trunk': 'alexnet.pth'}")
     untrained_net = runpy.run_path(str(EXAMPLES / "digits.py"))["Net"]
     monkeypatch.setitem(sys.modules, "digits", SimpleNamespace(trained_net=untrained_net))
     names = {}

@@ -50,7 +50,7 @@ def test_the_programs_make_pdmds_own_sample(tiny, tmp_path, monkeypatch):
             exec(program, {})
         assert difference(model, sample) < 1e-4
 
-    exec(documented_code("docs/export.md", "pdmd.load_student").replace("cuda", "cpu"), {})
+    exec(documented_code("docs/api.md", "student = pdmd.load_student").replace("cuda", "cpu"), {})
     assert len(read_video(Path("clip.mp4")).frames) == student.teacher.frames
     check_table_of_nodes(json.loads(Path("wan-lora/comfyui.json").read_text(encoding="utf-8")))
 

@@ -9,17 +9,14 @@ from pathlib import Path
 
 import pytest
 
-from pdmd.teachers.families import FAMILIES
 from pdmd.train.memory.machine import GB, MARGIN
 from tests.acceptance.manual import ROOT
 from tests.scripts.reference_tables import REGION
 from tests.support import real_size_pipelines
-from tests.support.foreign_models import write_settings
 from tests.support.hub import serving
-from tests.support.new_families import documented_ltx
 from tests.support.simulation.run import CARDS
 
-from .figures import CHECKED_ELSEWHERE, COMMANDS, ESTIMATES, NOT_ESTIMATES, WAN
+from .figures import CHECKED_ELSEWHERE, COMMANDS, ESTIMATES, NOT_ESTIMATES
 
 PAGES = ["README.md", *sorted(f"docs/{path.name}" for path in ROOT.glob("docs/*.md"))]
 NUMBER = r"\d+(?:[,.]\d+)*"
@@ -82,7 +79,7 @@ def test_no_figure_is_unchecked(page: str) -> None:
         "It takes 348 GPU hours.",
         "It takes about an hour.",
         "It costs $95.",
-        "This run costs an estimated 17 dollars.",  # a second copy of a checked passage
+        "It needs an estimated 45 GB.",  # a second copy of a checked passage
         "| teacher | dollars |\n|---|---|\n| mine | 3 |",
     ],
 )
@@ -110,7 +107,6 @@ class Training:
     card   the smallest usual card that is enough, in the GB that it is sold with; None if there is none
     hours  the time on the clock, whatever the number of GPUs
     price  the dollars for an hour of one GPU
-    disk   the sum of `download`, `run_folder` and `embeddings`
     """
 
     memory: float
@@ -119,10 +115,6 @@ class Training:
     minutes: float
     dollars: float
     price: float
-    download: float
-    run_folder: float
-    embeddings: float
-    disk: float
 
 
 @dataclass(frozen=True)
@@ -138,7 +130,6 @@ def training_of(needs: dict) -> Training:
     """Return the figures in a dry run's JSON."""
     h100, memory = needs["on"]["H100"], needs["memory_bytes"] / GB
     hours = h100["gpu_hours"] / needs["gpus"]
-    download, run_folder, embeddings = (needs[key] / GB for key in ("download_bytes", "disk_bytes", "embedding_bytes"))
     return Training(
         memory=memory,
         card=next((sold for sold, size in CARDS.items() if memory <= size * (1 - MARGIN)), None),
@@ -146,10 +137,6 @@ def training_of(needs: dict) -> Training:
         minutes=60 * hours,
         dollars=h100["dollars"],
         price=h100["dollars"] / h100["gpu_hours"],
-        download=download,
-        run_folder=run_folder,
-        embeddings=embeddings,
-        disk=download + run_folder + embeddings,
     )
 
 
@@ -162,18 +149,13 @@ def benchmark_of(screen: str) -> Benchmark:
 
 
 @pytest.fixture
-def dry_run(cli, capfd, tmp_path, monkeypatch) -> Iterator[Callable[[str], str]]:
+def dry_run(cli, capfd, tmp_path) -> Iterator[Callable[[str], str]]:
     """A function that returns the screen of a command's dry run, on a machine that has downloaded nothing."""
 
     def run(command: str) -> str:
         words = command.split()
-        if "student" in words:
-            write_settings(tmp_path / "student", base=WAN, steps=4, guidance=1)
         if "sdxl" in words:
             real_size_pipelines.save(real_size_pipelines.sdxl, tmp_path / "sdxl")
-        if "ltx" in words:  # with the family of docs/own-family.md, which that pdmd.json would bypass
-            (real_size_pipelines.save(real_size_pipelines.ltx, tmp_path / "ltx") / "pdmd.json").unlink()
-            monkeypatch.setitem(FAMILIES, "LTXPipeline", documented_ltx())
         capfd.readouterr()
         assert cli(*words, "--dry-run") == 0
         return capfd.readouterr().out
@@ -197,10 +179,3 @@ def test_a_page_has_the_figures_of_its_dry_runs(page: str, dry_run) -> None:
     text = in_one_line(text_of(page))
     expected = [passage.format_map(figures) for passage in ESTIMATES[page]]
     assert [passage for passage in expected if not re.search(rf"(?<![\d,.]){re.escape(passage)}(?!\d)", text)] == []
-
-
-@pytest.mark.integration
-def test_the_manuals_screen_of_a_dry_run_is_real(dry_run) -> None:
-    command, *lines = re.search(r"\$ pdmd (train .*\n(?:.+\n)+)", text_of("docs/teachers.md"))[1].splitlines()
-    shown = {in_one_line(line) for line in dry_run(command.removesuffix(" --dry-run")).splitlines()}
-    assert {in_one_line(line) for line in lines} - shown == {"..."}

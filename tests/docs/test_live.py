@@ -16,7 +16,9 @@ from urllib.parse import parse_qs, urlsplit
 
 import numpy as np
 import pytest
+import typer
 
+from pdmd.cli import app
 from pdmd.sample import load_model
 from pdmd.sprites import grammar, reader, world
 from tests.support.browser import BROWSER, needs_browser
@@ -107,11 +109,26 @@ def test_the_ports_write_the_same_prompts_and_read_the_same_factors(tmp_path):
     assert answer == [[grammar.prompt(s), reader.read(clip).factors] for s, clip in zip(stated, clips, strict=True)]
 
 
-def test_readmes_link_to_the_browser_demo_leads_to_the_live_page(monkeypatch):
-    """Only a website that has the live page links to it. Otherwise the link leads to the repository."""
-    # The tests run without mkdocs, whose classes the hook needs only for pictures.
+@pytest.fixture
+def hook(monkeypatch) -> dict:
+    """The names in the website's hook. The tests run without mkdocs, whose classes the hook needs only to add files."""
     monkeypatch.setitem(sys.modules, "mkdocs.structure.files", SimpleNamespace(File=None, Files=None))
-    rewrite = runpy.run_path(str(PAGE / "website.py"))["on_page_markdown"]
+    return runpy.run_path(str(PAGE / "website.py"))
+
+
+def test_the_website_has_every_option_of_every_command(hook):
+    page = hook["commands_page"]()
+    assert str(PAGE.parent) not in page
+    for name, command in typer.main.get_command(app).commands.items():
+        section = page.partition(f"## pdmd {name}\n")[2].partition("\n## ")[0]
+        options = [param.opts[0] for param in command.params if param.opts[0].startswith("--") and not param.hidden]
+        assert options
+        assert [option for option in options if option not in section] == []
+
+
+def test_readmes_link_to_the_browser_demo_leads_to_the_live_page(hook, monkeypatch):
+    """Only a website that has the live page links to it. Otherwise the link leads to the repository."""
+    rewrite = hook["on_page_markdown"]
     link = "[Browser demo](examples/README.md#the-browser-demo)"
     page = SimpleNamespace(file=SimpleNamespace(src_uri="index.md"))
     config = SimpleNamespace(repo_url="https://example.com/pdmd")

@@ -1,4 +1,4 @@
-"""What people look up stays complete and true: the reference pages' names and tables, and the method's files."""
+"""What people look up stays complete and true: the reference pages' names and tables."""
 
 import dataclasses
 import json
@@ -9,8 +9,7 @@ from pdmd.benchmark.artefacts.faults import TITLES
 from pdmd.benchmark.judging import gate_files, gate_schema
 from pdmd.benchmark.judging.gate_files import extended
 from pdmd.benchmark.metrics.table import BUILT_IN
-from pdmd.benchmark.results.schema import Result
-from pdmd.benchmark.suites import SUITES
+from pdmd.config import recipes
 from pdmd.io.prompt_files import image_columns, prompt_table
 from pdmd.plan import METHODS
 from pdmd.teachers.sources.built_in import BUILT_IN as BUILT_IN_TEACHERS
@@ -34,11 +33,6 @@ def names_in_table(page: str, heading: str) -> set[str]:
     return set(re.findall(r"`([\w.-]+)`", " ".join(first_cells)))
 
 
-def names_in_headings(page: str) -> set[str]:
-    """Return the names that have a heading of their own, in code font."""
-    return set(re.findall(r"^### `(.*)`$", text_of(page), re.MULTILINE))
-
-
 def fields_of(cls: type) -> set[str]:
     return {field.name for field in dataclasses.fields(cls)}
 
@@ -52,22 +46,21 @@ def test_the_generated_tables_are_up_to_date():
     assert sorted(names) == sorted(reference_tables.TABLES)
 
 
-def test_every_suite_metric_and_method_has_a_section():
-    assert set(SUITES) <= set(re.findall(r"^## (.*)", text_of("suites.md"), re.MULTILINE))
-    assert names_in_headings("metrics.md") == set(BUILT_IN)
-    assert names_in_headings("methods.md") == names_in_table("methods.md", "Methods") == set(METHODS)
+def test_every_metric_is_defined():
+    defined = re.findall(r"^(?:### |- )(`.*?)(?: is | are | needs |$)", text_of("metrics.md"), re.MULTILINE)
+    assert set(re.findall(r"`(\w+)`", " ".join(defined))) == set(BUILT_IN)
 
 
-def test_every_artefact_is_explained_once():
-    assert sorted(re.findall(r"^- `(\w+)`:", text_of("artefacts.md"), re.MULTILINE)) == sorted(TITLES)
+def test_every_artefact_has_a_row_with_its_title():
+    section = text_of("gates.md").partition("## Artefacts\n")[2].partition("\n#")[0]
+    assert dict(re.findall(r"^\| `(\w+)` \| (.*?) \|", section, re.MULTILINE)) == TITLES
 
 
-def test_every_recipe_and_built_in_teacher_is_explained():
-    explained = set()
-    for heading in "For your own teacher", "The paper's recipes", "For the built-in teachers":
-        explained |= names_in_table("methods.md", heading)
-    assert explained == set(reference_tables.recipe_settings())
-    assert names_in_table("supported-models.md", "Built-in teachers") == set(BUILT_IN_TEACHERS)
+def test_every_method_recipe_and_built_in_teacher_is_explained():
+    assert names_in_table("methods.md", "Methods") == set(METHODS)
+    explained = names_in_table("methods.md", "Recipes") | names_in_table("methods.md", "The paper")
+    assert explained == {file.stem for file in recipes.FOLDER.glob("*.toml")}
+    assert names_in_table("models.md", "Built-in teachers") == set(BUILT_IN_TEACHERS)
 
 
 def test_the_manual_has_exactly_the_keys_of_a_gates_file():
@@ -99,12 +92,12 @@ def test_the_second_gates_file_allows_blur_and_demands_speed():
 
 def test_the_manual_has_exactly_the_keys_of_pdmd_json():
     for_training = fields_of(SettingsFile) - set(SAMPLING_KEYS)
-    assert names_in_table("pdmd-json.md", "Keys for training and sampling") == for_training
-    assert names_in_table("pdmd-json.md", "Keys for sampling only") == set(SAMPLING_KEYS)
+    assert names_in_table("models.md", "Keys for training and sampling") == for_training
+    assert names_in_table("models.md", "Keys for sampling only") == set(SAMPLING_KEYS)
 
 
 def test_the_examples_of_pdmd_json_are_valid(tmp_path):
-    examples = re.findall(r"```json\n(.*?)```", text_of("pdmd-json.md"), re.DOTALL)
+    examples = re.findall(r"```json\n(.*?)```", text_of("models.md"), re.DOTALL)
     assert examples
     for example in examples:
         (tmp_path / "pdmd.json").write_text(example, encoding="utf-8")
@@ -116,6 +109,11 @@ def test_the_manual_names_every_column_of_a_prompt_file():
     assert [column for column in columns if f"`{column}`" not in text_of("files.md")] == []
 
 
+def keys_in_schema(part: str) -> set[str]:
+    schema = json.loads((ROOT / "benchmark/comparison.schema.json").read_text(encoding="utf-8"))
+    return set(schema["$defs"][part]["properties"])
+
+
 def comparison_json(cli, folder: Path, *options: str) -> dict:
     """Return the JSON of a comparison of two small folders."""
     write_clips(folder)
@@ -123,59 +121,29 @@ def comparison_json(cli, folder: Path, *options: str) -> dict:
     return json.loads((folder / "comparison.json").read_text(encoding="utf-8"))
 
 
-def test_the_manual_has_exactly_the_keys_of_an_ordinary_comparison(cli, tmp_path):
+def test_the_schema_has_exactly_the_keys_of_an_ordinary_comparison(cli, tmp_path):
     written = comparison_json(cli, tmp_path)
-    shared = names_in_table("json.md", "Every comparison of pairs")
-    assert set(written) == shared | names_in_table("json.md", "An ordinary comparison")
-    assert set(written["changes"][0]) == names_in_table("json.md", "A change")
-    assert set(written["outcomes"][0]) == names_in_table("json.md", "An outcome")
+    assert set(written) == keys_in_schema("paired") | keys_in_schema("ordinary") - {"round"}
+    assert names_in_table("files.md", "JSON") <= set(written)
+    assert set(written["changes"][0]) == keys_in_schema("change")
+    assert set(written["outcomes"][0]) == keys_in_schema("outcome")
 
 
 def test_the_script_that_reads_a_comparison_runs(cli, tmp_path, capsys):
     written = comparison_json(cli, tmp_path)
     capsys.readouterr()
-    exec(documented_code("docs/json.md", "json.load"), {})
+    exec(documented_code("docs/files.md", "json.load"), {})
     assert capsys.readouterr().out.splitlines()[0] == written["verdict"]
 
 
-def test_the_manual_has_exactly_the_keys_of_a_comparison_from_the_same_seed(cli, tmp_path):
+def test_the_schema_has_exactly_the_keys_of_a_comparison_from_the_same_seed(cli, tmp_path):
     written = comparison_json(cli, tmp_path, "--same-seed")
-    shared = names_in_table("json.md", "Every comparison of pairs")
-    assert set(written) == shared | names_in_table("json.md", "Two files, or `--same-seed`")
-    assert set(written["pairs"][0]) | {"lpips_to_base"} == names_in_table("json.md", "A pair")  # LPIPS needs weights
-
-
-def test_the_manual_has_exactly_the_keys_of_a_result():
-    assert names_in_table("json.md", "A result") == fields_of(Result)
+    assert set(written) == keys_in_schema("paired") | keys_in_schema("same_seed")
+    assert set(written["pairs"][0]) | {"lpips_to_base"} == keys_in_schema("pair")  # LPIPS needs weights
 
 
 def test_the_manual_has_exactly_pdmds_own_environment_variables():
     in_source = set()
     for path in [*ROOT.glob("pdmd/**/*.py"), *ROOT.glob("benchmark/**/*.py")]:
         in_source.update(re.findall(r"\bPDMD_[A-Z_]+", path.read_text(encoding="utf-8")))
-    assert names_in_table("environment.md", "pdmd's own variables") == in_source
-
-
-def test_contributing_links_the_methods_files_in_the_packages_reading_order():
-    page = (ROOT / "CONTRIBUTING.md").read_text(encoding="utf-8")
-    links = re.search(r"in six files(.*?)\n\n", page, re.DOTALL)[1]
-    package_map = (ROOT / "pdmd/README.md").read_text(encoding="utf-8")
-    reading_order = re.findall(r"^\| \[`(\w+)\.py`\]", package_map, re.MULTILINE)[:6]
-    assert [Path(link).stem for link in re.findall(r"\]\((.*?)\)", links)] == reading_order
-
-
-def test_contributing_links_the_benchmarks_files_in_the_packages_reading_order():
-    page = (ROOT / "CONTRIBUTING.md").read_text(encoding="utf-8")
-    links = re.search(r"in seven files(.*?)\n\n", page, re.DOTALL)[1]
-    benchmark_map = (ROOT / "benchmark/README.md").read_text(encoding="utf-8")
-    reading_order = re.findall(r"^\d\. \[(\w+)\.py\]", benchmark_map, re.MULTILINE)
-    assert [Path(link).stem for link in re.findall(r"\]\((.*?)\)", links)] == reading_order
-
-
-def test_readme_has_the_rough_size_of_each_file_of_the_method():
-    readme = (ROOT / "README.md").read_text(encoding="utf-8")
-    stated = dict(re.findall(r"^\| \[.*\]\((pdmd/\w+\.py)\) .* \| (\d+) \|$", readme, re.MULTILINE))
-    assert len(stated) == 6
-    for name, lines in stated.items():
-        actual = len((ROOT / name).read_text(encoding="utf-8").splitlines())
-        assert abs(int(lines) - actual) <= 0.15 * actual, name
+    assert set(re.findall(r"\bPDMD_[A-Z_]+", text_of("install.md"))) == in_source

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 import re
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -10,8 +9,6 @@ from pathlib import Path
 from unittest.mock import patch
 
 import pytest
-import torch
-from safetensors.torch import save_file
 
 import pdmd
 from pdmd.benchmark.generate import generate
@@ -19,9 +16,6 @@ from pdmd.benchmark.generating.generation import Generation
 from pdmd.benchmark.run import SuiteRun
 from pdmd.benchmark.running.request import Request
 from pdmd.benchmark.suites import load_prompts
-from pdmd.config import make_config
-from pdmd.train.memory.estimate import on_disk
-from pdmd.train.memory.gpu_dry_run import requirements
 from pdmd.train.memory.machine import GB, read_gpus
 from pdmd.train.memory.sizes import find_size
 from tests.support.foreign_models import DMD2, write_settings
@@ -150,19 +144,6 @@ def test_wan_is_priced_by_the_trainers_estimate_without_a_gpu_or_a_download(dry_
     assert f"before compression: {2 * 880 * 81 * 480 * 832 * 3 / GB:.1f} GB" in printed
 
 
-def test_readme_has_the_disk_space_that_the_dry_runs_state(dry_run, tmp_path) -> None:
-    """People rent a disk by it. Training and the benchmark share the teacher's download. The LoRA has rank 32."""
-    with serving(tmp_path / "hub"):
-        printed = dry_run(f"--suite=all --model={WAN} --device=cuda --fetch")
-    downloaded = float(re.search(r"the downloads: (\S+) GB\n", printed)[1])
-    save_file({"layer.lora_A.weight": torch.ones(32, 1)}, tmp_path / "mine.safetensors")
-    size, config = find_size(WAN), make_config(None, WAN, None, [f"teacher_lora={tmp_path / 'mine.safetensors'}"])
-    training, (_, student) = requirements(size, config, 1), on_disk(size, config)
-    exported = 1.5 * student  # the export adds PEFT's format to the student's two
-    total = math.ceil(downloaded + (training["disk_bytes"] + training["embedding_bytes"] + exported) / GB)
-    assert f"{total} GB of disk" in (ROOT / "README.md").read_text(encoding="utf-8")
-
-
 @pytest.mark.parametrize("suite", ["motion", "diversity --clips"])
 def test_the_manual_has_the_cost_of_readmes_commands(suite, dry_run, tmp_path) -> None:
     """README's student takes four steps without guidance."""
@@ -170,10 +151,9 @@ def test_the_manual_has_the_cost_of_readmes_commands(suite, dry_run, tmp_path) -
     with serving(tmp_path / "hub"):
         printed = dry_run(f"--suite {suite} --model=student --with-teacher")
     teacher, student = table_of(printed).values()
-    hours, dollars = re.findall(r"^  H100 +\S+ \w+ +\S+ +(\S+) h +(\S+)", printed, re.MULTILINE)[0]
+    dollars = re.findall(r"^  H100 +\S+ \w+ +\S+ +\S+ h +(\S+)", printed, re.MULTILINE)[0]
     row = f"| `{suite}` | {teacher[1]} | {teacher[3]} | {student[3]} | {float(dollars):.0f} |"
-    assert row in (ROOT / "docs/evaluate.md").read_text(encoding="utf-8")
-    assert hours in re.findall(r"The two benchmarks .*", (ROOT / "README.md").read_text(encoding="utf-8"))[0]
+    assert row in (ROOT / "docs/gpus.md").read_text(encoding="utf-8")
 
 
 def test_a_function_is_not_run_and_its_cost_is_not_known(dry_run, tmp_path) -> None:

@@ -219,7 +219,7 @@ def test_one_table_knows_each_student_and_its_base():
 
 
 def test_the_manual_lists_each_public_student():
-    manual = (Path(__file__).parents[2] / "docs" / "supported-models.md").read_text(encoding="utf-8")
+    manual = (Path(__file__).parents[2] / "docs" / "models.md").read_text(encoding="utf-8")
     assert [student.hub_id for student in PUBLIC_STUDENTS if student.hub_id not in manual] == []
 
 

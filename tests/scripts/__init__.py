@@ -7,7 +7,7 @@ To check a change:
     folder_differences                       lists generated folders that an earlier commit reads differently
 
 To generate a page or a file:
-    commands_page, settings_page, reference_tables, card_peaks   pages and tables of the manual
+    settings_page, reference_tables, card_peaks                  pages and tables of the manual
     ship_sets, train_tiny_sd, real_results                       data that the package or the tests carry
 
 To measure the figures that describe pdmd as it is:

@@ -14,13 +14,11 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from pdmd.benchmark.artefacts.faults import TITLES
 from pdmd.benchmark.features.weights_sources import SOURCES
 from pdmd.benchmark.judging.gate_files import SMALL_FRAMES, Gate, default_gates
 from pdmd.benchmark.metrics.table import BUILT_IN, PROMPT_FIDELITY_METRICS, title
 from pdmd.benchmark.scoring.scorer import Scorer
 from pdmd.benchmark.suites import MIXTURE, SUITES, UNCONDITIONAL, Suite, load_prompts
-from pdmd.config import recipes
 from pdmd.io.libraries.requirements import FEATURES, FLOORS
 from pdmd.teachers.sources.public_students import PUBLIC_STUDENTS
 from pdmd.teachers.sources.published import PUBLISHED, WAN_NEGATIVE
@@ -122,26 +120,15 @@ def suites() -> str:
     for name, suite in SUITES.items():
         prompts = len(load_prompts(suite, "open").prompts)
         samples = f"{prompts * len(suite.seeds)} {'images' if suite.frames == 1 else 'clips'}"
-        rows.append([f"[`{name}`](#{name})", SUITE_QUESTIONS[name], prompts, samples])
+        rows.append([f"`{name}`", SUITE_QUESTIONS[name], prompts, samples])
     return table(["suite", "asks whether the student", "prompts", "samples"], rows)
-
-
-def suite_metrics() -> str:
-    """Return the table of the metrics that the suites have for real models."""
-    metrics_by_suite = {name: metrics_of(suite) for name, suite in SUITES.items()}
-    rows = []
-    for metric, spec in BUILT_IN.items():
-        names = [name for name in SUITES if metric in metrics_by_suite[name]]
-        if names and not spec.world:
-            rows.append([f"[{title(metric)}](metrics.md#{metric})", spec.direction, suite_names(names)])
-    return table(["metric", "better", "in"], rows)
 
 
 def metrics() -> str:
     """Return the table of all metrics."""
     rows = []
     for name, spec in BUILT_IN.items():
-        rows.append([f"[`{name}`](#{name})", title(name), spec.direction, spec.unit, network_of(name)])
+        rows.append([f"`{name}`", title(name), spec.direction, spec.unit, network_of(name)])
     return table(["key", "printed as", "better", "unit", "network"], rows)
 
 
@@ -157,12 +144,6 @@ def gates() -> str:
     for (metric, margin), names in suites_by_gate.items():
         rows.append([f"`{metric}`", margin, suite_names(names), "yes" if BUILT_IN[metric].secondary else ""])
     return table(["metric", "allowed loss", "in", "secondary"], rows)
-
-
-def artefacts() -> str:
-    """Return the table of everything that a comparison counts."""
-    rows = [[f"`{name}`", words] for name, words in TITLES.items()]
-    return table(["key", "printed as"], rows)
 
 
 def networks() -> str:
@@ -181,23 +162,6 @@ def network_files() -> str:
         origin = f"<{source.address}>" if source.address else f"`{source.repositories[0]}` on Hugging Face"
         rows.append([f"`{name}`", origin, source.accepted])
     return table(["name", "downloaded from", "`--weights NAME=PATH` takes"], rows)
-
-
-def recipe_settings() -> dict[str, dict[str, Any]]:
-    """Return the settings of each built-in recipe by its name, with what it inherits."""
-    names = sorted(file.stem for file in recipes.FOLDER.glob("*.toml"))
-    return {name: recipes._built_in_settings(name) for name in names}
-
-
-def recipe_values() -> str:
-    """Return the table of the recipes' main settings."""
-    keys = ["generator_steps", "batch", "fits", "lr", "fake_lr", "shift"]
-    rows = []
-    for name, settings in recipe_settings().items():
-        student, critic = settings.get("student", "full"), settings.get("fake", "full")
-        values = [as_value(settings.get(key, "the teacher's")) for key in keys]
-        rows.append([f"`{name}`", f"{student}, {critic}", *values])
-    return table(["recipe", "`student`, `fake`", *(f"`{key}`" for key in keys)], rows)
 
 
 def published_names() -> str:
@@ -273,13 +237,10 @@ def newer_versions() -> str:
 #: The function that makes each table, by the name in the page's comment.
 TABLES: dict[str, Callable[[], str]] = {
     "suites": suites,
-    "suite metrics": suite_metrics,
     "metrics": metrics,
     "gates": gates,
-    "artefacts": artefacts,
     "networks": networks,
     "network files": network_files,
-    "recipe values": recipe_values,
     "published names": published_names,
     "published sampling": published_sampling,
     "public students": public_students,

@@ -13,7 +13,7 @@ from pdmd.teachers.sources.model_files import Settings
 
 def documented_ltx() -> type[PipelineTeacher]:
     """The page's example."""
-    page, names = Path(__file__).parents[2] / "docs" / "own-family.md", {}
+    page, names = Path(__file__).parents[2] / "docs" / "extend.md", {}
     (example,) = [block for block in page.read_text(encoding="utf-8").split("```") if "class LTX(" in block]
     exec(example.removeprefix("python"), names)
     return names["LTX"]

@@ -17,7 +17,7 @@ from pdmd.train.memory.sizes import size_of_run
 from pdmd.train.preparing.experts import experts_note, on_teachers_experts
 from tests.support import stock_pipelines, tiny_pipelines
 
-PAGE = Path(__file__).resolve().parents[2] / "docs" / "paper.md"
+PAGE = Path(__file__).resolve().parents[2] / "docs" / "methods.md"
 #: The cells of the page's table of costs.
 ROWS = [line.strip("| ").replace("`", "").split(" | ") for line in re.findall(r"\| `paper-.*", PAGE.read_text("utf-8"))]
 RUNS = [(recipe, method, suite) for recipe, methods, suite, *_ in ROWS for method in methods.split(", ")]

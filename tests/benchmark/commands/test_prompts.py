@@ -4,17 +4,15 @@ from __future__ import annotations
 
 import csv
 from importlib.resources import files
-from pathlib import Path
 
 import pytest
 
 from pdmd.benchmark.samples.matching.prompts import how_matched
 from pdmd.benchmark.suites import SUITES, get_suite, load_prompts
 from pdmd.io.prompt_files.prompt_file import read_rows
+from tests.acceptance.manual import documented_code
 from tests.support import tiny_pipelines, wording
 from tests.support.read_folders import match
-
-DOCS = Path(__file__).resolve().parents[3] / "docs" / "measure.md"
 
 
 @pytest.mark.parametrize(("suite", "domain"), [(s.name, domain) for s in SUITES.values() for domain in s.prompt_files])
@@ -39,7 +37,7 @@ def test_the_diffusers_example_makes_a_folder_that_is_understood(cli, tmp_path) 
     assert cli("prompts", "motion", "--out", "prompts.jsonl") == 0
     path, tiny = tmp_path / "prompts.jsonl", tiny_pipelines.wan(tmp_path / "tiny")
     path.write_text("".join(path.read_text(encoding="utf-8").splitlines(keepends=True)[:2]), encoding="utf-8")
-    code = DOCS.read_text(encoding="utf-8").split("```python\n")[1].partition("```")[0]
+    code = documented_code("docs/evaluate.md", "prompts.jsonl")
     changes = {"Wan-AI/Wan2.1-T2V-1.3B-Diffusers": str(tiny), '.to("cuda")': "", "bfloat16": "float32"}
     changes |= {"height=480, width=832, num_frames=81": "height=32, width=32, num_frames=5, num_inference_steps=2"}
     for old, new in changes.items():

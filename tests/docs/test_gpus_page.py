@@ -1,17 +1,13 @@
-"""docs/teachers.md says how much memory, time, money and disk space the published models need."""
+"""docs/gpus.md says how much memory, time, money and disk space the published models need."""
 
 import json
-import re
-import shlex
 from functools import cache
-from itertools import pairwise
 from pathlib import Path
 
 import pytest
 
 from pdmd.config import make_config
 from pdmd.io.prompt_files.prompt_file import read_rows
-from pdmd.teachers.sources.model_source import find_planned
 from pdmd.teachers.sources.published import PUBLISHED
 from pdmd.train.memory import estimate, sizes
 from pdmd.train.memory.gpu_dry_run import requirements
@@ -22,27 +18,24 @@ from tests.support.simulation.run import CARDS, simulate
 find_size = cache(sizes.find_size)
 DOCS = Path(__file__).resolve().parents[2] / "docs"
 REPORT = DOCS.parent / "reports/speed/gpus.md"
-#: Settings that name the reader's files, and that do not change the price.
-FILE_SETTINGS = "teacher_lora=", "prompts="
 #: Name -> moment -> GB of one GPU by the default recipe, as the simulation counts them. To renew it, 8 minutes:
-#: python tests/docs/test_teachers_page.py
+#: python tests/docs/test_gpus_page.py
 SIMULATED = Path(__file__).with_name("simulated.json")
 
 
 @pytest.mark.parametrize("name", PUBLISHED)
 def test_the_page_has_the_dry_runs_figures(name):
     """People rent a machine by these rows."""
-    assert rows_of(DOCS / "teachers.md", name) == [default_row(name)]
+    assert rows_of(DOCS / "gpus.md", name) == [default_row(name)]
     assert rows_of(REPORT, name) == [paper_row(name)]
 
 
-@pytest.mark.parametrize("page", ["train.md", "teachers.md"])
-def test_each_training_command_has_its_estimated_price(page):
-    """A pasted command spends real money, so the paragraph before it says how much."""
-    commands = training_commands(page)
-    assert commands
-    for introduction, command in commands:
-        assert re.findall(r"([\d,]+)\s+dollars", introduction) == [f"{dollars(command):,.0f}"], command
+def test_the_manual_has_the_sizes_of_the_loras():
+    text = " ".join((DOCS / "export.md").read_text(encoding="utf-8").split())
+    for title in "Wan2.1-1.3B", "Wan2.1-14B", "Qwen-Image", "Z-Image":
+        name = title.lower()
+        size = 4 * estimate.trained_parameters(find_size(name), make_config(None, name))["student"]
+        assert f"{size / estimate.GB:.2g} GB for {title}" in text
 
 
 def test_the_guides_prompt_files_can_be_read(tmp_path):
@@ -64,29 +57,6 @@ def test_the_estimate_is_near_the_simulation(name):
 def rows_of(page: Path, name: str) -> list[str]:
     """Return the rows of a page's tables that are about this teacher."""
     return [line for line in page.read_text(encoding="utf-8").splitlines() if line.startswith(f"| `{name}` |")]
-
-
-def training_commands(page: str) -> list[tuple[str, str]]:
-    """Return each command of a page that trains on GPUs, after the paragraph that introduces it."""
-    paragraphs = (DOCS / page).read_text(encoding="utf-8").replace("\\\n", " ").split("\n\n")
-    commands = []
-    for introduction, paragraph in pairwise(paragraphs):
-        for command in re.findall(r"pdmd train .*--device cuda.*", paragraph):
-            commands.append((introduction, command))
-    return commands
-
-
-def dollars(command: str) -> float:
-    """Return the dry run's price of a training command on H100s. It does not depend on their number."""
-    pairs = list(pairwise(shlex.split(command)))
-    options = dict(pairs)
-    short_names = {model.hub_id: name for name, model in PUBLISHED.items()}
-    teacher = short_names.get(options["--teacher"], options["--teacher"])
-    recipe = Path(options["--recipe"]) if "--recipe" in options else None
-    settings = [value for option, value in pairs if option == "--set" and not value.startswith(FILE_SETTINGS)]
-    config = make_config(options.get("--method"), teacher, recipe, settings)
-    size = sizes.size_of_run(find_planned(teacher), config)
-    return requirements(size, config, 1)["on"]["H100"]["dollars"]
 
 
 @cache
