@@ -93,7 +93,7 @@ def compare(
     from .compare.ignored import NO_FILES, warn_of_settings
     from .compare.pairs_or_sets import choose_kind_and_compare
     from .judging.comparison import Comparison
-    from .render.comparison_report.comparison_page import with_notebook_view
+    from .render.page.notebook import with_notebook_view
 
     sides = as_path("base", base), as_path("student", student)
     gates_file = optional(as_path, "gates", gates)  # ignored below if `gates` is "", which means no file

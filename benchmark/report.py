@@ -26,10 +26,11 @@ from .metrics.quality.to_base import PAIR_METRICS
 from .render.comparison_report.fill_overview import model_rows, overview_with_sentences, warn_of_fast_base
 from .render.contact_sheet import write_picture
 from .render.formats.reporter import Reporter
+from .render.page.report_page import page
 from .render.paper_table import paper_tables
+from .render.record.report import report_of
 from .render.result_report.markdown import joint, markdown
 from .render.result_report.overview import ModelRow, Overview, ValueToBase
-from .render.result_report.results_page import results_page
 from .results.saved import SavedResult, with_rows
 from .results.schema import Result
 from .same_seed.check import Rule
@@ -41,7 +42,7 @@ def write_report(result: Result, out: Path) -> None:
     """Write report.md with its picture, and report.html. The result's CSV files must be in `out` already."""
     saved = with_rows(out / "result.json", result)
     write_output(out / "report.md", markdown(saved, write_picture(saved, out)))
-    write_output(out / "report.html", results_page({result.model: saved}, out))
+    write_output(out / "report.html", page(report_of({result.model: saved}), out))
 
 
 def overview_of(
@@ -63,7 +64,7 @@ def overview_of(
     overview = overview_with_sentences(base_row, rows, verdicts, command)
     if guessed_base:
         warn_of_fast_base(overview)
-    return overview
+    return replace(overview, report=report_of(results, verdicts, command))
 
 
 def _with_same_seed_columns(row: ModelRow, base: ModelRow, rule: Rule) -> ModelRow:
@@ -92,7 +93,7 @@ def write_joint_report(results: Mapping[str, SavedResult], overview: Overview | 
     """
     reports = {
         out / "report.md": joint(results, out, overview),
-        out / "report.html": results_page(overview.side_by_side if overview else results, out, overview),
+        out / "report.html": page((overview and overview.report) or report_of(results), out),
     }
     for path, text in reports.items():
         write_output(path, text)
@@ -118,7 +119,7 @@ def write_comparison(
 
 def write_page(reporter: Reporter[Any], *paths: Path) -> None:
     """Write a comparison's HTML page to each of the paths, and print the last path."""
-    page = reporter.page()
+    html = reporter.page(paths[0].parent)
     for path in paths:
-        write_output(path, page, COMPARISON)
+        write_output(path, html, COMPARISON)
     print(f"page: {visible(paths[-1])}")

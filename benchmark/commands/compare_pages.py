@@ -10,6 +10,7 @@ that have no pairs.
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass
@@ -29,6 +30,8 @@ if TYPE_CHECKING:
 
 #: The default name of the page for two sets of images that have no pairs.
 SETS_PAGE = "compare-sets.html"
+LATEST_PAGE = "compare.html"
+MAX_NAME_BYTES = 100  # of a model's name in a page's file name; file systems allow 255 in all
 
 
 @dataclass(frozen=True)
@@ -49,8 +52,6 @@ class Pages:
     def by_prompt(self, comparison: Comparison) -> Sequence[Path]:
         """Return the page and its copies. By default they go next to the results that the comparison had to measure,
         so two stored results get no page."""
-        from ..render.comparison_report.comparison_page import paths_in
-
         if self.html:
             return [self.html]
         folder = self._folder_of_new_results(comparison)
@@ -86,10 +87,25 @@ class Pages:
         return None
 
 
+def paths_in(folder: Path, comparison: Comparison) -> tuple[Path, Path]:
+    """Return the two paths under which the page is saved in the `folder` of the results.
+
+    The first path always holds the latest page. The second is named after both results, so that each comparison keeps
+    its page.
+    """
+    names = [side.path.resolve().parent.name for side in (comparison.results.base, comparison.results.student)]
+    return folder / LATEST_PAGE, folder / file_name(names)
+
+
+def file_name(names: Sequence[str]) -> str:
+    """Return the name of the page that compares the results with these names, such as "compare-base-student.html"."""
+    short_names = [os.fsencode(name.replace("/", "-"))[-MAX_NAME_BYTES:].decode(errors="ignore") for name in names]
+    return f"compare-{'-'.join(short_names)}.html"
+
+
 def same_seed_page(sides: Sequence[Path], out: Path | None) -> Path:
     """Return where the check of samples from the same seed writes its page if --html is not given."""
     from ..compare.same_seed import FOLDER, names_of
-    from ..render.comparison_report.comparison_page import file_name
 
     names = names_of(sides)
     return out / file_name([FOLDER.name, *names]) if out else FOLDER / file_name(names)
@@ -147,7 +163,6 @@ def _result_folders(sides: Sequence[Path], out: Path | None, suite: str | None) 
 
 def _pages_of(sides: Sequence[Path], folder: Path) -> list[Path]:
     """Return the pages in a folder of results that compare these two sides."""
-    from ..render.comparison_report.comparison_page import LATEST_PAGE, file_name
     from ..running.request import distinct_names
     from ..unpaired.report import sides_id
 

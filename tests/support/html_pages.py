@@ -19,6 +19,7 @@ class Page(HTMLParser):
     tags: list[tuple[str, dict[str, str]]] = field(default_factory=list)
     text: str = ""
     style: str = ""
+    script: str = ""
     crossed: list[str] = field(default_factory=list)
 
     def __post_init__(self) -> None:
@@ -42,6 +43,8 @@ class Page(HTMLParser):
     def handle_data(self, data: str) -> None:
         if self.open and self.open[-1] == "style":
             self.style += data
+        elif self.open and self.open[-1] == "script":
+            self.script += data
         else:
             self.text += data
 
@@ -59,7 +62,9 @@ def checked(path: Path) -> Page:
     names = Counter(tag for tag, _ in found.tags)
     assert not found.crossed
     assert not found.open
-    assert not names.keys() & {"script", "link", "iframe", "object", "embed", "base", "form", "foreignobject"}
+    assert not names.keys() & {"link", "iframe", "object", "embed", "base", "form", "foreignobject"}
+    assert names["script"] <= 1
+    assert not re.search(r"innerHTML|outerHTML|insertAdjacentHTML|document\.write|eval\(|fetch\(", found.script)
     assert names["style"] == names["head"] == names["body"] == 1
     assert not [a for _, a in found.tags if any(k.startswith("on") or k == "style" for k in a)]
     assert not [u for u in found.urls() if re.match(r"(?!data:(image|video)/)[a-z0-9+.-]*:|//|/", u, re.IGNORECASE)]
@@ -67,3 +72,13 @@ def checked(path: Path) -> Page:
     assert "default-src 'none'" in found.policy()
     assert not re.search(r"unsafe|http|\*", found.policy())
     return found
+
+
+def opening_of(page: str) -> str:
+    """The HTML of the samples at the top of a page."""
+    return page.partition('<section class="opening">')[2].partition("</section>")[0]
+
+
+def samples_in(html: str) -> list[str]:
+    """The descriptions of the samples in a part of a page, such as "teacher, seed 0"."""
+    return re.findall(r'<(?:video [^>]*aria-label|img alt)="([^"]*)"', html)

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import fields, is_dataclass, replace
+from pathlib import Path
 from typing import Any, ClassVar, assert_never
 
 from pdmd.errors import listed
@@ -29,6 +30,8 @@ from ...metrics.table import title
 from ..formats.findings import Findings, markdown_list, markdown_table
 from ..formats.markdown_text import escape
 from ..formats.reporter import Medium, Reporter
+from ..page.report_page import page
+from ..record.report import report_of_comparison
 from ..verdict import sentences, table_notes, tables, words
 from ..verdict.answers import all_answers, answers_since_first, metric_answers, sampling_answers, vote_answers
 from ..verdict.causes import without_repeats
@@ -36,7 +39,6 @@ from ..verdict.headline import Headline, headline_of
 from ..verdict.next_step import next_step
 from ..verdict.suite_answer import gained_and_kept
 from ..verdict.unchecked import unchecked_line
-from . import comparison_page
 
 SHOWN_PROMPTS = 5  # with the greatest losses, and as many with the greatest gains, for each metric in Markdown
 PROMPT_LENGTH = 120  # characters of a prompt in Markdown
@@ -76,7 +78,6 @@ class ComparisonReporter(Reporter[Comparison]):
     command   the command line, if it has measured both sides
     """
 
-    template = "comparison.html.j2"
     json_layout: ClassVar = {"indent": 2}
 
     def __init__(
@@ -152,8 +153,8 @@ class ComparisonReporter(Reporter[Comparison]):
             record["round"] = _as_json(comparison.round) | {"error_share": comparison.round.error_share}
         return record
 
-    def exhibits(self) -> dict[str, Any]:
-        return comparison_page.exhibits(self.comparison) | {"headline": headline_of(self.comparison)}
+    def page(self, folder: Path = Path()) -> str:
+        return page(report_of_comparison(self.comparison), folder)
 
 
 def _without_means(cells: Sequence[str]) -> list[str]:

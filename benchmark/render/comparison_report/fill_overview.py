@@ -45,8 +45,7 @@ from ..verdict.suite_answer import gained_and_kept
 from ..verdict.tables import about_intervals, key_metrics
 from ..verdict.unchecked import unchecked_line
 from .artefact_table import artefact_table
-from .base_ids import ids_in_base, with_ids_of_base
-from .comparison_page import is_motion_at_fault, telling_prompt
+from .base_ids import with_ids_of_base
 
 
 def model_rows(results: Mapping[str, SavedResult], verdicts: Mapping[str, Verdict]) -> list[ModelRow]:
@@ -106,9 +105,6 @@ def _row(label: str, base: SavedResult, model: SavedResult, verdict: Verdict, is
     """Return a model's row, still without its shares."""
     comparison = verdict.comparison
     details = _details(base, model, verdict, is_student)
-    telling = telling_prompt(comparison)
-    if telling:
-        telling = replace(telling, id=ids_in_base(base, comparison).get(telling.id, telling.id))
     return ModelRow(
         label,
         model,
@@ -121,10 +117,8 @@ def _row(label: str, base: SavedResult, model: SavedResult, verdict: Verdict, is
         fails_on_quality=comparison.fails_on_quality,
         status=verdict.status,
         is_student=is_student,
-        telling_prompt=telling,
         key_metrics=key_metrics(comparison),
         key_topics=_key_topics(comparison),
-        motion_is_at_fault=is_motion_at_fault(comparison),
     )
 
 

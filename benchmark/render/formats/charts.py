@@ -1,6 +1,6 @@
-"""Computes the axes, bar charts, histograms and plots over time of the HTML pages, and formats their numbers.
+"""Computes the axes and the plots over time of the HTML pages, and formats their numbers.
 
-This module draws nothing. The Jinja templates in render/templates turn a `Chart` or a `TimePlot` into SVG. Positions
+This module draws nothing. The Jinja templates in render/templates turn a `TimePlot` into SVG. Positions
 along an axis are in percent of the chart's width.
 """
 
@@ -9,17 +9,9 @@ from __future__ import annotations
 import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from itertools import chain
 
-import numpy as np
-
-from ...results.schema import Metric, Result
-
-BINS = 24  # of a histogram
 AXIS_STEPS = 4
 ROUND_STEPS = 1, 2, 2.5, 5, 10, 20  # the step between two ticks is one of these, times a power of ten
-#: The width of a character of a label, in percent of the narrowest plot.
-CHARACTER_WIDTH = 3.6
 TOLERANCE = 1e-9  # relative, for rounding errors
 
 
@@ -32,33 +24,6 @@ class Axis:
     def at(self, value: float) -> float:
         """Return the position of a value on the axis, in percent."""
         return round(100 * (value - self.low) / (self.high - self.low), 3)
-
-
-@dataclass(frozen=True)
-class ChartRow:
-    """One model's row in a chart. A bar shows only the `metric`'s mean and interval.
-
-    In a histogram, `edges` are the positions of the bins' edges in percent, and `counts` are the prompts in each bin.
-    """
-
-    model: str
-    metric: Metric
-    edges: tuple[float, ...] = ()
-    counts: tuple[int, ...] = ()
-
-
-@dataclass(frozen=True)
-class Chart:
-    """One metric, with a row for each model that has it."""
-
-    name: str
-    axis: Axis
-    rows: Sequence[ChartRow]
-
-    @property
-    def is_flat(self) -> bool:
-        """Whether several models are all equal, so that one number says as much as the chart."""
-        return len(self.rows) > 1 and len({row.metric.value for row in self.rows}) == 1
 
 
 def axis(low: float, high: float) -> Axis:
@@ -80,60 +45,6 @@ def axis(low: float, high: float) -> Axis:
     last = math.ceil(high / step - TOLERANCE)
     ticks = tuple(float(f"{i * step:.12g}") for i in range(first, last + 1))  # 0.6, and not 0.6000000000000001
     return Axis(ticks[0], ticks[-1], ticks)
-
-
-def without_overlap(ticks: Sequence[tuple[float, str]]) -> list[tuple[float, str]]:
-    """Return the ticks of a horizontal axis, without those whose text would touch their left neighbour's. Each tick is
-    a position in percent and a text."""
-    spaced = list(ticks[:1])
-    for position, label in ticks[1:]:
-        last_position, last_label = spaced[-1]
-        characters_between = (len(label) + len(last_label)) / 2 + 1  # half of each centred text, and a space
-        if position - last_position >= CHARACTER_WIDTH * characters_between:
-            spaced.append((position, label))
-    return spaced
-
-
-def bars(results: Mapping[str, Result], names: Sequence[str]) -> list[Chart]:
-    """Return a bar chart for each of the metrics `names`, with bars that start at zero. `results` are by label."""
-    charts = []
-    for name in names:
-        rows = []
-        for label, result in results.items():
-            if metric := result.metric(name):
-                rows.append(ChartRow(label, metric))
-        drawn_values = [row.metric.value for row in rows]
-        for row in rows:
-            if interval := row.metric.interval:
-                drawn_values += [interval.low, interval.high]
-        charts.append(Chart(name, axis(min(0, *drawn_values), max(0, *drawn_values)), rows))
-    return charts
-
-
-def histograms(
-    results: Mapping[str, Result], values: Mapping[str, Mapping[str, Mapping[str, float]]], names: Sequence[str]
-) -> list[Chart]:
-    """Return a histogram over the prompts for each of the metrics `names`, with a row for each model.
-
-    `values[label][metric][prompt id]` is a prompt's value. A metric gets no histogram if it has no such values, or if
-    several models have one and the same value in all prompts.
-    """
-    charts = []
-    for name in names:
-        by_label = {label: list(values[label][name].values()) for label in results if values[label].get(name)}
-        all_values = list(chain.from_iterable(by_label.values()))
-        if not by_label or (len(by_label) > 1 and len(set(all_values)) == 1):
-            continue
-        value_axis = axis(min(all_values), max(all_values))
-        edges = np.linspace(value_axis.low, value_axis.high, BINS + 1)
-        rows = []
-        for label, model_values in by_label.items():
-            metric = results[label].metric(name)
-            assert metric is not None
-            counts = np.histogram(model_values, edges)[0]
-            rows.append(ChartRow(label, metric, tuple(map(value_axis.at, edges)), tuple(map(int, counts))))
-        charts.append(Chart(name, value_axis, rows))
-    return charts
 
 
 # A line plot over the time of a clip, such as how far each frame is from its reference. Positions are in percent of the

@@ -39,7 +39,7 @@ def render(template: str, linked: bool = False, style: str = "style.css.j2", scr
     """Return the HTML page that a template makes of the variables in `context`.
 
     `template`, `style` and the optional `script` name files in render/templates. The style sheet and the script become
-    part of the page. `linked` says that the page links to its samples, as a large page for a blind vote does.
+    part of the page. `linked` says that the page links to its samples, as the page of a report does.
     """
     inline = {"style": _environment().get_template(style).render()}
     if script:
@@ -52,15 +52,14 @@ def _policy(inline: Mapping[str, str], linked: bool) -> str:
     """Return a page's content security policy. `inline` has the text of its "style", and of its "script" if any.
 
     The policy allows these two by their hashes, and the images and videos that are embedded in the page. A `linked`
-    page may also load videos from files beside it, and images too if it has a script.
+    page may also load them from files beside it, and from files that the reader chooses.
     """
     directives = ["default-src 'none'"]
     for kind, text in inline.items():
         checksum = base64.b64encode(hashlib.sha256(text.encode()).digest()).decode()
         directives.append(f"{kind}-src 'sha256-{checksum}'")
-    media_sources = "data: 'self' file:" if linked else "data:"
-    image_sources = media_sources if "script" in inline else "data:"
-    directives += [f"img-src {image_sources}", f"media-src {media_sources}", "base-uri 'none'", "form-action 'none'"]
+    sources = "data: 'self' file: blob:" if linked else "data:"
+    directives += [f"img-src {sources}", f"media-src {sources}", "base-uri 'none'", "form-action 'none'"]
     return "; ".join(directives)
 
 
@@ -87,7 +86,6 @@ def _environment() -> Environment:
         "word": word,
         "status_class": {PASSED: "good", UNDECIDED: "unsure", FAILED: "bad"}.get,  # the class that gives the colour
         "figure": charts.figure,
-        "answer": charts.prompt_figure,  # formats one prompt's value, which may be "yes" or "no"
         "tick_text": charts.tick_text,
     }
     return env

@@ -12,6 +12,7 @@ import xml.etree.ElementTree as ET
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
 from enum import Enum, auto
+from pathlib import Path
 from typing import Any, ClassVar, Generic, TypeVar
 
 from rich.console import Console
@@ -65,10 +66,10 @@ class Reporter(ABC, Generic[Result]):
     def record(self) -> dict[str, Any]:
         """Return the content of the JSON file."""
 
-    @abstractmethod
     def exhibits(self) -> dict[str, Any]:
         """Return the variables that the page's template needs besides the comparison and its findings, such as
         pictures."""
+        return {}
 
     def cases_since_first(self) -> Sequence[Statement]:
         """Return the test cases of the checks against the first baseline, if there are any."""
@@ -106,7 +107,8 @@ class Reporter(ABC, Generic[Result]):
     def json(self) -> str:
         return json.dumps(self.record(), allow_nan=False, **self.json_layout) + "\n"
 
-    def page(self) -> str:
+    def page(self, folder: Path = Path()) -> str:
+        """Return the HTML of a page that will be saved in `folder`."""
         page_findings = self.findings(Medium.PAGE)
         return markup.render(
             self.template,

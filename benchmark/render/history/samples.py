@@ -2,23 +2,20 @@
 
 from __future__ import annotations
 
-import tempfile
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from pathlib import Path
 
 from pdmd.errors import UserError, suggest
-from pdmd.media import read_through
 
 from ...results.saved import SavedResult, read_saved
 from ...results.values import values
-from ...samples.preview import evenly, shrunk
-from ..formats.embedded_media import COPY_SIDE, encode, picture_uri
-from ..formats.markup import data_uri
+from ...samples.preview import evenly
+from ..formats.embedded_media import clip_preview, image_preview
 from .points import Point
 
 MAX_RESULTS, MAX_SEEDS = 8, 4  # that the page shows
+PREVIEW_SIDE = 360  # pixels: the largest short side of a sample
 
 
 @dataclass(frozen=True)
@@ -78,16 +75,6 @@ def _previews(saved: SavedResult, prompt_id: str) -> dict[str, str]:
     for row in saved.by_prompt[prompt_id][:MAX_SEEDS]:
         with suppress(UserError):
             file = saved.file_of(row)
-            by_seed[row["seed"]] = _small_image(file) if row["frames"] == "1" else _small_clip(file)
+            preview = image_preview if row["frames"] == "1" else clip_preview
+            by_seed[row["seed"]] = preview(file, PREVIEW_SIDE)
     return by_seed
-
-
-def _small_image(file: Path) -> str:
-    return picture_uri(shrunk(read_through(file, lambda clip: clip.pick([0])[0]), COPY_SIDE))
-
-
-def _small_clip(file: Path) -> str:
-    with tempfile.TemporaryDirectory() as folder:
-        copy = Path(folder, "clip.mp4")
-        encode(file, copy, small=True)
-        return data_uri(copy.read_bytes(), "video/mp4")

@@ -5,6 +5,7 @@ models.py     `Model` and `Student`: what a report knows about each result
 rows.py       the rows that compare one student with the base
 tables.py     the table of a report: of one model's metrics, of one student's rows, or of several models
 ranking.py    orders several students by the suite's question
+worst.py      orders a model's prompts from the worst to the best
 artefacts.py  counts each model's visible artefacts
 results.py    what a result says by itself: its main metrics, what it lacks, and how it was made
 paper.py      the paper's numbers, and the metrics that stand in for the paper's

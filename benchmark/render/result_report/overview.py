@@ -24,8 +24,8 @@ from ...results.saved import SavedResult
 from ...results.stored_user_metrics import spec_in, user_metrics_of
 from ...samples.speed import Speed, Speedup, rounded
 from ..formats.charts import figure
+from ..record.report import Report
 from .paper import STAND_INS
-from .prompt_choice import TellingPrompt
 from .summary import blank_note
 from .visible_artefacts import ArtefactTable
 
@@ -71,6 +71,7 @@ class Overview:
     advice: Sequence[str] = ()
     gates: str = ""
     intervals: Sequence[str] = ()
+    report: Report | None = None
     has_speed_gate: bool = False
     unchecked: str = ""
 
@@ -217,7 +218,7 @@ class Overview:
 
         Among the students with such a prompt, it is the one with the worst verdict. The earlier row wins a tie.
         """
-        students = [row for row in self.rows if row.is_student and row.status and row.telling_prompt]
+        students = [row for row in self.rows if row.is_student and row.status]
         return min(students, key=lambda row: STATUS_ORDER.index(row.status), default=None)
 
     @property
@@ -323,7 +324,6 @@ class ModelRow:
     status            the verdict as one of STATUS_ORDER; empty for the base, and if the gates do not fit its result
     to_base           with --same-seed, its PSNR, SSIM and LPIPS to the base's samples, by head
     is_student        whether it counts as a student, and so has an `Answer` above the table
-    telling_prompt    the prompt whose samples best illustrate that answer
     key_metrics       the metrics that decide its verdict, or answer the suite's question
     key_topics        the topics in `kept` that belong to these metrics
     """
@@ -341,10 +341,8 @@ class ModelRow:
     status: str = ""
     to_base: Mapping[str, ValueToBase] = field(default_factory=dict)
     is_student: bool = False
-    telling_prompt: TellingPrompt | None = None
     key_metrics: Collection[str] = ()
     key_topics: Collection[str] = ()
-    motion_is_at_fault: bool = False
 
     @property
     def caveats(self) -> list[str]:

@@ -2,6 +2,7 @@
 
 headline.py      the headline, such as "FAILED: it keeps only 48 % of the motion (39 to 62)", and the remarks below it
 causes.py        chooses the check that the headline is about
+losses.py        orders the prompts by their loss in one metric
 shares.py        what a student keeps of the motion or the diversity, as a number and in words
 summary.py       a sentence for each check, for the JSON and for JUnit
 next_step.py     the line "What to do"

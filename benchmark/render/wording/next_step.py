@@ -14,6 +14,7 @@ from ...judging.comparison import Comparison
 from ...judging.evidence import Check, NotJudged
 from ...results.schema import is_undistilled
 from .causes import change_of, check_title, open_checks, ranked_failures
+from .losses import by_loss
 from .more_samples import advice_on_samples, more_prompts, seeds_to_add, then_accept
 from .remedies import remedy
 
@@ -64,7 +65,7 @@ def _after_failure(comparison: Comparison) -> str:
         return f"measure {check_title(cause)} in the same way for both models, or take out its gate"
     if change.judged.interval is None:  # a non-inferior gate has failed for too few prompts, and no loss is known
         return more_prompts(comparison)
-    worst = listed([prompt.id for prompt in change.prompts if prompt.loss > 0])
+    worst = listed([prompt.id for prompt in by_loss(change, comparison) if prompt.loss > 0])
     look = f"look at the samples whose {check_title(cause)} changed most for the worse: {worst}"
     is_unsure = comparison.subject_doubt and comparison.subject_doubt.metric == cause.name
     return look if is_unsure else _diagnosis(cause, comparison) or look

@@ -41,7 +41,7 @@ def less_overhead():
     """Reading RAFT's file again and drawing the HTML pages would take longer than the measuring."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(raft, "load_weights", cache(raft.load_weights))
-        patch.setattr("pdmd.benchmark.report.results_page", lambda *_, **__: "")
+        patch.setattr("pdmd.benchmark.report.page", lambda *_, **__: "")
         yield
     free_networks()
 

@@ -122,9 +122,9 @@ def test_a_page_shows_them_as_text(results, tmp_path, server, kind: str) -> None
         page.write_text(ComparisonReporter(compare(*results, gates)).page(), encoding="utf-8")
     document = opened(page, server[0], tmp_path)
     assert not ran(document)
-    assert "<script" not in document
+    assert document.count("<script") == 1  # the page's own
     shown = [html.escape(visible(text), quote=False) in document for text in attacks(server[0])]
-    assert sum(shown) >= 3 if kind == "comparison" else all(shown)  # that page has only the prompts that changed most
+    assert all(shown)
     assert server[1] == []
     if kind != "one":
         return
@@ -133,6 +133,6 @@ def test_a_page_shows_them_as_text(results, tmp_path, server, kind: str) -> None
     planted = page.with_name("planted.html")
     planted.write_text(content.replace("</body>", "".join(attacks(server[0])[:HELD]) + "</body>"), encoding="utf-8")
     document = opened(planted, server[0], tmp_path)
-    assert "<script" in document
+    assert document.count("<script") > 1
     assert not ran(document)
     assert server[1] == []

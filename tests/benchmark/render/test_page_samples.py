@@ -1,126 +1,163 @@
-"""A page opens with the next step and the evidence, and holds its samples within a size that can be sent."""
+"""A page opens with the evidence, ranks all prompts in the same order, and holds its samples within a budget."""
 
 from __future__ import annotations
 
 import base64
 import re
-from dataclasses import replace
 from pathlib import Path
 
 import numpy as np
 import pytest
 
 from pdmd import compare
-from pdmd.benchmark.features.dis import Dis
-from pdmd.benchmark.render.comparison_report.comparison_reporter import ComparisonReporter
-from pdmd.benchmark.render.formats import embedded_media
-from pdmd.benchmark.render.formats.embedded_media import PageMedia, load_sample
-from pdmd.benchmark.render.result_report import gallery
-from pdmd.benchmark.render.result_report.results_page import results_page
-from pdmd.benchmark.results.saved import read_saved
-from pdmd.benchmark.samples.sample_folder import read_media
-from pdmd.benchmark.scoring.scorer import Scorer
-from pdmd.benchmark.suites import get_suite
-from pdmd.media import read_video, write_png, write_video
-from tests.support.html_pages import Page
-from tests.support.measured import measure
-
-PROMPTS = "cat", "dog", "fox", "owl", "rat", "yak"
+from pdmd.benchmark.render.formats.embedded_media import playable
+from pdmd.benchmark.render.page import report_page, scenes, tiles
+from pdmd.benchmark.render.page.prompt_table import prompt_table
+from pdmd.benchmark.render.page.report_page import page
+from pdmd.benchmark.render.page.tiles import TileMaker
+from pdmd.benchmark.render.record.report import report_of, report_of_comparison
+from pdmd.benchmark.render.record.worst import worst_first
+from pdmd.benchmark.results.saved import SavedResult, read_saved
+from pdmd.media import LOSSLESS, read_video, write_png, write_video
+from tests.support.html_pages import Page, opening_of, samples_in
+from tests.support.panning_clips import PROMPTS, measured
+from tests.support.result_folders import write
 
 
-def measured(folder: Path, suite: str, seeds: str = "0", frames: int = 4, speed: int = 2) -> Path:
-    """The result of tiny pans over noise, or of their first frames."""
-    lines = []
-    for number, prompt in enumerate(PROMPTS):
-        for seed in seeds:
-            picture = np.random.default_rng([number, int(seed)]).integers(0, 256, (4, 4, 3), np.uint8)
-            picture = picture.repeat(8, 0).repeat(8, 1)
-            file = f"{prompt}-{seed}.{'png' if frames == 1 else 'mp4'}"
-            if frames == 1:
-                write_png(folder / file, picture)
-            else:
-                write_video(folder / file, np.stack([np.roll(picture, speed * t, axis=1) for t in range(frames)]), 8)
-            lines.append(f'{{"id": "{prompt}", "seed": {seed}, "prompt": "a {prompt}", "file": "{file}"}}')
-    (folder / "manifest.jsonl").write_text("\n".join(lines))
-    has_clips = suite == "diversity" and frames > 1
-    samples = replace(read_media(folder, suite), clips=has_clips)
-    measure(samples, Scorer(get_suite(suite, has_clips), {"dis": Dis()}), folder)
-    return folder
+def page_of(base: Path, student: Path, folder: Path) -> str:
+    return page(report_of_comparison(compare(base, student)), folder)
+
+
+def table_of(base: Path, student: Path):
+    return prompt_table(worst_first(report_of_comparison(compare(base, student)).students[0]))
 
 
 @pytest.fixture(scope="module")
-def motion(tmp_path_factory) -> tuple[Path, Path]:
+def motion(tmp_path_factory) -> Path:
+    """The folder of a base, and of a student in which only seed 1 is frozen."""
     folder = tmp_path_factory.mktemp("motion")
-    return measured(folder / "base", "motion"), measured(folder / "frozen", "motion", speed=0)
+    measured(folder / "base", seeds="01")
+    measured(folder / "frozen", seeds="01", speed=lambda prompt, seed: 0 if seed == 1 else 2)
+    return folder
 
 
-def first_figure(page: str) -> str:
-    return page.partition("<figure")[2].partition("</figure>")[0]
+def test_the_evidence_of_a_frozen_seed_is_that_seed(motion) -> None:
+    html = page_of(motion / "base", motion / "frozen", motion)
+    assert html.index("What to do:") < html.index('<section class="opening">')
+    assert "Clips that stand still" in opening_of(html)
+    assert samples_in(opening_of(html)) == ["base, seed 1", "frozen, seed 1"]
+    assert re.findall(r'class="prompt-row" data-scene="scene-\d+-(\d)"', html) == ["1"] * len(PROMPTS)
+
+
+def test_the_evidence_of_a_slower_seed_is_that_seed(tmp_path) -> None:
+    base = measured(tmp_path / "base", seeds="01", speed=lambda prompt, seed: 4)
+    slow = measured(tmp_path / "slow", seeds="01", speed=lambda prompt, seed: 1 if seed == 1 else 4)
+    opening = opening_of(page_of(base, slow, tmp_path))
+    assert "Greatest loss of optical flow" in opening
+    assert samples_in(opening) == ["base, seed 1", "slow, seed 1"]
+
+
+def test_the_opening_prompt_leads_the_table_and_its_metrics_column(tmp_path) -> None:
+    """The fastest clip loses the most pixels, and the slowest the greatest share."""
+    flows = np.linspace(2, 40, 20)
+    base = write(tmp_path / "base", {"optical_flow_dis": flows})
+    student = write(tmp_path / "student", {"optical_flow_dis": flows * np.linspace(0.3, 0.5, 20)})
+    table = table_of(base, student)
+    column = table.columns["optical flow (DIS)"]
+    assert table.order.shows_cause
+    assert table.order.ids[0] == "m019"
+    assert [column[prompt_id].rank for prompt_id in table.order.ids] == list(range(20))
+    assert (column["m019"].text, column["m019"].detail) == ("-20.00", "40.00 → 20.00")
+
+
+def test_a_column_keeps_the_prompts_that_lead_another_column(tmp_path) -> None:
+    values = {"optical_flow_dis": np.full(8, 4.0), "sharpness": np.full(8, 100.0)}
+    kept = np.array([0.47, 0.53, 0.86, 0.96, 0.98, 1, 1.1, 1.2])
+    student = {name: kept * value for name, value in values.items()}
+    table = table_of(write(tmp_path / "base", values), write(tmp_path / "student", student))
+    worst = sorted(table.columns["sharpness"].values(), key=lambda cell: cell.rank)
+    assert [cell.text for cell in worst[:3]] == ["-53\xa0%", "-47\xa0%", "-14\xa0%"]
 
 
 @pytest.mark.parametrize("frames", [1, 4])
-def test_diversity_opens_with_a_row_for_each_model_and_a_column_for_each_shared_seed(tmp_path, frames) -> None:
-    """One sample cannot show a collapse, and two samples beside three would look like one."""
-    seeds = {"teacher": "012", "student": "21"}
-    saved = {name: read_saved(measured(tmp_path / name, "diversity", seeds[name], frames)) for name in seeds}
-    page = results_page(saved, tmp_path)
-    rows = first_figure(page).split('class="model-row"')[1:]
-    for name, row in zip(seeds, rows, strict=True):
-        assert re.findall(r'alt="([^"]*)"', row) == [f"{name}, seed 1", f"{name}, seed 2"]
-        assert row.count("<video") == (2 if frames > 1 else 0)
-    assert 'class="flow"' not in page
+def test_diversity_has_a_row_for_each_model_and_a_column_for_each_seed(tmp_path, frames) -> None:
+    """One sample cannot show a collapse. In the opening, two samples beside three would look like one."""
+    teacher = measured(tmp_path / "teacher", "diversity", "012", frames)
+    student = measured(tmp_path / "student", "diversity", "21", frames)
+    html = page_of(teacher, student, tmp_path)
+    assert samples_in(opening_of(html)) == [f"{name}, seed {seed}" for name in ("teacher", "student") for seed in "12"]
+    grid = html.partition('<template id="scene-0-0">')[2].partition("</template>")[0]
+    assert grid.count('class="model-row"') == 2
+    assert len(samples_in(grid)) == 5
+    assert grid.count("no sample") == 1
 
 
-def test_a_comparison_says_what_to_do_above_its_samples_and_folds_what_does_not_decide(motion) -> None:
-    base, frozen = motion
-    failed, same = (ComparisonReporter(compare(base, student)).page() for student in (frozen, base))
-    for page in failed, same:
-        assert page.index("What to do:") < page.index("<figure")
-        assert "base: base" not in page
-        assert "where the motion went" not in page  # of only six clips
-    assert "sharpness" not in failed.partition("<table")[2].partition("</table>")[0]
-    assert "more rows" in failed
-    assert re.search(r"a (\w+)</bdi></figcaption>.*\1-0\.mp4", first_figure(failed), re.DOTALL)
-    assert 'class="flow-legend" open' in failed
-    assert 'class="flow-legend" open' not in same
+def test_a_base_without_its_samples_leaves_the_opening_to_the_student(motion, tmp_path) -> None:
+    baseline = measured(tmp_path / "baseline", seeds="01")
+    for clip in baseline.glob("*.mp4"):
+        clip.unlink()
+    assert samples_in(opening_of(page_of(baseline, motion / "frozen", tmp_path))) == ["frozen, seed 1"]
 
 
-def test_a_full_page_drops_videos_and_then_prompts_and_says_so(motion, monkeypatch, tmp_path) -> None:
-    saved = {"base": read_saved(motion[0])}
-    monkeypatch.setattr(embedded_media, "PICTURE_RESERVE", 0)
-    whole = Page(results_page(saved, tmp_path))
-    assert "20 MB" not in whole.text
-    room = sum(map(len, whole.urls())) * 2 // 3
-    monkeypatch.setattr(gallery, "MEDIA_BYTES", room)
-    page = Page(results_page(saved, tmp_path))
-    assert all(url.startswith("data:") for url in page.urls())
-    assert sum(map(len, page.urls())) <= room + len(embedded_media.wheel())
-    assert "<video" in first_figure(page.source)
-    assert re.search(r"20 MB, this page shows \d prompts? here instead of 6", page.text)
-
-    monkeypatch.setattr(gallery, "MEDIA_BYTES", embedded_media.MEDIA_BYTES)
-    monkeypatch.setattr(embedded_media, "PICTURE_RESERVE", embedded_media.MEDIA_BYTES)
-    page = Page(results_page(saved, tmp_path))
-    assert "<video" not in page.source
-    assert page.source.count('class="strip') == len(PROMPTS)
-    assert "still frames in place of" in page.text
+def test_heavy_clips_are_linked_and_the_worst_get_previews(motion, monkeypatch) -> None:
+    monkeypatch.setattr(tiles, "LIGHT_BYTES", 0)
+    monkeypatch.setattr(tiles, "MIN_PART", 1)
+    monkeypatch.setattr(report_page, "PREVIEWED_PROMPTS", 2)
+    html = page_of(motion / "base", motion / "frozen", motion)
+    with_clips = re.findall(r'<template id="scene-([\d-]+)">(?:(?!</template>).)*data:video', html, re.DOTALL)
+    assert with_clips == ["0-1", "1-1"]
+    links = {url for url in Page(html).urls() if not url.startswith("data:")}
+    assert links == {file.relative_to(motion).as_posix() for file in motion.rglob("*.mp4")}
 
 
-def test_only_the_first_videos_are_shrunk_to_fit(tmp_path) -> None:
-    """The opening always plays, and a page of heavy clips is not slowed by encoding all of them."""
-    write_video(tmp_path / "a.mp4", np.zeros((3, 480, 640, 3), np.uint8), 8)
-    with (tmp_path / "a.mp4").open("ab") as file:  # a box that players skip
-        file.write((200_008).to_bytes(4, "big") + b"free" + bytes(200_000))
-    samples = {"model": [load_sample(tmp_path, {"seed": "0", "file": "a.mp4"}, None)]}
-    media = PageMedia(embedded_media.PICTURE_RESERVE + 100_000)
-    (first,), (second,) = (media.with_videos(samples)["model"] for _ in range(2))
-    (tmp_path / "b.mp4").write_bytes(base64.b64decode(first.clip.removeprefix("data:video/mp4;base64,")))
-    assert read_video(tmp_path / "b.mp4").frames.shape == (3, 360, 480, 3)
-    assert (second.clip, media.has_copies, media.unplayed) == ("", True, 1)
+def test_the_samples_stay_within_the_budget(motion) -> None:
+    saved = read_saved(motion / "base")
+    maker = TileMaker(motion, previews_left=0, bytes_left=tiles.LIGHT_BYTES + 10_000)
+    made = [maker.tile(saved, row, needs_preview=True) for row in saved.items]
+    assert made[0].embedded
+    assert not made[-1].embedded
+    assert all(bool(tile.embedded) != bool(tile.link) for tile in made)
+    assert maker.bytes_left > 0
 
 
-def test_a_heavy_image_is_shown_as_a_smaller_copy(tmp_path) -> None:
-    write_png(tmp_path / "a.png", np.random.default_rng(0).integers(0, 256, (600, 900, 3), np.uint8))
-    shown = load_sample(tmp_path, {"seed": "0", "file": "a.png"}, None, side=512)
-    assert shown.picture.startswith("data:image/jpeg")
-    assert (shown.is_copy, shown.width, shown.height) == (True, 900, 600)
+def test_a_link_never_names_the_folders_outside_the_project(motion, tmp_path, monkeypatch) -> None:
+    monkeypatch.setattr(tiles, "LIGHT_BYTES", 0)
+    monkeypatch.setenv("HOME", str(tmp_path))
+    monkeypatch.chdir(tmp_path)
+    report = report_of({"base": read_saved(motion / "base")})
+    assert "href" not in page(report, tmp_path).partition("<script>")[0]
+    monkeypatch.chdir(tmp_path.parent)
+    assert f'href="../{motion.name}/base/cat-0.mp4"' in page(report, tmp_path)
+
+
+def tile_of(saved: SavedResult, file: str, frames: int, opening_bytes: int = 0) -> tiles.Tile:
+    row = {"file": file, "seed": "0", "frames": str(frames), "height": "600", "width": "900"}
+    return TileMaker(saved.home, previews_left=1).tile(saved, row, True, opening_bytes)
+
+
+@pytest.fixture
+def saved(tmp_path) -> SavedResult:
+    return read_saved(write(tmp_path / "result", {"sharpness": [1.0]}))
+
+
+def test_what_no_browser_plays_is_converted(saved) -> None:
+    write_video(saved.home / "a.mkv", np.zeros((2, 33, 33, 3), np.uint8), 8, LOSSLESS)
+    assert playable(saved.home / "a.mkv") == ""
+    content = tile_of(saved, "a.mkv", 2).embedded.removeprefix("data:video/mp4;base64,")
+    (saved.home / "b.mp4").write_bytes(base64.b64decode(content))
+    assert read_video(saved.home / "b.mp4").frames.shape == (2, 32, 32, 3)
+
+
+def test_a_heavy_image_is_whole_only_in_the_opening(saved) -> None:
+    write_png(saved.home / "a.png", np.random.default_rng(0).integers(0, 256, (600, 900, 3), np.uint8))
+    in_row, in_opening = tile_of(saved, "a.png", 1), tile_of(saved, "a.png", 1, scenes.OPENING_BYTES)
+    assert (in_row.embedded[:15], in_row.is_preview, in_row.link) == ("data:image/jpeg", True, "a.png")
+    assert base64.b64decode(in_opening.embedded.partition(",")[2]) == (saved.home / "a.png").read_bytes()
+
+
+def test_a_file_outside_the_folder_is_not_shown(saved, tmp_path) -> None:
+    write_png(tmp_path / "a.png", np.zeros((8, 8, 3), np.uint8))
+    for file in "../a.png", str(tmp_path / "a.png"):
+        tile = tile_of(saved, file, 1)
+        assert tile.problem
+        assert tile.embedded == tile.link == ""

@@ -1,46 +1,59 @@
-"""Tints what the metric `subject_motion` counts as a subject, so that a viewer can check it.
+"""Draws a strip of a clip's frames, for a cause that is hard to see while the clip plays.
 
-A tinted road or forest floor shows at a glance that the metric has measured parallax. The frames are measured again by
-DIS, since RAFT is too slow for a page.
+- A clip that decays is shown from its start to its end.
+- For a loss of the subjects' motion, whatever counts as a subject is tinted. A tinted road or forest floor shows at a
+  glance that the metric has measured parallax.
+
+Both functions return a data URL, or "" if the clip cannot be read.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import replace
 from functools import partial
 
 import cv2
 import numpy as np
 
+from pdmd.domains import domain_of
 from pdmd.errors import UserError
 from pdmd.media import Clip, read_through
 
+from ...features.dis import VERSIONS, dis_version
 from ...features.estimators import FlowEstimator
 from ...metrics.common.inputs import ClipView
 from ...metrics.motion.subject_motion import STEPS, SubjectMotion
 from ...results.saved import SavedResult
 from ...samples.frame_format import size_of
-from ...samples.preview import shrunk
+from ...samples.preview import evenly, preview_of, shrunk
 from ...scoring.blank_frames import flow_pairs
-from .embedded_media import Shown, estimator_for_pictures, picture_uri, side_by_side
+from ..formats.embedded_media import picture_uri
+from .tiles import Row
 
+FRAMES_OVER_TIME = 4
 MOMENTS = 0.2, 0.5, 0.8  # where the tinted frames are, as shares of the clip's length
 SIDE = 160  # pixels: their largest short side
 TINT, OPACITY = (255, 0, 255), 0.55  # magenta, which few scenes have
+ABOUT_THE_TINT = "Magenta marks what counts as a subject. If that is scenery, the figure is not about the subjects."
 
 
-def with_overlay(sample: Shown, saved: SavedResult) -> Shown:
-    """Return a clip of this result with its tinted frames. It stays as it is if its motion cannot be measured."""
-    if sample.source is None:
-        return sample
-    row = next(row for row in saved.items if row["file"] == sample.file)
-    tint = partial(tinted_frames, estimator_for_pictures(saved.result))
+def over_time(saved: SavedResult, row: Row) -> str:
     try:
-        frames = read_through(sample.source, tint, moving=True, size=size_of(row))
+        frames = preview_of(saved.file_of(row)).strip
+    except UserError:
+        return ""
+    return picture_uri(np.hstack(evenly(frames, FRAMES_OVER_TIME)))
+
+
+def with_tinted_subjects(saved: SavedResult, row: Row) -> str:
+    """RAFT is too slow for a page, so a result that it has measured gets the version of DIS that suits its domain."""
+    name = saved.result.measured.flow_name
+    estimator = dis_version(name if name in VERSIONS else domain_of(saved.result.made.model.domain).flow)
+    try:
+        frames = read_through(saved.file_of(row), partial(tinted_frames, estimator), moving=True, size=size_of(row))
     except (UserError, ValueError):  # the result has noted the same problem
-        return sample
-    return replace(sample, overlay=picture_uri(side_by_side(frames, places=len(MOMENTS))))
+        return ""
+    return picture_uri(np.hstack(frames))
 
 
 def tinted_frames(estimator: FlowEstimator, clip: Clip) -> list[np.ndarray]:

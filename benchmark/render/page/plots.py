@@ -1,0 +1,87 @@
+"""Lays out the page's two plots: each metric's change with its interval, and how a student's clips decay over time."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+import numpy as np
+
+from ...artefacts.decay import TIMES
+from ...artefacts.faults import DRIFTING
+from ...judging.comparison import Comparison
+from ...judging.counts.decaying_clips import decaying, duration_of, has_decay_curves
+from ...judging.paired_tests import Ratio
+from ..formats.charts import TimePlot, time_plot
+from ..record.rows import Row
+
+MIN_REACH = 0.2  # an axis without a gate has room for this relative change, so that small changes look small
+
+
+def forest(row: Row) -> dict[str, float] | None:
+    """Lay out one row of the forest plot, which draws each change with its interval. Returns None without an interval.
+
+    All positions are in percent of an axis that has "no change" at 50:
+
+    estimate    the change
+    low, high   the ends of its interval. A far end on the good side is cut off at 0 or 100
+    start, end  the band that the gate allows; absent without a gate
+    """
+    if row.interval is None or isinstance(row.change, str):
+        return None
+    allowed = row.allowed or 0.0  # the change at the gate's margin, such as -0.2; 0 without a gate
+    # The axis runs from -reach to +reach. It must hold the change, the margin, and the interval's ends on the bad side,
+    # which are those with the sign of `allowed`. So with -0.2 allowed and an interval from -0.3 to +5, it holds -0.3,
+    # and +5 is cut off. Without a gate, it holds both ends.
+    bad_ends = [end for end in (row.interval.low, row.interval.high) if end * allowed >= 0]
+    unit = row.means[0] if row.means and row.scale != Ratio.name else 1.0  # a ratio is relative already
+    must_show = *bad_ends, allowed or MIN_REACH * unit, row.change
+    reach = 1.1 * max(abs(value) for value in must_show) or 1.0
+
+    def position(change: float) -> float:
+        return round(min(100.0, max(0.0, 50 + 50 * change / reach)), 2)
+
+    positions = {
+        "low": position(row.interval.low),
+        "high": position(row.interval.high),
+        "estimate": position(row.change),
+    }
+    if allowed < 0:
+        positions |= {"start": position(allowed), "end": 100.0}
+    elif allowed > 0:
+        positions |= {"start": 0.0, "end": position(allowed)}
+    return positions
+
+
+@dataclass(frozen=True)
+class DecayPlot:
+    plot: TimePlot
+    caption: str
+
+
+def decay_plot(comparison: Comparison, base_label: str, student_label: str) -> DecayPlot | None:
+    """Return the plot of both models' median decay, or None if the comparison reports no decay."""
+    results = comparison.results
+    reports_decay = any(count.name == DRIFTING and count.notable for count in comparison.faults)
+    if not reports_decay or not has_decay_curves(results):
+        return None
+    _, student_samples = results.samples
+    decay = decaying(student_samples)
+    if decay is None:
+        return None
+
+    worst = int(decay.excess.argmax())  # the index of the student's clip that decays most
+    sides = [
+        (base_label, student_samples.partners),  # the base's clip for each of the student's clips
+        (student_label, student_samples.rows),
+    ]
+    curves = {}
+    for label, clips in sides:
+        length, time_unit = duration_of(clips[worst])
+        clip_curves = [decay.kind.curve(clip) for clip in clips]
+        median = np.median([curve for curve in clip_curves if curve is not None], axis=0)
+        curves[label] = (length * TIMES).tolist(), median.tolist()  # TIMES run from 0 to 1
+    # The y axis reaches at least twice the allowed decay, and a vertical line marks where the decay typically sets in.
+    # `length` and `time_unit` come from the loop's last pass, so they are those of the student's worst clip.
+    plot = time_plot(curves, 2 * decay.kind.limit, mark=decay.onset * length)
+    about_mark = "The dashed line marks when the decay typically becomes too large."
+    return DecayPlot(plot, f"{decay.kind.unit} in the median clip, by {time_unit}. {about_mark}")

@@ -1,0 +1,149 @@
+"""Chooses the samples of a scene, which shows one prompt in all models.
+
+A scene has one of two layouts. Clips of the motion suites stand side by side, one seed at a time. Images, and the clips
+of the diversity suite, form a grid with a row for each model and a column for each seed, in which a collapse shows.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from itertools import chain
+
+from ...artefacts.faults import DRIFTING
+from ...metrics.table import SUBJECT_MOTION, parse_name
+from ...results.saved import seed_of
+from ...results.stored_user_metrics import spec_in
+from ...suites import DIVERSITY
+from ..formats.embedded_media import MEDIA_BYTES
+from ..record.models import Model
+from ..record.worst import WorstFirst
+from . import strips
+from .tiles import Row, Tile, TileMaker
+
+MAX_SEEDS = 16
+OPENING_SEEDS, OPENING_SEEDS_IF_TINY = 4, 8
+OPENING_BYTES = MEDIA_BYTES // 3  # of the opening's files together
+
+#: The samples of one seed, by their model's label.
+Column = Mapping[str, Row]
+
+
+@dataclass(frozen=True)
+class Scene:
+    """The `tiles` of each model by its label, with None where it lacks a sample. Several tiles each make a grid."""
+
+    tiles: Mapping[str, Sequence[Tile | None]]
+
+    @property
+    def is_grid(self) -> bool:
+        return any(len(tiles) > 1 for tiles in self.tiles.values())
+
+    @property
+    def is_tiny(self) -> bool:
+        return any(tile and tile.is_tiny for tile in chain(*self.tiles.values()))
+
+
+@dataclass(frozen=True)
+class Opening:
+    """The scene at the top of the page, the `reason` for it, its `prompt`, and the `legend` of its strips."""
+
+    scene: Scene
+    reason: str
+    prompt: str
+    legend: str
+
+
+def opening(models: Sequence[Model], order: WorstFirst, maker: TileMaker) -> Opening | None:
+    """Return the worst prompt's scene if it shows the cause of a verdict, and otherwise the scene of a median prompt.
+
+    A model whose samples are gone, as those of a baseline are, is left out. Without any samples, return None.
+    """
+    if not order.ids:
+        return None
+    prompt_id = order.ids[0 if order.shows_cause else len(order.ids) // 2]
+    columns = columns_of(models, prompt_id)
+    if not columns:
+        return None
+    first_row = next(iter(columns[0].values()))
+    worst = worst_column(models[0], order, columns) if order.shows_cause else 0
+    if is_grid(models, columns):
+        # Only the seeds that the most models have: two samples beside three would look like a collapse.
+        shared = [column for column in columns if len(column) == len(columns[0])]
+        shown = shared[: OPENING_SEEDS_IF_TINY if Tile(first_row).is_tiny else OPENING_SEEDS]
+        columns = [*shown[:-1], columns[worst]] if order.files and columns[worst] not in shown else shown
+    else:
+        columns = [columns[worst]]
+
+    draw_strip, legend = None, ""
+    if order.artefact == DRIFTING:
+        draw_strip = strips.over_time
+    elif order.shows_cause and not order.artefact and parse_name(order.metric).quantity == SUBJECT_MOTION:
+        draw_strip, legend = strips.with_tinted_subjects, strips.ABOUT_THE_TINT
+
+    bytes_each = OPENING_BYTES // (len(models) * len(columns))
+    tiles: dict[str, list[Tile | None]] = {}
+    for model in models:
+        for row in (column[model.label] for column in columns if model.label in column):
+            tile = maker.tile(model.saved, row, needs_preview=True, opening_bytes=bytes_each)
+            if not tile.problem:
+                strip = draw_strip(model.saved, row) if draw_strip and tile.is_clip else ""
+                tiles.setdefault(model.label, []).append(replace(tile, strip=strip))
+    reason = order.reason if order.shows_cause else "near the median" if order.metric else "example"
+    return Opening(Scene(tiles), reason, first_row["prompt"] or prompt_id, legend) if tiles else None
+
+
+def scenes_of(models: Sequence[Model], columns: Sequence[Column], previewed: int, maker: TileMaker) -> list[Scene]:
+    """Return the scenes that a prompt's row opens: one grid, or a scene for each column. Only the scene with the
+    number `previewed` gets previews, so that they last for more prompts."""
+    groups = [columns] if is_grid(models, columns) else [[column] for column in columns]
+    scenes = []
+    for number, group in enumerate(groups):
+        tiles = {}
+        for model in models:
+            rows = [column.get(model.label) for column in group]
+            tiles[model.label] = [maker.tile(model.saved, row, number == previewed) if row else None for row in rows]
+        scenes.append(Scene(tiles))
+    return scenes
+
+
+def columns_of(models: Sequence[Model], prompt_id: str) -> list[Column]:
+    """Return a prompt's samples with a column for each seed, beginning with the seeds that the most models have.
+
+    A model that shares no seed with the base has its samples beside the base's, in order.
+    """
+    by_seed: dict[str, dict[str, Row]] = {}
+    for model in models:
+        rows = sorted((row for row in model.saved.by_prompt.get(prompt_id, []) if row["file"]), key=seed_of)
+        seeds = [row["seed"] for row in rows]
+        if by_seed.keys().isdisjoint(seeds):
+            seeds = [*by_seed, *seeds[len(by_seed) :]]
+        for seed, row in zip(seeds, rows, strict=False):
+            by_seed.setdefault(seed, {})[model.label] = row
+    return sorted(by_seed.values(), key=len, reverse=True)[:MAX_SEEDS]
+
+
+def is_grid(models: Sequence[Model], columns: Sequence[Column]) -> bool:
+    are_images = all(row["frames"] in ("0", "1") for column in columns for row in column.values())
+    return are_images or models[0].saved.result.suite == DIVERSITY.name
+
+
+def worst_column(base: Model, order: WorstFirst, columns: Sequence[Column]) -> int:
+    """Return the number of the column with the worst of a prompt's samples, for the model that `order` is about.
+
+    That is a sample with the artefact of the verdict, or else the sample with the greatest loss in the order's metric.
+    """
+    model = order.model
+    files = [column[model.label]["file"] if model.label in column else "" for column in columns]
+    for file in order.files:
+        if file in files:
+            return files.index(file)
+
+    losses = {}
+    for number, column in enumerate(columns):
+        value = column.get(model.label, {}).get(order.metric)
+        base_value = "0" if model is base else column.get(base.label, {}).get(order.metric)
+        if value and base_value:  # a metric of diversity has no value for a single sample
+            sign = 1 if spec_in(model.saved.result, order.metric).direction == "higher" else -1
+            losses[number] = sign * (float(base_value) - float(value))
+    return max(losses, key=losses.__getitem__, default=0)

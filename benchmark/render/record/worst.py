@@ -1,0 +1,113 @@
+"""Orders a model's prompts from the worst to the best. Every report that says "worst" takes the order from here.
+
+A student's worst prompts are those that show the cause of its verdict. If the cause is an artefact, the prompts that
+have it come first. If it is a metric, the prompts are ordered by their loss in that metric. After a pass, they are
+ordered by their loss in the metric that answers the suite's question.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from itertools import chain, compress
+
+from ...artefacts.faults import TOTAL_FAILURES, find_artefacts
+from ...judging.comparison import Change, Comparison
+from ...judging.evidence import Count
+from ...metrics.table import TOPICS, title
+from ...results.saved import SavedResult
+from ...results.stored_user_metrics import spec_in
+from ...results.values import values
+from ..wording.losses import by_loss, loss_title
+from .models import Model, Student
+
+
+@dataclass(frozen=True)
+class WorstFirst:
+    """A model's prompts in order.
+
+    ids          all prompts, by their ids in the base
+    metric       the metric that orders them; empty if they have no values
+    reason       what is wrong with the first prompt, such as "clips that flicker" or "greatest loss of sharpness"
+    shows_cause  whether the first prompt shows the cause of a verdict
+    artefact     the name of the artefact that is this cause, if any
+    files        the student's samples that have this artefact
+    """
+
+    model: Model
+    ids: Sequence[str]
+    metric: str = ""
+    reason: str = ""
+    shows_cause: bool = False
+    artefact: str = ""
+    files: Sequence[str] = ()
+
+
+def worst_first(student: Student) -> WorstFirst:
+    """Return the order of a student's prompts. Prompts that were not compared come last."""
+    comparison = student.comparison
+    if not comparison.has_prompts:
+        return WorstFirst(student, list(student.saved.by_prompt))
+    cause = _visible_cause(student)
+    change = cause if isinstance(cause, Change) else student.main_change or next(iter(comparison.changes), None)
+    order = WorstFirst(student, [])
+    if change:
+        ids = [prompt.id for prompt in by_loss(change, comparison)]
+        reason = f"greatest {'loss' if change.direction == 'higher' else 'rise'} of {loss_title(change)}"
+        order = WorstFirst(student, ids, change.metric, reason, shows_cause=cause is not None)
+    if isinstance(cause, Count):
+        files = _gained_first(cause, comparison)
+        id_by_file = {row["file"]: row["id"] for row in comparison.results.student.items}
+        ids = [*(id_by_file[file] for file in files if file in id_by_file), *cause.prompts, *order.ids]
+        reason = f"{cause.noun} that {cause.description}"
+        order = replace(order, ids=ids, reason=reason, shows_cause=True, artefact=cause.name, files=files)
+    ids_in_base = [student.base_ids.get(prompt_id, prompt_id) for prompt_id in order.ids]
+    return replace(order, ids=list(dict.fromkeys([*ids_in_base, *student.saved.by_prompt])))
+
+
+def worst_first_alone(model: Model) -> WorstFirst:
+    """Return the order of a model that has no base: prompts with a ruined sample, and then by the suite's metric."""
+    saved = model.saved
+    metric = saved.result.first_metric([*TOPICS.get(saved.result.suite, ()), *chain(*TOPICS.values())])
+    if metric is None or not saved.result.has_prompts:
+        return WorstFirst(model, list(saved.by_prompt))
+    ruins = [artefact for artefact in model.artefacts if artefact.name in TOTAL_FAILURES and artefact.affected]
+    ids = [*chain(*(ruin.prompts for ruin in ruins)), *by_value(saved, metric.name), *saved.by_prompt]
+    reasons = ["ruined samples"] if ruins else []
+    reasons.append(f"{'lowest' if metric.direction == 'higher' else 'highest'} {title(metric.name)}")
+    files = list(chain(*(ruin.files for ruin in ruins)))
+    return WorstFirst(model, list(dict.fromkeys(ids)), metric.name, ", then ".join(reasons), files=files)
+
+
+def by_value(saved: SavedResult, metric: str) -> dict[str, float]:
+    """Return each prompt's value of a metric by the prompt's id, from the worst value to the best."""
+    means = values(saved, metric).means
+    is_lower_better = spec_in(saved.result, metric).direction == "lower"
+    return {key: means[key] for key in sorted(means, key=means.__getitem__, reverse=is_lower_better)}
+
+
+def _visible_cause(student: Student) -> Count | Change | None:
+    """Return the artefact or the metric that the verdict is about, or None after a pass.
+
+    No sample can show some causes, such as a lack of speed. The next failure then takes their place.
+    """
+    if student.cause is None:
+        return None
+    for check in student.cause, *student.comparison.failed_checks:
+        if check.count and check.count.prompts_to_look_at:
+            return check.count
+        for change in student.comparison.changes:
+            if change.metric == check.name and change.prompts and change.prompts[0].loss > 0:
+                return change
+    return None
+
+
+def _gained_first(count: Count, comparison: Comparison) -> list[str]:
+    """Return the student's files that have an artefact. Those whose partners in the base have it too come last."""
+    if not count.base:
+        return list(count.affected_files)
+    base, _ = comparison.results.samples
+    has_artefact = find_artefacts(base, student=False).get(count.name, [])
+    in_base = {row["file"] for row in compress(base.rows, has_artefact)}
+    in_both = {row["file"] for partner, row in comparison.results.paired_rows if partner["file"] in in_base}
+    return sorted(count.affected_files, key=lambda file: file in in_both)

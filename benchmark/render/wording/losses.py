@@ -1,0 +1,40 @@
+"""Orders the prompts by their loss in one metric, in the way in which the headline states that loss."""
+
+from __future__ import annotations
+
+import math
+from dataclasses import replace
+
+from ...judging.align.paired_values import contrast_gain
+from ...judging.checks import FAILED, UNDECIDED
+from ...judging.comparison import Change, Comparison, PromptChange
+from ...judging.evidence import Basis
+from ...metrics.table import title
+from .shares import as_quoted
+
+
+def by_loss(change: Change, comparison: Comparison) -> list[PromptChange]:
+    """Return a metric's prompts from the greatest loss to the greatest gain, with the loss on its `loss_basis`."""
+    prompts = list(change.prompts)
+    basis = loss_basis(change)
+    if basis is Basis.MEAN:  # the mean flow depends on absolute losses, not on ratios
+        prompts = [replace(prompt, loss=prompt.base - prompt.student) if prompt.loss else prompt for prompt in prompts]
+    elif basis is Basis.AT_EQUAL_CONTRAST:
+        gains = contrast_gain(comparison.results, [prompt.id for prompt in prompts])
+        assert gains is not None  # the gate has used them
+        # Sharpness grows with the square of the contrast, and a loss is the logarithm of a ratio.
+        pairs = zip(prompts, gains, strict=True)
+        prompts = [replace(prompt, loss=prompt.loss + 2 * math.log(gain)) for prompt, gain in pairs]
+    # The loss of a frozen clip is capped. Of several frozen clips, the one that has lost the most motion comes first.
+    return sorted(prompts, key=lambda prompt: (-round(prompt.loss, 9), -abs(prompt.base - prompt.student)))
+
+
+def loss_basis(change: Change) -> Basis:
+    """Return how a prompt's loss is measured: on the basis that keeps the metric's gate from passing, or plainly."""
+    quoted = as_quoted(change).judged
+    return quoted.basis if quoted.status in (FAILED, UNDECIDED) else Basis.PLAIN
+
+
+def loss_title(change: Change) -> str:
+    at_equal_contrast = loss_basis(change) is Basis.AT_EQUAL_CONTRAST
+    return title(change.metric) + (" at equal contrast" if at_equal_contrast else "")

@@ -1,0 +1,133 @@
+"""A reader uses the page of a report in Chromium: the clips play in step, and the table is sorted and filtered."""
+
+from __future__ import annotations
+
+import json
+import shutil
+from pathlib import Path
+
+import pytest
+
+from pdmd.benchmark.commands.report import report_on
+from pdmd.benchmark.render.page import tiles
+from tests.support.browser import Browser, needs_browser
+from tests.support.panning_clips import measured
+
+pytestmark = needs_browser
+PROMPTS = "ant", "bee", "cat", "dog", "eel", "fox", "gnu", "hen", "owl", "pig", "rat", "yak"
+TEXT = """a {} </template></script><img src=x onerror="document.title='ran'"> &amp; ${{1}}"""
+SLOW_SPEEDS = {"owl": 0, "cat": 1, "yak": 2}  # all other clips move by 4 pixels a frame
+SHOWN_IDS = """[...document.querySelectorAll('.prompt-row')].filter(row => row.checkVisibility())
+    .map(row => row.querySelector('button small').textContent)"""
+PLAYS_IN_STEP = """(clips => {{
+    const times = clips.map(clip => clip.currentTime);
+    if (!clips.length || clips.some(clip => clip.readyState < 2)) return false;
+    if (Math.max(...times) - Math.min(...times) > 0.1) return false;
+    seen.times.add(times[0]);
+    for (const clip of clips) seen.frames[clip.ariaLabel] ??= clip.getVideoPlaybackQuality().totalVideoFrames;
+    return seen.times.size > 3 && clips.every(clip =>
+        clip.getVideoPlaybackQuality().totalVideoFrames > seen.frames[clip.ariaLabel] + 6);
+}})([...document.querySelectorAll('{scene} video')])"""
+
+
+@pytest.fixture(scope="module")
+def project(tmp_path_factory) -> Path:
+    """A folder with three models and their report.html. Only the opening is embedded whole, as with heavy clips."""
+    folder = tmp_path_factory.mktemp("project")
+    speeds = {
+        "base": lambda prompt, seed: 4,
+        "slow": lambda prompt, seed: SLOW_SPEEDS.get(prompt, 3),
+        "sound": lambda prompt, seed: 3 if prompt == "pig" else 4,
+    }
+    results = [measured(folder / name, speed=speed, prompts=PROMPTS, text=TEXT) for name, speed in speeds.items()]
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(tiles, "LIGHT_BYTES", 0)
+        patch.setattr(tiles, "MIN_PART", 1)
+        patch.setattr("pdmd.benchmark.render.page.report_page.MAX_PREVIEWS", 3)
+        report_on(results, folder / "report")
+    return folder
+
+
+def click(reader: Browser, selector: str) -> None:
+    """Click with the mouse on the first visible element that matches."""
+    x, y = reader.see(f"""(element => {{
+        element.scrollIntoView({{block: 'center'}});
+        const {{x, y, width, height}} = element.getBoundingClientRect();
+        return [x + width / 2, y + height / 2];
+    }})([...document.querySelectorAll({json.dumps(selector)})].find(element => element.checkVisibility()))""")
+    for kind in "mousePressed", "mouseReleased":
+        reader.ask("Input.dispatchMouseEvent", type=kind, x=x, y=y, button="left", clickCount=1)
+
+
+def wait_until_it_plays(reader: Browser, scene: str) -> None:
+    """Wait until all clips of a scene have shown more frames than one pass has, while they were in step."""
+    reader.see("seen = {times: new Set(), frames: {}}")
+    reader.wait(PLAYS_IN_STEP.format(scene=scene))
+
+
+@pytest.mark.parametrize("width", [1280, 390])
+def test_a_reader_finds_the_worst_prompts_and_watches_them(project, browser, width) -> None:
+    reader = browser(project / "report/report.html", width)
+    wait_until_it_plays(reader, ".opening")
+    assert reader.see("document.querySelectorAll('video').length") == 3  # no other clip is loaded
+    assert reader.see(SHOWN_IDS)[:3] == ["owl", "cat", "yak"]
+    assert "a owl" in reader.see("document.querySelector('.opening').textContent")
+
+    click(reader, ".prompt-row:nth-child(3) button")
+    wait_until_it_plays(reader, ".opened")
+    assert reader.see("document.querySelector('.opened video').currentSrc") == (project / "base/yak-0.mp4").as_uri()
+    assert reader.see("document.documentElement.scrollWidth <= innerWidth")
+    click(reader, ".opened .play")
+    reader.wait("[...document.querySelectorAll('video')].every(clip => clip.paused)")
+    click(reader, ".opened .play")
+    reader.see("scrollTo(0, 0)")
+    wait_until_it_plays(reader, ".opening")
+
+    # Sorting, in both directions.
+    by_flow = "thead th:nth-child(2) button"
+    assert len(reader.see(SHOWN_IDS)) == 10
+    click(reader, "#show-all")
+    click(reader, by_flow)
+    assert reader.see(SHOWN_IDS)[:3] == ["owl", "cat", "yak"]
+    click(reader, by_flow)
+    assert reader.see(SHOWN_IDS)[-3:] == ["yak", "cat", "owl"]
+
+    # Filtering, and the other student.
+    click(reader, "#search")
+    reader.ask("Input.insertText", text="FOX <img")
+    assert reader.see(SHOWN_IDS) == ["fox"]
+    reader.see("search.value = ''; artefact.value = 'frozen clips'")
+    reader.see("artefact.dispatchEvent(new Event('input', {bubbles: true}))")
+    assert reader.see(SHOWN_IDS) == ["owl"]
+    reader.see("artefact.value = ''")
+    click(reader, "[name=student]:not(:checked)")
+    assert reader.see(SHOWN_IDS)[0] == "pig"
+
+    assert reader.see("document.querySelector('.prompt-row bdi').textContent") == TEXT.format("pig")
+    assert reader.see("document.title") != "ran"
+
+
+@pytest.mark.parametrize("width", [1280, 390])
+def test_with_reduced_motion_the_clips_wait_for_the_button(project, browser, width) -> None:
+    reader = browser(project / "report/report.html", width)
+    reader.ask("Emulation.setEmulatedMedia", features=[{"name": "prefers-reduced-motion", "value": "reduce"}])
+    reader.ask("Page.reload")
+    reader.wait("document.querySelector('.play')?.textContent === 'Play'")
+    reader.wait("[...document.querySelectorAll('video')].every(clip => clip.readyState >= 2)")
+    assert reader.see("[...document.querySelectorAll('video')].map(clip => clip.played.length)") == [0, 0, 0]
+    click(reader, ".play")
+    wait_until_it_plays(reader, ".opening")
+
+
+def test_a_page_that_was_sent_plays_its_previews_and_the_files_of_a_chosen_folder(project, browser, tmp_path) -> None:
+    (tmp_path / "mail").mkdir()
+    reader = browser(Path(shutil.copy(project / "report/report.html", tmp_path / "mail")), 1280)
+    click(reader, ".prompt-row button")
+    wait_until_it_plays(reader, ".opened")
+    assert reader.see("document.querySelectorAll('.shows-preview').length") == 3
+
+    click(reader, ".prompt-row:nth-child(9) button")
+    reader.wait("document.querySelectorAll('.missing').length === 3")
+    chooser = reader.ask("Runtime.evaluate", expression="document.querySelector('.opened [type=file]')")["result"]
+    reader.ask("DOM.setFileInputFiles", files=[str(project)], objectId=chooser["objectId"])
+    wait_until_it_plays(reader, ".opened")
