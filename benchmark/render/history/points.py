@@ -85,8 +85,8 @@ def _history(results: Sequence[tuple[Path, Result]]) -> list[Point]:
     accepted: dict[tuple[int, str, str], Point] = {}
     for file, result in results:
         point = replace(_point(result.model, result.provenance, result.metrics), path=file)
-        if result.measured.accepted:
-            for number, baseline in enumerate(_baselines(point, result.measured.accepted)):
+        if acceptances := [entry for entry in result.measured.accepted if isinstance(entry, Mapping)]:
+            for number, baseline in enumerate(_baselines(point, acceptances)):
                 accepted.setdefault((number, baseline.model, baseline.when), baseline)
         else:
             measured[point.model, point.created] = replace(point, is_teacher=schema.is_teacher(result))

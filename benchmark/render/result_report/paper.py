@@ -10,13 +10,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from fractions import Fraction
 
 from ...features.weights import can_run, with_size
-from ...metrics.table import FLOW, name_by_dis, spec, title
+from ...metrics.table import name_by_dis, spec, title
 from ...results.causes import causes_of
 from ...results.schema import Result
-from ...scoring.raft_time import raft_flops, raft_time
 
 CITATION = "Phased DMD, arXiv 2510.27684"
 SGTS, PHASED = "DMD with SGTS", "Phased DMD"
@@ -121,27 +119,11 @@ def how_to_run(result: Result) -> str:
     networks = _networks(lacking_metrics(result))
     if not networks:
         return ""
-    # Such as "Leave out --flow, and add --fetch to measure with ...", followed by the time that RAFT takes.
     instruction = "Add" if can_run() else "Install torch, and add"
     how_to_undo = CHOICES_OF_DIS.get(causes_of(result).flow_chosen_by)
     if how_to_undo and "raft" in networks:
         instruction = f"{how_to_undo}, and {instruction.lower()}"
-    time_note = raft_time(_flops_of_raft(result), "cpu")
-    return f"{instruction} --fetch to measure with {' and '.join(map(with_size, networks))}. {time_note}".rstrip()
-
-
-def _flops_of_raft(result: Result) -> float:
-    """Return how many operations RAFT would need for the clips that DIS has measured, or 0 if that is not known."""
-    flow = result.metric(name_by_dis(FLOW))
-    if flow is None:
-        return 0.0
-    clip_count = flow.details.get("samples", flow.n)
-    try:
-        frames, size, fps = (flow.details[key][-1] for key in ("frames", "size", "fps"))  # each detail is a list
-        width, height = map(int, str(size).split("x"))
-        return clip_count * raft_flops(frames, height, width, None if fps == "none" else Fraction(fps))
-    except (LookupError, TypeError, ValueError, ArithmeticError):
-        return 0.0
+    return f"{instruction} --fetch to measure with {' and '.join(map(with_size, networks))}."
 
 
 def lacking_metrics(result: Result) -> list[str]:

@@ -37,7 +37,7 @@ def test_a_long_time_is_stated_before_raft_runs(cli, tmp_path, capfd, monkeypatc
     assert "--flow" in sentence
     assert sentence not in printed()
     report = (tmp_path / "bench/motion/clips/report.md").read_text().replace("\\", "")
-    assert f"Add --fetch to measure with RAFT-large (21 MB). {sentence}" in report
+    assert "Add --fetch to measure with RAFT-large (21 MB)." in report
     assert sentence in printed("--dry-run", "--fetch")
     assert sentence not in printed("--dry-run") + printed("--dry-run", "--fetch", "--flow=dis-2")
     assert sentence in printed(with_raft, "--quiet")
