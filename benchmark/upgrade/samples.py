@@ -11,6 +11,7 @@ from pdmd.errors import UserError
 from pdmd.io.prompt_files.prompt_set import Prompt
 from pdmd.media import read_video
 from pdmd.teachers.interface import CONFIGURATION
+from pdmd.upgrade.identities import earlier_identities_of_model
 
 from ..samples.manifest import Sample
 
@@ -45,8 +46,6 @@ def with_todays_identities(samples: Sequence[Sample], generation: Any, wanted: W
 
 def _new_identities_by_old(generation: Any, wanted: Wanted) -> dict[str, str]:
     """Map each identity that an earlier release may have given a wanted sample to today's identity."""
-    from pdmd.upgrade.identities import earlier_identities_of_model  # needs torch, which reading scores does not
-
     model = generation.model
     new_identities = {}
     has_peft_configs = "peft_configs" in (model.identity.get("fine_tune") or {})

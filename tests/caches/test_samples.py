@@ -145,7 +145,7 @@ def test_samples_without_pefts_configuration_are_not_reused_once_it_is_there(tmp
     """Their identity looks like that of the early releases, which did not record the configuration."""
     suite, fine_tune = Suite("one", {}, ()), {"strength": 1.0, "files": {"adapter_model.safetensors": "0"}}
     identity = Model().identity | {CONFIGURATION: "0", "fine_tune": fine_tune}
-    monkeypatch.setattr("pdmd.upgrade.identities.earlier_identities_of_model", lambda _: [{"fine_tune": fine_tune}])
+    monkeypatch.setattr("pdmd.benchmark.upgrade.samples.earlier_identities_of_model", lambda _: [{"fine_tune": fine_tune}])
     for current in identity, identity | {"fine_tune": fine_tune | {"peft_configs": ["1"]}}:
         model = Model(current)
         model.frames, model.teacher = 2, SimpleNamespace(size=(16, 32))

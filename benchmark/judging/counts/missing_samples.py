@@ -83,7 +83,7 @@ def _expected_samples(base_rows: Sequence[ItemRow], results: AlignedResults) -> 
     student = results.student
     if student.result.round:  # pdmd's own rounds have decided how many seeds the student gets
         base_rows = base_rows[: len(student.result.made.suite.seeds)]
-    # An older base may list a file that is no sample, such as a grid, which the student has rightly left out.
+    # A stored base may list a file that is no sample, such as a grid, which the student has rightly left out.
     return [row for row in base_rows if row["frames"] != "0" and row["file"] not in student.not_samples]
 
 

@@ -259,7 +259,7 @@ def _unpaired_counts(saved: SavedResult) -> dict[str, ModelCount]:
         needs_comparison = detector.compares_partners or detector.in_base
         if needs_comparison:
             continue
-        lacks_column = detector.needs and not samples.has(detector.needs)  # as in a result of an older version
+        lacks_column = detector.needs and not samples.has(detector.needs)
         if lacks_column:
             continue
         if name in saved.inapplicable_artefacts or is_read_exactly(name, saved):
