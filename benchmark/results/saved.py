@@ -334,8 +334,7 @@ def check_has_samples(saved: SavedResult) -> None:
         command = bench_command(saved.result)
         suggestion = f": {command}" if command else ""
         raise UserError(
-            f"{saved.path} has only the metrics of whole sets; to compare it, repeat "
-            f"its benchmark in the folder where it ran, which finds the images in the cache{suggestion}"
+            f"{saved.path} has only the metrics of whole sets; to compare it, repeat its benchmark{suggestion}"
         )
 
 

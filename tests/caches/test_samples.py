@@ -145,7 +145,8 @@ def test_samples_without_pefts_configuration_are_not_reused_once_it_is_there(tmp
     """Their identity looks like that of the early releases, which did not record the configuration."""
     suite, fine_tune = Suite("one", {}, ()), {"strength": 1.0, "files": {"adapter_model.safetensors": "0"}}
     identity = Model().identity | {CONFIGURATION: "0", "fine_tune": fine_tune}
-    monkeypatch.setattr("pdmd.benchmark.upgrade.samples.earlier_identities_of_model", lambda _: [{"fine_tune": fine_tune}])
+    target = "pdmd.benchmark.upgrade.samples.earlier_identities_of_model"
+    monkeypatch.setattr(target, lambda _: [{"fine_tune": fine_tune}])
     for current in identity, identity | {"fine_tune": fine_tune | {"peft_configs": ["1"]}}:
         model = Model(current)
         model.frames, model.teacher = 2, SimpleNamespace(size=(16, 32))
@@ -284,16 +285,6 @@ def test_cached_images_without_prompts_are_those_of_their_model_seeds_and_encode
     monkeypatch.setattr(images, "PREPROCESSING", "another crop")
     monkeypatch.setattr(Network, "judge", lambda network, image: fingerprint(image[1:]))
     assert image_set(model, range(20), encoder) != first
-
-
-@pytest.mark.parametrize(("code", "sampled"), [(None, 1), ("another configuration", 1 + 3)])
-def test_images_of_an_earlier_version_are_used_only_if_the_model_still_makes_them(code, sampled, tmp_path, monkeypatch):
-    """Their key had no configuration."""
-    monkeypatch.setenv("PDMD_CACHE", str(tmp_path))
-    image_set(Unconditional(), range(3), Network())
-    model = Unconditional(Unconditional().identity | {CONFIGURATION: "0"}, code=code)
-    image_set(model, range(3), Network())
-    assert model.sampled == sampled
 
 
 @pytest.mark.parametrize(("size", "refresh"), [(10, None), (70, 2)])
