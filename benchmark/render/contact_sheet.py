@@ -49,7 +49,7 @@ def _sheet_of_clips(saved: SavedResult) -> tuple[str, str, list[Row]]:
     rows: list[Row] = []
     for item in evenly(clips, MAX_ROWS):
         try:
-            frames = preview_of(path_inside(saved.home, item["file"])).strip
+            frames = preview_of(path_inside(saved.home, item["file"]))
         except UserError:
             continue
         facts = f"{item['id']}, seed {item['seed']}, flow {float(item[flow_metric]):.2f} px a frame"

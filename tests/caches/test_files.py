@@ -3,7 +3,6 @@
 import hashlib
 import os
 from collections.abc import Callable
-from dataclasses import asdict
 from pathlib import Path
 
 import numpy as np
@@ -12,7 +11,7 @@ import torch
 from safetensors.torch import save_file
 
 from pdmd.benchmark.judging.align import added_noise
-from pdmd.benchmark.render.formats.embedded_media import load_sample
+from pdmd.benchmark.render.formats.embedded_media import clip_preview
 from pdmd.benchmark.samples.manifest import Sample
 from pdmd.benchmark.samples.preview import preview_of
 from pdmd.benchmark.samples.sample_folder import SampleFolder
@@ -134,17 +133,16 @@ def write_clip(file: Path, seed: int) -> np.ndarray:
     return frames
 
 
-def test_a_page_shows_the_pictures_of_an_empty_cache(tmp_path, monkeypatch):
-    """They depend on the clip, and on the estimator that draws its flow."""
+def test_a_page_shows_the_previews_of_an_empty_cache(tmp_path, monkeypatch):
+    """They depend on the clip, and on their size."""
     seen = []
-    for number, (clip, weights) in enumerate([(0, 0), (1, 0), (1, 1)]):
+    for number, (clip, side) in enumerate([(0, 32), (1, 32), (1, 16)]):
         write_clip(tmp_path / "clip.mkv", clip)
-        shown, estimators = [], [Network(weights) for _ in range(3)]
-        for cache, estimator in zip(["cache", "cache", f"empty-{number}"], estimators, strict=True):
+        shown = []
+        for cache in "cache", "cache", f"empty-{number}":
             monkeypatch.setenv("PDMD_CACHE", str(tmp_path / cache))
-            shown.append(load_sample(tmp_path, {"file": "clip.mkv", "seed": "7"}, estimator))
+            shown.append(clip_preview(tmp_path / "clip.mkv", side))
         assert shown[0] == shown[1] == shown[2]
-        assert (shown[1].height, shown[1].width, estimators[1].calls) == (32, 48, 0)
         assert shown[0] not in seen
         seen.append(shown[0])
 
@@ -165,10 +163,9 @@ def test_frames_that_are_kept_while_scoring_are_those_in_the_file(as_clips, tmp_
         whole_size = SampleFolder(tmp_path, "fingerprints", "model", "open", [sample])
         np.testing.assert_array_equal(kept_frames.middle_frame(whole_size, sample), frames[4])
         preview = preview_of(tmp_path / "clip.mkv")
-        assert (preview.length, preview.height, preview.width) == (8, 32, 48)
-        np.testing.assert_array_equal(preview.strip, frames[[0, 1, 3, 4, 6, 7]])
+        np.testing.assert_array_equal(preview, frames[[0, 1, 3, 4, 6, 7]])
     spool().clear()
-    np.testing.assert_equal(asdict(preview), asdict(preview_of(tmp_path / "clip.mkv")))
+    np.testing.assert_equal(preview, preview_of(tmp_path / "clip.mkv"))
 
 
 def test_the_flow_with_added_noise_is_that_of_an_empty_cache(tmp_path, monkeypatch):

@@ -8,6 +8,10 @@ from dataclasses import dataclass, field
 from html.parser import HTMLParser
 from pathlib import Path
 
+from pdmd.benchmark.judging.comparison import Comparison
+from pdmd.benchmark.render.record.report import report_of_comparison
+from pdmd.benchmark.render.record.worst import WorstFirst, worst_first
+
 VOID = {"meta", "img", "br", "link", "input", "hr", "base", "source", "embed"}
 
 
@@ -82,3 +86,8 @@ def opening_of(page: str) -> str:
 def samples_in(html: str) -> list[str]:
     """The descriptions of the samples in a part of a page, such as "teacher, seed 0"."""
     return re.findall(r'<(?:video [^>]*aria-label|img alt)="([^"]*)"', html)
+
+
+def worst_prompts(comparison: Comparison) -> WorstFirst:
+    """The order of the prompts on a comparison's page, the first of which opens it."""
+    return worst_first(report_of_comparison(comparison).students[0])

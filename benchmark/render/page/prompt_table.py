@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from ...artefacts.faults import TITLES
 from ...judging.comparison import Change, PromptChange
 from ...judging.evidence import Basis
-from ...judging.paired_tests import Ratio
+from ...judging.paired_tests import Ratio, Share
 from ...metrics.table import title
 from ..formats.charts import figure, prompt_figure
 from ..record.models import Model, Student
@@ -86,4 +86,6 @@ def _change_text(prompt: PromptChange, change: Change) -> str:
     if change.scale == Ratio.name and basis is not Basis.MEAN and prompt.base > 0:
         return f"{100 * (prompt.student / prompt.base - 1):+.0f}\xa0%"
     difference = prompt.student - prompt.base
+    if change.scale == Share.name:
+        return f"{100 * difference:+.0f}\xa0points"
     return ("+" if difference > 0 else "") + figure(difference)

@@ -23,6 +23,7 @@ from .scenes import Scene, columns_of, is_grid, opening, scenes_of, worst_column
 from .tiles import TileMaker
 
 MAX_ANSWERS = 3  # above the opening; more would push it off the first screen
+MAX_OPENING_MODELS = 6
 MAX_ROWS = 1000  # of a table of prompts; more would make the page slow and large
 PREVIEWED_PROMPTS = 5  # the worst of each student
 MAX_PREVIEWS = 30  # of usual clips; they take most of the time that a page needs
@@ -37,10 +38,10 @@ def page(report: Report, folder: Path) -> str:
     base = report.base
     if any(student.label == base.label for student in students):  # the page tells the models apart by their labels
         base = replace(base, label=f"{base.label} (base)")
-    models = [base, *students]
+    models = [base, *sorted(students, key=lambda student: student is not orders[featured].model)]
 
     maker = TileMaker(folder, previews_left=min(MAX_PREVIEWS, PREVIEWED_PROMPTS * len(orders) * len(models)))
-    first_scene = opening(models, orders[featured], maker)
+    first_scene = opening(models[:MAX_OPENING_MODELS], orders[featured], maker)
     prompts = _prompts(models, [orders[featured], *orders], maker)
     decays = [decay_plot(student.comparison, base.label, student.label) for student in students]
     return markup.render(

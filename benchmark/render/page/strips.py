@@ -39,7 +39,7 @@ ABOUT_THE_TINT = "Magenta marks what counts as a subject. If that is scenery, th
 
 def over_time(saved: SavedResult, row: Row) -> str:
     try:
-        frames = preview_of(saved.file_of(row)).strip
+        frames = preview_of(saved.file_of(row))
     except UserError:
         return ""
     return picture_uri(np.hstack(evenly(frames, FRAMES_OVER_TIME)))

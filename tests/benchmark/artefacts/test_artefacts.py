@@ -257,5 +257,6 @@ def test_a_single_folder_reports_all_artefacts_that_need_no_base(tmp_path, cli, 
     (line,) = [line for line in said.splitlines() if line.startswith("Suspected artefacts: 1 of 2 clips ")]
     assert "repeat frames; 1 jump to another scene" in line
     page = (tmp_path / "out/clips/report.html").read_text(encoding="utf-8")
-    for artefact, file in ("jump to another scene", "cut.mp4"), ("repeat frames", "jerky.mp4"):
-        assert file in page.partition(f"<th>{artefact}</th>")[2].partition("</tr>")[0]
+    rows = page.split('class="prompt-row"')[1:]
+    for artefact, name in ("scene cuts", "cut"), ("repeated frames", "jerky"):
+        assert [f"<bdi>{name}" in row for row in rows if f'"artefact">{artefact}<' in row] == [True]

@@ -146,8 +146,8 @@ def test_the_teacher_is_the_one_of_the_training_and_every_report_begins_with_the
     assert printed.startswith("run passed")
     assert "add --with-teacher" not in printed
     assert (home / "bench/motion/report.md").read_text().startswith("# motion\n\n**run passed")
-    page = re.sub("<[^>]+>", "", (home / "bench/motion/report.html").read_text().partition("</h1>")[2])
-    assert page.strip().startswith("run passed")
+    page = re.sub("<[^>]+>", "", (home / "bench/motion/report.html").read_text().partition("<h1>")[2])
+    assert re.match("run against .*: passed", page)
 
 
 @pytest.mark.long

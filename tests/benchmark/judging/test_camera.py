@@ -11,12 +11,14 @@ import pytest
 import pdmd
 from pdmd.benchmark.features.dis import Dis
 from pdmd.benchmark.judging.comparison import Comparison
-from pdmd.benchmark.render.comparison_report.comparison_page import exhibits
-from pdmd.benchmark.render.formats.subject_overlay import tinted_frames
+from pdmd.benchmark.render.page.report_page import page
+from pdmd.benchmark.render.page.strips import ABOUT_THE_TINT, tinted_frames
+from pdmd.benchmark.render.record.report import report_of_comparison
 from pdmd.benchmark.render.verdict.headline import headline_of
 from pdmd.benchmark.render.verdict.next_step import next_step
 from pdmd.benchmark.render.verdict.tables import TableRow, table_rows
 from pdmd.media import read_through, write_video
+from tests.support.html_pages import opening_of
 from tests.support.moving_subjects import FPS, Shot
 
 FLOW, SUBJECTS = "optical_flow_dis", "subject_motion_dis"
@@ -166,9 +168,8 @@ def test_the_tint_covers_the_subject_and_spares_the_scene(tmp_path: Path, frames
     assert is_magenta[radii_from_middle > 1.5].mean() < 0.02  # DIS carries a subject's motion a little beyond it
 
 
-def test_the_page_tints_the_clips_that_it_shows_for_their_subjects(compared) -> None:
-    page = exhibits(compared(PAN, replace(PAN, pan=0.035, speed=0.5)))
-    assert all(samples[0].overlay for samples in page["scenes"][0].samples.values())
-    tinted = {heading: bool(next(iter(blocks[0].samples.values()))[0].overlay) for heading, blocks in page["groups"]}
-    assert tinted == {heading: "subject motion" in heading for heading in tinted}
-    assert set(tinted.values()) == {True, False}
+def test_the_page_tints_the_clips_that_it_shows_for_their_subjects(compared, tmp_path) -> None:
+    report = report_of_comparison(compared(PAN, replace(PAN, pan=0.035, speed=0.5)))
+    opening = opening_of(page(report, tmp_path))
+    assert opening.count('class="strip"') == 2
+    assert ABOUT_THE_TINT in opening

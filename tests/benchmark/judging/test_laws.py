@@ -26,9 +26,9 @@ from pdmd.benchmark.judging.distributions import distance_over_prompts
 from pdmd.benchmark.judging.gate_files import NON_INFERIOR, Gates, default_gates, parse_gates
 from pdmd.benchmark.judging.gates import decide
 from pdmd.benchmark.judging.paired_tests import PairedValues
-from pdmd.benchmark.metrics.table import plain_title, title
-from pdmd.benchmark.render.comparison_report import comparison_page
+from pdmd.benchmark.metrics.table import plain_title
 from pdmd.benchmark.render.comparison_report.comparison_reporter import ComparisonReporter
+from pdmd.benchmark.render.page.plots import forest
 from pdmd.benchmark.render.verdict import tables
 from pdmd.benchmark.results.saved import read_saved
 from pdmd.media import write_png
@@ -97,7 +97,7 @@ def test_what_is_printed_decides(seed: int, tmp_path) -> None:
             assert status.lower() == status_by_eye(float(low), float(high or "inf"), float(allowed))
 
     for row in rows:
-        plot = comparison_page.forest(row)
+        plot = forest(row)
         assert row.status == status_by_eye(plot["low"], plot["high"], plot["start"])
 
     written = json.loads(ComparisonReporter(comparison).json())
@@ -209,7 +209,6 @@ def test_a_rise_that_no_sound_student_shows_is_no_merit(seed: int, tmp_path) -> 
         ComparisonReporter(comparison).page(),
     ):
         assert not says(text, wording.SHARE, topic=noun)
-        assert not says(text, wording.GREATEST_GAINS, metric=title(metric))
 
 
 @pytest.mark.parametrize("boils", [False, True])

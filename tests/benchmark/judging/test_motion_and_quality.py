@@ -18,10 +18,8 @@ from pdmd.benchmark.judging.paired_tests import PairedValues
 from pdmd.benchmark.metrics.quality.sharpness import frame_sharpness
 from pdmd.benchmark.metrics.table import spec
 from pdmd.benchmark.render.comparison_report.comparison_reporter import ComparisonReporter
-from pdmd.benchmark.render.formats.flow_plot import flow_plot
 from pdmd.benchmark.render.verdict.sentences import BASIS_WORDS
 from pdmd.benchmark.results import embeddings
-from pdmd.benchmark.results.saved import read_saved
 from pdmd.media import write_png, write_video
 from tests.scripts.flow_gate import statuses
 from tests.support import wording
@@ -90,12 +88,6 @@ def test_every_format_has_the_ratio_of_the_mean_flows(tmp_path) -> None:
         ComparisonReporter(comparison).json(),
     ):
         assert says(text, wording.SHARE, percent=62, topic="motion")
-
-    (curve,) = flow_plot({"base": read_saved(base), "student": read_saved(student)}).curves
-    below_diagonal = [sum(map(float, point.split(","))) - 100 for point in curve.points.split()]
-    assert below_diagonal[:40] == pytest.approx([0] * 40, abs=0.02)
-    assert below_diagonal[-1] > 30
-    assert curve.points in page
 
 
 def test_a_failure_in_slow_clips_is_explained_although_the_mean_is_kept(tmp_path) -> None:

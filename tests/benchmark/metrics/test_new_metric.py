@@ -130,7 +130,7 @@ def test_the_documented_metric_is_in_results_reports_and_comparisons(program, ma
     assert metric.value == pytest.approx(sum(means) / 255 / 2)
     assert metric.value == pytest.approx(pd.read_csv(tmp_path / "one" / "items.csv")["exposure"].mean())
     assert "**exposure**: Higher is brighter" in (tmp_path / "one" / "report.md").read_text()
-    assert "share of white; higher is brighter" in (tmp_path / "report.html").read_text()
+    assert "share of white, higher is better" in (tmp_path / "report.html").read_text()
     assert "exposure: no change" in str(compare(*paths))
 
 

@@ -13,10 +13,10 @@ import pdmd
 from pdmd.benchmark.features.dis import Dis
 from pdmd.benchmark.judging.align.availability import NO_SUBJECT
 from pdmd.benchmark.judging.comparison import Comparison
-from pdmd.benchmark.render.comparison_report.comparison_page import telling_prompt
 from pdmd.benchmark.render.verdict.suite_answer import gained_and_kept
 from pdmd.benchmark.scoring.single_metric import subject_motion
 from pdmd.benchmark.suites import MOTION, SUITES
+from tests.support.html_pages import worst_prompts
 from tests.support.moving_subjects import CAMERAS, Shot
 from tests.support.trained_weights import NETWORKS, file_or_skip
 
@@ -100,7 +100,7 @@ def test_slow_motion_behind_a_pan_fails(tmp_path: Path, shot: Shot) -> None:
     assert f"its subjects keep only {100 * kept(comparison):.0f} % of their motion" in comparison.summary[0]
     assert "the camera moves as much" in comparison.summary[0]
     assert "its subjects keep only" in gained_and_kept(comparison)
-    assert telling_prompt(comparison).reason == "Greatest loss of subject motion (DIS)"
+    assert worst_prompts(comparison).reason == "greatest loss of subject motion (DIS)"
     assert comparison.subject_doubt is None
 
 

@@ -18,11 +18,9 @@ from pdmd.benchmark.judging.comparison import Comparison
 from pdmd.benchmark.judging.evidence import Basis
 from pdmd.benchmark.metrics.common.spec import BURNT
 from pdmd.benchmark.metrics.table import title
-from pdmd.benchmark.render.comparison_report.comparison_page import telling_prompt
 from pdmd.benchmark.render.comparison_report.comparison_reporter import ComparisonReporter
 from pdmd.benchmark.render.formats.reporter import Medium
 from pdmd.benchmark.render.result_report.paper import how_to_run
-from pdmd.benchmark.render.result_report.prompt_choice import TellingPrompt
 from pdmd.benchmark.render.verdict import causes, tables
 from pdmd.benchmark.render.verdict.headline import headline_of
 from pdmd.benchmark.render.verdict.next_step import next_step
@@ -32,6 +30,7 @@ from pdmd.benchmark.results.saved import read_saved
 from pdmd.media import write_png, write_video
 from tests.support import wording
 from tests.support.film_clips import film
+from tests.support.html_pages import worst_prompts
 from tests.support.viewer_students import levels
 from tests.support.wording import says
 
@@ -83,8 +82,8 @@ def test_a_counted_artefact_opens_the_page_and_gets_its_diagnosis() -> None:
     comparison = published("turbodiffusion-wan", "fastvideo")
     garish = next(count.prompts for count in comparison.faults if count.name == "garish")
     assert comparison.verdict == "undecided"
-    assert telling_prompt(comparison).id == garish[0]
-    assert FAULTS["garish"].description in telling_prompt(comparison).reason
+    assert worst_prompts(comparison).ids[0] == garish[0]
+    assert FAULTS["garish"].description in worst_prompts(comparison).reason
     advice = next_step(comparison)
     look, to_decide = says(advice, wording.LOOK_AT, prompt=garish[0]), says(advice, wording.OUT_OF_REACH)
     assert look.start() < advice.index(BURNT) < to_decide.start()
@@ -94,7 +93,7 @@ def test_a_loss_of_mean_flow_opens_with_the_clip_that_lost_most_pixels() -> None
     comparison = published("sfv-svd", "sfv")
     flow = next(change for change in comparison.changes if change.metric == "optical_flow_dis")
     worst = max(flow.prompts, key=lambda prompt: prompt.base - prompt.student).id
-    assert telling_prompt(comparison) == TellingPrompt(worst, wording.GREATEST_LOSS.format(topic="motion"))
+    assert worst_prompts(comparison).ids[0] == worst
     assert says(next_step(comparison), wording.LOOK_AT)["prompt"] == worst
     assert re.fullmatch(r"\d0+", says(next_step(comparison), wording.MORE_PROMPTS)["count"])  # rounded to one digit
     headline = str(headline_of(comparison))
@@ -139,7 +138,7 @@ def test_a_student_with_more_contrast_shows_both_rows_of_sharpness() -> None:
     assert headline.verdict == "undecided"
     assert says(headline.reason, wording.AS_MEASURED, percent=round(100 * plain.change), direction="more")
     assert says(headline.reason, wording.MAY_HAVE_LOST, topic=topic)
-    assert telling_prompt(comparison).reason == wording.GREATEST_LOSS.format(topic=topic)
+    assert worst_prompts(comparison).reason == wording.GREATEST_LOSS.format(topic=topic)
 
 
 def test_a_change_of_contrast_that_is_not_shown_is_not_stated() -> None:

@@ -21,7 +21,6 @@ from pdmd.benchmark.judging.evidence import Basis
 from pdmd.benchmark.metrics.table import spec
 from pdmd.benchmark.render.comparison_report.comparison_reporter import ComparisonReporter
 from pdmd.benchmark.render.formats.reporter import Medium
-from pdmd.benchmark.render.result_report.prompt_choice import ORDINARY
 from pdmd.benchmark.render.result_report.terminal import show_overview, show_result
 from pdmd.benchmark.render.result_report.visible_artefacts import unpaired_table
 from pdmd.benchmark.render.verdict.sentences import BASIS_WORDS, SAME_FILES
@@ -33,7 +32,7 @@ from pdmd.benchmark.suites import MOTION
 from pdmd.media import write_video
 from tests.support import wording
 from tests.support.film_clips import film
-from tests.support.html_pages import checked
+from tests.support.html_pages import checked, opening_of, samples_in
 from tests.support.measured import measure
 from tests.support.overviews import overview_of
 from tests.support.result_folders import flow, write
@@ -76,27 +75,13 @@ def reports(out: Path, *paths: Path) -> tuple[str, str, str]:
     return checked(page).source, markdown.read_text(encoding="utf-8"), console.file.getvalue()
 
 
-def opening_of(page: str) -> str:
-    """The samples above the first table."""
-    return page.partition("<table")[0].partition('<section class="opening">')[2]
-
-
 def test_both_pages_open_with_base_and_student_side_by_side(results, tmp_path) -> None:
     sides = results / "teacher", results / "frozen"
     for page in reports(tmp_path, *sides)[0], ComparisonReporter(compare(*sides)).page():
-        failure, ordinary = opening_of(page).split("<figure")[1:]
-        assert re.findall(r'<video .*aria-label=".*?(\w+)"', failure) == ["teacher", "frozen"]
-        assert says(failure, wording.CLIPS_WITH_ARTEFACT, artefact="stand still")  # as the headline says
-        assert "clip0" not in failure  # the teacher's is frozen too
-        assert ORDINARY in ordinary
-
-
-def test_a_base_without_its_clips_leaves_the_opening_to_the_student(results, tmp_path) -> None:
-    baseline = measured(tmp_path / "baseline")
-    for clip in baseline.glob("*.mp4"):
-        clip.unlink()
-    opening = opening_of(reports(tmp_path / "out", baseline, results / "sound")[0])
-    assert set(re.findall(r'aria-label="(\w+)"', opening)) == {"sound"}
+        opening = opening_of(page)
+        assert samples_in(opening) == ["teacher, seed 0", "frozen, seed 0"]
+        assert "Clips that stand still" in opening  # as the headline says
+        assert "clip0" not in opening  # the teacher's is frozen too
 
 
 def test_an_artefact_that_the_base_has_as_often_stands_only_in_the_folded_table(results, tmp_path) -> None:
@@ -140,19 +125,15 @@ def test_partners_with_other_file_names_stand_side_by_side(results, tmp_path, cl
             (tmp_path / name / f"{prefix}{animal}.mp4").write_bytes(clip.read_bytes())
     assert cli("bench", "--suite", "motion", "--media", "teacher", "--media", "frozen", "--out", "out") == 1
     page = checked(tmp_path / "out" / "report.html").source
-    assert re.findall(r'<video .*aria-label="(\w+)"', opening_of(page)) == ["teacher", "frozen"] * 2
+    assert samples_in(opening_of(page)) == ["teacher, seed 0", "frozen, seed 0"]
     assert 'class="absent"' not in page
 
 
 def test_many_students_leave_the_first_screen_to_the_one_that_failed(results, tmp_path) -> None:
     sound = [shutil.copytree(results / "sound", tmp_path / name) for name in "abcde"]
     page = reports(tmp_path / "out", results / "teacher", *sound, results / "frozen")[0]
-    tally, answer = re.findall(r'class="answer"><bdi>(.*)</bdi>', page)
-    first_three = ", ".join(f"sound ({folder.name})" for folder in sound[:3])
-    assert tally == wording.TALLY.format(failed="frozen", passed=first_three, more=2)
-    assert says(opening_of(page), wording.IN_MODEL, model="frozen")
-    assert 'aria-label="frozen"' in opening_of(page)
-    assert answer.startswith("frozen FAILED: ")
+    assert re.findall(r'class="answer"><bdi>(\w+)', page) == ["frozen"]
+    assert samples_in(opening_of(page))[:2] == ["teacher, seed 0", "frozen, seed 0"]
     assert page.index("What to do") < page.index('<section class="opening">')
 
 

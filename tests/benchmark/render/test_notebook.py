@@ -30,12 +30,12 @@ def test_a_comparison_shows_its_answer_and_the_worst_pair(folders) -> None:
     page = comparison._repr_html_()
     assert f"optical flow (DIS): 50 % {spec('optical_flow_dis').worse}" in page
     assert "<img" not in page  # the samples are gone
-    worst = next(c for c in comparison.changes if c.metric == "optical_flow_dis").prompts[0]
+    worst = max(comparison.compared["optical_flow_dis"].prompts, key=lambda prompt: prompt.base)
     for folder in folders:
         write_video(folder / worst.old_file, np.zeros((3, 16, 16, 3), np.uint8), 8)
     page = comparison._repr_html_()
     assert page.count("<img") == 2
-    assert says(page, wording.GREATEST_LOSS_IN_NOTEBOOK, metric="optical flow (DIS)")
+    assert says(page, wording.GREATEST_LOSS, topic="optical flow (DIS)")
     assert PROMPT not in page  # escaped
 
 

@@ -12,9 +12,7 @@ import pytest
 from rich.console import Console
 
 import pdmd
-from pdmd.benchmark.render.result_report import tradeoff_plot
 from pdmd.benchmark.render.result_report.overview import UNRELIABLE
-from pdmd.benchmark.render.result_report.prompt_choice import ORDINARY
 from pdmd.benchmark.render.result_report.terminal import MAX_LINES, show_overview
 from pdmd.benchmark.render.verdict.remedies import remedy
 from pdmd.benchmark.results.schema import load
@@ -169,21 +167,7 @@ def test_the_command_prints_the_table_that_its_reports_open_with(results, cli, c
     assert re.search(r"\| student \| 4 \| 0.4 \| 20x \| [\d.]+ \| [\d.]+ % \| [\d.]+ \| 96 % \(", markdown)
     assert wording.DEFAULT_GATES in page
     assert wording.DEFAULT_GATES not in printed
-    assert page.index("<th>optical flow (DIS)</th>") < page.index(">20x<")
-    assert (
-        page.index(">20x<")
-        < page.index('class="tradeoff"')
-        < page.index(f">{ORDINARY}<")
-        < page.index(wording.MODELS_DIFFER_MOST)
-    )
-
-
-def test_models_are_plotted_at_their_time_and_share(results) -> None:
-    motion = tradeoff_plot.plots(overview_of(results["teacher"], results["euler-16"], results["student"]))[0]
-    student, euler, teacher = motion.points
-    assert (euler.x - student.x) / (teacher.x - student.x) == pytest.approx(0.463, abs=0.001)  # log 4 over log 20
-    assert teacher.y == motion.base_y < student.y < euler.y
-    assert student.top <= student.y <= student.bottom
+    assert ">20x<" in page
 
 
 def test_a_time_from_a_busy_machine_is_called_unreliable(results, tmp_path) -> None:
@@ -191,7 +175,6 @@ def test_a_time_from_a_busy_machine_is_called_unreliable(results, tmp_path) -> N
     overview = overview_of(results["teacher"], result(tmp_path / "busy", 4, waiting=0.5))
     assert overview.cost_head == ["NFE", "seconds"]  # the only speed-up is unreliable
     assert [overview.cells(row)[2] for row in overview.rows] == ["8", UNRELIABLE]
-    assert tradeoff_plot.plots(overview_of(results["teacher"], result(tmp_path / "slow", 4, 0.5, waiting=0.5))) == []
     assert says(overview.legend[-1], wording.UNRELIABLE_TIME, doubt=overview.rows[1].speed.doubt)
     assert wording.UNEVEN_BATCHES in str(speedup(replace(TEACHER, batch_spread=0.5), TEACHER))
     nearly_idle = speedup(replace(TEACHER, waiting_share=0.02, batch_spread=0.05), TEACHER)

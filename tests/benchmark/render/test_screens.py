@@ -20,7 +20,6 @@ from pdmd.benchmark.results.schema import load
 from tests.support import wording
 from tests.support.overviews import overview_of, screen
 from tests.support.result_folders import flow, write
-from tests.support.wording import says
 
 VALUES = flow(1) | {"sharpness": np.linspace(100, 200, 60), "steadiness_dis": np.full(60, 0.8)}
 BLURRED = {"sharpness": 0.4 * VALUES["sharpness"]}
@@ -54,7 +53,9 @@ def test_a_terminal_has_the_deciding_rows_and_the_suites_own_and_the_page_the_re
     terminal = reporter.findings(Medium.TERMINAL)
     assert sorted(row[0] for row in terminal.rows) == FLOW_ROWS + deciding
     assert not terminal.left_out
-    assert says(reporter.page(), wording.OTHER_ROWS, count=4 - len(deciding), statuses=others)
+    assert reporter.page().partition("The other metrics")[2].partition("</details>")[0].count(
+        "<tr><th>"
+    ) == 1 + 4 - len(deciding)
     for medium in Medium.PIPE, Medium.MARKDOWN, Medium.PAGE:
         assert len(reporter.findings(medium).rows) == 6
 

@@ -14,10 +14,10 @@ from pdmd.benchmark.judging.checks import FAILED, PASSED, UNDECIDED
 from pdmd.benchmark.judging.comparison import Comparison
 from pdmd.benchmark.judging.counts.artefact_counts import with_decay
 from pdmd.benchmark.judging.evidence import ArtefactCount, count_check
-from pdmd.benchmark.render.comparison_report.comparison_page import telling_prompt
 from pdmd.benchmark.render.verdict.causes import doubtful_prompts, ranked_failures
 from pdmd.benchmark.render.verdict.headline import MAX_WORDS, headline_of
 from tests.support import wording
+from tests.support.html_pages import worst_prompts
 from tests.support.result_folders import write
 from tests.support.wording import says
 
@@ -115,9 +115,9 @@ def test_a_failure_opens_the_page_with_the_cause_in_its_headline(tmp_path) -> No
     """An artefact in a few clips used to open the page, although the headline was about the motion."""
     slow = with_count(compared(tmp_path, "motion", SHARES[FAILED], SHARES[PASSED]), "garish", FAILED, ("m003",))
     assert ranked_failures(slow)[0].name == "optical_flow_dis"
-    assert telling_prompt(slow).reason == wording.GREATEST_LOSS.format(topic="optical flow (DIS)")
+    assert worst_prompts(slow).reason == wording.GREATEST_LOSS.format(topic="optical flow (DIS)")
     mostly_garish = with_count(slow, "garish", FAILED, tuple(f"m{i:03}" for i in range(5, N)))
-    assert telling_prompt(mostly_garish).id == "m005"
+    assert worst_prompts(mostly_garish).ids[0] == "m005"
 
 
 def test_no_remark_repeats_a_loss_that_the_headline_states(tmp_path) -> None:

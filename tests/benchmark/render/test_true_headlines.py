@@ -18,7 +18,8 @@ from pdmd.benchmark.artefacts.faults import FAULTS, TITLES
 from pdmd.benchmark.judge import judge_all
 from pdmd.benchmark.judging.comparison import Comparison
 from pdmd.benchmark.judging.evidence import Basis
-from pdmd.benchmark.render.comparison_report import comparison_page
+from pdmd.benchmark.render.page.plots import forest
+from pdmd.benchmark.render.record.rows import Row
 from pdmd.benchmark.render.verdict import tables
 from pdmd.benchmark.render.verdict.headline import headline_of
 from pdmd.benchmark.render.verdict.next_step import next_step
@@ -200,6 +201,6 @@ def test_a_tiny_value_keeps_its_digits_and_a_metric_without_a_diagnosis_gets_adv
 
 
 def test_a_small_change_without_a_gate_is_drawn_small() -> None:
-    row = tables.TableRow("contrast", (50, 50), "ratio", 0.0, Interval(0.0, 0.001, 0.95, ""))
-    places = comparison_page.forest(row)
+    row = Row("contrast", "", (50, 50), "ratio", 0.0, Interval(0.0, 0.001, 0.95, ""))
+    places = forest(row)
     assert places["high"] - places["low"] < 1

@@ -11,7 +11,6 @@ import re
 import numpy as np
 import pytest
 
-import pdmd
 from pdmd.benchmark.artefacts.faults import FAULTS, TITLES
 from pdmd.benchmark.judging.changes import change_of
 from pdmd.benchmark.judging.evidence import Basis
@@ -20,12 +19,9 @@ from pdmd.benchmark.judging.gates import decide
 from pdmd.benchmark.judging.paired_tests import PairedValues
 from pdmd.benchmark.metrics.common.spec import BURNT
 from pdmd.benchmark.metrics.table import spec, title
-from pdmd.benchmark.render.comparison_report.comparison_page import prompts_to_show
-from pdmd.benchmark.render.result_report.prompt_choice import ORDINARY
 from pdmd.benchmark.render.verdict import answers, sentences, words
 from pdmd.benchmark.results.stored_user_metrics import NAME_THE_PROMPTS
 from tests.support import wording
-from tests.support.result_folders import write
 
 N = 60
 SPREAD = np.tile([-1.0, 1.0], N // 2)
@@ -112,7 +108,6 @@ def test_the_answer_on_a_gate_in_words(kind: str) -> None:
         (sentences.SAME_FILES, "both folders hold the same files: was the student's LoRA applied?"),
         (sentences.UNCHANGED, "it is unchanged, with the same files as its baseline"),
         (sentences.BASIS_WORDS[Basis.AT_EQUAL_CONTRAST], "at equal contrast"),
-        (ORDINARY, "Near the median"),
         (NAME_THE_PROMPTS, "name the prompts with --prompts FILE"),
         (spec("fidelity").when_low, "what the prompt states is missing or wrong"),
         (title("dinov3_similarity"), "DINOv3 similarity"),
@@ -123,14 +118,6 @@ def test_the_answer_on_a_gate_in_words(kind: str) -> None:
 def test_a_phrase_that_other_tests_import_says_what_its_name_means(phrase: str, expected: str) -> None:
     """Those tests would not notice if two causes swapped their words."""
     assert phrase == expected
-
-
-def test_the_prompts_with_a_sound_rise_are_headed_as_gains(tmp_path) -> None:
-    flows = np.linspace(2, 3, 8)
-    base = write(tmp_path / "base", {"optical_flow_dis": flows})
-    student = write(tmp_path / "student", {"optical_flow_dis": 1.1 * flows})
-    (group,) = prompts_to_show(pdmd.compare(base, student))
-    assert group.title == wording.GREATEST_GAINS.format(metric="optical flow (DIS)")
 
 
 def test_a_gate_without_numbers_says_why() -> None:

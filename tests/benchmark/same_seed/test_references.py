@@ -18,6 +18,7 @@ from pdmd.benchmark.render.verdict.next_step import next_step
 from pdmd.errors import UserError
 from pdmd.media import write_png, write_video
 from tests.support.film_clips import FILMS, LENGTH, film, folder, setting, swapped, unchanged
+from tests.support.html_pages import opening_of
 from tests.support.viewer_students import levels
 
 TIME = np.linspace(0, 1, LENGTH)[:, None, None, None]
@@ -145,9 +146,9 @@ def test_a_model_of_other_scenes_fails_if_its_clips_decay(change, words: str) ->
     assert "drifting" in comparison.failed
     assert re.search(f"FAILED: . of 4 clips {words}", comparison.summary[0])
     assert "full-length clips" in next_step(comparison)
-    first_figure = ComparisonReporter(comparison).page().partition("<figure")[2].partition("</figure>")[0]
-    assert first_figure.startswith(' class="over-time"')
-    assert first_figure.count("<img") == 2 * 6  # a strip of frames for each model
+    page = ComparisonReporter(comparison).page()
+    assert opening_of(page).count('class="strip"') == 2  # each model's frames over time
+    assert "decay over time:" in page
     Path("gates.toml").write_text('allow = ["drifting"]\n[gate.sharpness]\nmargin = 0.99')
     assert "drifting" not in compared("results/base", "results/student", gates="gates.toml").failed
 

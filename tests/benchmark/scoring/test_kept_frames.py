@@ -1,8 +1,7 @@
-"""A comparison decodes each clip once. DINOv2 and the page get the same frames as if they decoded it themselves."""
+"""A comparison decodes each clip once. DINOv2 and the reports get the same frames as if they decoded it themselves."""
 
 from __future__ import annotations
 
-import re
 import tracemalloc
 from collections import Counter
 from collections.abc import Iterator
@@ -12,8 +11,7 @@ import cv2
 import numpy as np
 import pytest
 
-from pdmd.benchmark.features import dino, dis, weights
-from pdmd.benchmark.render.formats.embedded_media import render_media
+from pdmd.benchmark.features import dino, weights
 from pdmd.benchmark.samples import spool as spooling
 from pdmd.benchmark.samples.preview import preview_of
 from pdmd.benchmark.samples.spool import Spool, spool
@@ -70,10 +68,6 @@ def write_clips(folder: Path, size: tuple[int, int], first_frame: int, seeds: in
             write_video(folder / f"{prompt}-{seed}.mp4", frames, 8)
 
 
-def pictures_in(page: Path) -> list[str]:
-    return re.findall(r"data:image/(?:png|jpeg);base64,[\w+/=]+", page.read_text())
-
-
 @pytest.mark.integration
 @pytest.mark.parametrize(
     ("size", "seeds", "options"),
@@ -96,7 +90,6 @@ def test_each_clip_is_decoded_once_for_the_same_answer(
     assert cli("compare", "base", "student", "--out=again", *options) == code
     assert max(decoded.values()) == 1 + 3
     assert sorted(embedded) == from_first_pass
-    assert pictures_in(tmp_path / "once" / "compare.html") == pictures_in(tmp_path / "again" / "compare.html")
 
 
 def test_tiny_clips_are_not_spooled(cli, tmp_path, monkeypatch) -> None:
@@ -106,19 +99,7 @@ def test_tiny_clips_are_not_spooled(cli, tmp_path, monkeypatch) -> None:
     monkeypatch.setattr(Spool, "put", lambda self, key, arrays: keys.append(key))
     assert cli("bench", "--suite=motion", "--media=clips", "--out=out") == 0
     assert keys == []
-    assert len(pictures_in(tmp_path / "out" / "clips" / "report.html")) >= 3 * len(PROMPTS)
-
-
-def test_a_page_draws_the_flow_that_was_measured(cli, tmp_path) -> None:
-    """Also if an earlier page has cached the pictures of another version."""
-    write_clips(tmp_path / "clips", (32, 32), 0)
-    preview = preview_of(tmp_path / "clips" / "a bird-0.mp4")
-    drawn = {name: render_media(preview, version()).flow for name, version in dis.VERSIONS.items()}
-    for name, other in ("dis-1", "dis-3"), ("dis-3", "dis-1"):
-        assert cli("bench", "--suite=motion", "--media=clips", f"--flow={name}", f"--out={name}") == 0
-        pictures = pictures_in(tmp_path / name / "clips" / "report.html")
-        assert drawn[name] in pictures
-        assert drawn[other] not in pictures
+    assert (tmp_path / "out" / "clips" / "clips.png").is_file()
 
 
 @pytest.mark.integration
@@ -127,9 +108,9 @@ def test_a_downscaled_or_replaced_clip_is_shown_as_its_file_is(cli, tmp_path, mo
     write_clips(tmp_path / "base", (64, 48), 0)
     write_clips(tmp_path / "student", (32, 24), 0)
     assert cli("compare", "base", "student", "--downscale", "--out=out") in (0, 1)
-    assert preview_of(tmp_path / "base" / "a bird-0.mp4").width == 64
+    assert preview_of(tmp_path / "base" / "a bird-0.mp4")[0].shape[1] == 64
     write_clips(tmp_path / "student", (40, 30), 0)
-    assert preview_of(tmp_path / "student" / "a bird-0.mp4").width == 40
+    assert preview_of(tmp_path / "student" / "a bird-0.mp4")[0].shape[1] == 40
 
 
 def test_hundreds_of_clips_take_no_memory_and_leave_no_file(tmp_path) -> None:
@@ -158,4 +139,4 @@ def test_without_a_writable_cache_clips_are_decoded_again(cli, decoded, tmp_path
     decoded.clear()
     assert cli("bench", "--suite=motion", "--media=clips", "--out=out") == 0
     assert min(decoded.values()) > 1
-    assert len(pictures_in(tmp_path / "out" / "clips" / "report.html")) >= 3 * len(PROMPTS)
+    assert (tmp_path / "out" / "clips" / "clips.png").is_file()
