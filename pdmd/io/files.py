@@ -32,10 +32,6 @@ from pdmd.errors import UserError
 #: A "part" is a file or folder that is still being written, under a name from `temporary_path`. This glob matches it.
 PART = ".*.part[0-9]*"
 LOCK = ".lock"
-#: Which byte of the lock file is locked on Windows. A locked byte cannot be read either, so it lies far behind the
-#: first bytes, which a program that copies the folder reads.
-LOCKED_BYTE = 2**20
-LOCK_RETRY_SECONDS = 0.2  # between two attempts to lock a folder
 HOME = re.compile(r"(?<![^=,])~(?=/)")  # the ~ of a ~/ at the start of the text, or after = or a comma
 LFS = b"version https://git-lfs.github.com/"  # how a Git LFS pointer begins
 LFS_SIZE = 1024  # a pointer has fewer bytes than this
@@ -82,33 +78,17 @@ def is_locked(folder: Path) -> bool:
 
 def wait_for_lock(file: IO[bytes]) -> None:
     """Wait until no other process holds the lock on an open file, and then lock the file until it is closed."""
-    while not _try_lock(file):
-        time.sleep(LOCK_RETRY_SECONDS)
+    _try_lock(file, wait=True)
 
 
-def _try_lock(file: IO[bytes]) -> bool:
-    """Lock an open file until it is closed. Returns False if another process holds the lock. On a file system without
-    locks it always succeeds."""
+def _try_lock(file: IO[bytes], wait: bool = False) -> bool:
+    """Lock an open file until it is closed. Returns False if another process holds the lock."""
+    from filelock import lock_descriptor  # slow to import
+
     try:
-        import fcntl
-    except ImportError:  # on Windows
-        import msvcrt
-
-        file.seek(LOCKED_BYTE)
-        try:
-            msvcrt.locking(file.fileno(), msvcrt.LK_NBLCK, 1)  # type: ignore[attr-defined]
-        except PermissionError:
-            return False
-        except OSError:  # the file system has no locks
-            pass
+        return lock_descriptor(file.fileno(), blocking=wait)
+    except OSError:  # the file system has no locks, as on some clusters, which must not stop the work
         return True
-    try:
-        fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except BlockingIOError:
-        return False
-    except OSError:  # the file system has no locks
-        pass
-    return True
 
 
 def cache_folder(name: str) -> Path:

@@ -42,6 +42,7 @@ FLOORS = {
     "tensorboard": "2.18",
     "jinja2": "3.1",
     "pyyaml": "6.0.1",
+    "filelock": "3.30",  # the first with lock_descriptor
 }
 
 
@@ -68,7 +69,7 @@ class Feature:
 TORCH = ("torch", "safetensors")
 #: The key is the class of a pipeline, the name of a metric's network, or a name that the feature's own code uses.
 FEATURES = {
-    "compare": Feature("comparing", ("av", "jinja2", "numpy", OPENCV, "pillow", "rich", "scipy", "typer")),
+    "compare": Feature("comparing", ("av", "filelock", "jinja2", "numpy", OPENCV, "pillow", "rich", "scipy", "typer")),
     "avif": Feature("an AVIF file", newer={"pillow": "11.3"}),
     "models": Feature("training or sampling", TORCH),
     "diffusers": Feature(
