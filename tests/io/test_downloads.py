@@ -10,10 +10,8 @@ import socket
 import ssl
 import subprocess
 import sys
-import time
 import traceback
 from collections.abc import Iterator
-from email.utils import formatdate
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from threading import Thread
 
@@ -23,11 +21,11 @@ from huggingface_hub import constants
 from safetensors.numpy import save
 
 from pdmd.errors import UserError
-from pdmd.io.libraries.differences import hub_response_hooks, hub_uses_requests
+from pdmd.io.libraries.differences import hub_uses_requests
 from pdmd.io.libraries.installed import version_of
 from pdmd.io.network import download, hub
 from pdmd.io.network.download import DownloadError, download_file
-from pdmd.io.network.retries import LONGEST_WAIT, PAUSES
+from pdmd.io.network.retries import PAUSES
 from tests.support.hub import CUT, FILTER, FLIP, PAGE, SILENCE, Hub, close_session, serving
 
 CONTENT = save({"weights": np.arange(100.0)})
@@ -45,7 +43,6 @@ class FileServer(ThreadingHTTPServer):
         super().__init__(("127.0.0.1", 0), FileHandler)
         self.url = f"http://127.0.0.1:{self.server_port}/net.pth"
         self.faults: list[int | str | bytes] = []
-        self.refusal_headers: dict[str, str] = {}
         self.requests = 0
 
 
@@ -63,8 +60,6 @@ class FileHandler(BaseHTTPRequestHandler):
             self.wfile.write(b"HTTP/1.1 200 OK\r\n\r\nwei")
         elif isinstance(fault, int):
             self.send_response(fault)
-            for name, value in self.server.refusal_headers.items():
-                self.send_header(name, value)
             self.end_headers()
         elif isinstance(fault, bytes):
             self.wfile.write(fault)
@@ -97,7 +92,7 @@ def server(monkeypatch, pauses) -> Iterator[FileServer]:
         server.shutdown()
 
 
-@pytest.mark.parametrize("fault", [408, 429, 500, 503, CUT, CUT_CHUNK, CUT_WITHOUT_LENGTH, HANG_UP, SILENCE])
+@pytest.mark.parametrize("fault", [408, 429, 500, 503, CUT, CUT_CHUNK, HANG_UP, SILENCE])
 def test_a_transient_error_is_retried(server, fault, tmp_path, monkeypatch, capsys) -> None:
     """HF_HUB_OFFLINE is set in all tests, and does not stop a download from another server."""
     if fault == SILENCE:
@@ -110,7 +105,7 @@ def test_a_transient_error_is_retried(server, fault, tmp_path, monkeypatch, caps
 
 def test_the_retries_end_and_leave_no_file(server, pauses, tmp_path) -> None:
     server.faults = [CUT] * 99
-    with pytest.raises(DownloadError, match=rf"net\.pth: .* broke after 10 of {len(CONTENT)} bytes; try again later$"):
+    with pytest.raises(DownloadError, match=rf"net\.pth: .* broke \(after 10 of {len(CONTENT)} bytes.* try again$"):
         download_file(server.url, tmp_path / "net.pth")
     assert (server.requests, tuple(pauses)) == (ATTEMPTS, PAUSES)
     assert not list(tmp_path.iterdir())
@@ -118,7 +113,7 @@ def test_the_retries_end_and_leave_no_file(server, pauses, tmp_path) -> None:
 
 def test_a_file_without_a_hash_and_a_length_is_not_kept_if_it_is_cut(server, tmp_path) -> None:
     server.faults = [CUT_WITHOUT_LENGTH] * 99
-    with pytest.raises(DownloadError, match="after 3 bytes"):
+    with pytest.raises(DownloadError, match="not a whole archive"):
         download_file(server.url, tmp_path / "net.npz")
     assert not list(tmp_path.iterdir())
 
@@ -161,20 +156,21 @@ def fetch_model() -> bytes:
 
 
 @pytest.mark.parametrize("error", [socket.gaierror(socket.EAI_AGAIN, "no network"), ConnectionRefusedError("refused")])
-def test_an_offline_machine_does_not_wait(server, model_hub, error, tmp_path, monkeypatch, capsys) -> None:
+def test_an_offline_machine_does_not_wait(server, model_hub, error, tmp_path, monkeypatch, capsys, caplog) -> None:
     def fail(*args: object, **options: object) -> None:
         raise error
 
     monkeypatch.setattr(socket, "getaddrinfo", fail)
     with pytest.raises(DownloadError):
         download_file(server.url, tmp_path / "net.pth")
-    with pytest.raises(hub.HubError, match="the hub cannot be reached"):
+    with pytest.raises(hub.HubError, match="cannot be reached"):
         hub.look_up(MODEL)
-    assert "retrying" not in capsys.readouterr().err
+    assert "retrying" not in (capsys.readouterr().err + caplog.text).lower()
 
 
-@pytest.mark.parametrize("fault", [429, 503, CUT])
-@pytest.mark.parametrize("request_", ["/api/", "HEAD .*safetensors", "GET .*safetensors"])
+@pytest.mark.parametrize(
+    ("request_", "fault"), [("/api/", 503), ("/api/", 429), ("HEAD .*safetensors", 429), ("GET .*safetensors", 429)]
+)
 def test_each_request_to_the_hub_is_retried(model_hub, request_, fault) -> None:
     model_hub.faults = {request_: [fault, fault]}
     assert fetch_model() == CONTENT
@@ -195,10 +191,8 @@ def test_the_hub_is_asked_only_a_few_times(model_hub, status, attempts) -> None:
     assert len(model_hub.requests) == attempts
 
 
-def test_a_silent_hub_is_retried_unless_the_cache_has_the_model(model_hub, monkeypatch) -> None:
+def test_a_silent_hub_is_not_waited_for_again(model_hub, monkeypatch) -> None:
     monkeypatch.setattr(constants, "HF_HUB_ETAG_TIMEOUT", SHORT_TIMEOUT)
-    model_hub.faults = {"/api/": [SILENCE]}
-    assert fetch_model() == CONTENT
     model_hub.faults = {"/api/": [SILENCE]}
     with pytest.raises(hub.HubError, match="timed out"):
         hub.look_up(MODEL)
@@ -251,59 +245,6 @@ def test_a_page_in_the_hubs_cache_is_replaced(model_hub, capsys) -> None:
     assert "is a web page" in capsys.readouterr().err
 
 
-# The server says how long to wait
-
-
-@pytest.fixture(params=["server", "/api/", "HEAD .*safetensors", "GET .*safetensors"])
-def refused_once(request, server, model_hub, tmp_path, pauses):
-    """A function that downloads CONTENT, while one request gets a status with these headers."""
-
-    def fetch(status: int, headers: dict[str, str]) -> bytes:
-        server.refusal_headers = model_hub.refusal_headers = headers
-        if request.param != "server":
-            model_hub.faults = {request.param: [status]}
-            return fetch_model()
-        server.faults = [status]
-        download_file(server.url, tmp_path / "net.pth", HASH)
-        return (tmp_path / "net.pth").read_bytes()
-
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("time.sleep", pauses.append)  # in place of the hub's stand-in
-        yield fetch
-
-
-@pytest.mark.parametrize("form", ["seconds", "date", "limit"])
-def test_the_wait_is_as_long_as_the_server_says(refused_once, form, pauses, capsys) -> None:
-    status, headers = {
-        "seconds": (429, {"Retry-After": "100"}),
-        "date": (503, {"Retry-After": formatdate(time.time() + 100, usegmt=True)}),
-        "limit": (429, {"RateLimit": '"pages";r=7;t=290, "api";r=0;t=100'}),
-    }[form]
-    assert refused_once(status, headers) == CONTENT
-    assert pauses == [pytest.approx(100, abs=5)]
-    assert f"retrying in {pauses[0]} s, as the server asks" in capsys.readouterr().err
-    assert not hub_response_hooks()
-
-
-def test_a_wait_past_the_limit_is_stated(refused_once, pauses) -> None:
-    with pytest.raises(UserError, match=f"429.* wait 3600 s .* at most {LONGEST_WAIT} s"):
-        refused_once(429, {"Retry-After": "3600"})
-    assert not pauses
-
-
-def test_the_limit_holds_for_all_waits_together(server, pauses, tmp_path) -> None:
-    server.faults, server.refusal_headers = [429] * 99, {"Retry-After": "250"}
-    with pytest.raises(DownloadError, match="wait 250 s"):
-        download_file(server.url, tmp_path / "net.pth")
-    assert pauses == [250, 250]
-
-
-def test_a_header_that_is_no_time_gets_the_usual_pause(server, pauses, tmp_path) -> None:
-    server.faults, server.refusal_headers = [429], {"Retry-After": "soon", "RateLimit": "none"}
-    download_file(server.url, tmp_path / "net.pth", HASH)
-    assert pauses == [PAUSES[0]]
-
-
 # Proxies and certificates
 
 
@@ -332,21 +273,22 @@ def both_fail(server, model_hub, tmp_path):
 
 @pytest.mark.parametrize("scheme", ["http", "https"])
 @pytest.mark.parametrize(
-    ("start", "fault", "remedy"),
+    ("start", "fault"),
     [
-        ("http://jo:s3cret", 407, "USER:PASSWORD@127.0.0.1"),
-        ("http://jo:s3cret", 403, "NO_PROXY"),
-        ("http://jo:s3cret", HANG_UP, "NO_PROXY"),
-        ("http://jo:s3cret#/1", 407, "login|not a valid address"),
-        ("socks://jo:s3cret", HANG_UP, "begins with http://|pip install"),
+        ("http://jo:s3cret", 407),
+        ("http://jo:s3cret", HANG_UP),
+        ("http://jo:s3cret#/1", 407),
+        ("http://jo:x/y:s3cret", 407),
+        ("http:/jo:s3cret", 407),
+        ("socks://jo:s3cret", HANG_UP),
     ],
 )
-def test_a_proxy_is_named_without_its_password(both_fail, server, scheme, start, fault, remedy, capsys) -> None:
+def test_a_proxy_is_named_without_its_password(both_fail, server, scheme, start, fault, capfd, caplog) -> None:
     server.faults = [fault] * 99
     variable = f"{scheme}_proxy"
     for error in both_fail(scheme, **{variable: f"{start}@127.0.0.1:{server.server_port}"}):
-        assert re.search(f"the proxy .*in {variable}.*({remedy})", str(error))
-        assert "s3cret" not in "".join(traceback.format_exception(error)) + capsys.readouterr().err
+        assert re.search(f"the proxy in {variable}|Proxy Authentication Required", str(error))
+        assert "s3cret" not in "".join(traceback.format_exception(error)) + capfd.readouterr().err + caplog.text
 
 
 @pytest.fixture
@@ -361,11 +303,10 @@ def no_proxies(monkeypatch, model_hub) -> None:
 @pytest.mark.parametrize(
     ("scheme", "has_proxy", "fault", "expected"),
     [
-        ("https", True, 403, "in https_proxy .*allows localhost"),
-        ("http", True, 403, "in http_proxy .*allows localhost"),
-        ("https", True, 407, "in https_proxy wants a valid login"),
+        ("https", True, 403, "localhost cannot be reached.*403.*the proxy in https_proxy"),
+        ("https", True, 407, "407.*the proxy in https_proxy, its login"),
         ("http", False, 403, "storage at localhost answered 403"),
-        ("http", False, HANG_UP, "storage at localhost cannot be reached"),
+        ("http", False, HANG_UP, "localhost cannot be reached"),
     ],
 )
 def test_the_host_of_the_hubs_storage_is_named(
@@ -394,17 +335,17 @@ def test_a_proxy_that_blocks_xet_is_told_the_host_and_the_way_around(server, mod
     env |= dict.fromkeys(["http_proxy", "https_proxy"], f"http://127.0.0.1:{server.server_port}")
     program = f"from pdmd.io.network import hub; hub.download_file({MODEL!r}, 'model.safetensors')"
     done = subprocess.run([sys.executable, "-c", program], env=env, capture_output=True, text=True, timeout=120)
-    assert re.search("HubError: .*allows localhost.*HF_HUB_DISABLE_XET=1", done.stderr), done.stderr
+    assert re.search("HubError: .*localhost.*the proxy in.*HF_HUB_DISABLE_XET=1", done.stderr), done.stderr
 
 
-def test_a_socks_proxy_names_the_missing_package(both_fail, server) -> None:
+def test_a_socks_proxy_without_its_package_is_one_line(both_fail, server) -> None:
     package = "pysocks" if hub_uses_requests() else "socksio"
     if version_of(package):
         pytest.skip(f"{package} is installed")
     server.faults = [404]  # urllib ignores ALL_PROXY
     from_server, from_hub = both_fail(ALL_PROXY=f"socks5://127.0.0.1:{server.server_port}")
     assert "proxy" not in str(from_server)
-    assert f"pip install {package}, or unset ALL_PROXY" in str(from_hub)
+    assert "SOCKS" in str(from_hub)
 
 
 @pytest.mark.skipif(not shutil.which("openssl"), reason="needs the program openssl")
@@ -417,7 +358,7 @@ def test_a_certificate_at_fault_names_the_variable_of_its_client(both_fail, serv
         host.get_request = lambda host=host: (context.wrap_socket(host.socket.accept()[0], server_side=True), None)
     variables = "SSL_CERT_FILE", "REQUESTS_CA_BUNDLE" if hub_uses_requests() else "SSL_CERT_FILE"
     for variable, error in zip(variables, both_fail("https"), strict=True):
-        assert re.search(f"not trusted .*signed.* set {variable} to", str(error))
+        assert re.search(f"signed.* check that {variable} names", str(error))
     missing = dict.fromkeys(variables, str(tmp_path / "missing"))
     for variable, error in zip(variables, both_fail("https", **missing), strict=True):
-        assert f"cannot read certificates from {variable}=" in str(error)
+        assert f"check that {variable} names" in str(error)

@@ -25,9 +25,9 @@ REQUEST = re.compile(r"(?:/api/models)?/([^/]+/[^/]+)/(revision|resolve)/([^/]+)
 class Hub(ThreadingHTTPServer):
     """`requests` has each request so far, such as "GET /owner/name/resolve/main/file". `faults` maps a regular
     expression for requests to a status, GATE, CUT, SILENCE, FILTER (a web page in place of the answer) or FLIP (a
-    changed last byte). A list of these holds for one request each. Every refusal has the `refusal_headers`. A `mirror`
-    sends none of the hub's error codes. With the address of a `storage`, the hub sends a client there for a file's
-    content: by a redirection or, if it `uses_xet`, by Xet.
+    changed last byte). A list of these holds for one request each. A `mirror` sends none of the hub's error codes.
+    With the address of a `storage`, the hub sends a client there for a file's content: by a redirection or, if
+    it `uses_xet`, by Xet.
 
     A model that is not published yet is published from the folder that `folder_of` returns for its name.
     """
@@ -40,7 +40,6 @@ class Hub(ThreadingHTTPServer):
         self.requests: list[str] = []
         self.authorisations: set[str | None] = set()
         self.faults: dict[str, int | str | list[int | str]] = {}
-        self.refusal_headers: dict[str, str] = {}
         self.mirror = False
         self.storage, self.uses_xet = "", False
         self.publishing = Lock()
@@ -95,7 +94,7 @@ class Handler(BaseHTTPRequestHandler):
 
     def refuse(self, status: int, code: str = "") -> None:
         error_code = {"X-Error-Code": code} if code and not self.server.mirror else {}
-        self.send_headers(status, error_code | self.server.refusal_headers)
+        self.send_headers(status, error_code)
 
     def redirect(self, content: bytes, commit: str) -> None:
         hub, checksum = self.server, hashlib.sha256(content).hexdigest()

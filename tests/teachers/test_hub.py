@@ -238,11 +238,10 @@ def test_the_cache_serves_only_if_it_has_all_that_is_needed(hub, wan_folder, tmp
 def test_only_a_model_that_is_not_cached_whole_waits_for_the_hub(hub, wan_folder, capfd) -> None:
     hub.publish(MODEL, wan_folder)
     find_model(MODEL)  # gets no weights
-    hub.refusal_headers = {"Retry-After": "100"}
-    for message in "retrying in 100 s", "wait 100 s.*from the cache":
+    for is_cached in False, True:
         hub.faults = {"/api/": [429]}
         find_model(MODEL).downloaded()
-        assert re.search(message, capfd.readouterr().err)
+        assert bool(re.search("429.*from the cache", capfd.readouterr().err)) == is_cached
 
 
 def test_a_cached_model_loads_although_the_proxy_cannot_be_used(hub, wan_folder, capfd) -> None:

@@ -123,24 +123,9 @@ def hub_uses_requests() -> bool:
     return is_before("huggingface-hub", "1")
 
 
-def hub_response_hooks() -> list[Any]:
-    """Return the list of functions that the hub's HTTP client calls with each response."""
-    from huggingface_hub import get_session
-
-    session: Any = get_session()
-    hooks: list[Any] = session.hooks["response"] if hub_uses_requests() else session.event_hooks["response"]
-    return hooks
-
-
 def has_answer(error: BaseException) -> bool:
     """Return whether an error carries a response from the hub. Before version 1, the error's class does not tell."""
     return getattr(error, "response", None) is not None
-
-
-def hub_retries_downloads() -> bool:
-    """Return whether `hf_hub_download` is known to retry a timeout, a rate limit, and the request for a file's
-    metadata. The tested version 2.4 does, and the lowest version retries only a part of these."""
-    return not is_before("huggingface-hub", "2.4")
 
 
 def server_message(error: Any) -> str:

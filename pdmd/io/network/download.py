@@ -1,25 +1,27 @@
 """Downloads one file from a URL, such as a metric's weights, with a timeout, retries and a progress bar.
 
 The file is checked before it is kept, because a connection may break, and a web filter may send its own page instead.
+Neither pooch nor torch.hub is used: pooch cannot check the short hashes in torchvision's file names, and keeps an
+offline machine waiting. torch.hub has no timeout and no retry.
 """
 
 from __future__ import annotations
 
 import zipfile
 import zlib
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from threading import Event, Thread
 
-from pdmd.errors import UserError, first_line
+from pdmd.errors import UserError
 from pdmd.io.checksums import sha256
 from pdmd.io.console.progress import Update, add_bar, progress_bars
 from pdmd.io.files import write_atomically
 from pdmd.io.network.file_formats import FILTER_ADVICE, format_problem, is_web_page
-from pdmd.io.network.proxies import URLLIB, proxy_fault, setup_fault
-from pdmd.io.network.retries import is_transient, when_to_retry, with_retries
+from pdmd.io.network.proxies import connection_failure, hide_passwords
+from pdmd.io.network.retries import with_retries
 
 #: The seconds for which a server may stay silent. The whole download may take any time.
 TIMEOUT = 30
@@ -41,12 +43,7 @@ def download_file(url: str, path: Path, sha256_prefix: str = "") -> None:
     Raises DownloadError if the server does not deliver the file, and UserError if the file cannot be written.
     """
     write = partial(_write_checked, url, sha256_prefix)
-    try:
-        with_retries(partial(write_atomically, path, write))
-    except DownloadError as error:
-        if is_transient(error):
-            raise DownloadError(f"{error}; {when_to_retry(error)}") from error
-        raise
+    with_retries(partial(write_atomically, path, write))
 
 
 def is_silent(url: str) -> bool:
@@ -70,15 +67,9 @@ def is_silent(url: str) -> bool:
 def _write_checked(url: str, sha256_prefix: str, part: Path) -> None:
     """Write the server's file to the temporary file `part`. Raises DownloadError if the file does not arrive, or if
     something else arrives."""
-
-    def is_whole() -> bool:
-        """Return whether all has arrived. A web page counts as whole, so that it is refused below and not retried."""
-        file.flush()
-        return is_web_page(part) or not _problem_of(part, sha256_prefix)
-
     with part.open("wb") as file, progress_bars() as bars:
         update = add_bar(bars, f"downloading {url.rpartition('/')[2]}, MB")
-        for chunk in _chunks(url, update, is_whole):
+        for chunk in _chunks(url, update):
             file.write(chunk)
     if problem := _problem_of(part, sha256_prefix):
         raise DownloadError(f"{url} sent another file: {problem}; {FILTER_ADVICE}")
@@ -102,14 +93,14 @@ def _has_right_checksums(archive: Path) -> bool:
         return False
 
 
-def _chunks(url: str, update: Update, is_whole: Callable[[], bool]) -> Iterator[bytes]:
+def _chunks(url: str, update: Update) -> Iterator[bytes]:
     """Yield the file's content in chunks, and move the progress bar with `update`.
 
     Raises DownloadError for every error of the connection, so that the caller does not take it for an error of the
-    disk. If the server states no length, a broken connection looks like the end of the file. `is_whole` is then asked
-    whether the chunks so far make a complete file.
+    disk.
     """
-    from http.client import HTTPException  # these two are slow to import
+    from http.client import HTTPException  # these are slow to import
+    from urllib.error import HTTPError
     from urllib.request import Request, urlopen
 
     try:
@@ -121,11 +112,10 @@ def _chunks(url: str, update: Update, is_whole: Callable[[], bool]) -> Iterator[
                 received += len(chunk)
                 if size >= MEGABYTE:
                     update(received // MEGABYTE, size // MEGABYTE)
-            states_length = size > 0 or "chunked" in response.headers.get("Transfer-Encoding", "")
         if received < size:  # http.client does not report a connection that ends early
-            raise ConnectionResetError(f"the connection broke after {received} of {size} bytes")
-        if not states_length and not is_whole():
-            raise ConnectionResetError(f"the connection broke after {received} bytes")
+            raise ConnectionResetError(f"after {received} of {size} bytes")
+    except HTTPError as error:
+        raise DownloadError(f"cannot get {url}: {error}") from error
     except (OSError, HTTPException, ValueError) as error:
-        reason = setup_fault(error, url, URLLIB) or proxy_fault(error, url, URLLIB) or first_line(error)
-        raise DownloadError(f"cannot get {url}: {reason}") from error
+        hide_passwords(error)
+        raise DownloadError(f"cannot get {url}: {connection_failure(error, url)}") from error

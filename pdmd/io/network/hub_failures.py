@@ -1,12 +1,13 @@
 """Says why a request to the Hugging Face hub has failed, and what to do.
 
 `explain` turns an exception of huggingface_hub into one line for the user, such as "it is gated; accept its terms". It
-first looks for a fault in the user's own setup, such as a bad name, offline mode or a proxy. If there is none, the
+first looks for a fault in the user's own setup, such as a bad name or offline mode. If there is none, the
 reason comes from the hub's answer. Without an answer, the cause is a web filter, the disk or the network.
 """
 
 from __future__ import annotations
 
+import errno
 import re
 import traceback
 from contextlib import suppress
@@ -18,10 +19,11 @@ from pdmd.errors import causes, first_line
 from pdmd.io.libraries.differences import has_answer, hub_uses_requests, server_message
 from pdmd.io.mirror import NO_TOKEN, token_argument
 from pdmd.io.network.file_formats import FILTER_ADVICE
-from pdmd.io.network.proxies import HTTPX, REQUESTS, Client, proxy_fault, setup_fault
-from pdmd.io.network.retries import is_transient
+from pdmd.io.network.proxies import connection_failure, hide_passwords
+from pdmd.io.network.retries import TRANSIENT_STATUSES
 
 UNAUTHORISED, NOT_FOUND = 401, 404
+FULL_DISK = errno.ENOSPC, errno.EDQUOT, errno.EFBIG
 #: An address in an error's text. The group leaves out the path and the query, which may have a signature.
 URL_IN_TEXT = re.compile(r"(https?://[^/\s)\"']+)[^\s)\"']*")
 
@@ -37,12 +39,13 @@ def explain(repository: str, error: Exception, cache_variable: str) -> tuple[str
     """
     from huggingface_hub import constants, errors
 
+    hide_passwords(error)
     if isinstance(error, errors.HFValidationError):
         return "it is neither a folder here nor a valid hub id (owner/name)", None
     if constants.HF_HUB_OFFLINE:
         return "it is not in the cache, and the hub cannot be reached while HF_HUB_OFFLINE is set", None
-    if fault := setup_fault(error, _failed_url(error), _client()):
-        return fault, None
+    if isinstance(error, ImportError) and "SOCKS" in str(error):  # httpx names the package that such a proxy needs
+        return first_line(error), None
     if isinstance(error, MemoryError | ImportError | AttributeError):
         return None
     for cause in causes(error):
@@ -76,10 +79,6 @@ def _server_at(url: str) -> str:
     return "the hub" if host == urlsplit(constants.ENDPOINT).hostname else f"the hub's storage at {host}"
 
 
-def _client() -> Client:
-    return REQUESTS if hub_uses_requests() else HTTPX
-
-
 def _reason_in_answer(repository: str, error: Any) -> tuple[str, int | None]:
     """Return the reason and the status for an HTTP error that holds the hub's response."""
     from huggingface_hub import constants, errors
@@ -94,10 +93,12 @@ def _reason_in_answer(repository: str, error: Any) -> tuple[str, int | None]:
     if isinstance(error, errors.RevisionNotFoundError):
         return "the hub has no such branch, tag or commit", NOT_FOUND
     status = error.response.status_code
-    url = _failed_url(error)
-    fault = proxy_fault(error, url, _client())
-    advice = f"; {log_in}" if status == UNAUTHORISED else ""
-    return fault or f"{_server_at(url)} answered {status} ({server_message(error)[:200]}){advice}", status
+    reason = f"{_server_at(_failed_url(error))} answered {status} ({server_message(error)[:200]})"
+    if status == UNAUTHORISED:
+        reason += f"; {log_in}"
+    elif status in TRANSIENT_STATUSES:
+        reason += "; try again later"
+    return reason, status
 
 
 def _reason_without_answer(error: Exception, cache_variable: str) -> str:
@@ -108,14 +109,10 @@ def _reason_without_answer(error: Exception, cache_variable: str) -> str:
         return f"the answer from {constants.ENDPOINT} is not that of a hub; {FILTER_ADVICE}"
     if str(error).startswith("Consistency check failed"):  # huggingface_hub has no class for this error
         return f"what arrived has another size than the hub has stated; {FILTER_ADVICE}"
-    if isinstance(error, OSError) and error.errno and not isinstance(error, ConnectionError):
+    if isinstance(error, OSError) and (error.filename or error.errno in FULL_DISK):
         return f"{error.strerror} in {constants.HF_HUB_CACHE}; {cache_variable} moves that cache"
-    url = _failed_url(error)
-    reason = proxy_fault(error, url, _client())
-    if not reason:
-        root_cause = list(causes(error))[-1]
-        advice = "" if is_transient(error) else "; check the connection, and try again"
-        reason = f"{_server_at(url)} cannot be reached, or the connection broke ({first_line(root_cause)}){advice}"
+    certificate_variable = "REQUESTS_CA_BUNDLE" if hub_uses_requests() else "SSL_CERT_FILE"
+    reason = connection_failure(error, _failed_url(error), certificate_variable)
     if _is_from_xet(error):
         reason = URL_IN_TEXT.sub(r"\1", reason) + "; to download without Xet, set HF_HUB_DISABLE_XET=1"
     return reason

@@ -126,9 +126,12 @@ def _is_cached_whole(name: str) -> bool:
     snapshot = hub.in_cache(name)
     if snapshot is None:
         return False
-    if SUMS in snapshot.files:  # a student, whose file of checksums lists all its files
-        return set(listed_in(snapshot.folder / SUMS)) <= set(snapshot.files)
-    folder = PipelineFolder.read(snapshot.folder, snapshot.files)
+    try:
+        if SUMS in snapshot.files:  # a student, whose file of checksums lists all its files
+            return set(listed_in(snapshot.folder / SUMS)) <= set(snapshot.files)
+        folder = PipelineFolder.read(snapshot.folder, snapshot.files)
+    except UserError:  # a damaged file, which the download may replace
+        return False
     return bool(folder.index) and not folder.lacking(weights=True)
 
 
