@@ -20,7 +20,7 @@ import numpy as np
 
 from ..metrics.motion.subject_motion import AREA, CAMERA
 from ..metrics.table import BACKS_UP, name_by_dis, parse_name
-from .align.paired_values import statistic_by_prompt
+from .align.sample_statistics import statistic_by_prompt
 from .align.subjects import column_by_prompt
 from .align.values import Aligned
 from .changes import equal_tails

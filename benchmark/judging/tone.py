@@ -8,7 +8,7 @@ from __future__ import annotations
 import numpy as np
 
 from .align.aligned_results import AlignedResults
-from .align.paired_values import CONTRAST, statistic_by_prompt
+from .align.sample_statistics import CONTRAST, statistic_by_prompt
 from .changes import as_figure, equal_tails
 from .comparison import ToneChange
 from .gates import losses_of

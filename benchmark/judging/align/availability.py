@@ -33,6 +33,7 @@ from ...results import embeddings
 from ...results.causes import causes_of, reasons_of
 from ...results.judging import is_custom
 from ...results.saved import SavedResult
+from ...results.schema import Result
 from ...results.stored_user_metrics import (
     NAME_THE_PROMPTS,
     advice_to_measure_again,
@@ -54,67 +55,28 @@ def availability_of(
     in_both = in_base and in_student
     is_user_metric = metric in user_metrics_of(student.result)
     is_subject_motion = in_both and parse_name(metric).quantity == SUBJECT_MOTION and not is_user_metric
-
-    # Both sides have the metric. Can their values be compared?
-    why_incomparable = other_code = any_other_code = why_unpaired = ""
-    if in_both:
-        code = code_in(student, metric)  # None for pdmd's own metrics
-        other_code = code_difference(base, metric, code)
-        any_other_code = code_difference(base, metric, code, include_unreached=True)
-        if lacked_prompts([base, student], metric):
-            why_incomparable = f"it reads the prompt, which is not known; {NAME_THE_PROMPTS}"
-        elif other_code:
-            why_incomparable = f"the base was measured with {other_code}; {advice_to_measure_again(base, code)}"
-        if is_subject_motion:
-            why_unpaired = NO_SUBJECT
-        elif metric in CONTENT:
-            why_unpaired = "too few samples"
-
-    # A side lacks the metric. What has it recorded? For a metric of embeddings, the record has the name of the metric
-    # whose measurement stores the embeddings: "dinov3_similarity" for "dinov3_likeness", for example.
-    name = MISSING_REASON_FROM.get(metric, metric)
-    # `causes_of` sorts a result's missing metrics by cause, and `reasons_of` maps such metrics to their messages.
-    base_causes, student_causes = causes_of(base.result), causes_of(student.result)
-    errors = reasons_of(base.result, base_causes.failed_network)
-    errors |= reasons_of(student.result, [*student_causes.unusable_files, *student_causes.failed_network])
-    failed_in_student = [*student_causes.failed_network, *student_causes.without]
-    if is_user_metric:
-        failed_in_student += student_causes.unusable_files
-
-    why_lacking = ""
-    if in_base != in_student:
-        lacking = student if in_base else base
-        why_lacking = reasons_of(lacking.result, [name]).get(name, "")
-        if not why_lacking and in_base and metric in user_metrics_of(base.result):
-            why_lacking = f"add {option_for(metric)} to its pdmd bench"
-
-    lost_file = ""
-    for side, saved in ("base", base), ("student", student):
-        if file := lost_embeddings(saved, metric):
-            lost_file = f"the {side}'s {file} is missing"
-            break
-
-    # DIS takes the place of RAFT, so a metric of the flow never lacks its network.
-    network = None if is_user_metric or spec(metric).of_flow else spec(metric).network
-    student_does_without = network in {*waived, *student_causes.waived_networks, *student_causes.unavailable}
-    is_damaged = bool(lost_file) or name in student_causes.unusable_files
-    lacks_network = network in SOURCES and not (in_both or is_damaged) and (student_does_without or not in_base)
-
+    code = code_in(student, metric) if in_both else None  # None for pdmd's own metrics
+    # A metric of embeddings is recorded under the metric that stores them: "dinov3_similarity" for "dinov3_likeness".
+    recorded_name = MISSING_REASON_FROM.get(metric, metric)
+    lost_file = _lost_file(metric, base, student)
+    why_no_content = "too few samples" if in_both and metric in CONTENT else ""
     return Availability(
         in_base=in_base,
         in_student=in_student,
-        needs_seeds=metric == "seeds_alike" or compares_seeds(name),
+        needs_seeds=metric == "seeds_alike" or compares_seeds(recorded_name),
         is_subject_motion=is_subject_motion,
-        why_incomparable=why_incomparable,
-        has_other_code=bool(other_code),
-        may_have_other_code=bool(any_other_code),
-        why_unpaired=why_unpaired,
-        lacks_network=lacks_network,
+        why_incomparable=_why_incomparable(metric, base, student) if in_both else "",
+        has_other_code=bool(code_difference(base, metric, code)),
+        may_have_other_code=bool(code_difference(base, metric, code, include_unreached=True)),
+        why_unpaired=NO_SUBJECT if is_subject_motion else why_no_content,
+        lacks_network=not (in_both or lost_file) and _lacks_network(metric, in_base, student, waived),
         lost_file=lost_file,
-        why_lacking=why_lacking,
-        error=errors.get(name, ""),
-        why_student_failed=reasons_of(student.result, failed_in_student).get(name, ""),
-        student_could_have_it=is_custom(base.result, metric) or metric in CONTENT or _was_wanted(student, name),
+        why_lacking=_why_lacking(metric, base, student if in_base else base) if in_base != in_student else "",
+        error=_error_in_measuring(recorded_name, base.result, student.result),
+        why_student_failed=_why_student_failed(recorded_name, student.result, is_user_metric),
+        student_could_have_it=is_custom(base.result, metric)
+        or metric in CONTENT
+        or _was_wanted(student, recorded_name),
     )
 
 
@@ -169,9 +131,66 @@ class Availability:
         return f"the {'student' if self.in_base else 'base'} was measured without {pronoun}"
 
 
+def _why_incomparable(metric: str, base: SavedResult, student: SavedResult) -> str:
+    if lacked_prompts([base, student], metric):
+        return f"it reads the prompt, which is not known; {NAME_THE_PROMPTS}"
+    code = code_in(student, metric)
+    other_code = code_difference(base, metric, code)
+    return f"the base was measured with {other_code}; {advice_to_measure_again(base, code)}" if other_code else ""
+
+
+# Why a side lacks a metric. `causes_of` sorts a result's missing metrics by cause, and `reasons_of` has their messages.
+
+
+def _lacks_network(metric: str, in_base: bool, student: SavedResult, waived: Set[str]) -> bool:
+    network, causes = spec(metric).network, causes_of(student.result)
+    # DIS takes the place of RAFT, so a metric of the flow never lacks its network.
+    if network not in SOURCES or spec(metric).of_flow or metric in user_metrics_of(student.result):
+        return False
+    if MISSING_REASON_FROM.get(metric, metric) in causes.unusable_files:
+        return False
+    return not in_base or network in {*waived, *causes.waived_networks, *causes.unavailable}
+
+
+def _why_lacking(metric: str, base: SavedResult, lacking: SavedResult) -> str:
+    name = MISSING_REASON_FROM.get(metric, metric)
+    recorded = reasons_of(lacking.result, [name]).get(name, "")
+    if not recorded and lacking is not base and metric in user_metrics_of(base.result):
+        return f"add {option_for(metric)} to its pdmd bench"
+    return recorded
+
+
+def _error_in_measuring(metric: str, base: Result, student: Result) -> str:
+    causes = causes_of(student)
+    errors = reasons_of(base, causes_of(base).failed_network)
+    errors |= reasons_of(student, [*causes.unusable_files, *causes.failed_network])
+    return errors.get(metric, "")
+
+
+def _why_student_failed(metric: str, student: Result, is_user_metric: bool) -> str:
+    causes = causes_of(student)
+    failed = [*causes.failed_network, *causes.without, *(causes.unusable_files if is_user_metric else ())]
+    return reasons_of(student, failed).get(metric, "")
+
+
+def _lost_file(metric: str, base: SavedResult, student: SavedResult) -> str:
+    for side, saved in ("base", base), ("student", student):
+        if metric in CONTENT:
+            was_saved = CONTENT[0] in saved.result.provenance and saved.result.metric("fidelity") is None
+        else:
+            was_saved = metric == LIKENESS and saved.result.metric(SIMILARITY) is not None
+        file = embeddings_file(saved, metric)
+        if was_saved and not file.is_file():
+            return f"the {side}'s {file.name} is missing"
+    return ""
+
+
 def _was_wanted(saved: SavedResult, metric: str) -> bool:
     """Return whether a result has a metric, or records why it lacks it."""
     return saved.result.metric(metric) is not None or any(entry.metric == metric for entry in saved.result.missing)
+
+
+# What a single result has
 
 
 def can_compare(saved: SavedResult, metric: str) -> bool:
@@ -185,17 +204,6 @@ def can_compare(saved: SavedResult, metric: str) -> bool:
 
 def has_dinov2(saved: SavedResult) -> bool:
     return embeddings_file(saved, CONTENT[0]).is_file()
-
-
-def lost_embeddings(saved: SavedResult, metric: str) -> str:
-    """Return the name of the file of embeddings that a metric needs, if the result was saved with that file and has
-    lost it since. Otherwise return an empty string."""
-    if metric in CONTENT:
-        was_saved = CONTENT[0] in saved.result.provenance and saved.result.metric("fidelity") is None
-    else:
-        was_saved = metric == LIKENESS and saved.result.metric(SIMILARITY) is not None
-    file = embeddings_file(saved, metric)
-    return file.name if was_saved and not file.is_file() else ""
 
 
 def embeddings_file(saved: SavedResult, metric: str) -> Path:

@@ -9,6 +9,7 @@ unpaired sets.
 
 from __future__ import annotations
 
+import json
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -43,6 +44,17 @@ def check_any_pair(pairs: JointTable, paths: Sequence[Path]) -> None:
             f"not comparable: no prompt or file name is in both; {paths[0]} starts with {base_ids}, "
             f"{paths[1]} with {student_ids}{why}. Use --names, or name the files alike (docs/evaluate.md)"
         )
+
+
+def not_comparable(
+    subject: str, in_base: object, in_student: object, base: SavedResult, student: SavedResult, advice: str = ""
+) -> UserError:
+    """Return the error for a property that has different values in two results."""
+    first, second = (
+        value if isinstance(value, str) else json.dumps(value, default=str) for value in (in_base, in_student)
+    )
+    message = f"not comparable: {subject} differs, {first} in {base.path}, {second} in {student.path}"
+    return UserError(f"{message}; {advice}" if advice else message)
 
 
 class NoPairsError(UserError):

@@ -6,19 +6,13 @@ computed again, because their stored values would mislead if one side had more s
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence, Set
+from collections.abc import Mapping, Set
 from dataclasses import replace
 from itertools import compress
 
 import numpy as np
 
-from pdmd.errors import listed
-from pdmd.io.strict import ANY
-
-from ...artefacts.detectors import Samples, blank, newly_pure_noise
-from ...metrics.common.spec import MetricSpec
-from ...metrics.diversity.pictures_alike import nearest
-from ...metrics.quality.sharpness import MIN_SHARPNESS
+from ...artefacts.detectors import Samples, newly_pure_noise
 from ...metrics.table import (
     CONTENT,
     FLOW,
@@ -30,20 +24,20 @@ from ...metrics.table import (
     spec,
 )
 from ...results.judging import is_custom, judging_of
-from ...results.saved import Key, SavedResult, key_of
-from ...results.stored_user_metrics import spec_in, user_metrics_of
-from ...results.values import Values, corrected_for_blank, prompt_means
+from ...results.saved import Key, key_of
+from ...results.stored_user_metrics import user_metrics_of
+from ...results.values import corrected_for_blank, prompt_means
 from ...results.values import values as stored_values
-from ...samples.manifest import MAX_DAMAGED_SHARE
 from ..corrections import Rule
 from ..paired_tests import PairedValues
 from .aligned_results import WITH_BLACK_IMAGES, AlignedResults
 from .embedding_values import pair_content, pair_likeness
+from .sample_statistics import contrast_gain, statistic_by_prompt
 from .uncorrected import corrected
+from .value_gaps import explain_missing_values, why_gate_fails
 
 #: The value of each metric of diversity for a prompt whose seeds all give the same image.
 NO_DIVERSITY = {"lpips": 0.0, SIMILARITY: 1.0, "seeds_alike": 1.0}
-CONTRAST = "grey_spread"  # the column of items.csv with a sample's contrast
 ON_PURE_NOISE = "samples of pure noise count as having no motion, detail or diversity"
 
 
@@ -100,7 +94,7 @@ def pair_values(results: AlignedResults, metric: str, recomputed: Set[str] = fro
     user_spec = user_metrics_of(results.student.result).get(metric)
     gaps, left_out = explain_missing_values(results, metric, base_column, student_column, user_spec)
     availability = results.availability(metric)
-    problem = availability.why_incomparable or _why_gate_fails(results, gaps, shared)
+    problem = availability.why_incomparable or why_gate_fails(results, gaps, shared)
     if availability.has_other_code:  # values from different code are not paired at all
         ids = ()
 
@@ -127,16 +121,10 @@ def pair_values(results: AlignedResults, metric: str, recomputed: Set[str] = fro
     without_blank = _with_means(stored, prompt_means(base_values), prompt_means(student_values))
     paired = corrected(stored, without_blank, Rule.BLANK_FRAMES, note_on_blank_frames(results))
 
-    # Leave out black images and the base's ruined samples. A user's metric is judged on all samples instead.
-    if is_custom(results.base.result, metric):
+    if is_custom(results.base.result, metric):  # a user's metric is judged on all samples
         return paired
     usable = _without_black_images(paired, results)
-    if results.ruined_in_base:  # a ruined sample cannot serve as a reference, so its pair is skipped
-        skipped = _keys_with_ruined_base(results, usable.ids, recomputed)
-        usable = _with_means(usable, _means_without(skipped, base_values), _means_without(skipped, student_values))
-        has_skipped_a_value = not skipped.isdisjoint(base_values)
-        if recomputed or has_skipped_a_value:
-            usable = replace(usable, left_out=(*usable.left_out, results.why_ruined_pairs_are_skipped))
+    usable = _without_ruined_base(usable, base_values, student_values, results, recomputed)
     return corrected(paired, usable, Rule.UNUSABLE_PAIRS, results.note_on_skipped_pairs)
 
 
@@ -164,21 +152,6 @@ def _with_means(paired: PairedValues, base: Mapping[str, float], student: Mappin
     return replace(paired, base=base_values, student=student_values)
 
 
-def _why_gate_fails(results: AlignedResults, gaps: list[str], shared: Sequence[str]) -> str | None:
-    """Return why a metric's values are too incomplete to be judged, or None if they are not.
-
-    `gaps` describes the serious gaps in its values, and `shared` has the prompts with a value on both sides.
-    """
-    other_formats = [results.other_format[prompt] for prompt in shared if prompt in results.other_format]
-    both_made_by_pdmd = not (results.base.is_from_another_tool or results.student.is_from_another_tool)
-    problems = gaps + other_formats if both_made_by_pdmd else gaps  # other tools' samples may differ in format
-    if problems:
-        return listed(problems, "; ")
-    if len(other_formats) == len(shared):
-        return "no prompt has it on both sides"
-    return None
-
-
 def _without_black_images(paired: PairedValues, results: AlignedResults) -> PairedValues:
     """Return the values of the prompts that no black image distorts, unless fewer than two would remain."""
     undistorted = [prompt for prompt in paired.ids if prompt not in results.averaged_with_black]
@@ -187,103 +160,32 @@ def _without_black_images(paired: PairedValues, results: AlignedResults) -> Pair
     return paired
 
 
-def _keys_with_ruined_base(results: AlignedResults, ids: Sequence[str], recomputed: Set[str]) -> set[Key]:
-    """Return the keys of the values to skip because a sample of the base is noise or blank.
+def _without_ruined_base(
+    paired: PairedValues,
+    base: Mapping[Key, float],
+    student: Mapping[Key, float],
+    results: AlignedResults,
+    recomputed: Set[str],
+) -> PairedValues:
+    """Return the values without the pairs whose base is noise or blank, and so cannot serve as a reference.
 
-    For example, if the base's sample ("m003", "1") is noise, that key is skipped. The prompt's diversity was computed
-    with that sample, so the key of the whole prompt, ("m003", ""), is skipped too.
-
-    The value of a whole prompt stays if the caller will replace it anyway (`recomputed`). All values of whole prompts
-    stay if skipping them would lose more than half of the prompts `ids`.
+    For example, if the base's sample ("m003", "1") is noise, both sides' values for that key are skipped. The prompt's
+    diversity was computed with that sample, so the value of the whole prompt, ("m003", ""), is skipped too.
     """
+    if not results.ruined_in_base:
+        return paired
     skipped = set(results.ruined_in_base)
-    whole_prompts = {(prompt, "") for prompt, _ in skipped if prompt in ids and prompt not in recomputed}
-    if 2 * len(whole_prompts) <= len(ids):
+    whole_prompts = {(prompt, "") for prompt, _ in skipped if prompt in paired.ids and prompt not in recomputed}
+    if 2 * len(whole_prompts) <= len(paired.ids):  # otherwise too few prompts would remain
         skipped |= whole_prompts
-    return skipped
+    usable = _with_means(paired, _means_without(skipped, base), _means_without(skipped, student))
+    if recomputed or not skipped.isdisjoint(base):
+        return replace(usable, left_out=(*usable.left_out, results.why_ruined_pairs_are_skipped))
+    return usable
 
 
 def _means_without(skipped: Set[Key], values: Mapping[Key, float]) -> dict[str, float]:
     return prompt_means({key: value for key, value in values.items() if key not in skipped})
-
-
-# Gaps in the stored values: which fail the gate, and which only get a note
-
-
-def explain_missing_values(
-    results: AlignedResults, metric: str, base: Values, student: Values, user_spec: MetricSpec | None
-) -> tuple[list[str], list[str]]:
-    """Return two lists of lines about a metric's missing or invalid values: the problems, and the harmless notes.
-
-    `base` and `student` are the metric's stored columns. `user_spec` is None for a built-in metric.
-    """
-    problems: list[str] = []
-    notes: list[str] = []
-
-    # pdmd's own samples should have a value for each built-in metric. Gaps are expected only in other tools' samples,
-    # in a user's metric, and in a metric that needs the prompt. There, a value that both sides lack gets only a note.
-    by_other_tools = results.base.is_from_another_tool and results.student.is_from_another_tool
-    may_skip_samples = by_other_tools or user_spec or spec_in(results.student.result, metric).needs_prompt
-    missing_in_both = base.missing.keys() & student.missing.keys() if may_skip_samples else set()
-    if missing_in_both:
-        reasons = [why for key, why in base.missing.items() if key in missing_in_both]
-        notes.append(f"no value on either side for {len(missing_in_both)}: {listed(reasons, '; ')}")
-
-    for side, saved, values in (("base", results.base, base), ("student", results.student, student)):
-        problems += [f"{side}: {text}" for text in values.problems.values()]
-        rows = saved.rows(metric)  # a row for each sample, or for a metric such as diversity, for each prompt
-        is_per_sample = rows is saved.items
-        if not is_per_sample and len(rows) < len(saved.prompts):  # pairing has regrouped some prompts' files
-            notes.append(f"the {side} was stored with other groups of files; measure it again")
-        missing = {key: why for key, why in values.missing.items() if key not in missing_in_both}
-        if not missing:
-            continue
-        text = f"{side}: no value for {len(missing)} of {len(rows)} {'samples' if is_per_sample else 'prompts'}: "
-        reasons = list(missing.values())
-        if _lacks_too_many(results, saved, missing.keys(), is_user_metric=user_spec is not None):
-            problems.append(text + reasons[0])
-        else:
-            notes.append(text + listed(reasons, "; "))
-    return problems, notes
-
-
-def _lacks_too_many(results: AlignedResults, saved: SavedResult, missing: Set[Key], is_user_metric: bool) -> bool:
-    """Return whether the values that are `missing` in `saved`, one of the two results, make a metric's gate fail.
-
-    The share of the samples that may lack their value is:
-
-    a built-in metric, samples by pdmd          none
-    a built-in metric, samples by another tool  MAX_DAMAGED_SHARE
-    a user's metric, in the student             MAX_DAMAGED_SHARE
-    a user's metric, in the base                any, since that is not the student's fault
-    """
-    lost = sum(_lost_samples(results, saved, key) for key in missing)
-    if is_user_metric and saved is results.base:
-        return False
-    allowed_share = MAX_DAMAGED_SHARE if saved.is_from_another_tool or is_user_metric else 0
-    return lost > allowed_share * len(saved.items)
-
-
-def _lost_samples(results: AlignedResults, saved: SavedResult, key: Key) -> int:
-    """Return how many samples count as lost because `saved`, one of the two results, has no value for this key.
-
-    Usually these are all samples behind the value: 1 for a sample's sharpness, or 8 for the diversity of a prompt with
-    8 seeds. But the value may be missing only because samples are absent or unreadable:
-
-    - If the prompt has fewer seeds here than on the other side, no sample counts.
-    - If the student has unreadable samples, none counts, since the count of missing samples has them.
-    - If the base has unreadable samples, only these count.
-    """
-    prompt, seed = key
-    other = results.student if saved is results.base else results.base
-    prompt_rows = saved.by_prompt.get(prompt, ())
-    if len(prompt_rows) < len(other.by_prompt.get(prompt, ())):
-        return 0
-    rows = [row for row in prompt_rows if seed in ("", row["seed"])]
-    unreadable = sum(row["frames"] == "0" for row in rows)  # an unreadable file is recorded with 0 frames
-    if not unreadable:
-        return len(rows)
-    return 0 if saved is results.student else unreadable
 
 
 # Metrics whose stored values would mislead
@@ -310,41 +212,6 @@ def _with_known_means(paired: PairedValues, base: Mapping[str, float], student: 
     base_values = [base.get(prompt, value) for prompt, value in zip(paired.ids, paired.base, strict=True)]
     student_values = [student.get(prompt, value) for prompt, value in zip(paired.ids, paired.student, strict=True)]
     return replace(paired, base=np.array(base_values), student=np.array(student_values))
-
-
-def contrast_gain(results: AlignedResults, ids: Sequence[str]) -> np.ndarray | None:
-    """Return the student's contrast divided by the base's for each prompt (n,), or None if a result lacks that column.
-
-    A contrast that is missing or below 1 counts as 1.
-    """
-    base, student = statistic_by_prompt(results, CONTRAST)
-    if not (base and student):
-        return None
-    return np.array([max(student.get(prompt, 1), 1) / max(base.get(prompt, 1), 1) for prompt in ids])
-
-
-def statistic_by_prompt(
-    results: AlignedResults, column: str, corrects_noise: bool = True
-) -> tuple[dict[str, float], dict[str, float]]:
-    """Return each prompt's mean of a column of items.csv, first for the base and then for the student.
-
-    Only the samples that both results have count. `pictures_alike` is not read, but computed from their thumbnails.
-    With `corrects_noise`, a sample of pure noise gets the worst value of that metric and of sharpness.
-    """
-    means = []
-    for samples in results.samples:
-        is_counted = np.array([key_of(row) not in results.skipped_pairs for row in samples.rows], bool)
-        numbers = samples.column(column)[is_counted]
-        if column == SHARPNESS and corrects_noise:  # pure noise has no detail
-            numbers = np.where(newly_pure_noise(samples)[is_counted], MIN_SHARPNESS, numbers)
-        elif column == PICTURES_ALIKE and is_counted.any():  # a ruined image counts as a copy, with similarity 1
-            is_ruined = newly_pure_noise(samples) | blank(samples) if corrects_noise else blank(samples)
-            numbers = np.where(is_ruined[is_counted], 1.0, nearest(samples.thumbnails[is_counted]))
-        keys = [key_of(row) for row in compress(samples.rows, is_counted)]
-        by_sample = zip(keys, numbers.tolist(), strict=True)
-        valid_values = {key: value for key, value in by_sample if value in ANY}  # the range ANY excludes NaN
-        means.append(prompt_means(valid_values))
-    return means[0], means[1]
 
 
 def pair_entropy(results: AlignedResults, metric: str) -> PairedValues:

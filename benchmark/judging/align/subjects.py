@@ -25,7 +25,7 @@ from ..corrections import Rule
 from ..paired_tests import MIN_PROMPTS, VISIBLE_SHARE, PairedValues
 from .aligned_results import AlignedResults
 from .equal_noise import subjects_under_equal_noise
-from .paired_values import statistic_by_prompt
+from .sample_statistics import statistic_by_prompt
 from .uncorrected import ON_FLOOR, corrected
 
 #: A clip has a subject if its value exceeds both of these shares: of its optical flow, and of its short side. Synthetic

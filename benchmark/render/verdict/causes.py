@@ -16,7 +16,7 @@ from enum import IntEnum, auto
 from typing import assert_never
 
 from ...artefacts.faults import TOTAL_FAILURES
-from ...judging.align.paired_values import contrast_gain
+from ...judging.align.sample_statistics import contrast_gain
 from ...judging.checks import FAILED
 from ...judging.comparison import Change, Comparison
 from ...judging.counts.prominence import HEADLINE_RISE

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from dataclasses import replace
 
-from ...judging.align.paired_values import contrast_gain
+from ...judging.align.sample_statistics import contrast_gain
 from ...judging.checks import FAILED, UNDECIDED
 from ...judging.comparison import Change, Comparison, PromptChange
 from ...judging.evidence import Basis
