@@ -1,6 +1,6 @@
-"""Lays out the `Findings` of a comparison of two models for people: a headline, a list, a table, notes and advice.
+"""Lays out the `Findings` of a report for people: a headline, a list, a table, notes and advice.
 
-`terminal` lays them out with rich, and `markdown` for a comment on a pull request. The texts may hold names from users'
+`show` prints them with rich, and `markdown` writes them for a pull request. The texts may hold names from users'
 files, so they are escaped here, or their control characters are made `visible`.
 """
 
@@ -11,12 +11,13 @@ from dataclasses import dataclass
 
 from rich import box
 from rich.cells import cell_len
-from rich.console import Group, RenderableType
+from rich.console import Console, Group, RenderableType
 from rich.constrain import Constrain
 from rich.table import Table
 from rich.text import Text
 
 from pdmd.errors import visible
+from pdmd.io.console.terminal import print_for_people, width_for_tables
 
 from .markdown_text import escape, folded, grid, with_code
 from .markup import split_commands
@@ -26,7 +27,7 @@ MIN_TITLE_WIDTH = 12  # characters; in a terminal with less room, a table wraps 
 
 @dataclass(frozen=True)
 class Findings:
-    """What a report of a comparison says, as plain text.
+    """What a report says, as plain text.
 
     headline          the first line, with the verdict
     answers           the sentences that are listed below the headline
@@ -60,9 +61,19 @@ class Findings:
     narrow: Findings | None = None
 
 
+def show(findings: Findings, console: Console | None = None) -> None:
+    """Print the findings. In a pipe or a file, sentences are not wrapped."""
+    console = console or Console()
+    print_for_people(terminal(findings, width_for_tables(console)), console)
+
+
+def show_headlines(headlines: Sequence[str], console: Console | None = None) -> None:
+    print_for_people(Group(*(_plain(headline, "bold") for headline in headlines)), console)
+
+
 def terminal(findings: Findings, width: int) -> Group:
     """Lay out the headline, the answers, a table of at most `width` characters, the notes and the next step."""
-    if findings.narrow and _table_width(_column_widths(findings), gap=1) > width:
+    while findings.narrow and _table_width(_column_widths(findings), gap=1) > width:
         findings = findings.narrow
     parts: list[RenderableType] = [_plain(findings.headline, "bold")]
     if findings.answers:
@@ -171,7 +182,7 @@ def _unwrapped(command: str) -> Text:
 
 def markdown(findings: Findings, alert: str = "") -> str:
     """Lay out the findings as Markdown. An `alert`, if there is one, stands in bold below the headline."""
-    paragraphs = [f"## {escape(findings.headline)}"]
+    paragraphs = [findings.headline and f"## {escape(findings.headline)}"]
     if alert:
         paragraphs.append(f"**{alert}**")
     paragraphs.append(markdown_list(findings.answers))

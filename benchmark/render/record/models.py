@@ -169,6 +169,9 @@ def _method(comparison: Comparison) -> list[str]:
     judged = {gate.quantity for gate in comparison.metric_gates.values()}
     if comparison.has_prompts and judged.isdisjoint([*PROMPT_FIDELITY_METRICS, "content"]):
         lines.append("nothing here checks that the samples show their prompts: look at them before you trust a gain")
+    for side, origin in ("base", comparison.base), ("student", comparison.student):
+        facts = origin.model, origin.settings, origin.created, origin.commit and f"commit {origin.commit}", origin.path
+        lines.append(f"{side}: {'; '.join(filter(None, facts))}")
     return lines
 
 

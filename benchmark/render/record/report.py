@@ -44,6 +44,8 @@ NON_INFERIOR_RULE = "a non-inferior gate fails if any part of its range is worse
 class Report:
     """Everything that a report says, from the top.
 
+    models         all results, the base first
+    students       those that were compared with the base
     headline       the first line: a single student's verdict, the ranking of several, or a single model's summary
     answers        the lines below it: a single student's remarks, or each student's headline and then the reservations
     table          the whole table, whose form depends on the number of students (tables.py)
@@ -57,7 +59,7 @@ class Report:
     paper_note     which of the paper's metrics did not run, and how to get them
     """
 
-    base: Model
+    models: Sequence[Model]
     students: Sequence[Student]
     headline: str
     answers: Sequence[Statement]
@@ -77,8 +79,8 @@ class Report:
         return self.base.saved.result.suite
 
     @property
-    def models(self) -> list[Model]:
-        return [self.base, *self.students]
+    def base(self) -> Model:
+        return self.models[0]
 
 
 def report_of(
@@ -92,27 +94,30 @@ def report_of(
     Each result with a verdict is a student. `command` is the benchmark that has just made the results, and `to_base`
     has the values of --same-seed.
     """
-    base = model_of(*next(iter(results.items())))
-    students = []
-    for label, verdict in (verdicts or {}).items():
-        student = student_of(label, results[label], base.saved, verdict.comparison, verdict.refusal, command)
-        students.append(replace(student, to_base=(to_base or {}).get(label, {})))
-    return _report(base, students)
+    base = next(iter(results.values()))
+    models: list[Model] = []
+    for label, saved in results.items():
+        if verdict := (verdicts or {}).get(label):
+            student = student_of(label, saved, base, verdict.comparison, verdict.refusal, command)
+            models.append(replace(student, to_base=(to_base or {}).get(label, {})))
+        else:
+            models.append(model_of(label, saved))
+    return _report(models)
 
 
 def report_of_comparison(comparison: Comparison) -> Report:
     base, student = comparison.results.base, comparison.results.student
-    students = [student_of(comparison.student.model, student, base, comparison)]
-    return _report(model_of(comparison.base_label, base), students)
+    return _report([model_of(comparison.base_label, base), student_of(comparison.student.model, student, base, comparison)])
 
 
-def _report(base: Model, students: Sequence[Student]) -> Report:
+def _report(models: Sequence[Model]) -> Report:
+    base, students = models[0], [model for model in models if isinstance(model, Student)]
     # Undistilled teachers only get their rows in the table, unless there is no other student.
     featured = [student for student in students if not student.is_undistilled] or students
     ranked, ranking = ranking_of(featured)
-    table, screen_tables = tables_of(base, students)
+    table, screen_tables = tables_of(models, students)
     return Report(
-        base=base,
+        models=models,
         students=students,
         headline=_headline(base, featured, ranking),
         answers=_answers(ranked),
@@ -121,7 +126,7 @@ def _report(base: Model, students: Sequence[Student]) -> Report:
         legend=_legend(featured),
         notes=_notes(base, students, featured),
         next_step=_next_step(ranked),
-        artefact_table=table_of_artefacts([base, *students]),
+        artefact_table=table_of_artefacts(models),
         method=_method(students),
         ranked=ranked,
         ranking=ranking,

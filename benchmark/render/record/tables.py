@@ -38,10 +38,10 @@ class Table:
     statuses: Sequence[str] = ()
 
 
-def tables_of(base: Model, students: Sequence[Student]) -> tuple[Table, list[Table]]:
+def tables_of(models: Sequence[Model], students: Sequence[Student]) -> tuple[Table, list[Table]]:
     """Return the whole table, and its forms for the screen, the widest first."""
     if not students:
-        table = _table_of_metrics(base.saved.result)
+        table = _table_of_metrics(models)
         return table, [table]
     if len(students) == 1:
         rows = [*students[0].rows]
@@ -49,7 +49,7 @@ def tables_of(base: Model, students: Sequence[Student]) -> tuple[Table, list[Tab
         on_screen = table_of_rows([row for row in rows if row.is_key] or rows)
         without_means = [[cells[0], *cells[3:]] for cells in (HEAD, *on_screen.rows)]
         return table_of_rows(rows), [on_screen, Table(without_means[0], without_means[1:], on_screen.statuses)]
-    columns = _columns_of_models(base, students)
+    columns = _columns_of_models(models[0], students)
     statuses = ["", *(student.status for student in students)]
     tables = [_table_of_columns(columns, statuses, least_need) for least_need in _Need]
     return tables[0], tables[1:]
@@ -59,11 +59,14 @@ def table_of_rows(rows: Sequence[Row]) -> Table:
     return Table(HEAD, [row.cells for row in rows], [row.status for row in rows])
 
 
-def _table_of_metrics(result: Result) -> Table:
+def _table_of_metrics(models: Sequence[Model]) -> Table:
+    """There is usually one model. Several come from a result of sets, which has no samples to compare."""
     rows = []
-    for metric in result.metrics:
-        rows.append([title(metric.name), _mean(metric), _ends(metric) or ABSENT, str(metric.n)])
-    return Table(["metric", "mean", "95 % interval", f"n of {result.planned}"], rows)
+    for model in models:
+        label = f"{model.label}: " if len(models) > 1 else ""
+        for metric in model.saved.result.metrics:
+            rows.append([label + title(metric.name), _mean(metric), _ends(metric) or ABSENT, str(metric.n)])
+    return Table(["metric", "mean", "95 % interval", f"n of {models[0].saved.result.planned}"], rows)
 
 
 def _mean(metric: Metric) -> str:

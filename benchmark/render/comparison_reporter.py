@@ -1,0 +1,111 @@
+"""Writes the comparison of one student with its base. People read its `Report`, and programs read JUnit XML and JSON."""
+
+from __future__ import annotations
+
+from dataclasses import fields, is_dataclass
+from functools import cached_property
+from typing import Any, ClassVar
+
+from ..judging.checks import FAILED, Statement
+from ..judging.comparison import Comparison
+from ..metrics.table import title
+from . import text
+from .formats.findings import Findings
+from .formats.reporter import Medium, Reporter
+from .record.report import Report, report_of_comparison
+from .wording.headline import headline_of
+from .wording.next_step import next_step
+from .wording.summary import metric_words, sensitivity_words, statements, statements_since_first
+
+#: The attributes of a comparison that its JSON has, in this order.
+RECORDED = (
+    *("verdict", "passed", "schema_version", "suite", "base", "student", "gates", "level", "changes", "outcomes"),
+    *("notes", "summary", "first", "same_files", "faults", "people", "coverage", "speedup", "distance", "caveats"),
+    *("background", "tone", "follows_its_base", "shares_first_frames", "camera"),
+)
+#: The attributes of a comparison's parts that only serve the wording and the page, and stay out of the JSON.
+NOT_RECORDED = (
+    *("wording", "joint", "aspect", "measured_means", "is_base_still", "matters", "differs", "role"),
+    "affected_files",
+)
+#: The attributes that have another key in the JSON. Each such key is a property too, which supplies the value.
+JSON_KEYS = {
+    "base": "old",
+    "student": "new",
+    "base_file": "old_file",
+    "student_file": "new_file",
+    "faults": "odd",
+    "figures": "rows",
+    "losses": "rows",
+    "basis": "name",
+    "decides": "counts",
+    "noun": "what",
+    "description": "says",
+    "total": "of",
+}
+
+
+class ComparisonReporter(Reporter[Comparison]):
+    json_layout: ClassVar = {"indent": 2}
+
+    @cached_property
+    def report(self) -> Report:
+        return report_of_comparison(self.comparison)
+
+    @property
+    def suite(self) -> str:
+        return self.comparison.suite
+
+    def findings(self, medium: Medium) -> Findings:
+        return text.on_screen(self.report) if medium == Medium.SCREEN else text.in_markdown(self.report)
+
+    def cases(self) -> list[Statement]:
+        return _junit_cases(self.comparison)
+
+    def cases_since_first(self) -> list[Statement]:
+        return [] if self.comparison.first is None else _junit_cases(self.comparison.first)
+
+    def record(self) -> dict[str, Any]:
+        """Return the content of the JSON. Scripts split `failures` at the first colon to get each gate's name."""
+        comparison = self.comparison
+        lines = statements(comparison) + statements_since_first(comparison)
+        record: dict[str, Any] = {
+            "failures": [line.line(line.name) for line in lines if line.status == FAILED],
+            "next_step": next_step(comparison),
+            "titles": {name: title(name) for name in (*comparison.scales, *comparison.statuses)},
+            "answer": headline_of(comparison).finding.removeprefix("but ") or comparison.verdict,
+            **_as_json(comparison),
+        }
+        if comparison.round:
+            record["round"] = _as_json(comparison.round) | {"error_share": comparison.round.error_share}
+        return record
+
+
+def _junit_cases(comparison: Comparison) -> list[Statement]:
+    """Return a test case for each check against the base."""
+    changes = {change.metric: change for change in comparison.changes}
+    cases = []
+    for check in comparison.current_checks:
+        message, details = check.text, ["it would fail, but the gates switch it off"] if check.would_fail else []
+        if gate := comparison.metric_gates.get(check.name) if check.outcome else None:
+            message = metric_words(changes.get(gate.metric), gate)
+            details.append(sensitivity_words(gate, comparison.scales.get(gate.metric, "")))
+        if check.blocks_pass:
+            details.append(f"overall {headline_of(comparison)}")
+        if check.status != FAILED:
+            message += f": {check.status}"
+        if comparison.round and comparison.round.until_decided:
+            message += f" (after {comparison.round})"
+        cases.append(Statement(check.name, check.status, message, "; ".join(filter(None, details))))
+    return cases
+
+
+def _as_json(part: Any) -> Any:
+    """Convert a comparison, or any part of it, to lists and dicts with the keys of the JSON."""
+    if isinstance(part, tuple | list):
+        return [_as_json(item) for item in part]
+    if not is_dataclass(part):
+        return part
+    names = RECORDED if isinstance(part, Comparison) else [field.name for field in fields(part)]
+    keys = [JSON_KEYS.get(name, name) for name in names if name not in NOT_RECORDED]
+    return {key: _as_json(getattr(part, key)) for key in keys}

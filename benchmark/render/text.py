@@ -1,0 +1,99 @@
+"""Lays a `Report` out as text: for the screen, and as Markdown."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from rich.console import Console
+
+from ..judging.checks import FAILED
+from ..metrics.table import title
+from .formats import findings
+from .formats.findings import Findings, markdown_list, markdown_table
+from .record.models import Student
+from .record.report import Report
+from .record.tables import Table, table_of_rows
+from .wording.causes import change_of
+
+WORST_PROMPTS = 5  # for each student, in Markdown
+PROMPT_LENGTH = 120  # characters
+
+
+def show(report: Report, quiet: bool = False, console: Console | None = None) -> None:
+    """Print the report's headline, table and next step. With `quiet`, print only one line for each student."""
+    if not quiet:
+        findings.show(on_screen(report), console)
+    elif len(report.ranked) > 1:
+        findings.show_headlines([student.headline for student in report.ranked], console)
+    else:
+        findings.show_headlines([report.headline], console)
+
+
+def on_screen(report: Report) -> Findings:
+    """Return the findings with the widest table for the screen. Each narrower table replaces it if it does not fit."""
+    *wider_tables, narrowest = report.screen_tables
+    screen = _findings(report, narrowest)
+    for table in reversed(wider_tables):
+        screen = replace(_findings(report, table), narrow=screen)
+    return screen
+
+
+def in_markdown(report: Report) -> Findings:
+    """Return the findings for a comment on a pull request: the whole table, and then the details in folded sections."""
+    sections = []
+    for student in report.students:
+        if len(report.students) > 1:
+            own = replace(_findings(report, table_of_rows(student.rows)), headline="", legend="", notes=())
+            own = replace(own, answers=[student.headline, *student.remarks], next_step=student.next_step)
+            sections.append((f"{student.label} against {report.base.label}", findings.markdown(own)))
+        sections += _worst_prompts(student)
+    if report.artefact_table.rows:
+        sections.append(("Visible artefacts", markdown_table(report.artefact_table.head, report.artefact_table.rows)))
+    if report.method:
+        sections.append(("What was compared, and how", markdown_list(report.method)))
+    return replace(_findings(report, report.table), folded=sections)
+
+
+def report_md(report: Report, further_lines: Sequence[str] = ()) -> str:
+    """Return the text of report.md. It adds `further_lines` of Markdown, and what each result lacks and how it was made."""
+    lines = [findings.markdown(in_markdown(report)), *further_lines]
+    sections: dict[str, list[str]] = {"Not measured": [], "Problems": [], "How it was made": []}
+    for model in report.models:
+        label = f"{model.label}: " if len(report.models) > 1 else ""
+        sections["Not measured"] += [label + line for line in model.not_measured]
+        sections["Problems"] += [label + line for line in model.problems]
+        sections["How it was made"] += [f"{label}{topic}: {text}" for topic, text in model.facts.items()]
+    sections["Not measured"] += filter(None, [report.paper_note])
+    for heading, items in sections.items():
+        if items:
+            lines += ["", f"## {heading}", "", markdown_list(items)]
+    return "\n".join(lines) + "\n"
+
+
+def _findings(report: Report, table: Table) -> Findings:
+    return Findings(
+        headline=report.headline,
+        answers=[answer.text for answer in report.answers],
+        failed_answers=[index for index, answer in enumerate(report.answers) if answer.status == FAILED],
+        head=table.head,
+        rows=table.rows,
+        failed_rows=[index for index, status in enumerate(table.statuses) if status == FAILED],
+        wrapping_columns=(),
+        legend=report.legend,
+        notes=report.notes,
+        next_step=report.next_step,
+    )
+
+
+def _worst_prompts(student: Student) -> list[tuple[str, str]]:
+    """Return a section on the prompts that lost most in the metric of the headline, or none if no prompt has lost."""
+    change = (change_of(student.cause, student.comparison) if student.cause else None) or student.main_change
+    if change is None or not student.comparison.has_prompts:
+        return []
+    rows = []
+    for prompt in [prompt for prompt in change.prompts if prompt.loss > 0][:WORST_PROMPTS]:
+        text = prompt.prompt if len(prompt.prompt) <= PROMPT_LENGTH else prompt.prompt[: PROMPT_LENGTH - 1] + "…"
+        rows.append([prompt.id, text, f"{prompt.base:.4g}", f"{prompt.student:.4g}"])
+    heading = f"The worst prompts of {student.label}, by {title(change.metric)}"
+    return [(heading, markdown_table(["id", "prompt", "base", "student"], rows))] if rows else []
