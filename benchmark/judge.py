@@ -7,7 +7,7 @@ defines their terms.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
 from pdmd.errors import UserError, warn_once
@@ -17,11 +17,10 @@ from .judging.align.values import Aligned, align_saved, with_first_baseline
 from .judging.camera import camera_change, caveats_on_subjects, doubt_about_subjects, without_blame_for_camera
 from .judging.caveats import (
     caveats_of,
-    other_gates_than_benchmark,
     turned_off_gates,
 )
 from .judging.changes import changes_of
-from .judging.checks import FAILED, UNDECIDED, Caveat, is_worse
+from .judging.checks import FAILED, UNDECIDED, is_worse
 from .judging.comparison import SCHEMA_VERSION, Comparison, origin_of
 from .judging.counts.artefact_counts import check_artefacts
 from .judging.counts.damaged_pairs import check_damage, with_repeats_marked
@@ -29,13 +28,14 @@ from .judging.counts.missing_samples import check_missing
 from .judging.distributions import coverage_of, distance_to_base
 from .judging.evidence import Check, MeasuredGate, TooEarly, UnmeasuredGate, gate_check
 from .judging.first_baseline import gates_for_first_baseline, with_first, without_first
-from .judging.gate_files import Gates, for_small_frames
+from .judging.gate_files import Gates, for_small_frames, gates_in
 from .judging.gate_fit import check_gates, gates_for, unjudged_gates, without_idle_subject_gates, without_other_versions
 from .judging.gates import decide, decide_speed
 from .judging.inflated_values import mark_inflated
 from .judging.not_judged import checks_of_gaps
 from .judging.tone import tone_of
 from .judging.votes import Ballots, count_votes
+from .results.judging import recorded_gates
 from .results.saved import SavedResult
 from .results.stored_user_metrics import code_in
 from .samples.rounds import MIN_PROMPTS_TO_PASS, Round
@@ -46,16 +46,21 @@ NO_GATES = Gates("none", ())
 
 
 def judge(aligned: Aligned, gates: Gates | None = None, ballots: Ballots | None = None) -> Comparison:
-    """Judge the student by the `gates`, or by the suite's default gates, and count the `ballots` of human voters.
+    """Judge the student by the `gates`, and count the `ballots` of human voters.
 
+    Without `gates`, those apply that the student's benchmark was given, or else the suite's default gates.
     Raises UserError if the gates do not fit the results, or if no vote is about their clips.
     """
+    if gates is None and (recorded := recorded_gates(aligned.results.student.result)):
+        file, content = recorded
+        gates = gates_in(content, file)
+        aligned = replace(aligned, notes=[*aligned.notes, f"judged by the gates of its benchmark, {file}"])
     if gates is NO_GATES:  # only describe the changes, and count the faults
         comparison = _judge_by(aligned, NO_GATES)
     else:
         gates = gates_for(aligned.results, gates)
         comparison = _judge_by(aligned, gates)
-        comparison = comparison.with_caveats(*_caveats_on_gates(comparison, gates))
+        comparison = comparison.with_caveats(*turned_off_gates(comparison, gates))
     if ballots:
         people, left_out = count_votes(ballots, aligned.results)
         comparison = replace(comparison, people=people, notes=(*comparison.notes, *left_out))
@@ -150,11 +155,6 @@ def for_round(gates: Gates, round: Round) -> Gates:
     return replace(gates, level=level, is_early=round.is_early, is_last=round.is_last)
 
 
-def _caveats_on_gates(comparison: Comparison, gates: Gates) -> Iterator[Caveat]:
-    yield from turned_off_gates(comparison, gates)
-    yield from other_gates_than_benchmark(comparison.results.student.result, gates)
-
-
 def _judged_both_ways(
     outcome: MeasuredGate | UnmeasuredGate, gates: Gates, aligned: Aligned
 ) -> MeasuredGate | UnmeasuredGate:
@@ -189,13 +189,12 @@ class Verdict:
     """What `judge_all` found for one student. `status` is its verdict, such as "passed".
 
     The gates may be unusable for this student's result. Then `refusal` has the error message, the `comparison` was made
-    without gates, and `status` is empty. `gates_file` is the file of the user's gates, if there is one.
+    without gates, and `status` is empty.
     """
 
     aligned: Aligned
     comparison: Comparison
     refusal: str = ""
-    gates_file: str = ""
 
     @property
     def status(self) -> str:
@@ -207,14 +206,13 @@ def judge_all(
 ) -> dict[str, Verdict]:
     """Judge each further result against the first one. Raises UserError if the results cannot be compared."""
     (_, base), *students = results.items()
-    gates_file = gates.source if gates else ""
     verdicts = {}
     for label, student in students:
         # All models' means go into one table, so they are not only compared by prompt.
         aligned = align_saved(base, student, same_noise=False, by_prompt=False, options=options)
         aligned = with_first_baseline(aligned, student, same_noise=False, options=options)
         try:
-            verdicts[label] = Verdict(aligned, judge(aligned, gates), gates_file=gates_file)
+            verdicts[label] = Verdict(aligned, judge(aligned, gates))
         except UserError as error:
-            verdicts[label] = Verdict(aligned, judge(aligned, NO_GATES), str(error), gates_file)
+            verdicts[label] = Verdict(aligned, judge(aligned, NO_GATES), str(error))
     return verdicts

@@ -96,7 +96,7 @@ IGNORED: Table = {
     # These take effect, or are refused
     **dict.fromkeys(("same_seed", "tolerance", "allow", "as_sets", "needs_pairs", "most_must_pair"), ()),
     **dict.fromkeys(("metrics", "same_noise", "html", "blind", "accept", "reason", "quiet"), ()),
-    **dict.fromkeys(("fail_if_undecided", "report_only", "allow_swapped"), ()),
+    **dict.fromkeys(("allow_undecided", "report_only", "allow_swapped"), ()),
 }
 #: The defaults that are not empty.
 DEFAULTS = {"device": "cpu", "dynamic_degree": "pdmd"}

@@ -40,7 +40,7 @@ CLEAR_FACTOR = 1.25
 LEAST_SHARE_BY_SIZE = 0.25
 
 UNSURE = "the figure for its subjects' motion is unsure"
-OTHER_CAMERA = "its camera moves {direction}, and parallax counts as a subject's motion"
+OTHER_CAMERA = "its camera moves {direction}, which changes that figure too"
 SMALLER = "what moves covers {percent:.0f} % less of the frame, so they may be smaller and not slower"
 LARGER = "what moves covers {percent:.0f} % more of the frame, so larger subjects may hide slow motion"
 NOT_BLAMED = "the camera moves less, so lost parallax may explain the loss"
@@ -131,12 +131,8 @@ def without_blame_for_camera(outcomes: Sequence[GateOutcome], camera: CameraChan
 
 
 def caveats_on_subjects(doubt: SubjectDoubt | None, outcomes: Sequence[GateOutcome]) -> Iterator[Caveat]:
-    """Yield the doubt as a caveat, if a gate has judged the subjects, or if a failed flow brings their figure up."""
-    if doubt is None:
-        return
-    is_judged = any(outcome.metric == doubt.metric and outcome.losses for outcome in outcomes)
-    flow_failed = any(outcome.metric == BACKS_UP[doubt.metric] and outcome.status == FAILED for outcome in outcomes)
-    if is_judged or flow_failed:
+    """Yield the doubt as a caveat, if the gate on the subjects counts for the verdict."""
+    if doubt and any(outcome.metric == doubt.metric and outcome.losses and outcome.decides for outcome in outcomes):
         yield Caveat(UNSURE, doubt.cause)
 
 

@@ -6,16 +6,13 @@ is no such gap. In these functions, `judged` names the metrics whose gates were 
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Iterator, Sequence
-from pathlib import Path
 
 from pdmd.errors import listed, suggest
 
 from ..artefacts.faults import names_of_counts
 from ..metrics.table import BACKS_UP, SHARPNESS, UNKNOWN_METRIC, plain_title, spec, title
-from ..results.judging import Judging, is_custom, recorded_gates, recorded_judging
-from ..results.schema import Result
+from ..results.judging import Judging, is_custom, recorded_judging
 from ..results.stored_user_metrics import STATE_A_VERSION, is_edited, user_metrics_of
 from ..suites import SUITES
 from .align.aligned_results import AlignedResults
@@ -238,18 +235,3 @@ def turned_off_gates(comparison: Comparison, gates: Gates) -> Iterator[Caveat]:
     if titles:
         claim = "the gate on {} was turned off" if len(titles) == 1 else "the gates on {} were turned off"
         yield Caveat(claim.format(", ".join(titles)), f"enabled = false in {gates.source}")
-
-
-def other_gates_than_benchmark(student: Result, gates: Gates) -> Iterator[Caveat]:
-    """Yield a caveat if the student's benchmark was given a gates file that says something else than these `gates`."""
-    recorded = recorded_gates(student)
-    if recorded is None:
-        return
-    file, content = recorded
-    if content == gates.content:
-        return
-    if Path(file).resolve() == Path(gates.source).resolve():
-        cause = f"{file} has changed since"
-    else:
-        cause = f"to judge by those, give pdmd compare --gates {shlex.quote(file)}"
-    yield Caveat("its benchmark had other gates", cause)

@@ -67,6 +67,11 @@ def parse_gates(text: str | bytes, where: str) -> Gates:
         content = parse_toml(text)
     except ValueError as error:
         raise UserError(f"gates {where}: not TOML ({first_line(error)})") from error
+    return gates_in(content, where)
+
+
+def gates_in(content: Mapping[str, Any], where: str) -> Gates:
+    """Return the gates in the parsed `content` of a gates file. Raises UserError if it is invalid."""
     file = checked_file(content, where)
     count_names = names_of_counts()  # maps synonyms, such as "blur", to the name of their count
     gates = Gates(

@@ -3,7 +3,7 @@
 A rule hands its result to `corrected`. Afterwards, `notes_on_moved_figures` writes lines such as:
 
     RAFT sees motion in blank frames and noise: such frames count as still in 6 of the student's clips and in 0 of the
-    base's; uncorrected, the student has 410 % of the base's optical flow instead of 0 %
+    base's; without that, it would have 410 % of the base's optical flow instead of 0 %
 """
 
 from __future__ import annotations
@@ -82,7 +82,7 @@ def notes_on_moved_figures(all_values: Sequence[PairedValues]) -> dict[str, str]
         figures_by_note.setdefault(cause.note, []).append(figure)
     lines = {}
     for note, figures in figures_by_note.items():
-        lines[note] = f"{note}; uncorrected, the student has {', and '.join(figures)}"
+        lines[note] = f"{note}; without that, it would have {', and '.join(figures)}"
     return lines
 
 

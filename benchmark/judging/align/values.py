@@ -51,19 +51,16 @@ def align(baseline: Path, new: Path, same_noise: bool = True, options: NetworkOp
 class Aligned:
     """Two results that are ready to be judged.
 
-    results           the base and the student, with their samples paired
-    values            the paired values of each metric that both results have
-    correction_notes  the lines on corrections that even the overview of a benchmark shows: that the optical flow was
-                      corrected for grain, and every correction that has moved a figure far
-    notes             lines that name the samples that were left out or look wrong
-    background        lines that say how the other samples were compared
-    first             the student's alignment with the first baseline, or the reason why the two cannot be compared;
-                      None if no first baseline is kept
+    results     the base and the student, with their samples paired
+    values      the paired values of each metric that both results have
+    notes       lines that name the samples that were left out or look wrong
+    background  lines that say how the other samples were compared and corrected
+    first       the student's alignment with the first baseline, or the reason why the two cannot be compared; None if
+                no first baseline is kept
     """
 
     results: AlignedResults
     values: Sequence[PairedValues]
-    correction_notes: Sequence[str]
     notes: Sequence[str]
     background: Sequence[str]
     first: Aligned | str | None = None
@@ -90,23 +87,26 @@ def align_saved(
 
     notes = [
         *_notes_on_left_out_values(all_values),
-        *_notes_on_fast_subjects(all_values),
         *_notes_on_pairing(results),
         *filter(None, [note_on_blank_frames(results)]),
         *_notes_on_odd_files(results),
     ]
     notes += other_libraries(base.result, student.result)
     # `readings` are lines that say what was assumed about the files' names to pair them.
-    background = [*noise_notes, *_notes_on_method(results), *results.pairs.readings]
+    background = [
+        *noise_notes,
+        *_notes_on_fast_subjects(all_values),
+        *_notes_on_method(results),
+        *results.pairs.readings,
+    ]
     if not _has_unpaired_prompts(results):
         background += _notes_on_prompts(results)
 
     # A correction that has moved a figure far gets a longer note, with the uncorrected figure, in place of its own.
     longer_notes = notes_on_moved_figures(all_values)
-    notes = [note for note in notes if note not in longer_notes] + [*longer_notes.values()]
-    background = [note for note in background if note not in longer_notes]
-    correction_notes = [note for note in noise_notes if note not in longer_notes] + [*longer_notes.values()]
-    return Aligned(results, all_values, correction_notes, notes, background)
+    notes = [note for note in notes if note not in longer_notes]
+    background = [note for note in background if note not in longer_notes] + [*longer_notes.values()]
+    return Aligned(results, all_values, notes, background)
 
 
 def values_by_clip(results: AlignedResults, metrics: Sequence[str]) -> dict[str, PairedValues]:

@@ -107,7 +107,9 @@ def report_of(
 
 def report_of_comparison(comparison: Comparison) -> Report:
     base, student = comparison.results.base, comparison.results.student
-    return _report([model_of(comparison.base_label, base), student_of(comparison.student.model, student, base, comparison)])
+    return _report(
+        [model_of(comparison.base_label, base), student_of(comparison.student.model, student, base, comparison)]
+    )
 
 
 def _report(models: Sequence[Model]) -> Report:

@@ -127,7 +127,7 @@ def test_a_pass_by_vgg_is_called_lenient(trunk: str) -> None:
 
 
 @pytest.mark.integration
-def test_a_result_remembers_its_gates(cli, capsys) -> None:
+def test_a_comparison_takes_the_gates_of_the_benchmark_unless_it_is_given_others(cli) -> None:
     for side, speed in ("base", 4), ("my student", 3):
         for seed, name in enumerate(("cat", "dog", "cow", "hen", "pig", "ant")):
             frames = [np.roll(picture(seed), speed * frame, axis=1) for frame in range(4)]
@@ -136,12 +136,8 @@ def test_a_result_remembers_its_gates(cli, capsys) -> None:
     gates.write_text(EXTENDS + "[gate.optical_flow]\nmargin = 0.1")
     assert cli("bench", "--suite", "motion", "--media", "base", "--media", "my student", "--gates", gates) == 1
     base, student = "bench/motion/base", "bench/motion/my student"
-    assert cli("compare", base, student, "--gates", gates) == 1
-    assert "other gates" not in capsys.readouterr().out
-
-    assert caveats_with(pdmd.compare(base, student), "other gates", "--gates 'my gates.toml'")
-    assert caveats_with(pdmd.compare(base, student, flow="dis-1", quiet=True), "other gates")  # measured again
-    gates.write_text(gates.read_text() + "  # a comment changes nothing")
-    assert not caveats_with(pdmd.compare(base, student, gates=gates), "other gates")
-    gates.write_text(EXTENDS)
-    assert caveats_with(pdmd.compare(base, student, gates=gates), "has changed")
+    gates.write_text(EXTENDS + "[gate.optical_flow]\nmargin = 0.5")
+    for settings in {}, {"flow": "dis-1", "quiet": True}:  # the second is measured again
+        comparison = pdmd.compare(base, student, **settings)
+        assert (comparison.gates, comparison.metric_gates["optical_flow_dis"].margin) == ("my gates.toml", 0.1)
+    assert pdmd.compare(base, student, gates=gates).metric_gates["optical_flow_dis"].margin == 0.5

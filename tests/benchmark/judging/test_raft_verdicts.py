@@ -102,7 +102,7 @@ def test_a_ruined_student_fails_and_the_screen_has_the_uncorrected_flow(bench: B
     base, noise = (pdmd.results(bench.folder / "results" / side).optical_flow.mean() for side in ("base", "student"))
     (line,) = [note for note in screen_notes(comparison) if "count as still" in note]
     assert "in 6 of the student's clips" in line
-    assert f"uncorrected, the student has {100 * noise / base:.0f} % of the base's optical flow instead of 0 %" in line
+    assert f"without that, it would have {100 * noise / base:.0f} % of the base's optical flow instead of 0 %" in line
 
 
 def test_the_screen_says_what_the_floor_of_the_typical_prompt_hides(bench: Bench) -> None:
