@@ -29,8 +29,8 @@ from .judging.align.measure_again import NetworkOptions
 from .judging.base import with_base_first
 from .judging.comparison import Comparison
 from .judging.gate_files import Gates, read_gates
-from .render.result_report.overview import Overview
-from .report import overview_of, write_joint_report, write_report
+from .render.record.report import Report
+from .report import joint_report, warn_of_fast_base, write_joint_report, write_report
 from .result import make_result, write_result
 from .results.judging import with_recorded_gates
 from .results.reports import delete_reports, dropped_rows_note
@@ -51,13 +51,13 @@ class SuiteRun:
     """What `run_benchmark` has found. A student is any row but the base and the undistilled teachers.
 
     files        the path of each result.json; empty on all ranks but rank 0
-    overview     the table of all models; None unless there are several results that can be compared
+    report       the record of all models; None unless there are several results that can be compared
     verdicts     each student's verdict, or NO_VERDICT, by its label in the table
     comparisons  the comparison of each student that has a verdict, by the same label
     """
 
     files: list[Path]
-    overview: Overview | None = None
+    report: Report | None = None
     verdicts: Mapping[str, str] = field(default_factory=dict)
     comparisons: Mapping[str, Comparison] = field(default_factory=dict)
 
@@ -80,9 +80,10 @@ def run_benchmark(request: Request) -> SuiteRun:
         with ordinary_modes():  # suspends the modes that a caller in Python may have set, such as autocast
             results = with_base_first(files_to_compare, request.base_file)
             verdicts = judge_all(results, gates, NetworkOptions(request.weights, request.device))
-            guessed_base = not request.base_file
-            overview = overview_of(results, verdicts, request.command, same_seed, guessed_base)
-            write_joint_report(results, overview, request.out)
+            report = joint_report(results, verdicts, request.command, same_seed)
+            if not request.base_file:
+                warn_of_fast_base(report)
+            write_joint_report(report, request.out)
     except UserError as error:
         log(f"no joint report: {error}")
         return SuiteRun(files, verdicts={name: NO_VERDICT for name in request.names if name != request.base})
@@ -90,7 +91,7 @@ def run_benchmark(request: Request) -> SuiteRun:
     students = {label: verdict for label, verdict in verdicts.items() if not is_undistilled(results[label].result)}
     statuses = {label: verdict.status or NO_VERDICT for label, verdict in students.items()}
     comparisons = {label: verdict.comparison for label, verdict in students.items() if verdict.status}
-    return SuiteRun(files, overview, statuses, comparisons)
+    return SuiteRun(files, report, statuses, comparisons)
 
 
 def make_results(request: Request, folders: Sequence[SampleFolder], gates: Gates | None = None) -> list[Path]:

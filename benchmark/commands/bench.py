@@ -207,16 +207,30 @@ def _say_cost(options: Options, requests: list[Request], sources: Sequence[Model
 
 
 def _run(request: Request, sources: Sequence[ModelSource]) -> SuiteRun:
-    """Run one suite. Print the answer, the numbers, what is missing, and where the reports are."""
-    from ..render.result_report.terminal import show_results
-    from ..results.schema import load
+    """Run one suite. Print its report, or else that of each result, and where the reports are."""
+    from pdmd.io.console.terminal import show
+
+    from ..render import text
+    from ..render.record.report import report_of
+    from ..results.reports import tables_in_words
+    from ..results.saved import read_saved
     from ..run import run_benchmark
     from .benching.advice import how_to_compare
 
     run = run_benchmark(request)
-    if run.files:  # only rank 0 has results
-        advice = how_to_compare(request, sources, [load(path) for path in run.files])
-        show_results(run.files, run.overview, request.out, advice)
+    if run.report:
+        reports = {request.out: run.report}
+    else:  # only rank 0 has files
+        reports = {saved.path.parent: report_of({saved.result.model: saved}) for saved in map(read_saved, run.files)}
+    for folder, report in reports.items():
+        text.show(report, request.quiet)
+        if not request.quiet:
+            tables = f", with {tables_in_words(folder)}" if tables_in_words(folder) else ""
+            print(f"report: {visible(folder / 'report.html')} and report.md{tables}")
+    if run.files and not run.report and not request.quiet:
+        results = [report.base.saved.result for report in reports.values()]
+        if advice := how_to_compare(request, sources, results):
+            show(advice)
     return run
 
 

@@ -21,7 +21,8 @@ import typer
 from pdmd.commands import shared_options as shared
 from pdmd.errors import UserError, check_known, note, visible
 from pdmd.io.files import is_device, named_files
-from pdmd.io.outputs import check_output, json_output
+from pdmd.io.markers import COMPARISON
+from pdmd.io.outputs import check_output, json_output, write_output
 
 from ..suites import SUITES
 from .compare_pages import Pages, remove_answers
@@ -44,13 +45,17 @@ class Outputs:
     junit: Path | None
     write_json: Callable[[str], None]
     allow_undecided: bool
+    quiet: bool
 
     def write(self, reporter: Reporter[Any]) -> None:
         """Print the answer, and write it as Markdown, JUnit XML and JSON if these are asked for. The callers write the
         pages."""
-        from ..report import write_comparison
-
-        write_comparison(reporter, self.markdown, self.junit, self.write_json)
+        reporter.show(quiet=self.quiet)
+        if self.markdown:
+            write_output(self.markdown, reporter.markdown(), COMPARISON)
+        if self.junit:
+            write_output(self.junit, reporter.junit(), COMPARISON)
+        self.write_json(reporter.json())
 
 
 def compare(
@@ -200,7 +205,7 @@ def compare(
             help="Why you accept the result, for the baseline's history.",
         ),
     ] = None,
-    quiet: Annotated[bool, typer.Option("--quiet", help="Hide the progress bars, and print only the outcome.")] = False,
+    quiet: Annotated[bool, typer.Option("--quiet", help="Print only the line with the verdict.")] = False,
 ) -> None:
     """Judge whether a student is worse than its base.
 
@@ -220,8 +225,6 @@ def compare(
     from ..compare.same_seed import is_sample
     from ..judging.comparison import Comparison
     from ..judging.votes import read_ballots
-    from ..results import provenance
-    from ..results.saved import is_result
     from ..same_seed.result import SameSeedComparison
 
     sides = baseline, new
@@ -242,7 +245,7 @@ def compare(
         _check_paths({"--markdown": markdown, "--html": html, "--blind": blind, "--junit": junit}, accept)
         _check_distinct_files({"--markdown": markdown, "--junit": junit, "--json": json, "--html": html})
         ballots = read_ballots(votes) if votes else None
-        outputs = Outputs(markdown, pages, blind, junit, write_json, allow_undecided)
+        outputs = Outputs(markdown, pages, blind, junit, write_json, allow_undecided, quiet)
 
         settings: dict[str, Any] = {
             "suite": suite,
@@ -295,8 +298,7 @@ def compare(
 
         # Print and write the answer.
         if isinstance(comparison, Comparison):
-            has_measured_both = not any(map(is_result, sides))
-            _report_by_prompt(comparison, outputs, question, provenance.command() if has_measured_both else "")
+            _report_by_prompt(comparison, outputs, question)
         elif isinstance(comparison, SameSeedComparison):
             _report_same_seed(comparison, outputs, pages.of_same_seed(comparison, even_if_passed=same_seed))
         else:
@@ -342,7 +344,7 @@ def _accept(baseline: Path, new: Path, reason: str, outputs: Outputs, **options:
     from pdmd.io.console.terminal import log
 
     from ..compare.accept import NotPassedError, accept
-    from ..render.comparison_report.comparison_reporter import ComparisonReporter
+    from ..render.comparison_reporter import ComparisonReporter
 
     try:
         accepted = accept(baseline, new, reason, allow_undecided=outputs.allow_undecided, **options)
@@ -365,21 +367,20 @@ def _accept(baseline: Path, new: Path, reason: str, outputs: Outputs, **options:
     return accepted.comparison
 
 
-def _report_by_prompt(comparison: Comparison, outputs: Outputs, question: str | None, command: str) -> None:
-    """Report a comparison by prompts, and write the page for a blind vote if --blind asks for it. `command` is this
-    command line if it has measured both sides, and otherwise empty."""
+def _report_by_prompt(comparison: Comparison, outputs: Outputs, question: str | None) -> None:
+    """Report a comparison by prompts, and write the page for a blind vote if --blind asks for it."""
     from ..judging.votes import QUESTION, blind_pairs
     from ..render.blind_page import write_blind_page
-    from ..render.comparison_report.comparison_reporter import ComparisonReporter
+    from ..render.comparison_reporter import ComparisonReporter
     from ..report import write_page
 
     if outputs.vote_page:
         blind_pairs(comparison.results)  # only to raise, before any answer is written, if there is nothing to vote on
     page_paths = outputs.pages.by_prompt(comparison)
-    reporter = ComparisonReporter(comparison, outputs.allow_undecided, bool(page_paths), command=command)
+    reporter = ComparisonReporter(comparison, outputs.allow_undecided)
     outputs.write(reporter)
     if page_paths:
-        write_page(reporter, *page_paths)
+        write_page(reporter, *page_paths, quiet=outputs.quiet)
     if outputs.vote_page:
         about = write_blind_page(comparison.results, outputs.vote_page, question or QUESTION)
         print(f"page to vote on: {visible(outputs.vote_page)} ({visible(about)})")
@@ -394,7 +395,7 @@ def _report_same_seed(pairs: SameSeedComparison, outputs: Outputs, page: Path | 
     if page is None:
         return
     try:
-        write_page(reporter, page)
+        write_page(reporter, page, quiet=outputs.quiet)
     except UserError as error:
         if outputs.pages.html:
             raise
@@ -407,4 +408,4 @@ def _report_sets(sets: SetComparison, outputs: Outputs) -> None:
 
     reporter = SetsReporter(sets, outputs.allow_undecided)
     outputs.write(reporter)
-    write_page(reporter, outputs.pages.of_sets())
+    write_page(reporter, outputs.pages.of_sets(), quiet=outputs.quiet)

@@ -11,7 +11,7 @@ import typer
 from pdmd.errors import UserError, visible
 
 if TYPE_CHECKING:
-    from ..render.result_report.overview import Overview
+    from ..render.record.report import Report
 
 
 def report(
@@ -43,28 +43,28 @@ def report(
     """
     check_results_exist(results)
 
-    from ..render.result_report.terminal import show_overview
+    from ..render.text import show
     from ..results.reports import tables_in_words
 
-    paths, overview = report_on(results, out, base)
-    if overview:
-        show_overview(overview)
+    paths, record = report_on(results, out, base)
+    if record.students:
+        show(record)
         if tables := tables_in_words(out, full_paths=True):  # for one result, scripts expect only the paths below
             print(f"table: {tables}")
     for path in paths:  # scripts take the page's path from the last line
         print(visible(path))
 
 
-def report_on(paths: Sequence[Path], out: Path, base: str | None = None) -> tuple[list[Path], Overview | None]:
+def report_on(paths: Sequence[Path], out: Path, base: str | None = None) -> tuple[list[Path], Report]:
     """Judge stored results against their `base`, and write their joint report into `out`.
 
-    Returns the report's files, and its table of verdicts. That table is None if there is only one path. Raises
-    UserError if `out` is a file, or if the results cannot be compared.
+    Returns the report's files, and its record. Raises UserError if `out` is a file, or if the results cannot be
+    compared.
     """
     from ..compare.by_prompt import with_flow_of_base
     from ..judge import judge_all
     from ..judging.base import with_base_first
-    from ..report import overview_of, write_joint_report
+    from ..report import joint_report, warn_of_fast_base, write_joint_report
 
     if out.exists() and not out.is_dir():
         raise UserError(f"--out {out} is a file; reports need a folder")
@@ -73,13 +73,11 @@ def report_on(paths: Sequence[Path], out: Path, base: str | None = None) -> tupl
     # Values of optical flow are only comparable if one estimator has measured them. So a result that got a newer
     # default estimator than the base is measured again with the base's.
     results = {label: with_flow_of_base(base_result, saved) for label, saved in results.items()}
-    if len(paths) > 1:
-        overview = overview_of(results, judge_all(results), guessed_base=base is None)
-    else:
-        # One path is usually one result, with nothing to judge it against. A sets.json may hold several
-        # results, but these cannot be judged either, because it has no samples to pair.
-        overview = None
-    return write_joint_report(results, overview, out), overview
+    # One path has nothing to be judged against. A sets.json may hold several results, but it has no samples to pair.
+    record = joint_report(results, judge_all(results) if len(paths) > 1 else {})
+    if base is None:
+        warn_of_fast_base(record)
+    return write_joint_report(record, out), record
 
 
 def check_results_exist(results: Sequence[Path]) -> None:

@@ -31,8 +31,8 @@ from ..judging.checks import exit_code
 from ..judging.comparison import Comparison
 from ..judging.gate_files import Gates, read_gates
 from ..render.history.points import stored_metrics_of
-from ..render.verdict.headline import with_summary
-from ..render.verdict.words import with_and
+from ..render.wording.numbers import with_and
+from ..render.wording.summary import with_summary
 from ..results import schema
 from ..results.provenance import without_folders
 from ..results.replacing import Change, locked, replacing

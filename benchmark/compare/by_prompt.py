@@ -31,7 +31,7 @@ from ..judging.comparison import Comparison
 from ..judging.gate_files import Gates
 from ..judging.votes import Ballots
 from ..metrics.table import parse_name
-from ..render.verdict.headline import with_summary
+from ..render.wording.summary import with_summary
 from ..results.causes import causes_of
 from ..results.judging import recorded_gates, with_recorded_gates
 from ..results.saved import SavedResult, is_result, locate, read_saved

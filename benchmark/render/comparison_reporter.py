@@ -1,9 +1,10 @@
-"""Writes the comparison of one student with its base. People read its `Report`, and programs read JUnit XML and JSON."""
+"""Writes the comparison of a student with its base. People read its `Report`, and programs read JUnit XML and JSON."""
 
 from __future__ import annotations
 
 from dataclasses import fields, is_dataclass
 from functools import cached_property
+from pathlib import Path
 from typing import Any, ClassVar
 
 from ..judging.checks import FAILED, Statement
@@ -12,6 +13,7 @@ from ..metrics.table import title
 from . import text
 from .formats.findings import Findings
 from .formats.reporter import Medium, Reporter
+from .page.report_page import page
 from .record.report import Report, report_of_comparison
 from .wording.headline import headline_of
 from .wording.next_step import next_step
@@ -58,6 +60,9 @@ class ComparisonReporter(Reporter[Comparison]):
 
     def findings(self, medium: Medium) -> Findings:
         return text.on_screen(self.report) if medium == Medium.SCREEN else text.in_markdown(self.report)
+
+    def page(self, folder: Path = Path()) -> str:
+        return page(self.report, folder)
 
     def cases(self) -> list[Statement]:
         return _junit_cases(self.comparison)

@@ -18,16 +18,17 @@ from pdmd.io.markers import marked_csv, marked_latex
 from ..features.weights_sources import SOURCES
 from ..judging.base import nfe_of
 from ..judging.checks import FAILED
-from ..metrics.table import PICTURES_ALIKE, SHARPNESS, TOPICS, plain_title, title
+from ..metrics.table import PICTURES_ALIKE, TOPICS, plain_title, title
 from ..results.reports import TABLE_CSV, TABLE_TEX
 from ..results.saved import SavedResult
 from ..results.schema import Metric, Result, is_undistilled
 from ..results.stored_user_metrics import code_in, spec_in, user_metrics_of
 from .formats.charts import figure
 from .formats.latex_text import escape
-from .result_report.overview import ModelRow
-from .result_report.paper import STAND_INS
-from .result_report.summary import blank_note, counted
+from .record.models import Student
+from .record.paper import STAND_INS
+from .record.results import blank_note, main_metrics
+from .wording.numbers import counted
 
 BASE, STUDENT, UNDISTILLED = "base", "student", "undistilled teacher"
 #: Noise and artefacts look like motion and diversity to these metrics.
@@ -61,7 +62,7 @@ $body
 """
 
 
-def paper_tables(results: Mapping[str, SavedResult], students: Sequence[ModelRow] = ()) -> dict[str, str]:
+def paper_tables(results: Mapping[str, SavedResult], students: Sequence[Student] = ()) -> dict[str, str]:
     """Return the text of table.csv and table.tex, by file name.
 
     `results` are by label, the base first. `students` are the models that were judged against the base, if any.
@@ -84,7 +85,7 @@ class Row:
     result: Result
     role: str
     n: int
-    judged: ModelRow | None
+    judged: Student | None
 
     @property
     def has_failed(self) -> bool:
@@ -126,37 +127,25 @@ class Column:
         return f"{self.title} ({self.network})" if self.network else self.title
 
 
-def _role(label: str, saved: SavedResult, judged: Mapping[str, ModelRow]) -> str:
+def _role(label: str, saved: SavedResult, judged: Mapping[str, Student]) -> str:
     if label not in judged:
         return BASE if judged else ""
     return UNDISTILLED if is_undistilled(saved.result) else STUDENT
 
 
-def _metric_columns(results: Mapping[str, SavedResult], judged: Mapping[str, ModelRow]) -> list[Column]:
+def _metric_columns(results: Mapping[str, SavedResult], judged: Mapping[str, Student]) -> list[Column]:
     """Return a column for each main metric of any result, and for each network that has measured that metric."""
-    names = chain.from_iterable(_main_metrics(saved.result) for saved in results.values())
+    metrics = chain.from_iterable(main_metrics(saved.result) for saved in results.values())
     columns: dict[tuple[str, str], Column] = {}
-    for name in dict.fromkeys(names):
+    for name in dict.fromkeys(metric.name for metric in metrics):
         for label, saved in results.items():
             if metric := saved.result.metric(name):
                 network, code = _network(metric, saved.result), code_in(saved, name)
                 direction = "" if code and not code.states_direction else metric.direction
                 column = Column(plain_title(name) if network else title(name), network, direction)
-                fails_on_quality = label in judged and judged[label].fails_on_quality
+                fails_on_quality = label in judged and judged[label].comparison.fails_on_quality
                 columns.setdefault((name, network), column).cells[label] = _metric_cell(metric, fails_on_quality)
     return list(columns.values())
-
-
-def _main_metrics(result: Result) -> list[str]:
-    """Return the paper's metrics or their stand-ins, then one metric for each further topic, and then the user's own.
-
-    A result without prompts has none of these, and gives all its metrics.
-    """
-    # Each entry lists metrics that measure the same thing, the preferred one first.
-    alternatives = [(name, *stand_ins) for name, stand_ins in STAND_INS.items()] + list(TOPICS.values())
-    metrics = filter(None, map(result.first_metric, alternatives))
-    names = [metric.name for metric in metrics if metric.name != SHARPNESS] + list(user_metrics_of(result))
-    return names or [metric.name for metric in result.metrics]
 
 
 def _network(metric: Metric, result: Result) -> str:
@@ -187,7 +176,7 @@ def _metric_cell(metric: Metric, fails_on_quality: bool) -> Cell:
     return replace(cell, may_be_inflated=may_be_inflated)
 
 
-def _same_seed_columns(students: Sequence[ModelRow]) -> list[Column]:
+def _same_seed_columns(students: Sequence[Student]) -> list[Column]:
     """Return the columns of --same-seed, such as the PSNR to the base's samples."""
     columns: dict[str, Column] = {}
     for student in students:
@@ -197,7 +186,7 @@ def _same_seed_columns(students: Sequence[ModelRow]) -> list[Column]:
     return list(columns.values())
 
 
-def _sharpness_column(students: Sequence[ModelRow]) -> list[Column]:
+def _sharpness_column(students: Sequence[Student]) -> list[Column]:
     """Return the column of the sharpness as a share of the base's, or [] if no student has that share.
 
     It has no best value, because noise and halos raise the sharpness too.
@@ -219,7 +208,7 @@ def _csv(rows: Sequence[Row], columns: Sequence[Column]) -> list[list[object]]:
         record: dict[str, object] = {"model": visible(row.label), "role": row.role, "n": row.n}
         record["NFE"] = nfe_of(row.result) or None
         if row.judged and row.judged.status:
-            record |= {"verdict": row.judged.status, "fails on quality": row.judged.fails_on_quality}
+            record |= {"verdict": row.judged.status, "fails on quality": row.judged.comparison.fails_on_quality}
         for column in columns:
             if cell := column.cells.get(row.label):
                 record[column.full_title] = cell.value

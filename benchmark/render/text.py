@@ -8,13 +8,15 @@ from dataclasses import replace
 from rich.console import Console
 
 from ..judging.checks import FAILED
-from ..metrics.table import title
+from ..results.schema import Result
 from .formats import findings
 from .formats.findings import Findings, markdown_list, markdown_table
+from .formats.markdown_text import escape
 from .record.models import Student
 from .record.report import Report
-from .record.tables import Table, table_of_rows
+from .record.tables import Table, table_of_metrics, table_of_rows
 from .wording.causes import change_of
+from .wording.losses import by_loss, loss_title
 
 WORST_PROMPTS = 5  # for each student, in Markdown
 PROMPT_LENGTH = 120  # characters
@@ -56,7 +58,7 @@ def in_markdown(report: Report) -> Findings:
 
 
 def report_md(report: Report, further_lines: Sequence[str] = ()) -> str:
-    """Return the text of report.md. It adds `further_lines` of Markdown, and what each result lacks and how it was made."""
+    """Return the text of report.md, which adds `further_lines` of Markdown and the facts about each result."""
     lines = [findings.markdown(in_markdown(report)), *further_lines]
     sections: dict[str, list[str]] = {"Not measured": [], "Problems": [], "How it was made": []}
     for model in report.models:
@@ -69,6 +71,12 @@ def report_md(report: Report, further_lines: Sequence[str] = ()) -> str:
         if items:
             lines += ["", f"## {heading}", "", markdown_list(items)]
     return "\n".join(lines) + "\n"
+
+
+def for_model_card(result: Result) -> str:
+    """Return a result's metrics as Markdown."""
+    table = table_of_metrics({result.model: result})
+    return f"The suite {escape(result.suite)}:\n\n{markdown_table(table.head, table.rows)}"
 
 
 def _findings(report: Report, table: Table) -> Findings:
@@ -92,8 +100,8 @@ def _worst_prompts(student: Student) -> list[tuple[str, str]]:
     if change is None or not student.comparison.has_prompts:
         return []
     rows = []
-    for prompt in [prompt for prompt in change.prompts if prompt.loss > 0][:WORST_PROMPTS]:
+    for prompt in [prompt for prompt in by_loss(change, student.comparison) if prompt.loss > 0][:WORST_PROMPTS]:
         text = prompt.prompt if len(prompt.prompt) <= PROMPT_LENGTH else prompt.prompt[: PROMPT_LENGTH - 1] + "…"
         rows.append([prompt.id, text, f"{prompt.base:.4g}", f"{prompt.student:.4g}"])
-    heading = f"The worst prompts of {student.label}, by {title(change.metric)}"
+    heading = f"The worst prompts of {student.label}, by {loss_title(change)}"
     return [(heading, markdown_table(["id", "prompt", "base", "student"], rows))] if rows else []

@@ -24,8 +24,9 @@ from ..judging.align.values import align
 from ..judging.base import with_base_first
 from ..judging.comparison import Comparison
 from ..judging.gate_files import Gates
-from ..render.verdict.headline import headline_of
-from ..render.verdict.words import check_title, with_and
+from ..render.wording.causes import check_title
+from ..render.wording.headline import headline_of
+from ..render.wording.numbers import with_and
 from ..report import write_report
 from ..results.schema import STOPPED, Result, is_undistilled, save
 from ..samples.rounds import MIN_PROMPTS_TO_PASS, SEED_ROUNDS, Round, is_large_motion_suite, rounds_of

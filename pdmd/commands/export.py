@@ -72,7 +72,7 @@ def export(
     compute = compute_in(device, dtype)
     announce(f"exporting {model}")
 
-    from pdmd.benchmark.render.result_report.markdown import table
+    from pdmd.benchmark.render.text import for_model_card
     from pdmd.benchmark.results.saved import locate
     from pdmd.benchmark.results.schema import load_all
 
@@ -92,7 +92,7 @@ def export(
         results = load_all(locate(path) if path.is_dir() or path.suffix == ".json" else path)
         identities = [measured.made.model.stored for measured in results]
         index = find_measured(source, path, identities)
-        tables.append(table([results[index]]))
+        tables.append(for_model_card(results[index]))
     origin_of_format = context.get_parameter_source("format")
     format_is_stated = origin_of_format is not None and origin_of_format.name != "DEFAULT"
     print(visible(export_student(source, to, format, tables, compute, format_is_stated)))

@@ -13,7 +13,7 @@ from safetensors.torch import save_file
 
 import pdmd
 from pdmd.benchmark.features import weights, weights_file
-from pdmd.benchmark.render.verdict.remedies import remedy
+from pdmd.benchmark.render.wording.remedies import remedy
 from pdmd.benchmark.results.schema import load
 from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.suites import DIVERSITY, MOTION

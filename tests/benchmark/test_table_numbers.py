@@ -20,7 +20,7 @@ from pdmd.benchmark.judging.align.values import align
 from pdmd.benchmark.judging.gate_files import parse_gates
 from pdmd.benchmark.metrics.common.spec import MetricSpec
 from pdmd.benchmark.metrics.table import METRICS, title
-from pdmd.benchmark.render.comparison_report.comparison_reporter import ComparisonReporter
+from pdmd.benchmark.render.comparison_reporter import ComparisonReporter
 from pdmd.benchmark.render.formats.reporter import Medium
 from pdmd.benchmark.render.verdict import tables
 from pdmd.benchmark.report import overview_of
@@ -281,7 +281,7 @@ def case(request, tmp_path_factory, users_metrics) -> Case:
 
 def test_every_cell_of_the_main_table_follows_from_the_items(case):
     """People check a verdict against these cells: the means, the change, its interval and what is allowed."""
-    findings = ComparisonReporter(case.comparison).findings(Medium.PIPE)
+    findings = ComparisonReporter(case.comparison).findings(Medium.SCREEN)
     printed = {cells[0]: cells[1:] for cells in findings.rows}
     for row in case.rows:
         name = title(row.metric) + (f", {row.name}" if row.name else "")

@@ -25,7 +25,7 @@ from pdmd.benchmark.judging.comparison import Comparison
 from pdmd.benchmark.judging.corrections import Rule, Shares
 from pdmd.benchmark.metrics.optical_flow import WITHOUT_BLANK
 from pdmd.benchmark.metrics.table import FLOW
-from pdmd.benchmark.render.verdict.headline import headline_of
+from pdmd.benchmark.render.wording.headline import headline_of
 from pdmd.benchmark.results.saved import SavedResult
 from pdmd.media import read_video, write_video
 from tests.scripts.real_results import STORED_FILES

@@ -22,7 +22,7 @@ from pdmd.benchmark.judging.align.values import align
 from pdmd.benchmark.judging.comparison import Comparison
 from pdmd.benchmark.judging.paired_tests import PairedValues
 from pdmd.benchmark.render.verdict import tables
-from pdmd.benchmark.render.verdict.headline import headline_of
+from pdmd.benchmark.render.wording.headline import headline_of
 
 REPORT = Path(__file__).parents[2] / "reports" / "real"
 DOLLAR = "dollar-seeds"

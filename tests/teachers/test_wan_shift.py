@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from pdmd.benchmark.render.verdict.answers import other_sampling
+from pdmd.benchmark.render.wording.summary import other_sampling
 from pdmd.benchmark.results.schema import Result
 from pdmd.config import make_config
 from pdmd.sample import load_source

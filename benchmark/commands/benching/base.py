@@ -30,7 +30,7 @@ from ...judging.align.availability import option_for
 from ...judging.align.comparable import check_planned
 from ...judging.gate_files import default_gates, extended, read_gates, required_metrics
 from ...metrics.table import parse_name
-from ...render.verdict.more_seeds import BENCH_COMMAND
+from ...render.wording.more_samples import BENCH_COMMAND
 from ...results.saved import SavedResult, is_result, locate, read_saved
 from ...results.stored_user_metrics import advice_to_measure_again, code_difference, user_metrics_of
 from ...running.request import Request, suite_in

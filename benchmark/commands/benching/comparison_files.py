@@ -18,7 +18,7 @@ from .options import Options
 
 if TYPE_CHECKING:
     from ...judging.comparison import Comparison
-    from ...render.comparison_report.comparison_reporter import ComparisonReporter
+    from ...render.comparison_reporter import ComparisonReporter
     from ...run import SuiteRun
     from ...running.request import Request
 
@@ -61,7 +61,7 @@ def write_files(options: Options, run: SuiteRun) -> None:
         if options.junit:
             write_output(options.junit, reporter.junit(), COMPARISON)
         if options.html:
-            write_page(reporter, options.html)
+            write_page(reporter, options.html, quiet=options.quiet)
 
 
 def numbers_of(options: Options, run: SuiteRun) -> dict[str, Any]:
@@ -74,7 +74,7 @@ def numbers_of(options: Options, run: SuiteRun) -> dict[str, Any]:
 
 
 def _reporter(options: Options, comparison: Comparison) -> ComparisonReporter:
-    from ...render.comparison_report.comparison_reporter import ComparisonReporter
-    from ...render.verdict.headline import with_summary
+    from ...render.comparison_reporter import ComparisonReporter
+    from ...render.wording.summary import with_summary
 
     return ComparisonReporter(with_summary(comparison), options.allow_undecided)

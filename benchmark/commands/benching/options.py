@@ -237,7 +237,7 @@ class Options:
             help="Only estimate the time, cost and downloads. This needs neither the model's weights nor a GPU.",
         ),
     ] = False
-    quiet: Annotated[bool, typer.Option("--quiet", help="Hide the progress bars and the notes on sampling.")] = False
+    quiet: Annotated[bool, typer.Option("--quiet", help="Print only one line for each student.")] = False
     json: shared.Json = None
     markdown: Annotated[
         Path | None,

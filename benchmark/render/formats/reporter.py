@@ -17,8 +17,6 @@ from typing import Any, ClassVar, Generic, TypeVar
 
 from rich.console import Console
 
-from pdmd.io.console.terminal import print_for_people, width_for_tables
-
 from ...judging.checks import FAILED, NOT_MEASURED, PASSED, UNDECIDED, CheckedResult, Statement
 from . import findings, markup
 from .findings import Findings
@@ -32,8 +30,7 @@ UNDECIDED_FAILS = Statement("verdict", FAILED, "The verdict is undecided, so the
 class Medium(Enum):
     """Where people read the findings. A subclass of Reporter fits its text to the room that the medium has."""
 
-    TERMINAL = auto()
-    PIPE = auto()  # or a file, such as the log of a CI job
+    SCREEN = auto()  # a terminal, or the log of a CI job
     MARKDOWN = auto()
     PAGE = auto()
 
@@ -75,11 +72,13 @@ class Reporter(ABC, Generic[Result]):
         """Return the test cases of the checks against the first baseline, if there are any."""
         return []
 
-    def show(self, console: Console | None = None) -> None:
-        """Print the findings. In a pipe or a file, sentences are not wrapped."""
-        console = console or Console()
-        medium = Medium.TERMINAL if console.is_terminal else Medium.PIPE
-        print_for_people(findings.terminal(self.findings(medium), width_for_tables(console)), console)
+    def show(self, console: Console | None = None, quiet: bool = False) -> None:
+        """Print the findings, or with `quiet` only their headline."""
+        on_screen = self.findings(Medium.SCREEN)
+        if quiet:
+            findings.show_headlines([on_screen.headline], console)
+        else:
+            findings.show(on_screen, console)
 
     def markdown(self) -> str:
         """Return the findings as Markdown, for a pull-request comment or a job summary."""

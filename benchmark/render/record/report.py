@@ -15,13 +15,13 @@ from ...judging.comparison import Comparison
 from ...judging.gate_files import NON_INFERIOR
 from ...judging.paired_tests import MIN_PROMPTS
 from ...results.saved import SavedResult
-from ..result_report.paper import not_run
 from ..wording.headline import reservations
 from ..wording.next_step import advised_seeds
 from ..wording.numbers import counted, with_and
 from ..wording.summary import further_findings
 from .artefacts import suspicions
 from .models import Model, Student, ValueToBase, model_of, student_of
+from .paper import not_run
 from .ranking import against_undistilled, ranking_of
 from .results import summary, warnings_on_means
 from .rows import NO_CLEAR_LOSS, prompt_count
@@ -106,10 +106,9 @@ def report_of(
 
 
 def report_of_comparison(comparison: Comparison) -> Report:
-    base, student = comparison.results.base, comparison.results.student
-    return _report(
-        [model_of(comparison.base_label, base), student_of(comparison.student.model, student, base, comparison)]
-    )
+    base = comparison.results.base
+    student = student_of(comparison.student.model, comparison.results.student, base, comparison)
+    return _report([model_of(comparison.base_label, base), student])
 
 
 def _report(models: Sequence[Model]) -> Report:

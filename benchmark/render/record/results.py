@@ -10,7 +10,7 @@ from ...results.schema import LEFT_OUT, NOT_AVERAGED, Metric, Missing, Result
 from ...results.stored_user_metrics import user_metrics_of
 from ..formats.charts import figure
 from ..formats.public_text import public
-from ..result_report.paper import STAND_INS
+from .paper import STAND_INS
 
 NO_COMMAND = "none"  # how a stored command begins if it is only advice, as in "none: correct the files"
 
@@ -25,7 +25,8 @@ def summary(result: Result) -> str:
 def main_metrics(result: Result) -> list[Metric]:
     """Return the paper's metrics or their stand-ins, one metric for each further topic, and the user's own metrics.
 
-    Sharpness is left out, because it only means something as a share of another model's.
+    Sharpness is left out, because it only means something as a share of another model's. A result without prompts
+    has none of these, and gives all its metrics.
     """
     alternatives = [(name, *stand_ins) for name, stand_ins in STAND_INS.items()]
     alternatives += [*TOPICS.values(), *((name,) for name in user_metrics_of(result))]
@@ -34,7 +35,7 @@ def main_metrics(result: Result) -> list[Metric]:
         metric = result.first_metric(names)
         if metric and (metric.name != SHARPNESS or metric.name in user_metrics_of(result)):
             metrics[metric.name] = metric
-    return list(metrics.values()) or list(result.metrics[:1])
+    return list(metrics.values()) or list(result.metrics)
 
 
 def blank_note(metric: Metric) -> str:

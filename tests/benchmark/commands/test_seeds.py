@@ -8,7 +8,7 @@ from itertools import chain
 import pytest
 
 import pdmd
-from pdmd.benchmark.render.verdict.more_seeds import how_to_add_seeds
+from pdmd.benchmark.render.wording.more_samples import how_to_add_seeds
 from pdmd.benchmark.suites import DIVERSITY, MAX_SEEDS, MOTION, Suite, load_prompts
 from tests.support import wording
 from tests.support.wording import says

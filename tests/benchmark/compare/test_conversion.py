@@ -13,7 +13,7 @@ import pytest
 
 import pdmd
 from pdmd.benchmark.render.formats.markup import COMMAND
-from pdmd.benchmark.render.verdict.next_step import next_step
+from pdmd.benchmark.render.wording.next_step import next_step
 from pdmd.benchmark.samples import manifest
 from pdmd.benchmark.samples.frame_format import frame_format, how_to_match
 from pdmd.errors import UserError

@@ -14,9 +14,9 @@ from pdmd.benchmark.judging.comparison import Comparison
 from pdmd.benchmark.render.page.report_page import page
 from pdmd.benchmark.render.page.strips import ABOUT_THE_TINT, tinted_frames
 from pdmd.benchmark.render.record.report import report_of_comparison
-from pdmd.benchmark.render.verdict.headline import headline_of
-from pdmd.benchmark.render.verdict.next_step import next_step
 from pdmd.benchmark.render.verdict.tables import TableRow, table_rows
+from pdmd.benchmark.render.wording.headline import headline_of
+from pdmd.benchmark.render.wording.next_step import next_step
 from pdmd.media import read_through, write_video
 from tests.support.html_pages import opening_of
 from tests.support.moving_subjects import FPS, Shot

@@ -20,9 +20,9 @@ from pdmd.benchmark.judging.comparison import Comparison
 from pdmd.benchmark.judging.thumbnails import NEEDS_NETWORK
 from pdmd.benchmark.metrics.common.spec import MetricSpec, bounded
 from pdmd.benchmark.metrics.table import METRICS
-from pdmd.benchmark.render.comparison_report.comparison_reporter import ComparisonReporter
+from pdmd.benchmark.render.comparison_reporter import ComparisonReporter
 from pdmd.benchmark.render.formats.reporter import Medium
-from pdmd.benchmark.render.verdict.next_step import advised_seeds, next_step
+from pdmd.benchmark.render.wording.next_step import advised_seeds, next_step
 from pdmd.benchmark.results import embeddings
 from pdmd.benchmark.results.schema import Result
 from pdmd.benchmark.samples.rounds import Round
@@ -301,7 +301,7 @@ def test_a_prompt_that_is_all_black_in_the_base_is_not_judged() -> None:
 
 def test_no_line_below_the_headline_repeats_it() -> None:
     images("base", 0.3)
-    findings = ComparisonReporter(compare()).findings(Medium.PIPE)
+    findings = ComparisonReporter(compare()).findings(Medium.SCREEN)
     assert FAULTS["bright"].description in findings.headline
     assert not any(FAULTS["bright"].description in line for line in findings.answers)
 

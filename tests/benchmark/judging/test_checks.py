@@ -17,7 +17,7 @@ from pdmd.benchmark.artefacts.detectors import Detector, Samples
 from pdmd.benchmark.artefacts.faults import FAULTS, TITLES, Fault
 from pdmd.benchmark.compare.accept import accept
 from pdmd.benchmark.metrics.common.spec import UNFINISHED
-from pdmd.benchmark.render.comparison_report.comparison_reporter import ComparisonReporter
+from pdmd.benchmark.render.comparison_reporter import ComparisonReporter
 from pdmd.benchmark.render.formats.reporter import Medium
 from tests.support import scrambled, wording
 from tests.support.film_clips import folder, swapped
@@ -47,7 +47,7 @@ def compared(change, gates: str = "", **settings: object):
 
 
 def verdicts_of_rows(comparison) -> dict[str, str]:
-    return {row[0]: row[-1] for row in ComparisonReporter(comparison).findings(Medium.PIPE).rows}
+    return {row[0]: row[-1] for row in ComparisonReporter(comparison).findings(Medium.SCREEN).rows}
 
 
 @pytest.mark.integration

@@ -27,7 +27,7 @@ from pdmd.benchmark.judging.gate_files import NON_INFERIOR, Gates, default_gates
 from pdmd.benchmark.judging.gates import decide
 from pdmd.benchmark.judging.paired_tests import PairedValues
 from pdmd.benchmark.metrics.table import plain_title
-from pdmd.benchmark.render.comparison_report.comparison_reporter import ComparisonReporter
+from pdmd.benchmark.render.comparison_reporter import ComparisonReporter
 from pdmd.benchmark.render.page.plots import forest
 from pdmd.benchmark.render.verdict import tables
 from pdmd.benchmark.results.saved import read_saved

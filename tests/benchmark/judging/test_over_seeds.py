@@ -16,8 +16,8 @@ from pdmd.benchmark.judging.counts.count_rules import decide_artefacts
 from pdmd.benchmark.judging.counts.paired_counts import PairedCounts
 from pdmd.benchmark.judging.evidence import Basis, Check, Loss, NotJudged
 from pdmd.benchmark.judging.gate_files import Gates
-from pdmd.benchmark.render.verdict.headline import headline_of
-from pdmd.benchmark.render.verdict.next_step import advised_seeds, next_step
+from pdmd.benchmark.render.wording.headline import headline_of
+from pdmd.benchmark.render.wording.next_step import advised_seeds, next_step
 from pdmd.benchmark.samples.rounds import PLANNED_SEEDS
 from tests.scripts import motion_verdicts
 from tests.support import wording

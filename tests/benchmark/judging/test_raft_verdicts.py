@@ -15,7 +15,7 @@ import pytest
 import pdmd
 from pdmd.benchmark.features import raft as raft_module
 from pdmd.benchmark.judging.comparison import Comparison
-from pdmd.benchmark.render.comparison_report.comparison_reporter import ComparisonReporter
+from pdmd.benchmark.render.comparison_reporter import ComparisonReporter
 from pdmd.benchmark.render.formats.reporter import Medium
 from pdmd.benchmark.scoring import blank_frames, scorer
 from pdmd.media.writing import LOSSLESS, write_video
@@ -79,7 +79,7 @@ def flow_kept(comparison: Comparison) -> float:
 
 
 def screen_notes(comparison: Comparison) -> list[str]:
-    return list(ComparisonReporter(comparison).findings(Medium.TERMINAL).notes)
+    return list(ComparisonReporter(comparison).findings(Medium.SCREEN).notes)
 
 
 def test_a_student_that_slows_down_a_tracking_shot_fails(bench: Bench) -> None:

@@ -11,7 +11,7 @@ import numpy as np
 import pytest
 
 import pdmd
-from pdmd.benchmark.render.comparison_report.comparison_reporter import ComparisonReporter
+from pdmd.benchmark.render.comparison_reporter import ComparisonReporter
 from pdmd.media import write_png, write_video
 from tests.support.film_clips import film
 

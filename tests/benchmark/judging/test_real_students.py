@@ -21,8 +21,8 @@ from pdmd.benchmark.judging.evidence import Outcome
 from pdmd.benchmark.judging.gate_files import default_gates, parse_gates
 from pdmd.benchmark.judging.gates import decide
 from pdmd.benchmark.metrics.motion.subject_motion import ACROSS, CAMERA_X, CAMERA_Y
-from pdmd.benchmark.render.comparison_report.comparison_reporter import ComparisonReporter
-from pdmd.benchmark.render.verdict.headline import headline_of
+from pdmd.benchmark.render.comparison_reporter import ComparisonReporter
+from pdmd.benchmark.render.wording.headline import headline_of
 from pdmd.benchmark.results.saved import SavedResult
 from pdmd.errors import UserError
 from tests.scripts.real_corrections import EXCERPTS_ARCHIVE, EXCERPTS_TABLE, guessed_percent

@@ -20,7 +20,7 @@ from pdmd.benchmark.artefacts.faults import names_of_counts
 from pdmd.benchmark.metrics.common.spec import MetricSpec
 from pdmd.benchmark.metrics.reserved_names import RESERVED_NAMES
 from pdmd.benchmark.metrics.table import BUILT_IN, DIS
-from pdmd.benchmark.render.verdict.remedies import remedy
+from pdmd.benchmark.render.wording.remedies import remedy
 from pdmd.benchmark.results.saved import read_saved
 from pdmd.benchmark.running.load_user_metrics import load_metrics
 from pdmd.errors import UserError

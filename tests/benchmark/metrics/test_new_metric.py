@@ -17,7 +17,7 @@ from pdmd.benchmark.judging.comparison import Comparison
 from pdmd.benchmark.metrics import table
 from pdmd.benchmark.metrics.common.inputs import ClipView, PairFlow, SeedsView
 from pdmd.benchmark.metrics.common.spec import UNFINISHED, MetricSpec, bounded
-from pdmd.benchmark.render.verdict.remedies import diagnosis_of, remedy
+from pdmd.benchmark.render.wording.remedies import diagnosis_of, remedy
 from pdmd.benchmark.results import schema
 from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.samples.sample_folder import read_media

@@ -22,7 +22,7 @@ from pdmd.benchmark.features.dis import Dis
 from pdmd.benchmark.judging.caveats import SAME_VERSION
 from pdmd.benchmark.metrics.common.spec import MetricSpec
 from pdmd.benchmark.metrics.table import BUILT_IN, METRICS
-from pdmd.benchmark.render.verdict.remedies import remedy
+from pdmd.benchmark.render.wording.remedies import remedy
 from pdmd.benchmark.results.schema import load
 from pdmd.benchmark.run import Request, run_benchmark, run_suite
 from pdmd.benchmark.suites import DIVERSITY, MOTION

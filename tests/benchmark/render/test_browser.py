@@ -14,7 +14,7 @@ import pytest
 
 from pdmd import compare
 from pdmd.benchmark.features.dis import Dis
-from pdmd.benchmark.render.comparison_report.comparison_reporter import ComparisonReporter
+from pdmd.benchmark.render.comparison_reporter import ComparisonReporter
 from pdmd.benchmark.samples.sample_folder import read_media
 from pdmd.benchmark.scoring.scorer import Scorer
 from pdmd.benchmark.suites import MOTION

@@ -18,13 +18,13 @@ from pdmd.benchmark.judging.comparison import Comparison
 from pdmd.benchmark.judging.evidence import Basis
 from pdmd.benchmark.metrics.common.spec import BURNT
 from pdmd.benchmark.metrics.table import title
-from pdmd.benchmark.render.comparison_report.comparison_reporter import ComparisonReporter
+from pdmd.benchmark.render.comparison_reporter import ComparisonReporter
 from pdmd.benchmark.render.formats.reporter import Medium
-from pdmd.benchmark.render.result_report.paper import how_to_run
+from pdmd.benchmark.render.record.paper import how_to_run
 from pdmd.benchmark.render.verdict import causes, tables
-from pdmd.benchmark.render.verdict.headline import headline_of
-from pdmd.benchmark.render.verdict.next_step import next_step
 from pdmd.benchmark.render.verdict.sentences import STILL_BASE
+from pdmd.benchmark.render.wording.headline import headline_of
+from pdmd.benchmark.render.wording.next_step import next_step
 from pdmd.benchmark.report import overview_of
 from pdmd.benchmark.results.saved import read_saved
 from pdmd.media import write_png, write_video
@@ -122,7 +122,7 @@ def test_a_base_without_motion_gets_no_ratio() -> None:
 def test_a_second_probable_loss_is_said_above_the_table() -> None:
     student = pans("student", [5, 7, 5, 5, 5], [0.15, 0.6, 0.65, 0.55, 0.6], turned=True)
     comparison = pdmd.compare(pans("base", [8] * 5), student, quiet=True)
-    findings = ComparisonReporter(comparison).findings(Medium.TERMINAL)
+    findings = ComparisonReporter(comparison).findings(Medium.SCREEN)
     said = " ".join([findings.headline, *findings.answers])
     assert comparison.verdict == "undecided"
     assert any(says(said, wording.PROBABLY_LOST, topic=topic) for topic in ("motion", "typical motion"))
@@ -151,7 +151,7 @@ def test_two_metrics_of_diversity_do_not_contradict_each_other(monkeypatch) -> N
     comparison = published("img-aa-lcm", "other")
     first, *_ = causes.ranked_estimates(comparison)
     second = replace(first, change=replace(first.change, metric="seeds_alike"), words="its diversity looks fine")
-    monkeypatch.setattr("pdmd.benchmark.render.verdict.headline.ranked_estimates", lambda _: [first, second])
+    monkeypatch.setattr("pdmd.benchmark.render.wording.headline.ranked_estimates", lambda _: [first, second])
     headline = headline_of(comparison)
     assert says(headline.reason, wording.BORDERLINE, topic="diversity")
     assert second.words not in headline.remarks[-1].text

@@ -19,7 +19,7 @@ from pdmd.benchmark.commands.report import report_on
 from pdmd.benchmark.features.dis import Dis
 from pdmd.benchmark.judging.evidence import Basis
 from pdmd.benchmark.metrics.table import spec
-from pdmd.benchmark.render.comparison_report.comparison_reporter import ComparisonReporter
+from pdmd.benchmark.render.comparison_reporter import ComparisonReporter
 from pdmd.benchmark.render.formats.reporter import Medium
 from pdmd.benchmark.render.result_report.terminal import show_overview, show_result
 from pdmd.benchmark.render.result_report.visible_artefacts import unpaired_table
@@ -160,7 +160,7 @@ def test_an_unreadable_clip_is_reported_once_and_the_report_keeps_the_rest(resul
     measure(read_media(torn, "motion"), Scorer(MOTION, {"dis": Dis()}), torn)
     _, markdown, of_models = reports(tmp_path / "out", results / "teacher", torn)
     reporter = ComparisonReporter(compare(results / "teacher", torn))
-    findings = reporter.findings(Medium.TERMINAL)
+    findings = reporter.findings(Medium.SCREEN)
     of_metrics = " ".join([*findings.answers, *findings.notes])
     for terminal in of_models, of_metrics:
         assert terminal.count("clip3") == 1

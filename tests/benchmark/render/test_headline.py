@@ -17,13 +17,13 @@ from pdmd.benchmark.artefacts.faults import FAULTS, TITLES
 from pdmd.benchmark.judging.comparison import Comparison
 from pdmd.benchmark.judging.counts import artefact_counts
 from pdmd.benchmark.judging.counts.paired_counts import PairedCounts
-from pdmd.benchmark.render.comparison_report.comparison_reporter import ComparisonReporter
 from pdmd.benchmark.render.comparison_report.fill_overview import shares_kept
+from pdmd.benchmark.render.comparison_reporter import ComparisonReporter
 from pdmd.benchmark.render.formats import charts, markup
 from pdmd.benchmark.render.formats.reporter import Medium
 from pdmd.benchmark.render.verdict import tables
-from pdmd.benchmark.render.verdict.headline import MAX_WORDS, headline_of
 from pdmd.benchmark.render.verdict.key_numbers import Concern, _share_wordings
+from pdmd.benchmark.render.wording.headline import MAX_WORDS, headline_of
 from pdmd.benchmark.stats import Interval
 from tests.scripts.real_results import ARCHIVE
 from tests.support import wording
@@ -121,7 +121,7 @@ def test_real_models_have_short_headlines_on_which_all_formats_agree(real) -> No
     assert {comparison.verdict for comparison in real.values()} == {"passed", "undecided", "failed"}
     for name, comparison in real.items():
         reporter, headline = ComparisonReporter(comparison), headline_of(comparison)
-        line = reporter.findings(Medium.TERMINAL).headline
+        line = reporter.findings(Medium.SCREEN).headline
         assert len(line.split()) <= MAX_WORDS, name
         assert comparison.summary[0].startswith(line)
         assert reporter.markdown().splitlines()[0].replace("\\", "") == f"## {line}"
@@ -131,7 +131,7 @@ def test_real_models_have_short_headlines_on_which_all_formats_agree(real) -> No
 @pytest.mark.integration
 def test_each_row_of_a_table_has_one_line_at_80_columns(real) -> None:
     for name, comparison in real.items():
-        lines, findings = screen(comparison), ComparisonReporter(comparison).findings(Medium.TERMINAL)
+        lines, findings = screen(comparison), ComparisonReporter(comparison).findings(Medium.SCREEN)
         first = next(number for number, line in enumerate(lines) if line.startswith("─")) + 1
         rows = lines[first : lines.index("", first)]
         assert len(rows) == len(findings.rows), name

@@ -12,7 +12,7 @@ import pytest
 from rich.console import Console
 
 import pdmd
-from pdmd.benchmark.render.comparison_report.comparison_reporter import ComparisonReporter
+from pdmd.benchmark.render.comparison_reporter import ComparisonReporter
 from pdmd.benchmark.render.verdict import more_seeds, next_step
 from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.samples.speed import Speed

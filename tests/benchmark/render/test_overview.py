@@ -14,7 +14,7 @@ from rich.console import Console
 import pdmd
 from pdmd.benchmark.render.result_report.overview import UNRELIABLE
 from pdmd.benchmark.render.result_report.terminal import MAX_LINES, show_overview
-from pdmd.benchmark.render.verdict.remedies import remedy
+from pdmd.benchmark.render.wording.remedies import remedy
 from pdmd.benchmark.results.schema import load
 from pdmd.benchmark.samples.speed import Speed, Speedup, read_speed, speedup
 from tests.support import wording

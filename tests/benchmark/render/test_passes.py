@@ -11,7 +11,7 @@ import numpy as np
 import pytest
 
 import pdmd
-from pdmd.benchmark.render.verdict.headline import MAX_WORDS, headline_of
+from pdmd.benchmark.render.wording.headline import MAX_WORDS, headline_of
 from pdmd.benchmark.results import embeddings
 from pdmd.media import write_video
 from tests.support import wording

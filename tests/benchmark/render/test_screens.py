@@ -11,7 +11,7 @@ from rich.cells import cell_len
 from rich.console import Console
 
 import pdmd
-from pdmd.benchmark.render.comparison_report.comparison_reporter import ComparisonReporter
+from pdmd.benchmark.render.comparison_reporter import ComparisonReporter
 from pdmd.benchmark.render.formats.findings import shortened
 from pdmd.benchmark.render.formats.reporter import Medium
 from pdmd.benchmark.render.result_report.terminal import show_overview, show_result
@@ -50,13 +50,13 @@ def table_in(lines: list[str], row_count: int) -> list[str]:
 )
 def test_a_terminal_has_the_deciding_rows_and_the_suites_own_and_the_page_the_rest(tmp_path, changes, deciding, others):
     reporter = ComparisonReporter(pdmd.compare(*sides(tmp_path, changes)))
-    terminal = reporter.findings(Medium.TERMINAL)
+    terminal = reporter.findings(Medium.SCREEN)
     assert sorted(row[0] for row in terminal.rows) == FLOW_ROWS + deciding
     assert not terminal.left_out
     assert reporter.page().partition("The other metrics")[2].partition("</details>")[0].count(
         "<tr><th>"
     ) == 1 + 4 - len(deciding)
-    for medium in Medium.PIPE, Medium.MARKDOWN, Medium.PAGE:
+    for medium in Medium.SCREEN, Medium.MARKDOWN, Medium.PAGE:
         assert len(reporter.findings(medium).rows) == 6
 
 
@@ -64,7 +64,7 @@ def test_the_legend_states_the_rule_of_the_gates_in_use(tmp_path) -> None:
     folders, gates = sides(tmp_path, {}), tmp_path / "gates.toml"
     gates.write_text('[gate.sharpness]\nmargin = 0.15\nrequire = "non-inferior"\n')
     for file, rule in (None, wording.GATE_FAILS_IF), (gates, wording.STRICT_GATE_FAILS_IF):
-        legend = ComparisonReporter(pdmd.compare(*folders, file)).findings(Medium.PIPE).legend
+        legend = ComparisonReporter(pdmd.compare(*folders, file)).findings(Medium.SCREEN).legend
         assert rule in legend
         assert (wording.STRICT_GATE_FAILS_IF in legend) == (file is not None)
 

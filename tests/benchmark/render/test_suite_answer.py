@@ -14,8 +14,8 @@ from pdmd.benchmark.judging.checks import FAILED, PASSED, UNDECIDED
 from pdmd.benchmark.judging.comparison import Comparison
 from pdmd.benchmark.judging.counts.artefact_counts import with_decay
 from pdmd.benchmark.judging.evidence import ArtefactCount, count_check
-from pdmd.benchmark.render.verdict.causes import doubtful_prompts, ranked_failures
-from pdmd.benchmark.render.verdict.headline import MAX_WORDS, headline_of
+from pdmd.benchmark.render.wording.causes import doubtful_prompts, ranked_failures
+from pdmd.benchmark.render.wording.headline import MAX_WORDS, headline_of
 from tests.support import wording
 from tests.support.html_pages import worst_prompts
 from tests.support.result_folders import write

@@ -21,9 +21,9 @@ from pdmd.benchmark.judging.evidence import Basis
 from pdmd.benchmark.render.page.plots import forest
 from pdmd.benchmark.render.record.rows import Row
 from pdmd.benchmark.render.verdict import tables
-from pdmd.benchmark.render.verdict.headline import headline_of
-from pdmd.benchmark.render.verdict.next_step import next_step
 from pdmd.benchmark.render.verdict.sentences import BASIS_WORDS
+from pdmd.benchmark.render.wording.headline import headline_of
+from pdmd.benchmark.render.wording.next_step import next_step
 from pdmd.benchmark.report import overview_of
 from pdmd.benchmark.results.saved import SavedResult, read_saved
 from pdmd.benchmark.stats import Interval

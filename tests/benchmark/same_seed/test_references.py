@@ -13,8 +13,8 @@ import pytest
 from PIL import Image, ImageOps
 
 import pdmd
-from pdmd.benchmark.render.comparison_report.comparison_reporter import ComparisonReporter
-from pdmd.benchmark.render.verdict.next_step import next_step
+from pdmd.benchmark.render.comparison_reporter import ComparisonReporter
+from pdmd.benchmark.render.wording.next_step import next_step
 from pdmd.errors import UserError
 from pdmd.media import write_png, write_video
 from tests.support.film_clips import FILMS, LENGTH, film, folder, setting, swapped, unchanged
