@@ -3,7 +3,7 @@
 Usually a phase has one expert, and the argument `expert` is simply that network. If several experts train together, it
 is an `Experts`. A user may also pass a plain nn.ModuleDict, which can hold either experts or one network's layers.
 
-There are two rules to tell these apart, and released programs need both. `velocity_at` tries the dict as one network,
+There are two rules to tell these apart, and both are needed. `velocity_at` tries the dict as one network,
 because shapes can mislead: layers may have equal shapes, and experts may have different ones. `network_of` is not given
 a function to try, so it has to go by the shapes.
 """

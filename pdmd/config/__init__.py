@@ -31,7 +31,7 @@ from typing import Any
 from pdmd.config.habits import hint_for_setting
 from pdmd.config.recipes import DEFAULT_METHOD, FOR_IMAGES, Recipe, find_recipe
 from pdmd.config.settings import MOST_PROMPTS, Config
-from pdmd.config.settings import Training as Training  # released under this module's name
+from pdmd.config.settings import Training as Training  # the manual shows it under this module's name
 from pdmd.errors import UserError
 from pdmd.io.files import parse_toml
 from pdmd.io.strict import check, read

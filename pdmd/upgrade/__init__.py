@@ -3,7 +3,7 @@
     module          record                                          its reader
     runs.py         a run's config.json                             config/run_record/run_config.py
     defaults.py     a teacher's defaults that a run has relied on   config/run_record/
-    logs.py         a run's log, and its record of a tracker        run.py, train/trackers.py
+    logs.py         a run's log, and its record of a tracker        run.py, train/validating/, train/trackers.py
     checkpoints.py  checkpoints                                     train/saved_state/, train/trainers/subclass_state.py
     prompts.py      the prompts that a run began with               train/data/training_prompts.py
     students.py     a student's student.json                        teachers/sources/model_files.py

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
@@ -17,10 +18,18 @@ def numbered_logs(run: Path) -> list[Path]:
 def upgraded_teacher_row(row: dict[str, Any]) -> dict[str, Any]:
     """Return the log's row with the teacher's validation metrics; empty if the teacher has to be measured again.
 
-    Up to 0.6.0, validation used other noise, and up to 0.4.0 it measured motion in latents. Today's student cannot be
-    compared with such a row, which has no standard errors.
+    Up to 0.4.0, motion was measured in latents, and a row had no key for its unit. 0.5.0 stated the unit as text.
     """
-    return row if "teacher/distance_error" in row else {}
+    is_in_pixels = "teacher/motion_in_pixels" in row or row.get("teacher/motion_in") == "pixels"
+    return row if is_in_pixels or not row.get("teacher/motion") else {}  # the motion of images is 0 in any unit
+
+
+def validation_seeds(seeds: list[int], per_prompt: int, errors: Mapping[str, float]) -> list[int]:
+    """Return the seeds with which the logged metrics of a teacher were measured, given today's `seeds`.
+
+    Up to 0.6.0, all prompts shared their noise, and the metrics had no standard `errors`.
+    """
+    return seeds if errors else [i % per_prompt for i in range(len(seeds))]
 
 
 def upgraded_tracker_record(record: dict[str, Any]) -> dict[str, Any]:

@@ -150,11 +150,23 @@ def test_a_log_in_several_files_is_rewound_as_one(tmp_path):
     assert [path.read_text() for path in run.logs] == ['{"step": 1}\n', '{"step": 100000}\n']
 
 
-def test_the_teachers_metrics_count_only_with_their_errors():
-    row = {"teacher/distance": 1.0, "teacher/motion_in_pixels": 1}
-    assert logs.upgraded_teacher_row(row) == {}
-    row["teacher/distance_error"] = 0.1
-    assert logs.upgraded_teacher_row(row) == row
+@pytest.mark.parametrize(
+    ("motion", "unit", "counts"),
+    [
+        (0.5, {"teacher/motion_in_pixels": 1}, True),
+        (0.5, {"teacher/motion_in": "pixels"}, True),
+        (0.5, {}, False),
+        (0.0, {}, True),
+    ],
+)
+def test_a_teacher_whose_motion_is_in_latents_is_measured_again(motion, unit, counts):
+    row = {"teacher/motion": motion, **unit}
+    assert logs.upgraded_teacher_row(row) == (row if counts else {})
+
+
+def test_metrics_without_errors_were_measured_with_shared_noise():
+    assert logs.validation_seeds([7, 8, 9, 10], 2, {}) == [0, 1, 0, 1]
+    assert logs.validation_seeds([7, 8, 9, 10], 2, {"motion": 0.1}) == [7, 8, 9, 10]
 
 
 def test_the_record_of_a_disabled_tracker_is_empty():

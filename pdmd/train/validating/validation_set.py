@@ -41,6 +41,7 @@ from pdmd.train.validating.validation_metrics import (
 )
 from pdmd.trainees import finite
 from pdmd.trainer import Trainer
+from pdmd.upgrade.logs import validation_seeds
 
 #: The number of validation prompts, and the usual number of samples of each.
 PROMPTS, SEEDS = 4, 4
@@ -90,6 +91,8 @@ class ValidationSet:
         self.prompts = prompts[rows]
 
         noise_seeds = [FIRST_SEED + i for i in range(len(rows))]
+        if reference:  # the student must get the noise that the teacher was measured with
+            noise_seeds = validation_seeds(noise_seeds, self.seeds, reference.errors)
         #: The noise (n, ...) and the encoded prompts of the samples.
         self.z = noise(teacher, noise_seeds, teacher.frames)
         self.cond = teacher.encode(self.prompts.texts, self.prompts.images).to(teacher.device)
