@@ -1,7 +1,7 @@
 """What a rule of a comparison returns: a `Check`, whose `evidence` is one record for each kind of rule.
 
-To add a kind, write its record here, add it to `Evidence`, and make its check in judge.py. mypy then names each `match`
-that has to handle it.
+For example, a gate's check has the status "failed", and its evidence is an `Outcome` with the loss and its interval.
+The check for flicker has a `Count` instead, such as 5 of 20 clips. `Evidence` at the end lists all kinds.
 
 `Outcome`, `Loss` and `Count` are public, and their fields go into the JSON. Where a field has another key in the JSON,
 a property with that key serves users' scripts.
@@ -12,7 +12,6 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from operator import attrgetter
-from typing import assert_never
 
 from pdmd.errors import listed
 
@@ -41,35 +40,17 @@ class Check(Statement):
     @property
     def outcome(self) -> Outcome | None:
         """The evidence, if this is the check of a gate."""
-        match self.evidence:
-            case Outcome():
-                return self.evidence
-            case Count() | TooEarly() | NotJudged():
-                return None
-            case _:
-                assert_never(self.evidence)
+        return self.evidence if isinstance(self.evidence, Outcome) else None
 
     @property
     def count(self) -> Count | None:
         """The evidence, if this is the check of a count."""
-        match self.evidence:
-            case Count():
-                return self.evidence
-            case Outcome() | TooEarly() | NotJudged():
-                return None
-            case _:
-                assert_never(self.evidence)
+        return self.evidence if isinstance(self.evidence, Count) else None
 
     @property
     def gains_from_more_prompts(self) -> bool:
         """Whether more prompts could decide this check if it is undecided."""
-        match self.evidence:
-            case MissingSamples() | NotJudged():
-                return False
-            case Outcome() | Count() | TooEarly():
-                return True
-            case _:
-                assert_never(self.evidence)
+        return not isinstance(self.evidence, MissingSamples | NotJudged)
 
     @property
     def title(self) -> str:

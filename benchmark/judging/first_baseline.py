@@ -1,13 +1,13 @@
 """Adds the comparison with the first baseline to the comparison with the current baseline.
 
-Each accepted baseline may have lost a little against the one before, and these losses add up. So judge.py applies the
-rules twice. The second time, it uses `gates_for_first_baseline`, and `with_first` then merges the two comparisons.
+Small losses add up: if each of three accepted baselines has lost 10 % of the flow, every step has passed, and yet 27 %
+are gone. So judge.py applies the rules twice. The second time, it uses `gates_for_first_baseline`, and `with_first`
+then merges the two comparisons.
 """
 
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import assert_never
 
 from ..metrics.table import title
 from ..results.stored_user_metrics import is_edited
@@ -15,7 +15,7 @@ from .align.aligned_results import AlignedResults
 from .caveats import SAME_VERSION
 from .checks import FAILED, UNDECIDED, Caveat
 from .comparison import Comparison
-from .evidence import Check, Count, NotJudged, Outcome, TooEarly
+from .evidence import Check
 from .gate_files import NOT_WORSE, Gates
 from .gates import may_fail_later
 
@@ -59,15 +59,9 @@ def _decides(check: Check, against_first: Comparison, awaits_more_prompts: bool)
     does. An undecided check counts if its loss is significant, or if it may fail in a later round."""
     if check.status != UNDECIDED:
         return check.status == FAILED
-    match check.evidence:
-        case Outcome():
-            return check.name in against_first.lost or (awaits_more_prompts and may_fail_later(check.evidence))
-        case Count():
-            return awaits_more_prompts
-        case TooEarly() | NotJudged():  # they are about the whole comparison
-            return False
-        case _:
-            assert_never(check.evidence)
+    if check.outcome:
+        return check.name in against_first.lost or (awaits_more_prompts and may_fail_later(check.outcome))
+    return check.count is not None and awaits_more_prompts
 
 
 def _caveats_on_changed_code(comparison: Comparison, against_first: AlignedResults) -> list[Caveat]:
@@ -76,12 +70,11 @@ def _caveats_on_changed_code(comparison: Comparison, against_first: AlignedResul
     for metric, gate in comparison.metric_gates.items():
         if not gate.losses:
             continue
+        not_judged = f"{title(metric)} was not judged against the first baseline"
         if against_first.availability(metric).has_other_code:
-            claim = f"{title(metric)} was not judged against the first baseline"
-            caveats.append(Caveat(claim, "that was measured with other code"))
+            caveats.append(Caveat(not_judged, "that was measured with other code"))
         elif metric in against_first.other_versions:
-            claim = f"{title(metric)} was not judged against the first baseline"
-            caveats.append(Caveat(claim, "that has another version of it"))
+            caveats.append(Caveat(not_judged, "that has another version of it"))
         elif is_edited(against_first.base, against_first.student, metric):
             claim = f"{title(metric)} has changed since the first baseline without a new version"
             caveats.append(Caveat(claim, SAME_VERSION))

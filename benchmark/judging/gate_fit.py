@@ -56,24 +56,22 @@ def check_gates(gates: Gates, results: AlignedResults) -> None:
     base, student = results.base.result, results.student.result
     available = {metric.name for metric in (*base.metrics, *student.metrics)}
     available |= {name for name in MISSING_REASON_FROM if results.availability(name).in_base}  # from embeddings
-    asked_for = gates.asked_for
+    asked_for = gates.asked_for  # without the default gates that most models cannot be measured for
 
     for gate in gates.gates:
-        if gate.optional or not available.isdisjoint(for_each_estimator(gate.metric)):
-            continue
-        error_in_measuring = results.availability(gate.metric).why_student_failed
-        if error_in_measuring or gate in asked_for:
-            why = error_in_measuring or suggest(gate.metric, sorted(available))
-            raise UserError(f"gates {gates.source}: neither result has {gate.metric!r}; {why}")
+        if not gate.optional and available.isdisjoint(for_each_estimator(gate.metric)):
+            error_in_measuring = results.availability(gate.metric).why_student_failed
+            if error_in_measuring or gate in asked_for:
+                why = error_in_measuring or suggest(gate.metric, sorted(available))
+                raise UserError(f"gates {gates.source}: neither result has {gate.metric!r}; {why}")
 
     for gate in asked_for:
-        # Only a result can say how large the margin of a user's metric may be.
-        is_limit_unknown = gate.metric not in available and gate.quantity in custom_names(base, student)
-        if not is_limit_unknown:
+        # Only a result that has a user's metric can say how large its margin may be.
+        if gate.metric in available or gate.quantity not in custom_names(base, student):
             max_margin = max(judging_of(gate.metric, base, student).max_margin, spec(gate.metric).max_margin)
             check_margin(gates.source, gate.metric, gate.margin, max_margin)
 
-    if asked_for and not any(gate.metric in available for gate in asked_for):
+    if asked_for and available.isdisjoint(gate.metric for gate in asked_for):
         names = ", ".join(gate.metric for gate in asked_for)
         raise UserError(f"gates {gates.source}: neither result has any of {names}; there is nothing to compare")
 
@@ -81,7 +79,7 @@ def check_gates(gates: Gates, results: AlignedResults) -> None:
 def without_idle_subject_gates(gates: Gates, aligned: Aligned) -> Gates:
     """Return the gates without the default gates on the subject's motion, if the base has no such motion to lose.
 
-    That is so if neither result has the metric, or if nothing but its camera moves.
+    That is so if neither result has the metric, or if nothing but the base's camera moves.
     """
     names, results = for_each_estimator(SUBJECT_MOTION), aligned.results
     is_users_metric = SUBJECT_MOTION in custom_names(results.base.result, results.student.result)

@@ -5,7 +5,7 @@ the metric PICTURES_ALIKE is left, which compares tiny thumbnails. Thumbnails ca
 collapsed, but cannot rule that out: one scene in several crops looks diverse to them. So the comparison gets the
 undecided check NEEDS_NETWORK.
 
-The exception is a student whose samples nearly equal their partners, as far as their signatures show.
+The exception is a student whose samples nearly equal their partners, since it is as diverse as its base.
 """
 
 from __future__ import annotations
@@ -37,32 +37,25 @@ MAX_UNLIKE_SHARE = 0.05  # of the pairs, since a good engine draws another scene
 
 
 def needs_network(results: AlignedResults, gates: Gates, outcomes: Sequence[Outcome]) -> bool:
-    """Return whether a comparison gets the check NEEDS_NETWORK. `outcomes` are what the `gates` have decided.
-
-    It does if only thumbnails have judged the diversity and found no collapse, unless the student repeats the base's
-    samples. A user's gates file can choose to rely on thumbnails in three ways: it replaces the default gates, it sets
-    its own gate on PICTURES_ALIKE, or it turns off the gate of a better metric that was measured.
-    """
-    user_relies_on_thumbnails = not gates.is_default or PICTURES_ALIKE in gates.user_settings
-    if user_relies_on_thumbnails or results.same_files:
+    """Return whether a comparison gets the check NEEDS_NETWORK. `outcomes` are what the `gates` have decided."""
+    if not results.has_seeds or results.same_files or _user_relies_on_thumbnails(results, gates):
         return False
     statuses = {outcome.metric: outcome.status for outcome in outcomes if outcome.status != NOT_MEASURED}
+    if any(map(_is_better_than_thumbnails, statuses)):
+        return False
     if statuses.get(PICTURES_ALIKE) == FAILED:  # the thumbnails have proven a collapse
         return False
-    judged = list(statuses)
-    if gates.is_off(PICTURES_ALIKE):  # turning off even this gate must not let the student pass
-        judged.append(PICTURES_ALIKE)
-    if not _only_thumbnails_judged(results, judged):
-        return False
-    for metric in gates.turned_off:
-        if _is_better_than_thumbnails(metric) and results.availability(metric).in_base:
-            return False
-    return not _repeats_the_base(results)
+    # Turning off even the gate on the thumbnails must not let the student pass.
+    has_only_thumbnails = PICTURES_ALIKE in statuses or gates.is_off(PICTURES_ALIKE)
+    return has_only_thumbnails and not _repeats_the_base(results)
 
 
-def _only_thumbnails_judged(results: AlignedResults, judged: Sequence[str]) -> bool:
-    """Return whether PICTURES_ALIKE is the only one of the `judged` metrics that has compared a prompt's seeds."""
-    return results.has_seeds and PICTURES_ALIKE in judged and not any(map(_is_better_than_thumbnails, judged))
+def _user_relies_on_thumbnails(results: AlignedResults, gates: Gates) -> bool:
+    """Return whether the user's file replaces the default gates, sets its own gate on the thumbnails, or turns off the
+    gate of a better metric that was measured."""
+    if not gates.is_default or PICTURES_ALIKE in gates.user_settings:
+        return True
+    return any(_is_better_than_thumbnails(name) and results.availability(name).in_base for name in gates.turned_off)
 
 
 def _is_better_than_thumbnails(metric: str) -> bool:
@@ -92,8 +85,7 @@ def _count_unlike_pairs(in_base: Sequence[Signature | None], in_student: Sequenc
     """
     colours = [signature.cells[..., TONE].astype(np.float32) for signature in (*in_base, *in_student) if signature]
     lacks_a_signature = len(colours) < 2 * len(in_base)
-    grids_differ = len({cells.shape for cells in colours}) > 1
-    if lacks_a_signature or grids_differ:
+    if lacks_a_signature or len({cells.shape for cells in colours}) > 1:
         return len(in_base)
     base, student = np.stack(colours).reshape(2, len(in_base), -1)  # each (seeds, all values of a sample)
     count = 0

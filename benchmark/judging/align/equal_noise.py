@@ -10,7 +10,6 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
-from functools import partial
 from statistics import median
 
 import numpy as np
@@ -54,25 +53,20 @@ def under_equal_noise(paired: PairedValues, results: AlignedResults) -> tuple[Pa
     # 1. A clip of pure noise has no motion.
     for clip in clips:
         if clip.is_pure_noise:
-            flows.add_to_one_clip(clip.side, clip.row["id"], -_compared_flow(clip.row, paired.metric))
+            flows.change_one_clip(clip.side, clip.prompt, -_compared_flow(clip.row, paired.metric))
     paired = corrected(paired, flows.applied_to(paired), Rule.PURE_NOISE, ON_PURE_NOISE)
 
-    # 2. The partner of each noisier clip is measured again. That is impossible if its file is gone, if RAFT measured
-    # the flow, or if the noise hides the motion. The prompt is then left out if noise may explain the higher flow.
-    noisier = _noisier_than_partner(clips)
-    if not noisier:
-        return paired, []
+    # 2. The partner of each noisier clip is measured again. If that is impossible, and if noise may explain why the
+    # noisier clip has more flow, the prompt is left out.
     equalised: set[str] = set()
     left_out: set[str] = set()
-    remeasured = in_parallel(noisier, partial(_value_of_partner, results, FLOW))
-    for clip, partner_with_noise in zip(noisier, remeasured, strict=True):
-        flow, partner_flow = float(clip.row[paired.metric]), float(clip.partner[paired.metric])
+    for clip, partner_with_noise in _measure_partners(_noisier_than_partner(clips), FLOW, results):
         if partner_with_noise is not None:
-            new_flow = _equalised_flow(flow, partner_flow, partner_with_noise, clip.extra_noise)
-            flows.add_to_one_clip(clip.partner_side, clip.row["id"], new_flow - partner_flow)
-            equalised.add(clip.row["id"])
-        elif flow >= partner_flow and _may_come_from_noise(flow, clip, results):
-            left_out.add(clip.row["id"])
+            change = _equalised_flow(clip, partner_with_noise) - clip.partner_value
+            flows.change_one_clip(clip.partner_side, clip.prompt, change)
+            equalised.add(clip.prompt)
+        elif clip.value >= clip.partner_value and _may_come_from_noise(clip, results):
+            left_out.add(clip.prompt)
     if not (equalised or left_out):
         return paired, []
     note = _note(equalised - left_out, left_out)
@@ -83,22 +77,20 @@ def under_equal_noise(paired: PairedValues, results: AlignedResults) -> tuple[Pa
 def subjects_under_equal_noise(paired: PairedValues, results: AlignedResults) -> PairedValues:
     """Return the paired motion of the subjects as it would be at equal noise levels.
 
-    Noise hides more of a subject's motion than it adds. So a partner is measured again only if the noisier clip has
-    the lower value. The partner's value then shrinks by the share that the noise has hidden, but never below that of
-    the noisier clip. If the partner cannot be measured again, both values stay as they are.
+    Noise hides more of a subject's motion than it adds. For example, a grainy clip has 0.5, and its clean partner 1.0.
+    If the same grain hides 30 % of the partner's motion, the partner counts as 0.7. It never falls below the 0.5.
     """
-    metric, clips = paired.metric, list(_paired_clips(paired, results))
-    noisier = [clip for clip in clips if clip.extra_noise and float(clip.row[metric]) < float(clip.partner[metric])]
-    if not noisier:
+    clips = list(_paired_clips(paired, results))
+    noisier_and_slower = [clip for clip in clips if clip.extra_noise and clip.value < clip.partner_value]
+    if not noisier_and_slower:
         return paired
-    original, motions = (paired.base, paired.student), _PromptMeans(paired, clips)
-    remeasured = in_parallel(noisier, partial(_value_of_partner, results, SUBJECT_MOTION))
-    for clip, partner_with_noise in zip(noisier, remeasured, strict=True):
+    before, motions = (paired.base, paired.student), _PromptMeans(paired, clips)
+    for clip, partner_with_noise in _measure_partners(noisier_and_slower, SUBJECT_MOTION, results):
         if partner_with_noise is not None:
-            hidden_share = max(0.0, 1 - partner_with_noise / float(clip.partner[metric]))
-            side, prompt = clip.partner_side, clip.row["id"]
-            motions.add_to_one_clip(side, prompt, -hidden_share * original[side][paired.ids.index(prompt)])
-    equalised = motions.applied_to(paired, at_least=np.minimum(*original))
+            hidden_share = max(0.0, 1 - partner_with_noise / clip.partner_value)
+            motion = before[clip.partner_side][paired.ids.index(clip.prompt)]
+            motions.change_one_clip(clip.partner_side, clip.prompt, -hidden_share * motion)
+    equalised = motions.applied_to(paired, at_least=np.minimum(paired.base, paired.student))
     note = "noise hides a subject's motion, so noise was made equal before that motion was compared"
     return corrected(paired, equalised, Rule.EQUAL_NOISE, note)
 
@@ -107,16 +99,20 @@ def subjects_under_equal_noise(paired: PairedValues, results: AlignedResults) ->
 class PairedClip:
     """A clip and its partner.
 
-    side, partner_side  which model made each: BASE or STUDENT
-    row, partner        their rows of items.csv
-    is_pure_noise       whether the clip shows nothing but noise, unlike its partner
-    extra_noise         the noise that makes the partner as noisy as the clip, in grey levels (SD); 0 if none is needed
+    side, partner_side    which model made each: BASE or STUDENT
+    row, partner          their rows of items.csv
+    value, partner_value  their stored values of the metric
+    is_pure_noise         whether the clip shows nothing but noise, unlike its partner
+    extra_noise           the noise that makes the partner as noisy as the clip; 0 if none is needed
     """
 
+    prompt: str
     side: int
     partner_side: int
     row: ItemRow
     partner: ItemRow
+    value: float
+    partner_value: float
     is_pure_noise: bool
     extra_noise: float
 
@@ -126,9 +122,9 @@ class _PromptMeans:
 
     def __init__(self, paired: PairedValues, clips: list[PairedClip]) -> None:
         self.ids, self.means = paired.ids, (paired.base.copy(), paired.student.copy())
-        self.clip_counts = Counter((clip.side, clip.row["id"]) for clip in clips)
+        self.clip_counts = Counter((clip.side, clip.prompt) for clip in clips)
 
-    def add_to_one_clip(self, side: int, prompt: str, change: float) -> None:
+    def change_one_clip(self, side: int, prompt: str, change: float) -> None:
         self.means[side][self.ids.index(prompt)] += change / self.clip_counts[side, prompt]
 
     def applied_to(self, paired: PairedValues, at_least: float | np.ndarray = 0.0) -> PairedValues:
@@ -149,30 +145,30 @@ def _compared_flow(row: ItemRow, metric: str) -> float:
     return float(row[metric]) if without_blank is None else without_blank
 
 
-def _equalised_flow(flow: float, partner_flow: float, partner_with_noise: float, extra_noise: float) -> float:
-    """Return the partner's flow to compare with the `flow` of the noisier clip.
+def _equalised_flow(clip: PairedClip, partner_with_noise: float) -> float:
+    """Return the partner's flow to compare with that of the noisier `clip`.
 
     With strong noise, this is the new measurement, `partner_with_noise`.
 
     Video compression alters weak noise, so added noise only roughly imitates it. The new measurement may then bring the
     two flows closer together, but never further apart. So the result is the value between the old and the new
-    measurement that is closest to `flow`. For example, a partner with 1.0 before and 1.5 after counts as 1.2 against a
-    flow of 1.2, and as 1.5 against a flow of 2.0.
+    measurement that is closest to the clip's. For example, a partner with 1.0 before and 1.5 after counts as 1.2
+    against a flow of 1.2, and as 1.5 against a flow of 2.0.
     """
-    if extra_noise > STRONG_NOISE:
+    if clip.extra_noise > STRONG_NOISE:
         return partner_with_noise
-    return median((partner_flow, flow, partner_with_noise))
+    return median((clip.partner_value, clip.value, partner_with_noise))
 
 
-def _may_come_from_noise(flow: float, clip: PairedClip, results: AlignedResults) -> bool:
-    """Return whether a clip's extra noise may have caused a noticeable share of its `flow`.
+def _may_come_from_noise(clip: PairedClip, results: AlignedResults) -> bool:
+    """Return whether a clip's extra noise may have caused a noticeable share of its flow.
 
     Fine detail, such as foliage, also reads as a little noise. With RAFT, that is no reason to doubt a clip that moves.
     """
     if flow_of(results.base) != RAFT:
         return True
     most_from_noise = RAFT_FLOW_PER_NOISE * clip.extra_noise * min(size_of(clip.row))
-    return most_from_noise > NEGLIGIBLE_SHARE * flow
+    return most_from_noise > NEGLIGIBLE_SHARE * clip.value
 
 
 def _note(remeasured: set[str], left_out: set[str]) -> str:
@@ -199,21 +195,31 @@ def _paired_clips(paired: PairedValues, results: AlignedResults) -> Iterator[Pai
             is_noisier = not is_pure_noise and partner_noise < noise - NOISE_TOLERANCE
             if is_noisier and not (_mostly_blank(row, metric) or _mostly_blank(partner, metric)):
                 extra_noise = float(np.sqrt(noise**2 - partner_noise**2))  # variances add up
-            yield PairedClip(side, partner_side, row, partner, is_pure_noise, extra_noise)
+            values = float(row[metric]), float(partner[metric])
+            yield PairedClip(row["id"], side, partner_side, row, partner, *values, is_pure_noise, extra_noise)
 
 
-def _value_of_partner(results: AlignedResults, metric: str, clip: PairedClip, progress: TaskProgress) -> float | None:
-    """Return a metric of a clip's partner with the extra noise, or None if it cannot be measured."""
-    progress.advance(0)  # only to raise if the work has been stopped, as by Ctrl-C
-    estimator = VERSIONS.get(results.base.result.measured.flow_name)
-    if not estimator:  # only DIS can be run here
-        return None
-    try:
+def _measure_partners(
+    clips: list[PairedClip], metric: str, results: AlignedResults
+) -> list[tuple[PairedClip, float | None]]:
+    """Return each clip with its partner's value under the extra noise.
+
+    The value is None if RAFT has measured the results, if the partner's file is gone, or if the noise hides the motion.
+    """
+    estimator = VERSIONS.get(results.base.result.measured.flow_name)  # only DIS can be run here
+    if not (estimator and clips):
+        return [(clip, None) for clip in clips]
+
+    def measure(clip: PairedClip, progress: TaskProgress) -> float | None:
+        progress.advance(0)  # only to raise if the work has been stopped, as by Ctrl-C
         saved = results.base if clip.partner_side == BASE else results.student
-        path = saved.file_of(clip.partner)
-        return measure_with_noise(metric, path, size_of(clip.partner), clip.extra_noise, estimator())
-    except (OSError, UserError):
-        return None
+        try:
+            path = saved.file_of(clip.partner)
+            return measure_with_noise(metric, path, size_of(clip.partner), clip.extra_noise, estimator())
+        except (OSError, UserError):
+            return None
+
+    return list(zip(clips, in_parallel(clips, measure), strict=True))
 
 
 def _mostly_blank(row: ItemRow, metric: str) -> bool:
