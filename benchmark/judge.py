@@ -14,7 +14,7 @@ from pdmd.errors import UserError, warn_once
 
 from .judging.align.measure_again import NO_OPTIONS, NetworkOptions
 from .judging.align.values import Aligned, align_saved, with_first_baseline
-from .judging.camera import camera_change, caveats_on_subjects, doubt_about_subjects, without_blame_for_camera
+from .judging.camera import camera_change, without_blame_for_camera
 from .judging.caveats import (
     caveats_of,
     turned_off_gates,
@@ -33,6 +33,7 @@ from .judging.gate_fit import check_gates, gates_for, unjudged_gates, without_id
 from .judging.gates import decide, decide_speed
 from .judging.inflated_values import mark_inflated
 from .judging.not_judged import checks_of_gaps
+from .judging.subject_doubt import caveats_on_subjects, doubt_about_subjects
 from .judging.tone import tone_of
 from .judging.votes import Ballots, count_votes
 from .results.judging import recorded_gates

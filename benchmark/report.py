@@ -20,7 +20,7 @@ from pdmd.io.markers import COMPARISON
 from pdmd.io.outputs import write_output
 
 from .judge import Verdict
-from .judging.base import nfe_of
+from .judging.teacher_results import nfe_of
 from .metrics.quality.to_base import PAIR_METRICS
 from .render.contact_sheet import write_picture
 from .render.formats.markdown_text import escape

@@ -11,9 +11,8 @@ from collections.abc import Iterator, Sequence
 from pdmd.errors import listed, suggest
 
 from ..artefacts.faults import names_of_counts
-from ..metrics.table import BACKS_UP, SHARPNESS, UNKNOWN_METRIC, plain_title, spec, title
-from ..results.judging import Judging, is_custom, recorded_judging
-from ..results.stored_user_metrics import STATE_A_VERSION, is_edited, user_metrics_of
+from ..metrics.table import BACKS_UP, UNKNOWN_METRIC, plain_title, spec, title
+from ..results.judging import is_custom
 from ..suites import SUITES
 from .align.aligned_results import AlignedResults
 from .align.estimators import alternative_in, networks_behind
@@ -23,10 +22,7 @@ from .comparison import Comparison
 from .corrections import Rule
 from .evidence import Outcome
 from .gate_files import Gate, Gates
-from .paired_tests import PairedValues
-
-#: The cause of a caveat about a user's metric that was edited but still states the same version.
-SAME_VERSION = "the checksums of its code or weights differ; raise its version if that changes its values"
+from .user_metric_caveats import caveats_on_user_metrics
 
 
 def caveats_of(aligned: Aligned, gates: Gates, outcomes: Sequence[Outcome]) -> tuple[Caveat, ...]:
@@ -40,9 +36,7 @@ def caveats_of(aligned: Aligned, gates: Gates, outcomes: Sequence[Outcome]) -> t
         *_lenient_lpips(results, outcomes),
         *_prompts_without_base(results),
         *_prompts_without_values(aligned, judged),
-        *_changed_definitions(aligned, judged),
-        *_edited_without_new_version(aligned),
-        *_one_sided_user_metrics(results, gates),
+        *caveats_on_user_metrics(aligned, gates, judged),
     )
 
 
@@ -146,74 +140,6 @@ def _prompts_without_values(aligned: Aligned, judged: Sequence[str]) -> Iterator
         cause = causes[0] if causes else "they have too few samples"
         units = results.base.result.units
         yield Caveat(f"{len(skipped)} of {len(paired)} {units} were not judged on {listed(titles)}", cause)
-
-
-def _changed_definitions(aligned: Aligned, judged: Sequence[str]) -> Iterator[Caveat]:
-    """Yield caveats for the metrics whose definition differs between the two results, or is not known."""
-    results = aligned.results
-    base, student = results.base.result, results.student.result
-    if is_custom(base, SHARPNESS) != is_custom(student, SHARPNESS) and SHARPNESS not in judged:
-        yield Caveat("sharpness was not judged", "only one result has your own metric of that name")
-    for values in aligned.values:
-        is_judged = values.metric in judged
-        in_base, in_student = recorded_judging(base, values.metric), recorded_judging(student, values.metric)
-        if in_base and in_student:
-            yield from _different_definition(results, values, in_base, in_student, is_judged)
-        elif is_custom(student, values.metric):
-            yield from _unknown_definition(values.metric, in_base or in_student, is_judged)
-
-
-def _different_definition(
-    results: AlignedResults, values: PairedValues, in_base: Judging, in_student: Judging, is_judged: bool
-) -> Iterator[Caveat]:
-    """Yield a caveat if the two results record different code, versions or scales for a metric. The scale says whether
-    values are compared by their difference or by their ratio."""
-    metric, name = values.metric, title(values.metric)
-    is_user_metric = values.user_spec is not None
-    if is_user_metric and results.availability(metric).has_other_code:
-        if not is_judged:  # a judged gate needs no caveat, because the other code has already failed it
-            yield Caveat(f"the base has other code for {name}", "measure both with the same --metric")
-    elif is_user_metric and results.availability(metric).may_have_other_code:
-        yield Caveat(f"the base may have other code for {name}", STATE_A_VERSION)
-    elif is_custom(results.student.result, metric) and not is_user_metric and in_base.version != in_student.version:
-        yield Caveat(f"{name} has changed from version {in_base.version} to {in_student.version}", "measure both again")
-    elif in_base.scale != in_student.scale:
-        yield Caveat(f"{name} was judged by its {in_student.scale}", f"the base records the scale {in_base.scale}")
-
-
-def _unknown_definition(metric: str, recorded: Judging | None, is_judged: bool) -> Iterator[Caveat]:
-    """Yield a caveat for a user's metric whose version and scale at most one of the results has `recorded`."""
-    name = title(metric)
-    if recorded:
-        has_had_other_versions = recorded.version != "1"
-        if has_had_other_versions:
-            yield Caveat(f"{name} may have changed", "only one result records its version; measure both again")
-    elif is_judged and spec(metric) is UNKNOWN_METRIC:
-        yield Caveat(f"{name} was judged by its difference", "neither result records its scale; measure both again")
-
-
-def _edited_without_new_version(aligned: Aligned) -> Iterator[Caveat]:
-    """Yield a caveat for each user's metric that was edited, and is compared only because both results state the same
-    version of it."""
-    for values in aligned.values:
-        if is_edited(aligned.results.base, aligned.results.student, values.metric):
-            yield Caveat(f"{title(values.metric)} has changed without a new version", SAME_VERSION)
-
-
-def _one_sided_user_metrics(results: AlignedResults, gates: Gates) -> Iterator[Caveat]:
-    """Yield a caveat for each of the student's metrics from --metric that only one side has. `_skipped_gates` covers
-    those that have a gate."""
-    gated = {gate.metric for gate in gates.gates}
-    for metric in user_metrics_of(results.student.result):
-        if metric in gated:
-            continue
-        cause = results.availability(metric).why_one_sided()
-        if cause:
-            yield Caveat(f"{title(metric)} was not compared", cause)
-
-
-# Caveats on the user's gates file, which may not do what the user meant. judge.py asks for them once the comparison is
-# finished.
 
 
 def turned_off_gates(comparison: Comparison, gates: Gates) -> Iterator[Caveat]:

@@ -12,12 +12,12 @@ from dataclasses import replace
 from ..metrics.table import title
 from ..results.stored_user_metrics import is_edited
 from .align.aligned_results import AlignedResults
-from .caveats import SAME_VERSION
 from .checks import FAILED, UNDECIDED, Caveat
 from .comparison import Comparison
 from .evidence import Check
 from .gate_files import NOT_WORSE, Gates
 from .gates import may_fail_later
+from .user_metric_caveats import SAME_VERSION
 
 WITHOUT_FIRST_BASELINE = Caveat("the losses since the first baseline were not judged", "it cannot be compared")
 

@@ -16,8 +16,8 @@ from pdmd.errors import visible
 from pdmd.io.markers import marked_csv, marked_latex
 
 from ..features.weights_sources import SOURCES
-from ..judging.base import nfe_of
 from ..judging.checks import FAILED
+from ..judging.teacher_results import nfe_of
 from ..metrics.table import PICTURES_ALIKE, TOPICS, plain_title, title
 from ..results.reports import TABLE_CSV, TABLE_TEX
 from ..results.saved import SavedResult

@@ -5,32 +5,29 @@
 1. Pair the samples of the base and the student, and refuse results that did not measure the same thing.
 2. Pair each metric's values. The metrics of motion are then corrected for grain, which would count as motion. For an
    interval over seeds, this step is repeated for single clips.
-3. Write the notes that tell the user how the samples were paired, and which were left out.
+3. Write the notes that tell the user how the samples were paired, and which were left out (notes.py).
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 import numpy as np
 
-from pdmd.errors import UserError, listed
+from pdmd.errors import UserError
 
 from ...metrics.table import FLOW
 from ...results.saved import FIRST_BASELINE, SavedResult, locate, read_saved
-from ...samples.black import is_black_image
-from ...samples.matching.pairing import IN_ORDER
-from ...suites import NO_PROMPTS
 from ..corrections import Rule
 from ..paired_tests import Halves, PairedValues
 from .aligned_results import AlignedResults, clip_id
 from .comparable import check_comparable
 from .equal_noise import under_equal_noise
-from .estimators import other_libraries
 from .measure_again import NO_OPTIONS, NetworkOptions, with_same_versions
-from .paired_values import note_on_blank_frames, pair_all, pair_stored
+from .notes import background_of, notes_on
+from .paired_values import pair_all, pair_stored
 from .subjects import of_subjects
 from .uncorrected import ON_FLOOR, corrected, notes_on_moved_figures
 
@@ -85,23 +82,7 @@ def align_saved(
         clips = values_by_clip(results, [values.metric for values in all_values if not values.problem])
         all_values = [replace(values, clips=clips.get(values.metric)) for values in all_values]
 
-    notes = [
-        *_notes_on_left_out_values(all_values),
-        *_notes_on_pairing(results),
-        *filter(None, [note_on_blank_frames(results)]),
-        *_notes_on_odd_files(results),
-    ]
-    notes += other_libraries(base.result, student.result)
-    # `readings` are lines that say what was assumed about the files' names to pair them.
-    background = [
-        *noise_notes,
-        *_notes_on_fast_subjects(all_values),
-        *_notes_on_method(results),
-        *results.pairs.readings,
-    ]
-    if not _has_unpaired_prompts(results):
-        background += _notes_on_prompts(results)
-
+    notes, background = notes_on(results, all_values), [*noise_notes, *background_of(results, all_values)]
     # A correction that has moved a figure far gets a longer note, with the uncorrected figure, in place of its own.
     longer_notes = notes_on_moved_figures(all_values)
     notes = [note for note in notes if note not in longer_notes]
@@ -174,82 +155,3 @@ def _without_slow_drift(values: PairedValues, results: AlignedResults) -> Paired
     """Return a metric of motion that knows in which prompts the clips of both sides hardly move."""
     note = f"in {len(results.nearly_still)} of the prompts, both sides drift too slowly for anybody to see"
     return corrected(values, replace(values, nearly_still=results.nearly_still), Rule.SLOW_DRIFT, note)
-
-
-# The notes. Each function yields nothing if there is nothing to say.
-
-
-def _notes_on_odd_files(results: AlignedResults) -> Iterator[str]:
-    for side, saved in ("base", results.base), ("student", results.student):
-        left_out = list(saved.not_samples)
-        if left_out:
-            yield f"{len(left_out)} of the {side}'s files are left out as grids or copies: {listed(left_out)}"
-        black = [row["file"] for row in saved.items if is_black_image(row)]
-        if black:
-            yield f"{len(black)} of the {side}'s images {'is' if len(black) == 1 else 'are'} black: {listed(black)}"
-
-
-def _notes_on_left_out_values(all_values: Sequence[PairedValues]) -> Iterator[str]:
-    reasons: list[str] = []
-    for values in all_values:
-        reasons += values.left_out
-    if reasons:
-        yield f"left out: {listed(list(dict.fromkeys(reasons)), '; ')}"
-
-
-def _notes_on_fast_subjects(all_values: Sequence[PairedValues]) -> Iterator[str]:
-    for values in all_values:
-        yield from (correction.note for correction in values.corrections if correction.rule is Rule.TOO_FAST)
-
-
-def _has_no_prompts(results: AlignedResults) -> bool:
-    return results.student.result.made.model.domain == NO_PROMPTS
-
-
-def _notes_on_method(results: AlignedResults) -> Iterator[str]:
-    if _has_no_prompts(results):
-        how = "" if any(IN_ORDER in reading for reading in results.pairs.readings) else " with the same name"
-        yield f"{results.pairs.paired_files} pairs of files{how} were compared, since no prompt is known"
-    for side, saved in ("base", results.base), ("student", results.student):
-        if sizes := saved.result.made.model.downscaled_to:
-            yield f"the {side}'s samples were downscaled to {listed(sizes)}"
-    if results.pairing_advice:
-        yield results.pairing_advice
-
-
-def _has_unpaired_prompts(results: AlignedResults) -> bool:
-    """Return whether one side lacks prompts of the other. A student that has stopped early is meant to have fewer."""
-    base, student = results.base.by_prompt.keys(), results.student.by_prompt.keys()
-    if results.student.result.stopped_early:
-        return len(base & student) < results.student.result.expected
-    return base != student
-
-
-def _notes_on_prompts(results: AlignedResults) -> Iterator[str]:
-    """Yield a note that counts the prompts, unless both sides have all prompts of the suite."""
-    base, student = results.base.by_prompt.keys(), results.student.by_prompt.keys()
-    expected = results.base.result.made.prompts.n or 0
-    if results.student.result.stopped_early:
-        expected = results.student.result.expected
-    shared = len(base & student)
-    if not _has_no_prompts(results) and shared < max(len(base), len(student), expected):
-        counts = f"base: {len(base)}, student: {len(student)}, suite: {expected or 'unknown'}"
-        yield f"prompts on both sides: {shared} ({counts})"
-
-
-def _notes_on_pairing(results: AlignedResults) -> Iterator[str]:
-    if _has_unpaired_prompts(results):
-        yield from _notes_on_prompts(results)
-    if results.copies and not results.same_files:
-        yield f"{len(results.copies)} of the student's files are identical to the base's: {listed(results.copies)}"
-    if results.unpaired_seeds:
-        yield f"only seeds that both sides have are compared; left out: {listed(results.unpaired_seeds)}"
-    if results.other_length:
-        base_row, student_row = results.other_length[0]
-        lengths = f"{base_row['frames']} frames in the base, {student_row['frames']} in the student"
-        pairs = "1 pair differs" if len(results.other_length) == 1 else f"{len(results.other_length)} pairs differ"
-        yield f"{pairs} in length: {base_row['file']} has {lengths}"
-    if results.other_format:
-        differing = list(results.other_format.values())
-        pairs = "1 pair is" if len(differing) == 1 else f"{len(differing)} pairs are"
-        yield f"{pairs} left out for another size or frame rate: {listed(differing, '; ')}"

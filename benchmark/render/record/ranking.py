@@ -10,13 +10,13 @@ from itertools import pairwise
 
 import numpy as np
 
-from ...judging.base import nfe_of
 from ...judging.changes import equal_tails
 from ...judging.checks import PASSED, word
 from ...judging.comparison import Change
 from ...judging.evidence import Basis
 from ...judging.gates import losses_of
 from ...judging.paired_tests import PairedValues
+from ...judging.teacher_results import nfe_of
 from ...metrics.table import SHARPNESS, plain_title
 from ...samples.speed import speedup
 from ..wording.numbers import amount, with_and

@@ -19,7 +19,7 @@ from typer.testing import CliRunner
 import pdmd
 from pdmd.benchmark import score
 from pdmd.benchmark.features.dis import Dis
-from pdmd.benchmark.judging.caveats import SAME_VERSION
+from pdmd.benchmark.judging.user_metric_caveats import SAME_VERSION
 from pdmd.benchmark.metrics.common.spec import MetricSpec
 from pdmd.benchmark.metrics.table import BUILT_IN, METRICS
 from pdmd.benchmark.render.wording.remedies import remedy

@@ -1,0 +1,105 @@
+"""Writes the notes that tell the user how two results were lined up, and which samples were left out.
+
+A note such as "2 of the student's images are black" may change how the verdict is read. A line of `background`, such as
+"the base's samples were downscaled", only says how the comparison was made. No rule reads either.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from itertools import chain
+
+from pdmd.errors import listed
+
+from ...samples.black import is_black_image
+from ...samples.matching.pairing import IN_ORDER
+from ...suites import NO_PROMPTS
+from ..corrections import Rule
+from ..paired_tests import PairedValues
+from .aligned_results import AlignedResults
+from .estimators import other_libraries
+from .paired_values import note_on_blank_frames
+
+
+def notes_on(results: AlignedResults, all_values: Sequence[PairedValues]) -> list[str]:
+    return [
+        *_notes_on_left_out_values(all_values),
+        *_notes_on_pairing(results),
+        *filter(None, [note_on_blank_frames(results)]),
+        *_notes_on_odd_files(results),
+        *other_libraries(results.base.result, results.student.result),
+    ]
+
+
+def background_of(results: AlignedResults, all_values: Sequence[PairedValues]) -> Iterator[str]:
+    for values in all_values:
+        yield from (correction.note for correction in values.corrections if correction.rule is Rule.TOO_FAST)
+    if _has_no_prompts(results):
+        how = "" if any(IN_ORDER in reading for reading in results.pairs.readings) else " with the same name"
+        yield f"{results.pairs.paired_files} pairs of files{how} were compared, since no prompt is known"
+    for side, saved in ("base", results.base), ("student", results.student):
+        if sizes := saved.result.made.model.downscaled_to:
+            yield f"the {side}'s samples were downscaled to {listed(sizes)}"
+    if results.pairing_advice:
+        yield results.pairing_advice
+    yield from results.pairs.readings  # what was assumed about the files' names to pair them
+    if not _has_unpaired_prompts(results):
+        yield from _notes_on_prompts(results)
+
+
+def _notes_on_left_out_values(all_values: Sequence[PairedValues]) -> Iterator[str]:
+    reasons = list(dict.fromkeys(chain.from_iterable(values.left_out for values in all_values)))
+    if reasons:
+        yield f"left out: {listed(reasons, '; ')}"
+
+
+def _notes_on_pairing(results: AlignedResults) -> Iterator[str]:
+    if _has_unpaired_prompts(results):
+        yield from _notes_on_prompts(results)
+    if results.copies and not results.same_files:
+        yield f"{len(results.copies)} of the student's files are identical to the base's: {listed(results.copies)}"
+    if results.unpaired_seeds:
+        yield f"only seeds that both sides have are compared; left out: {listed(results.unpaired_seeds)}"
+    if results.other_length:
+        base_row, student_row = results.other_length[0]
+        lengths = f"{base_row['frames']} frames in the base, {student_row['frames']} in the student"
+        pairs = "1 pair differs" if len(results.other_length) == 1 else f"{len(results.other_length)} pairs differ"
+        yield f"{pairs} in length: {base_row['file']} has {lengths}"
+    if results.other_format:
+        differing = list(results.other_format.values())
+        pairs = "1 pair is" if len(differing) == 1 else f"{len(differing)} pairs are"
+        yield f"{pairs} left out for another size or frame rate: {listed(differing, '; ')}"
+
+
+def _notes_on_odd_files(results: AlignedResults) -> Iterator[str]:
+    for side, saved in ("base", results.base), ("student", results.student):
+        left_out = list(saved.not_samples)
+        if left_out:
+            yield f"{len(left_out)} of the {side}'s files are left out as grids or copies: {listed(left_out)}"
+        black = [row["file"] for row in saved.items if is_black_image(row)]
+        if black:
+            yield f"{len(black)} of the {side}'s images {'is' if len(black) == 1 else 'are'} black: {listed(black)}"
+
+
+def _notes_on_prompts(results: AlignedResults) -> Iterator[str]:
+    """Yield a note that counts the prompts, unless both sides have all prompts of the suite."""
+    base, student = results.base.by_prompt.keys(), results.student.by_prompt.keys()
+    expected = results.base.result.made.prompts.n or 0
+    if results.student.result.stopped_early:
+        expected = results.student.result.expected
+    shared = len(base & student)
+    if not _has_no_prompts(results) and shared < max(len(base), len(student), expected):
+        counts = f"base: {len(base)}, student: {len(student)}, suite: {expected or 'unknown'}"
+        yield f"prompts on both sides: {shared} ({counts})"
+
+
+def _has_unpaired_prompts(results: AlignedResults) -> bool:
+    """Return whether one side lacks prompts of the other. A student that has stopped early is meant to have fewer."""
+    base, student = results.base.by_prompt.keys(), results.student.by_prompt.keys()
+    if results.student.result.stopped_early:
+        return len(base & student) < results.student.result.expected
+    return base != student
+
+
+def _has_no_prompts(results: AlignedResults) -> bool:
+    return results.student.result.made.model.domain == NO_PROMPTS
