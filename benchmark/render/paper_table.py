@@ -199,7 +199,7 @@ def _sharpness_column(students: Sequence[Student]) -> list[Column]:
     return [Column(SHARPNESS_KEPT, "", "", cells)] if cells else []
 
 
-def _csv(rows: Sequence[Row], columns: Sequence[Column]) -> list[list[object]]:
+def _csv(rows: Sequence[Row], columns: Sequence[Column]) -> list[Sequence[object]]:
     """Return the header and a line for each model. The intervals and the sharpness follow the verdict."""
     titles = [column.full_title for column in columns if column.title != SHARPNESS_KEPT]
     first_titles = ["model", "role", "n", "NFE", *titles, "verdict", "fails on quality"]
@@ -216,7 +216,7 @@ def _csv(rows: Sequence[Row], columns: Sequence[Column]) -> list[list[object]]:
                     record |= {f"{column.full_title} low": cell.low, f"{column.full_title} high": cell.high}
         records.append(record)
     header = list(dict.fromkeys(chain(first_titles, *records)))
-    return [list(header)] + [list(map(record.get, header)) for record in records]
+    return [header, *(list(map(record.get, header)) for record in records)]
 
 
 def _latex(rows: Sequence[Row], columns: Sequence[Column]) -> str:

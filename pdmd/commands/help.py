@@ -198,7 +198,9 @@ class GroupedCommand(TyperCommand):
     def format_options(self, ctx: Any, formatter: Any) -> None:  # newer versions of typer keep these types private
         """Write the required arguments, the common options, the examples, and then the rest."""
         layout = LAYOUTS[str(self.name)]
-        required, optional, options = [], [], {}
+        required: list[tuple[str, str]] = []
+        optional: list[tuple[str, str]] = []
+        options = {}
         for parameter in self.get_params(ctx):
             if getattr(parameter, "hidden", False):
                 continue

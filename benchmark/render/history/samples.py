@@ -37,17 +37,16 @@ def samples_by_suite(by_suite: Mapping[str, Sequence[Point]], prompt_id: str | N
     for suite, points in by_suite.items():
         results = [(point, read_saved(point.path)) for point in points if point.path]
         known_ids.update(*(saved.by_prompt for _, saved in results))
-        with_files = [(point, saved) for point, saved in results if _has_files(saved)]
-        shown = evenly(with_files, MAX_RESULTS)
-        chosen = prompt_id or _most_changed_prompt([saved for _, saved in shown])
-        shown = [(point, saved) for point, saved in shown if chosen in saved.by_prompt]
+        with_files = [(point, saved) for point, saved in results if point.metrics and _has_files(saved)]
+        chosen = prompt_id or _most_changed_prompt([saved for _, saved in evenly(with_files, MAX_RESULTS)])
+        shown = evenly([(point, saved) for point, saved in with_files if chosen in saved.by_prompt], MAX_RESULTS)
         if shown:
             rows = [(point, _previews(saved, chosen)) for point, saved in shown]
             samples[suite] = PromptSamples(chosen, shown[0][1].first("prompt")[chosen], rows)
     if prompt_id and prompt_id not in known_ids:
         raise UserError(f"--prompt {prompt_id}: no result has it; {suggest(prompt_id, sorted(known_ids))}")
     if prompt_id and not samples:
-        raise UserError(f"--prompt {prompt_id}: a baseline has no clips or images; also name a result that has its own")
+        raise UserError(f"--prompt {prompt_id}: a baseline has no clips or images; also name the results of pdmd bench")
     return samples
 
 
@@ -73,7 +72,7 @@ def _previews(saved: SavedResult, prompt_id: str) -> dict[str, str]:
     """Return a small copy of each readable sample of a prompt, as a data URL, by seed."""
     by_seed = {}
     for row in saved.by_prompt[prompt_id][:MAX_SEEDS]:
-        with suppress(UserError):
+        with suppress(UserError, OSError, ValueError):
             file = saved.file_of(row)
             preview = image_preview if row["frames"] == "1" else clip_preview
             by_seed[row["seed"]] = preview(file, PREVIEW_SIDE)
