@@ -33,7 +33,7 @@ from pdmd.sample import Guided, PredictorCorrector, Sampler, load_source
 from pdmd.teachers import Compute
 from pdmd.teachers.sources.model_files import pin_record
 from pdmd.teachers.sources.model_source import ModelSource
-from pdmd.train.students.origin import origin_of
+from pdmd.train.students.training_teacher import training_teacher
 
 from ..features.dino import Dinov2
 from ..metrics.sets.jackknife import SMOOTH, pseudo_values
@@ -176,7 +176,7 @@ def teacher_among(sources: Sequence[ModelSource]) -> ModelSource:
     for source in sources:
         if not source.student:
             return source
-    return origin_of(sources[0])
+    return training_teacher(sources[0])
 
 
 @dataclass(frozen=True)

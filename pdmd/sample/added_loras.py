@@ -38,7 +38,7 @@ from pdmd.teachers.sources.model_files import TEACHER_BOUNDS
 from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.public_students import is_named_as_few_step_lora
 from pdmd.teachers.sources.sampling import Origin, merge_layers
-from pdmd.train.students.origin import origin_of
+from pdmd.train.students.training_teacher import training_teacher
 
 LEAVE_OUT = "leave it out, or state a --lora-strength to apply it anyway"
 
@@ -110,7 +110,7 @@ def _bounds_of_base(source: ModelSource) -> Sequence[float]:
         return []
     # The student of a student has no such record. So ask its teacher.
     try:
-        return _bounds_of_base(origin_of(model))
+        return _bounds_of_base(training_teacher(model))
     except UserError as error:
         # The teacher cannot be found. A list of guidance scales shows that it had two transformers.
         if isinstance(student.teacher.get("guidance"), list):

@@ -120,7 +120,9 @@ def test_a_student_of_clips_is_not_judged_on_images_in_silence(
             raise UserError("no run")
         return SimpleNamespace(image_every=image_every, frames=None), {}
 
-    import_module("pdmd.train.students.origin")  # if it were first imported under the patch, it would keep the stand-in
+    import_module(
+        "pdmd.train.students.training_teacher"
+    )  # if it were first imported under the patch, it would keep the stand-in
     monkeypatch.setattr("pdmd.config.run_record.run_config.read_config", read_config)
     model = SimpleNamespace(identity={"kind": "student", "path": "run/student"}, frames=frames, domain="open")
     request = SimpleNamespace(suite=suite, models=[model], shard=ALONE)

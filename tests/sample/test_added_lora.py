@@ -18,7 +18,7 @@ from pdmd.sample import load_model, load_source, noise
 from pdmd.sample.resolve import resolve
 from pdmd.teachers import Compute, load_teacher
 from pdmd.teachers.sources.model_source import find_model
-from pdmd.train.students.origin import origin_of
+from pdmd.train.students.training_teacher import training_teacher
 from tests.support import tiny_pipelines
 from tests.support.foreign_models import write_lora, write_settings
 from tests.support.random_students import student_of, write_student
@@ -271,7 +271,9 @@ def test_a_run_its_checkpoint_and_its_teacher_get_the_lora(tmp_path, cli, refuse
     checkpoint = max(tmp_path.glob("run/checkpoints/step-*"))
     torch.testing.assert_close(latents(load_model(checkpoint, lora=style)), stock, rtol=0, atol=1e-4)
 
-    teacher = load_source(origin_of(find_model(str(tmp_path / "run"))).with_options(lora=[style], lora_strength=0.5))
+    teacher = load_source(
+        training_teacher(find_model(str(tmp_path / "run"))).with_options(lora=[style], lora_strength=0.5)
+    )
     change = (
         teacher.teacher.experts[0].get_submodule(LAYER).weight
         - load_teacher(str(base)).experts[0].get_submodule(LAYER).weight

@@ -24,7 +24,7 @@ from pdmd.__main__ import main
 from pdmd.sample import Sampler, Student, load_model, load_source
 from pdmd.teachers.families.stock.noise_levels import SCHEDULERS
 from pdmd.teachers.sources.model_source import find_model
-from pdmd.train.students.origin import origin_of
+from pdmd.train.students.training_teacher import training_teacher
 from tests.support.stock_pipelines import PROMPTS, picture
 
 #: A run of two updates, which are large enough to change the samples. The rest is the teacher's own recipe.
@@ -159,7 +159,7 @@ def round_trip(teacher: Path | str, folder: Path, *settings: str) -> RoundTrip:
     by_pipeline = run_card(folder / "pipeline", teacher, kind)
     as_pipeline = difference(student, by_pipeline)
     as_lora = difference(student, run_card(folder / "lora", teacher, kind)) if card_code(folder / "lora") else None
-    student.experts = load_source(origin_of(find_model(str(run)))).teacher.experts
+    student.experts = load_source(training_teacher(find_model(str(run)))).teacher.experts
     untrained = difference(student, by_pipeline)
     return RoundTrip(
         kind.__name__, student.teacher.calls_at(1.0), resumes_exactly(run), as_pipeline, as_lora, untrained

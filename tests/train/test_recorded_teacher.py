@@ -18,7 +18,7 @@ from pdmd.sample.load import load_source
 from pdmd.teachers import load_teacher
 from pdmd.teachers.sources.model_source import find_model
 from pdmd.teachers.sources.recorded_loras import RecordedLoras
-from pdmd.train.students.origin import origin_of, with_loras_of_start
+from pdmd.train.students.training_teacher import training_teacher, with_loras_of_start
 from pdmd.upgrade.identities import earlier_identities
 from pdmd.upgrade.runs import UNRECORDED
 from tests.support.random_students import student_of
@@ -73,7 +73,7 @@ def test_an_order_that_chooses_other_transformers_is_named_and_not_followed(lora
 def test_a_students_teacher_may_have_a_strength_for_each_file(wan_folder, loras):
     teacher = load_teacher(str(wan_folder), lora=loras, strength=[1.0, 0.5], check_parity=False)
     student = find_model(str(student_of(teacher, Path("student"))))
-    assert load_source(origin_of(student)).teacher.fine_tune == teacher.fine_tune
+    assert load_source(training_teacher(student)).teacher.fine_tune == teacher.fine_tune
 
 
 @pytest.fixture(params=[{"alpha": "1"}, {"lora_config": '{"r": 2, "lora_alpha": 1}'}])
@@ -93,7 +93,7 @@ def test_an_earlier_student_keeps_its_teacher_and_a_new_run_gets_the_alpha(wan_f
     continued = with_loras_of_start(source, Config(teacher_lora=file, start_from="student"))
     capsys.readouterr()
     for teacher in (
-        load_source(origin_of(find_model("student"))).teacher,
+        load_source(training_teacher(find_model("student"))).teacher,
         load_teacher(continued, lora=[file], check_parity=False),
     ):
         torch.testing.assert_close(teacher.merged[0].factors, trained)

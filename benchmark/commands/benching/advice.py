@@ -120,7 +120,7 @@ def _identity_in_memory(source: ModelSource) -> dict[str, object]:
 def _learnt_only_clips(source: ModelSource) -> bool | None:
     """Return whether a video student's run had no updates on single images, or None if the run cannot be found."""
     from pdmd.config.run_record.run_config import read_config
-    from pdmd.train.students.origin import run_of
+    from pdmd.train.students.training_teacher import run_of
 
     run = run_of(source) if source.student else Path(str(_identity_in_memory(source).get("path"))).parent
     if run is None:

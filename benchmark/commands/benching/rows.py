@@ -41,7 +41,8 @@ from pdmd.teachers.sources.lora_files import short_name
 from pdmd.teachers.sources.model_source import FUNCTION, ModelSource
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder
 from pdmd.teachers.sources.sampling import EULER, SAMPLING_KEYS, Origin
-from pdmd.train.students.origin import origin_of, run_of
+from pdmd.train.students.base_model import base_of
+from pdmd.train.students.training_teacher import run_of, training_teacher
 
 from ...generating.earlier import TEACHER_SUFFIX
 from ...results.stale import working_on
@@ -334,7 +335,7 @@ def teacher_row(rows: Sequence[Row], overrides: SamplingOptions) -> Row:
         if other.spec != first.spec:
             advice = "name one first with --model instead"
             raise UserError(f"{first.name} and {other.name} have different bases; {advice}")
-    return Row(origin_of(first))  # the origin of a model that is not a student is its base
+    return Row(base_of(first))
 
 
 def _teacher_of_students(students: Sequence[ModelSource], overrides: SamplingOptions) -> Row:
@@ -382,10 +383,10 @@ def _common_teacher(students: Sequence[ModelSource], overrides: SamplingOptions)
     Raises UserError if the students differ in their teacher's weights, fine-tune, settings or guidance.
     """
     first, *others = students
-    teacher = overrides.applied_to(origin_of(first))  # a student's origin is its teacher
+    teacher = overrides.applied_to(training_teacher(first))
     traits = _teacher_traits(first, teacher, overrides)
     for other in others:
-        other_teacher = overrides.applied_to(origin_of(other))
+        other_teacher = overrides.applied_to(training_teacher(other))
         if _teacher_traits(other, other_teacher, overrides) != traits:
             raise UserError(
                 f"{first.name} and {other.name} differ in their teacher, its fine-tune or its guidance; "

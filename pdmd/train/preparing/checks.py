@@ -39,7 +39,7 @@ from pdmd.train.data.prompt_images import ImageFiles, check_aspect_ratio
 from pdmd.train.data.sizes import has_own_code, size_settings
 from pdmd.train.data.training_prompts import prompts_of
 from pdmd.train.preparing.experts import on_teachers_experts
-from pdmd.train.students.origin import with_loras_of_start
+from pdmd.train.students.training_teacher import with_loras_of_start
 
 if TYPE_CHECKING:  # it loads diffusers
     from pdmd.teachers.families.pipeline import PipelineTeacher

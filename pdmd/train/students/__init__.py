@@ -2,5 +2,6 @@
 
 trained.py             finds the model that a name means, and reads the option --teacher
 checkpoint_student.py  extracts the student from a checkpoint
-origin.py              finds the teacher that a student was trained from, or the base of a LoRA
+training_teacher.py    finds the teacher that a student was trained from
+base_model.py          finds the base of any other model, such as a pipeline with a LoRA
 """

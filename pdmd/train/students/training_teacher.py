@@ -1,21 +1,12 @@
-"""Finds the model that a fast model was made from, so that the two can be compared, as in `bench --with-teacher`.
+"""Finds a student's teacher, set up as it was in training, as `bench --with-teacher` needs it.
 
-That model is called the "origin", and there are two cases:
+That setup includes the CFG and the teacher's "fine-tune", the LoRA files that were merged into it. If the student still
+lies in its run, the run's config.json says where the teacher and its fine-tune are. A student that has left its run
+records only names and checksums, so its teacher is looked for on the hub, in the working folder, and beside the
+student. In both cases the user can name the teacher's new place with --teacher.
 
-- The origin of a pdmd student is its teacher, set up as it was in training. That includes the teacher's "fine-tune",
-  the LoRA files that were merged into it.
-- The origin of any other model is its "base". For Wan with a few-step LoRA, that is Wan without the LoRA. A model may
-  also be a "folder of settings", which has only a pdmd.json that names another model and changes its settings. The base
-  is then that other model.
-
-If a student still lies in its run, the run's config.json says where the teacher and its fine-tune are. A student that
-has left its run records only names and checksums, so its teacher is looked for on the hub, in the working folder, and
-beside the student. In both cases the user can name the teacher's new place with --teacher.
-
-The entry point is `origin_of`. It takes and returns a ModelSource, which says where a model is and how to sample it,
-but holds no weights. Its `layers` are sets of sampling options, of which later ones override earlier ones. Each layer
-is labelled with where its options came from, such as `Origin.TRAINING`. That label has nothing to do with the origin
-of a model.
+`training_teacher` takes and returns a ModelSource, which says where a model is and how to sample it, but holds no
+weights.
 """
 
 from __future__ import annotations
@@ -30,18 +21,13 @@ from pdmd.errors import UserError
 from pdmd.io.checksums import sha256
 from pdmd.io.network.hub import HUB_ID
 from pdmd.teachers import EMBEDDED, PIPELINE, Guidance, Teacher
-from pdmd.teachers.sources.kinds import LENGTH_ARGUMENTS
 from pdmd.teachers.sources.lora_files import Strength
 from pdmd.teachers.sources.model_files import STUDENT_FILE, StudentFile, recorded_overrides
-from pdmd.teachers.sources.model_source import SIZE_KEYS, ModelSource, find_planned, find_teacher, of_module
-from pdmd.teachers.sources.public_students import recognise_public_student
+from pdmd.teachers.sources.model_source import ModelSource, find_planned, find_teacher, of_module
 from pdmd.teachers.sources.recorded_loras import RecordedLoras
 from pdmd.teachers.sources.run_layout import names_checkpoint, run_of_checkpoint
 from pdmd.teachers.sources.sampling import EULER, Layer, Origin
 from pdmd.upgrade.identities import identities_of
-
-#: The settings that a base shares with a model that is built on it, so that their samples can be compared.
-SHARED_WITH_BASE = (*SIZE_KEYS, "domain", "image")
 
 
 class _TrainingSetup(NamedTuple):
@@ -54,13 +40,9 @@ class _TrainingSetup(NamedTuple):
     negative_prompt: object
 
 
-def origin_of(source: ModelSource) -> ModelSource:
-    """Return a student's teacher, or for any other model the base to which its LoRAs or its settings were added.
-
-    Raises UserError if a student's teacher or the teacher's fine-tune is gone.
-    """
-    if not source.student:
-        return _base_of(source)
+def training_teacher(source: ModelSource) -> ModelSource:
+    """Return the teacher of the student `source`. Raises UserError if the teacher or its fine-tune is gone."""
+    assert source.student
     if source.module:  # the teacher is the user's own network, a FlowModel
         guidance = Layer(Origin.TRAINING, source.student.teacher).only("guidance", "negative_prompt")
         return replace(of_module(source.module), settings=source.settings, layers=(guidance,), teacher_of=source)
@@ -71,9 +53,6 @@ def origin_of(source: ModelSource) -> ModelSource:
     if teacher.kind != PIPELINE:  # only a diffusers pipeline takes options for sampling
         return replace(teacher.without_options(), teacher_of=None)
     return teacher
-
-
-# The teacher of a student
 
 
 def run_of(source: ModelSource) -> Path | None:
@@ -195,50 +174,25 @@ def _begun_with(run: Path) -> Any:
     return content.get("made_of")
 
 
-# The base of any other model
-
-
-def _base_of(source: ModelSource) -> ModelSource:
-    """Return the base of a model, set to make samples of the same size from the same prompts as that model."""
-    base = source.without_alias  # for a folder of settings, the model that it names; otherwise the model itself
-
-    # The settings of the model itself. "call" holds arguments for its pipeline, which may state the size too.
-    overrides = {key: value for key, value in source.teacher_settings.items() if key in SHARED_WITH_BASE}
-    call = source.teacher_settings.get("call") or {}
-    size_arguments = {name: value for name, value in call.items() if name in ("height", "width", *LENGTH_ARGUMENTS)}
-    if size_arguments:
-        overrides["call"] = {**(base.settings.get("call") or {}), **size_arguments}
-
-    # The options for sampling: the base's scheduler, but the prompt suffix, the noise and the size of `source`. If
-    # `source` is a published few-step model that pdmd knows, its official prompt suffix applies too.
-    public_student = recognise_public_student(base.name, base.files.class_name, source.loras)
-    layers = [layer.only("scheduler", "timesteps") for layer in base.option_layers]
-    if public_student:
-        layers += [layer.only("prompt_suffix") for layer in public_student.layers]
-    layers += [layer.only("prompt_suffix", "noise", *SIZE_KEYS) for layer in source.option_layers]
-    alias = replace(base, student=None, alias_of=base, layers=tuple(layers))
-    return alias.with_teacher_settings(Origin.YOUR_FILE, overrides)
-
-
 # Other uses of what a student records about its teacher
 
 
-def check_unchanged(teacher: Teacher, origin: ModelSource) -> None:
+def check_unchanged(teacher: Teacher, teacher_source: ModelSource) -> None:
     """Raise UserError if a student's teacher or its fine-tune has changed since the student was trained.
 
-    `origin` is what `origin_of` returned for the student, and `teacher` is the model that was loaded from it.
+    `teacher_source` is what `training_teacher` has returned, and `teacher` is the model that was loaded from it.
     """
-    source = origin.teacher_of
+    source = teacher_source.teacher_of
     assert source
     assert source.student
     recorded, identity = source.student.teacher, teacher.identity()
     checksum = recorded.get("sha256")
     has_same_weights = any(candidate.get("sha256") == checksum for candidate in identities_of(teacher))
     if not has_same_weights:
-        changed = origin.name
+        changed = teacher_source.name
         advice = "restore it, or name the right model with --teacher FOLDER"
     elif not _same_adapters(recorded.get("fine_tune") or {}, identity.get("fine_tune") or {}):
-        changed = ", ".join(origin.loras) or "the fine-tune"
+        changed = ", ".join(teacher_source.loras) or "the fine-tune"
         advice = "restore it, or name a teacher with --model in place of --with-teacher"
     else:
         return
