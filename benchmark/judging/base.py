@@ -6,7 +6,6 @@ although it is named second. `why_swapped` lets `pdmd compare` refuse two sides 
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -64,21 +63,3 @@ def why_swapped(base: SavedResult | None, student: SavedResult) -> str:
     if base and is_teacher_of(student.result, base.result):
         return f"{student.result.model} is the teacher of {base.result.model}"
     return ""
-
-
-def compare_command(base: SavedResult, student: SavedResult, gates_file: str = "", other_noise: bool = False) -> str:
-    """Return the `pdmd compare` command that judges one stored result against another."""
-    command = ["pdmd", "compare", _as_argument(base.path), _as_argument(student.path)]
-    if gates_file:
-        command += ["--gates", gates_file]
-    if other_noise:
-        command.append("--other-noise")
-    if why_swapped(base, student):
-        command.append("--allow-swapped")
-    return shlex.join(command)
-
-
-def _as_argument(result_file: Path) -> str:
-    """Return the shortest path that names a result and cannot be taken for an option."""
-    path = str(result_file.parent if result_file.name == "result.json" else result_file)
-    return f"./{path}" if path.startswith("-") else path

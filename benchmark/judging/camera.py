@@ -15,11 +15,12 @@ from ..metrics.motion.subject_motion import CAMERA
 from ..metrics.table import BACKS_UP, name_by_dis, parse_name
 from .align.sample_statistics import statistic_by_prompt
 from .align.values import Aligned
+from .change_records import CameraChange, CameraRole, as_change
 from .changes import equal_tails
 from .checks import FAILED, UNDECIDED
-from .comparison import CameraChange, CameraRole, as_change
 from .evidence import Basis, MeasuredGate, UnmeasuredGate
-from .paired_tests import FLOW_FLOOR, MIN_PROMPTS, VISIBLE_SHARE, Difference, RatioOfMeans
+from .paired_tests import MIN_PROMPTS, VISIBLE_SHARE
+from .scales import FLOW_FLOOR, Difference, RatioOfMeans
 
 CAMERA_MOTION = "camera_motion"  # names the camera's row, as a metric's name does
 #: The camera matters if it causes this share of either side's flow. That is low, because the parallax of a travelling

@@ -20,11 +20,12 @@ import numpy as np
 from ..stats import Interval, t_interval
 from .align.aligned_results import AlignedResults
 from .align.values import Aligned
+from .change_records import Change, Figure, PromptChange, ShareOfBase, as_change
 from .checks import UNDECIDED
-from .comparison import Change, Figure, PromptChange, ShareOfBase, as_change
 from .evidence import Basis, Loss, Outcome
 from .gates import losses_of
-from .paired_tests import FLOW_FLOOR, PairedValues, Ratio, RatioOfMeans, Share
+from .paired_tests import PairedValues
+from .scales import FLOW_FLOOR, Ratio, RatioOfMeans, Share
 
 BETTER, SAME, WORSE = "better", "same within margin", "worse"
 NEGLIGIBLE = 5e-7  # a change by a smaller share of the values is a rounding error

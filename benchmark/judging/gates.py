@@ -22,7 +22,8 @@ from ..stats import ROUNDING, Interval
 from .checks import FAILED, NOT_MEASURED, PASSED, UNDECIDED, WORST_FIRST
 from .evidence import Basis, Loss, MeasuredGate, Outcome, SpeedGate, UnmeasuredGate
 from .gate_files import NON_INFERIOR, NOT_WORSE, Gate, Gates
-from .paired_tests import MIN_PROMPTS, Difference, PairedValues, Ratio, RatioOfMeans
+from .paired_tests import MIN_PROMPTS, PairedValues
+from .scales import Difference, Ratio, RatioOfMeans
 from .sensitivity import Sensitivity
 
 REASONS = {FAILED: "the loss is shown to exceed the margin", UNDECIDED: "the loss may exceed the margin", PASSED: ""}

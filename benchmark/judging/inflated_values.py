@@ -17,8 +17,8 @@ from ..results.judging import is_custom
 from ..results.stored_user_metrics import gate_spec_in
 from ..stats import sign_test
 from .align.aligned_results import AlignedResults
+from .change_records import Change
 from .checks import UNDECIDED
-from .comparison import Change
 from .evidence import Check, InflatedValues, count_check
 
 #: A student may restore the motion that its base had lost. So up to the factor MAX_RESTORED, more flow is only

@@ -13,7 +13,7 @@ from scipy.special import ndtri as normal_quantile
 
 from ..stats import ROUNDING, Interval
 from .evidence import POWER
-from .paired_tests import MAX_GAIN, Ratio, RisingRatio
+from .scales import MAX_GAIN, Ratio, RisingRatio
 
 #: The power that advice plans for. It exceeds POWER, because the estimate is rough and every loss has to be decided.
 ADVISED_POWER = 0.95

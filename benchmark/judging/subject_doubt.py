@@ -18,10 +18,11 @@ from ..metrics.motion.subject_motion import AREA
 from .align.subjects import column_by_prompt
 from .align.values import Aligned
 from .camera import CLEAR_FACTOR, differs_clearly
+from .change_records import CameraChange, SubjectDoubt
 from .checks import Caveat
-from .comparison import CameraChange, SubjectDoubt
 from .evidence import Outcome
-from .paired_tests import VISIBLE_SHARE, PairedValues, SmallRatio
+from .paired_tests import VISIBLE_SHARE, PairedValues
+from .scales import SmallRatio
 
 #: Subjects that keep less than this would have to be half as wide to be as fast, so their size is no excuse.
 LEAST_SHARE_BY_SIZE = 0.25

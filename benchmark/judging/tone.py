@@ -9,10 +9,11 @@ import numpy as np
 
 from .align.aligned_results import AlignedResults
 from .align.sample_statistics import CONTRAST, statistic_by_prompt
+from .change_records import ToneChange
 from .changes import as_figure, equal_tails
-from .comparison import ToneChange
 from .gates import losses_of
-from .paired_tests import PairedValues, Ratio
+from .paired_tests import PairedValues
+from .scales import Ratio
 
 #: The column of items.csv behind each aspect of tone. All are in grey levels.
 TONE_COLUMNS = {"contrast": CONTRAST, "colour": "colour", "brightness": "grey_mean"}

@@ -20,7 +20,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from pdmd.benchmark.judging.paired_tests import FLOW_FLOOR
+from pdmd.benchmark.judging.scales import FLOW_FLOOR
 from pdmd.benchmark.metrics.table import spec
 from pdmd.benchmark.metrics.world.frechet_sprites import NAME as FRECHET
 from pdmd.benchmark.render.formats.markdown_text import grid

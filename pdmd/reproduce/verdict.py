@@ -23,7 +23,7 @@ import pandas as pd
 from scipy import special
 
 from pdmd.benchmark import stats
-from pdmd.benchmark.judging.paired_tests import Ratio, scale_of
+from pdmd.benchmark.judging.scales import Ratio, scale_of
 from pdmd.benchmark.metrics.table import spec
 
 from .tables import BASE, FLOW_READ, Pairs, Part

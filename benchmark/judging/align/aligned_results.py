@@ -160,18 +160,6 @@ class AlignedResults:
 
     # Which samples are left out, and why
 
-    @property
-    def unpaired_seeds(self) -> list[str]:
-        """Phrases such as "3 samples of the base", for the samples that are left out because the other result has their
-        prompt but not their seed."""
-        shared_prompts = self.base.by_prompt.keys() & self.student.by_prompt.keys()
-        phrases = []
-        for side, rows, compared in zip(("base", "student"), self.rows, self.in_both(*self.rows), strict=True):
-            unpaired = [prompt for prompt, _ in rows.keys() - compared.keys() if prompt in shared_prompts]
-            if unpaired:
-                phrases.append(f"{len(unpaired)} {'sample' if len(unpaired) == 1 else 'samples'} of the {side}")
-        return phrases
-
     @cached_property
     def other_format(self) -> Mapping[str, str]:
         """For each prompt whose first samples differ in size or frame rate, a sentence that states both formats."""
@@ -331,13 +319,6 @@ class AlignedResults:
         return f"most pairs show different scenes; if they are of different prompts, pair them with --names{or_sets}"
 
     # Whether the student's files are the base's
-
-    @property
-    def copies(self) -> list[str]:
-        """The student's files that have the same bytes as their partners in the base."""
-        base, student = self.rows
-        checksums = {key: row["sha256"] for key, row in base.items() if row.get("sha256")}
-        return [row["file"] for key, row in student.items() if key in checksums and row.get("sha256") == checksums[key]]
 
     @cached_property
     def same_files(self) -> bool:

@@ -56,10 +56,11 @@ def _notes_on_left_out_values(all_values: Sequence[PairedValues]) -> Iterator[st
 def _notes_on_pairing(results: AlignedResults) -> Iterator[str]:
     if _has_unpaired_prompts(results):
         yield from _notes_on_prompts(results)
-    if results.copies and not results.same_files:
-        yield f"{len(results.copies)} of the student's files are identical to the base's: {listed(results.copies)}"
-    if results.unpaired_seeds:
-        yield f"only seeds that both sides have are compared; left out: {listed(results.unpaired_seeds)}"
+    copies = _copies(results)
+    if copies and not results.same_files:
+        yield f"{len(copies)} of the student's files are identical to the base's: {listed(copies)}"
+    if unpaired_seeds := _unpaired_seeds(results):
+        yield f"only seeds that both sides have are compared; left out: {listed(unpaired_seeds)}"
     if results.other_length:
         base_row, student_row = results.other_length[0]
         lengths = f"{base_row['frames']} frames in the base, {student_row['frames']} in the student"
@@ -69,6 +70,24 @@ def _notes_on_pairing(results: AlignedResults) -> Iterator[str]:
         differing = list(results.other_format.values())
         pairs = "1 pair is" if len(differing) == 1 else f"{len(differing)} pairs are"
         yield f"{pairs} left out for another size or frame rate: {listed(differing, '; ')}"
+
+
+def _copies(results: AlignedResults) -> list[str]:
+    """Return the student's files that have the same bytes as their partners in the base."""
+    base, student = results.rows
+    checksums = {key: row["sha256"] for key, row in base.items() if row.get("sha256")}
+    return [row["file"] for key, row in student.items() if key in checksums and row.get("sha256") == checksums[key]]
+
+
+def _unpaired_seeds(results: AlignedResults) -> list[str]:
+    """Return phrases such as "3 samples of the base", for the samples whose seed the other result lacks."""
+    shared_prompts = results.base.by_prompt.keys() & results.student.by_prompt.keys()
+    phrases = []
+    for side, rows, compared in zip(("base", "student"), results.rows, results.in_both(*results.rows), strict=True):
+        unpaired = [prompt for prompt, _ in rows.keys() - compared.keys() if prompt in shared_prompts]
+        if unpaired:
+            phrases.append(f"{len(unpaired)} {'sample' if len(unpaired) == 1 else 'samples'} of the {side}")
+    return phrases
 
 
 def _notes_on_odd_files(results: AlignedResults) -> Iterator[str]:

@@ -21,7 +21,8 @@ from pdmd.errors import UserError
 from ...metrics.table import FLOW
 from ...results.saved import FIRST_BASELINE, SavedResult, locate, read_saved
 from ..corrections import Rule
-from ..paired_tests import Halves, PairedValues
+from ..paired_tests import PairedValues
+from ..scales import Halves
 from .aligned_results import AlignedResults, clip_id
 from .comparable import check_comparable
 from .equal_noise import under_equal_noise

@@ -10,7 +10,7 @@ from ...artefacts.decay import TIMES
 from ...artefacts.faults import DRIFTING
 from ...judging.comparison import Comparison
 from ...judging.counts.decaying_clips import decaying, duration_of, has_decay_curves
-from ...judging.paired_tests import Ratio
+from ...judging.scales import Ratio
 from ..formats.charts import TimePlot, time_plot
 from ..record.rows import Row
 

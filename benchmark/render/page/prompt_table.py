@@ -8,9 +8,9 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from ...artefacts.faults import TITLES
-from ...judging.comparison import Change, PromptChange
+from ...judging.change_records import Change, PromptChange
 from ...judging.evidence import Basis
-from ...judging.paired_tests import Ratio, Share
+from ...judging.scales import Ratio, Share
 from ...metrics.table import title
 from ..formats.charts import figure, prompt_figure
 from ..record.models import Model, Student

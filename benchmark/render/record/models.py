@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
+from ...judging.change_records import Change, ShareOfBase
 from ...judging.checks import FAILED, UNDECIDED
-from ...judging.comparison import Change, Comparison, ShareOfBase
+from ...judging.comparison import Comparison
 from ...judging.evidence import Check
 from ...metrics.table import PROMPT_FIDELITY_METRICS, title
 from ...results.saved import SavedResult

@@ -10,9 +10,9 @@ from itertools import pairwise
 
 import numpy as np
 
+from ...judging.change_records import Change
 from ...judging.changes import equal_tails
 from ...judging.checks import PASSED, word
-from ...judging.comparison import Change
 from ...judging.evidence import Basis
 from ...judging.gates import losses_of
 from ...judging.paired_tests import PairedValues

@@ -9,11 +9,13 @@ from __future__ import annotations
 import math
 from dataclasses import dataclass, replace
 
+from ...judging.change_records import Change, Figure, as_change
 from ...judging.checks import UNDECIDED, word
-from ...judging.comparison import Change, Comparison, Figure, as_change
+from ...judging.comparison import Comparison
 from ...judging.evidence import Basis, Outcome
 from ...judging.gate_files import NON_INFERIOR
-from ...judging.paired_tests import VISIBLE_SHARE, Ratio
+from ...judging.paired_tests import VISIBLE_SHARE
+from ...judging.scales import Ratio
 from ...metrics.table import FLOW, SUBJECT_MOTION, title
 from ...results.stored_user_metrics import user_metrics_of
 from ...samples.speed import rounded

@@ -12,7 +12,8 @@ from dataclasses import dataclass, replace
 from itertools import chain, compress
 
 from ...artefacts.faults import TOTAL_FAILURES, find_artefacts
-from ...judging.comparison import Change, Comparison
+from ...judging.change_records import Change
+from ...judging.comparison import Comparison
 from ...judging.evidence import Count
 from ...metrics.table import TOPICS, title
 from ...results.saved import SavedResult

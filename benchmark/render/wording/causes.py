@@ -7,8 +7,9 @@ from dataclasses import dataclass
 from enum import IntEnum, auto
 
 from ...artefacts.faults import TOTAL_FAILURES
+from ...judging.change_records import Change
 from ...judging.checks import FAILED, UNDECIDED
-from ...judging.comparison import Change, Comparison
+from ...judging.comparison import Comparison
 from ...judging.evidence import Check, Count
 from ...metrics.table import FLOW, SHARPNESS, SUBJECT_MOTION, TOPICS, compares_seeds, parse_name, plain_title
 from ...results.schema import Result

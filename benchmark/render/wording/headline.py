@@ -14,10 +14,11 @@ from dataclasses import dataclass
 from pdmd.errors import listed
 
 from ...artefacts.faults import BLANK
+from ...judging.change_records import CameraRole, Change
 from ...judging.checks import FAILED, PASSED, UNDECIDED, word
-from ...judging.comparison import CameraRole, Change, Comparison
+from ...judging.comparison import Comparison
 from ...judging.evidence import Basis, Check, MissingSamples, NotJudged, UnmeasuredGate
-from ...judging.paired_tests import Ratio
+from ...judging.scales import Ratio
 from ...metrics.table import FLOW, PICTURES_ALIKE, SHARPNESS, SUBJECT_MOTION, parse_name
 from .causes import (
     cause_of,

@@ -6,8 +6,9 @@ import math
 from dataclasses import replace
 
 from ...judging.align.sample_statistics import contrast_gain
+from ...judging.change_records import Change, PromptChange
 from ...judging.checks import FAILED, UNDECIDED
-from ...judging.comparison import Change, Comparison, PromptChange
+from ...judging.comparison import Comparison
 from ...judging.evidence import Basis
 from ...metrics.table import title
 from .shares import as_quoted

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Sequence
 
-from ...judging.paired_tests import Ratio, Share
+from ...judging.scales import Ratio, Share
 
 DIGITS, MAX_DIGITS = 2, 6  # significant digits of a change
 UNITS = {Ratio.name: " %", Share.name: " points"}  # by scale; these values are shown in hundredths

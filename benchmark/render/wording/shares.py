@@ -11,11 +11,12 @@ import math
 from dataclasses import dataclass, replace
 
 from ...artefacts.faults import BLANK, INFLATED, NOISY, STATIC
+from ...judging.change_records import Change, ShareOfBase
 from ...judging.checks import UNDECIDED
-from ...judging.comparison import Change, Comparison, ShareOfBase
+from ...judging.comparison import Comparison
 from ...judging.evidence import Basis
 from ...judging.inflated_values import exceeds_sound_rises
-from ...judging.paired_tests import Ratio
+from ...judging.scales import Ratio
 from ...metrics.table import PICTURES_ALIKE, SIMILARITY, SUBJECT_MOTION, TABLE_NOUNS, TOPICS, gate_spec, plain_title
 from ...suites import DIVERSITY, FIRST_FRAMES, MOTION
 from .numbers import amount, digits_beside, is_open_ended, number

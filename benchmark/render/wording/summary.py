@@ -7,8 +7,9 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from ...judging.change_records import Change
 from ...judging.checks import FAILED, PASSED, Statement
-from ...judging.comparison import Change, Comparison
+from ...judging.comparison import Comparison
 from ...judging.evidence import Basis, Outcome
 from ...judging.gate_files import NON_INFERIOR
 from ...results.schema import Result, is_undistilled

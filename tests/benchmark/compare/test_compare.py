@@ -23,7 +23,7 @@ from pdmd.benchmark.judge import judge_all
 from pdmd.benchmark.judging.base import with_base_first
 from pdmd.benchmark.judging.checks import FAILED, NOT_MEASURED
 from pdmd.benchmark.judging.comparison import Comparison
-from pdmd.benchmark.judging.paired_tests import FLOW_FLOOR
+from pdmd.benchmark.judging.scales import FLOW_FLOOR
 from pdmd.benchmark.render.comparison_reporter import ComparisonReporter
 from pdmd.benchmark.render.verdict import more_seeds, sentences, table_notes
 from pdmd.benchmark.report import overview_of

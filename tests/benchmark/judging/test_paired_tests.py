@@ -7,10 +7,10 @@ import math
 import numpy as np
 import pytest
 
-from pdmd.benchmark.judging import paired_tests
 from pdmd.benchmark.judging.changes import BETTER, SAME, WORSE, verdict_on_loss
 from pdmd.benchmark.judging.checks import UNDECIDED
-from pdmd.benchmark.judging.paired_tests import FLOW_FLOOR, Difference, MeanShare, PairedValues, Ratio, Share
+from pdmd.benchmark.judging.paired_tests import PairedValues
+from pdmd.benchmark.judging.scales import FLOW_FLOOR, Difference, MeanShare, Ratio, Share, scale_of
 from pdmd.benchmark.judging.sensitivity import Sensitivity
 from pdmd.benchmark.stats import Interval
 
@@ -27,10 +27,10 @@ def test_ratios_are_of_geometric_means_and_still_clips_count_as_the_floor() -> N
 
 
 def test_scales_by_metric() -> None:
-    assert paired_tests.scale_of("optical_flow_dis", OLD, NEW) is Ratio
-    assert paired_tests.scale_of("lpips", OLD, NEW) is Difference
-    assert paired_tests.scale_of("dynamic_degree", YES, NO) is Share
-    assert paired_tests.scale_of("dynamic_degree", YES, (YES + NO) / 2) is MeanShare  # several seeds a prompt
+    assert scale_of("optical_flow_dis", OLD, NEW) is Ratio
+    assert scale_of("lpips", OLD, NEW) is Difference
+    assert scale_of("dynamic_degree", YES, NO) is Share
+    assert scale_of("dynamic_degree", YES, (YES + NO) / 2) is MeanShare  # several seeds a prompt
 
 
 def test_a_loss_is_the_old_one_s_lead_where_higher_is_better() -> None:
