@@ -19,7 +19,7 @@ from tests.support.preloaded import preloaded_python
 from tests.support.trackers import LOCAL_TRACKERS
 
 # pytest shows the values in a failed assertion only in the modules that it rewrites.
-WITH_ASSERTIONS = "against_paper github_action html_pages overviews parallel_runs stand_in_network stock_outputs"
+WITH_ASSERTIONS = "against_paper github_action html_pages joint_reports parallel_runs stand_in_network stock_outputs"
 for helpers in WITH_ASSERTIONS.split():
     pytest.register_assert_rewrite(f"tests.support.{helpers}")
 

@@ -64,39 +64,24 @@ def test_remedies_follow_the_students_run(cli, refused, wan_folder, tmp_path):
     assert "run is a model, and has no image; measure it with pdmd bench --model" in refused("compare", "run", "run")
     assert cli(*ONE_CLIP, "run") == 0
     student = load(tmp_path / "bench/motion/run/result.json")
-    assert "fake_samples=finished" in remedy("optical_flow_dis", student)
-    assert "guidance" not in remedy("optical_flow_dis", student)
-    assert "a third of the lr and of the updates" in remedy("optical_flow_dis", student)
+    assert "use --method phased in place of sgts" in remedy("optical_flow_dis", student)
+    assert remedy("garish", student) == "the samples are burnt (docs/symptoms.md)"  # it has had no guidance
+    assert "half the lr" in remedy("flicker", student)
     best = shutil.copytree("run/student", Path("run/best-000001"))
     (best / "probe.json").write_text('{"step": 1, "gap": 0.1}')
-    assert f"take the earlier student {best} (" in remedy("optical_flow_dis", student, most=1)
+    for failure in "optical_flow_dis", "flicker":
+        assert f"take the earlier student {best} (" in remedy(failure, student)
     assert cli(*ONE_CLIP, best) == 0
     (of_best,) = tmp_path.glob("bench/motion/*best-000001/result.json")
     assert "best-000001" not in remedy("optical_flow_dis", load(of_best))
-    assert f"take the earlier student {best};" in remedy("flicker", student)
-    shutil.rmtree(best)
-    assert "use --method phased, since sgts" in remedy("lpips", student, most=1)
-    of_images = replace(student, generation=student.generation | {"media": {"frames": 1}})
-    assert re.search("--method phased in place of sgts, .* only with weight=paper", remedy("lpips", of_images))
-    assert "sgts" not in remedy("fidelity", student)
-    assert remedy("garish", student) == "the samples are burnt (docs/symptoms.md)"
-    assert ("checkpoint" in remedy("flicker", student), "more critic updates" in remedy("flicker", student)) == (
-        False,
-        True,
-    )
-    assert "guidance" not in remedy("twin", replace(student, suite="unconditional"))
+    assert "use --method phased, since sgts" in remedy("lpips", student)
 
     (tmp_path / "run").rename(tmp_path / "first")
-    assert "--method sgts if you used another" in remedy("fidelity", of_images)
-    assert "sgts" not in remedy("fidelity", student)  # it would cost clips their motion
-    settings = "--method", "trajectory", "--set", "checkpoint_every=1"
-    assert cli("train", "--teacher", wan_folder, *TINY_OPTIONS, *settings, "--out", "run") == 0
+    assert "--" not in remedy("optical_flow_dis", student)
+    assert "guidance" not in remedy("twin", replace(student, suite="unconditional"))
+    assert cli("train", "--teacher", wan_folder, *TINY_OPTIONS, "--method", "trajectory", "--out", "run") == 0
     assert remedy("optical_flow_dis", student).endswith("use --method phased in place of trajectory (docs/symptoms.md)")
-    assert "alike: train with a lower guidance than 3, which makes the teacher" in remedy("lpips", student)
-    assert ("checkpoint" in remedy("flicker", student), "more critic updates" in remedy("flicker", student)) == (
-        True,
-        False,
-    )
+    assert "alike: train with a lower guidance than 3" in remedy("lpips", student)
 
 
 @pytest.mark.integration
@@ -113,8 +98,8 @@ def test_remedies_are_those_that_the_evidence_supports(cli, wan_folder, tmp_path
         config_file.write_text(json.dumps(record))
         return remedy(metric, student)
 
-    assert "trajectory if the higher shift helps" in advice("optical_flow_dis", shift=5, t_shift=5)
-    assert "trajectory" not in advice("optical_flow_dis", shift=10, t_shift=10)
+    assert "a higher time shift" in advice("optical_flow_dis", shift=5, t_shift=5)
+    assert "shift" not in advice("optical_flow_dis", shift=10, t_shift=10)
     assert "weight=normalised" not in advice("lpips")
     assert "alike: train with --set weight=normalised" in advice("lpips", weight="paper")
     assert "weight=normalised" not in advice("lpips", method="path")
@@ -243,5 +228,4 @@ def test_a_slow_phased_student_is_first_told_to_raise_both_shifts(tmp_path, shif
     model = pdmd.distill(images(), "phased", out=tmp_path / "run", **settings)
     baseline = load(Path(__file__).parents[2] / "reports/baselines/pans/result.json")
     student = replace(baseline, generation={**baseline.generation, "model": model.identity})
-    assert f"--set shift={advised} --set t_shift={advised}" in remedy("optical_flow_dis", student, most=1)
-    assert ("a lower shift" in remedy("sharpness", student)) == (shift > 1)
+    assert f"--set shift={advised} --set t_shift={advised}" in remedy("optical_flow_dis", student)

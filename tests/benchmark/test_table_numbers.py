@@ -22,11 +22,14 @@ from pdmd.benchmark.metrics.common.spec import MetricSpec
 from pdmd.benchmark.metrics.table import METRICS, title
 from pdmd.benchmark.render.comparison_reporter import ComparisonReporter
 from pdmd.benchmark.render.formats.reporter import Medium
-from pdmd.benchmark.render.verdict import tables
-from pdmd.benchmark.report import overview_of
+from pdmd.benchmark.render.record import rows as table_rows
+from pdmd.benchmark.render.record.report import report_of
+from pdmd.benchmark.render.record.rows import NO_CLEAR_LOSS, rows_of
+from pdmd.benchmark.render.wording.summary import sensitivity_words
 from pdmd.benchmark.results.saved import read_saved
 from pdmd.benchmark.samples.speed import Speed, speedup
 from pdmd.benchmark.stats import Interval
+from tests.support.joint_reports import cells_of
 from tests.support.result_folders import write
 
 PROMPTS, LEVEL = 10, 0.9
@@ -281,7 +284,7 @@ def case(request, tmp_path_factory, users_metrics) -> Case:
 
 def test_every_cell_of_the_main_table_follows_from_the_items(case):
     """People check a verdict against these cells: the means, the change, its interval and what is allowed."""
-    findings = ComparisonReporter(case.comparison).findings(Medium.SCREEN)
+    findings = ComparisonReporter(case.comparison).findings(Medium.MARKDOWN)
     printed = {cells[0]: cells[1:] for cells in findings.rows}
     for row in case.rows:
         name = title(row.metric) + (f", {row.name}" if row.name else "")
@@ -291,14 +294,13 @@ def test_every_cell_of_the_main_table_follows_from_the_items(case):
         base, student, change, allowed, verdict = printed[name]
         assert_printed(f"{base} {student}", row.means or [], digits=4)
         is_ratio = row.metric in TONE or SUITE[row.metric].scale == "ratio"
-        assert ("†" in base) == ("†" in student) == (is_ratio and row.metric != FLOW)
         assert ("%" in change) == is_ratio
         if row.metric in TONE:
             assert_printed(change, 100 * np.round([row.change, *row.ends], 3), digits=2)
         else:
             assert_printed(change, in_unit(row.metric, [row.change, *row.ends]), digits=2)
         assert_printed(allowed, [] if row.allowed is None else in_unit(row.metric, row.allowed), digits=3)
-        assert verdict.lower().rstrip("*") == row.status(case.require), name
+        assert verdict.lower().replace(NO_CLEAR_LOSS, "undecided") == row.status(case.require), name
 
 
 def test_the_json_has_the_same_numbers_unrounded(case):
@@ -345,15 +347,14 @@ def test_a_change_is_called_better_or_worse_by_its_interval_and_its_direction(ca
         assert change.losses == pytest.approx((least, most))
 
 
-def test_every_cell_of_the_table_of_gates_follows_from_the_items(case):
+def test_what_each_gate_would_catch_follows_from_the_items(case):
     """What a gate catches comes from a normal approximation to its interval, in logarithms for a ratio."""
     gated = [name for name, metric in SUITE.items() if metric.margin]
     below, above = gate_tails(case.require)
-    for name, (_, margin, loss, catches) in zip(gated, tables.gate_rows(case.comparison), strict=True):
+    for name in gated:
         row, metric = case.worst_row(name), SUITE[name]
-        assert_printed(margin, in_unit(name, abs(row.allowed)), digits=3)
+        catches = sensitivity_words(case.comparison.metric_gates[name], metric.scale)
         bound = row.losses[1 if case.require == "non-inferior" else 0]
-        assert_printed(loss, in_unit(name, bound) if bound > 1e-12 else [], digits=3)
 
         losses = np.array([abs(row.allowed), metric.sign * row.change, bound])
         allowed, estimate, end = metric.sign * np.log1p(metric.sign * losses) if metric.scale == "ratio" else losses
@@ -363,33 +364,13 @@ def test_every_cell_of_the_table_of_gates_follows_from_the_items(case):
         else:
             caught = allowed + (estimate - end) / norm.isf(below) * (norm.isf(below) + norm.ppf(0.8))
             caught = metric.sign * np.expm1(metric.sign * caught) if metric.scale == "ratio" else caught
-            assert_printed(catches, in_unit(name, caught), digits=3)
-
-
-def test_the_tables_of_prompts_have_the_greatest_losses_and_gains(case):
-    """Up to five of each, with the base's value before the student's."""
-    sections = ComparisonReporter(case.comparison).findings(Medium.MARKDOWN).folded
-    for metric in "fidelity", "sprites_similarity":
-        base, student = (prompt_means(folder, metric) for folder in case.folders)
-        losses = SUITE[metric].sign * (student - base)
-        order = np.argsort(-losses)
-        shown = [*order[losses[order] > 0][:5], *order[losses[order] < 0][-5:]]
-        (table,) = [body for heading, body in sections if metric in heading]
-        for line, prompt in zip(table.splitlines()[2:], shown, strict=True):
-            assert_printed(line, [prompt, prompt, base[prompt], student[prompt]], digits=4)  # its id and its text first
-
-
-def test_the_legend_has_the_level_of_the_intervals(case):
-    """The level is what the two tails leave."""
-    below, above = gate_tails(case.require)
-    level, prompts = numbers_in(tables.about_intervals(case.comparison))
-    assert (level, prompts) == (round(100 * (1 - below - above), 1), PROMPTS)
+            assert_printed(catches, in_unit(name, caught), digits=2)
 
 
 def test_the_rows_of_speed_are_the_bases_cost_over_the_students(case):
     """The first factor counts the text encoder and the decoder too."""
     base, student = (SPEEDS[folder.name] for folder in case.folders)
-    nfe, whole, denoising = (row.cells for row in tables.speed_rows(case.comparison))
+    nfe, whole, denoising = (row.cells for row in rows_of(case.comparison)[-3:])
     assert numbers_in(" ".join(nfe)) == [
         base.network_calls,
         student.network_calls,
@@ -404,28 +385,26 @@ def test_the_rows_of_speed_are_the_bases_cost_over_the_students(case):
 def test_the_table_of_several_models_has_each_models_means_and_shares(case):
     """A share is that of the row that the gate judges, with its interval."""
     results = {folder.name: read_saved(folder) for folder in case.folders}
-    overview = overview_of(results, judge_all(results, case.gates))
-    for folder, model in zip(case.folders, overview.rows, strict=True):
-        cells = dict(zip(overview.head, overview.cells(model), strict=True))
+    results["again"] = results[case.folders[1].name]
+    report = report_of(results, judge_all(results, case.gates))
+    for folder in case.folders:
+        cells = cells_of(report, folder.name)
         assert numbers_in(cells["NFE"]) == [SPEEDS[folder.name].network_calls]
         assert numbers_in(cells["seconds"]) == [12 if folder.name == "better" else 2.5]
-        for name, head in overview.metrics.items():
-            mean = prompt_means(folder, name).mean() * (100 if "%" in cells[head] else 1)
-            assert_printed(cells[head], [mean], digits=3)
+        for name in FLOW, "lpips", "fidelity":
+            assert_printed(cells[title(name)].partition(" (")[0], [prompt_means(folder, name).mean()], digits=3)
     assert_printed(cells["speed-up"], [12 / 2.5 if folder.name == "worse" else 2.5 / 12], digits=2)
 
-    topics = {"motion": FLOW, "diversity": "lpips", "prompt accuracy": "fidelity", "sharpness": "sharpness"}
-    row_names = {"typical": "typical", "equal-contrast": "at equal contrast"}
-    assert len(overview.topics) == len(topics) - ("prompt accuracy" not in overview.key_topics)
-    for topic, head in zip(overview.topics, overview.shares_head, strict=True):
-        adjective, _, noun = topic.partition(" ") if topic not in topics else ("", "", topic)
-        name = row_names.get(adjective, "mean" if noun == "motion" else "")
-        (row,) = [row for row in case.rows_of(topics[noun]) if row.name == name]
+    figures = {"motion": (FLOW, "mean"), "typical motion": (FLOW, "typical"), "diversity": ("lpips", "")}
+    figures |= {"prompt accuracy": ("fidelity", ""), "sharpness": ("sharpness", "")}
+    for topic, (metric, name) in figures.items():
+        (row,) = [row for row in case.rows_of(metric) if row.name == name]
         unit = 1 if SUITE[row.metric].scale == "ratio" else row.means[0]
-        assert numbers_in(cells[head]) == [round(100 + 100 * change / unit) for change in (row.change, *row.ends)]
+        expected = [round(100 + 100 * change / unit) for change in (row.change, *row.ends)]
+        assert numbers_in(cells[f"{topic} kept"]) == expected[: 1 if report.students[0].has_false_gain(topic) else 3]
 
 
-def test_a_row_without_an_interval_has_the_counts_of_both_sides(tmp_path):
+def test_the_means_leave_out_a_prompt_that_one_side_lacks(tmp_path):
     """Two of the student's twelve clips cannot be read. The means are then over the ten prompts that both have."""
     base, student = np.linspace(0.9, 0.5, 12), np.linspace(0.8, 0.6, 12)
 
@@ -438,8 +417,7 @@ def test_a_row_without_an_interval_has_the_counts_of_both_sides(tmp_path):
         write(tmp_path / "new", {"fidelity": student}, rows=damage_two),
     )
     comparison = judge(align(*folders), parse_gates('extends = "none"\n[gate.fidelity]\nmargin = 0.07', "mine.toml"))
-    ((count,), (fidelity,)) = tables.check_rows(comparison), tables.table_rows(comparison)
-    assert numbers_in(" ".join(count.cells[1:])) == [0, 2, +2, 12]
+    (fidelity,) = rows_of(comparison)
     assert fidelity.means == pytest.approx((base[2:].mean(), student[2:].mean()))
 
 
@@ -449,7 +427,7 @@ def test_still_clips_count_in_the_flow_only_as_far_as_they_can_be_seen(tmp_path)
     base, student = np.array([0.0, 4.0, 2.0, 3.0, 5.0, 1.0]), np.array([0.0, 0.0, 1.5, 3.3, 4.0, 0.9])
     folders = write(tmp_path / "base", {FLOW: base}), write(tmp_path / "new", {FLOW: student})
     comparison = judge(align(*folders), parse_gates(f"[gate.{FLOW}]\nmargin = 0.2", "mine.toml"))
-    of_means, typical = tables.table_rows(comparison)
+    of_means, typical = rows_of(comparison)
     assert [*of_means.means, of_means.change] == pytest.approx([15 / 6, 9.7 / 6, 9.7 / 15 - 1])
     assert typical.change == pytest.approx(np.prod([0.1, 0.75, 1.1, 0.8, 0.9]) ** (1 / 5) - 1)
     assert (comparison.changes[0].judged.n, comparison.changes[0].judged.stopped) == (5, 1)
@@ -460,9 +438,7 @@ def test_each_row_of_the_flow_has_its_own_verdict(tmp_path):
     base = np.array([20.0, *np.linspace(2, 3, 11)])
     student = np.array([10.0, *1.01 * base[1:]])
     folders = write(tmp_path / "base", {FLOW: base}), write(tmp_path / "new", {FLOW: student})
-    of_means, typical = tables.table_rows(
-        judge(align(*folders), parse_gates(f"[gate.{FLOW}]\nmargin = 0.2", "mine.toml"))
-    )
+    of_means, typical = rows_of(judge(align(*folders), parse_gates(f"[gate.{FLOW}]\nmargin = 0.2", "mine.toml")))
     assert of_means.interval.low < -0.2 < typical.interval.low
     assert (of_means.status, typical.status) == ("undecided", "passed")
 
@@ -478,7 +454,7 @@ def test_sharpness_has_both_rows_if_the_contrast_hides_or_explains_a_loss(sharpn
         columns = {"sharpness": factors[0] * levels, TONE["contrast"]: factors[1] * levels}
         folders.append(write(tmp_path / name, columns, change=lambda result: result["metrics"].pop()))
     comparison = judge(align(*folders), parse_gates("[gate.sharpness]\nmargin = 0.35", "mine.toml"))
-    rows = [row for row in tables.table_rows(comparison) if row.title.startswith("sharpness")]
+    rows = [row for row in rows_of(comparison) if row.title.startswith("sharpness")]
     assert [row.change for row in rows] == pytest.approx(changes)
 
 
@@ -492,13 +468,15 @@ def test_frames_with_one_short_side_get_the_margin_for_small_frames(size, allowe
 
     folders = [write(tmp_path / name, {"sharpness": np.arange(10.0, 16)}, rows=resize) for name in ("base", "new")]
     gates = parse_gates("[gate.sharpness]\nmargin = 0.35\nsmall_frames_margin = 0.15", "mine.toml")
-    assert [row.allowed for row in tables.table_rows(judge(align(*folders), gates))] == [allowed]
+    assert [row.allowed for row in rows_of(judge(align(*folders), gates))] == [allowed]
 
 
 @pytest.mark.parametrize(("high", "printed"), [(0.0304, 0.0304), (0.0296, 0.0296), (0.0456, 0.046)])
 def test_an_end_near_the_margin_has_enough_digits_to_show_its_side(high, printed):
     """Otherwise an undecided row could read as if it had passed."""
-    row = tables.TableRow("similarity", (0.4, 0.41), "difference", 0.01, Interval(-0.0123, high, 0.9, ""), allowed=0.03)
+    row = table_rows.Row(
+        "similarity", "", (0.4, 0.41), "difference", 0.01, Interval(-0.0123, high, 0.9, ""), allowed=0.03
+    )
     assert numbers_in(row.cells[3]) == [0.01, -0.012, printed]
 
 

@@ -21,7 +21,7 @@ import pdmd
 from pdmd.benchmark.judging.align.values import align
 from pdmd.benchmark.judging.comparison import Comparison
 from pdmd.benchmark.judging.paired_tests import PairedValues
-from pdmd.benchmark.render.verdict import tables
+from pdmd.benchmark.render.record.rows import rows_of
 from pdmd.benchmark.render.wording.headline import headline_of
 
 REPORT = Path(__file__).parents[2] / "reports" / "real"
@@ -40,7 +40,7 @@ def measured_row(comparison: Comparison) -> dict[str, Any]:
     """The verdict, and each change with its interval, as `pdmd compare` prints them."""
     row = {"prompts": len(comparison.results.readable[1]), "verdict": comparison.verdict}
     row["headline"] = str(headline_of(comparison))
-    return row | {line.title: line.cells[3] for line in tables.table_rows(comparison)}
+    return row | {line.title: line.cells[3] for line in rows_of(comparison)}
 
 
 def stored_values(comparison: Comparison) -> list[dict[str, Any]]:
@@ -76,7 +76,7 @@ def main(samples: Path, work: Path, lpips: Path) -> None:
             settings = {"weights": weights, "suite": "diversity", "clips": True}
             diversity = compared(samples / name, model, work / name / f"{model}-diversity", **settings)
             rows[-1]["LPIPS"] = measured_row(diversity)["LPIPS"]
-            rows[-1]["LPIPS of the base"] = tables.table_rows(diversity)[0].cells[1]
+            rows[-1]["LPIPS of the base"] = rows_of(diversity)[0].cells[1]
         entry = {"name": f"{name}/{model}", "suite": comparison.suite, "values": stored_values(comparison)}
         entry["statuses"] = {outcome.metric: outcome.status for outcome in comparison.outcomes if outcome.rows}
         lines.append(json.dumps(entry, separators=(",", ":")) + "\n")

@@ -10,7 +10,7 @@ The paper            paper_algorithm (an independent transcription), against_pap
 Made-up samples      moving_squares, two_folders, panning_clips, moving_photographs, film_clips, real_motion, true_flow,
                      moving_subjects, blank_clips, exact_clips, embeddings, random_tensors
 Damaged samples      viewer_students (a student's artefacts), engine_faults (an engine's bugs)
-Results and reports  result_folders, measured, overviews, paired_names, added_metrics, html_pages, browser,
+Results and reports  result_folders, measured, joint_reports, paired_names, added_metrics, html_pages, browser,
                      panning_clips
 Metrics' networks    published_networks (random weights), stand_in_network, optional_networks, tiny_judge, fingerprints,
                      trained_weights

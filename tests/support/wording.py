@@ -26,39 +26,23 @@ SHARE = "{percent} % of the {topic}"
 KEEPS = f"it keeps {SHARE}"
 KEEPS_ONLY = f"it keeps only {SHARE}"
 KEEPS_ABOUT = f"it keeps about {SHARE}"
-HAS_MORE = "it has {percent} % of the base's {topic}"
 UNCERTAIN = "its {topic} is uncertain ({percent} %"
 MAY_BE_INFLATED = "its {topic} cannot be judged, as artefacts may inflate the metric"
-SPOILT_BY_ARTEFACTS = "artefacts make its {topic} impossible to judge"
-AS_MEASURED = "{percent} % {direction} as measured"
 MAY_HAVE_LOST = f"it may have lost {SHARE}"
 PROBABLY_LOST = f"it probably lost {SHARE}"
-NO_LOSS = "it shows no loss of {topic} ({percent} % of the base's"
-LOOKS_FINE = "its {topic} looks fine ({percent} % kept"
-BORDERLINE = "its {topic} is borderline"
-BORDERLINE_SHARE = BORDERLINE + " ({percent} % kept"
 ROSE = "its {metric} rose by {amount} ("
 MORE_CONTRAST = "{percent} % more contrast"
-LESS_CONTRAST_EXPLAINS = "it has {percent} % less contrast, so"
-LESS_CONTRAST_MAY_EXPLAIN = "it may have {percent} % less contrast, which would lower"
 INFLATED = "{factor} times the base's {metric}"
 
 # The rest of a headline, and the remarks below it
 TOO_FEW_PROMPTS = "{count} prompts are too few"
-TRY_SEEDS = "(try {seeds} seeds)"
 NOT_PROVEN_NON_INFERIOR = "cannot prove it non-inferior"
-BUT = ", but {caveats}"
-OTHER_CAVEATS = "among other caveats"
 ALSO_FAILS = "it also fails on {topics}"
-ALSO_UNDECIDED = "also undecided: {metric}"
 GATES_ALLOW = "the gates allow"
 
 # Artefacts
 COUNT = "{count} of {total} {samples} {artefact}"
 COUNT_WITH_BASE = "{count} (base: {base})"
-COUNT_WITH_PARTNERS = "{count} of {total} (compared: {paired_count} of {paired_total})"
-RUINED_SAMPLES = "{samples} of {model} that {artefact}: {files}"
-SEVERAL_ARTEFACTS = "several artefacts"
 ANOTHER_SCENE = "another scene"
 
 # Caveats and notes
@@ -71,7 +55,6 @@ STALE_RESULT = "the {side}'s result is stale"
 METRIC_CHANGED = "{metric} has changed from version {before} to {after}"
 SWAPPED = "the sides are swapped"
 SHARED_PROMPTS = "prompts on both sides: {count}"
-LOST_ALL_MOTION = "lost all motion"
 ONLY_SHARED_SEEDS = "only seeds that both sides have"
 
 # Gates that cannot be judged
@@ -85,32 +68,19 @@ UNREADABLE_GATES = "cannot read the gates {file}"
 
 # Advice after a comparison
 WHAT_TO_DO = "What to do"
-OTHER_REMEDY = "; or "
-LOOK_AT = "look at {prompt}"
 LOOK_AT_WORST = "look at the samples whose {metric} changed most for the worse: {prompt}"
 MORE_PROMPTS = "compare more prompts (roughly {count})"
-WHOLE_SUITE = "leave out --limit to measure all {count} of the suite"
 OUT_OF_REACH = "judge the samples by eye"
-TOTAL_TIME = "about {time}"
 TEACHER_TIME = "add --with-teacher: its samples take about {seconds} s."
 
 # Tables, and the lines around them
-CONFIDENCE = "{percent} % confidence intervals"
-GATE_FAILS_IF = "fails if its whole range is worse"
-STRICT_GATE_FAILS_IF = "fails if any part of its range is worse"
 AT_LEAST = "at least {percent}"
 STILL_BASE_CELL = "the base is still"
 SHARE_COLUMN = "{topic} kept"
-ROW_SINCE_FIRST = "{metric}, since the first baseline"
-DEFAULT_GATES = "default gates"
-UNRELIABLE_TIME = "Unreliable times are left out: {doubt}"
 UNEVEN_BATCHES = "the batches took uneven times"
 CHEAPEST_BASELINE = "{model} against {baseline}, the cheapest undistilled"
-NO_BASELINE_AS_GOOD = "No undistilled teacher with up to {nfe} NFE keeps as much as {model}."
+NO_BASELINE_AS_GOOD = "no undistilled teacher with up to {nfe} NFE keeps as much as {model}"
 FAST_BASE = "the base {base} looks like the faster model ({nfe} NFE against {other_nfe})"
-MORE_REMARKS = "{count} more remarks"
-NOT_CHECKED = "not checked: "
-BASE_TOO_OLD = "{metric} (the base's result is too old)"
 JOB_NEEDS = "a job needs {networks}; measure with {options}"
 IF_NOT_TRAINED = "If it is no trained student"
 IF_ONLY_A_CACHE = "if it is only the base with a cache"
@@ -180,7 +150,7 @@ TEACHER_WORKS = "sprites generates {height} x {width} pixels"
 VIDEO_WORKS = "wrote and read H.264: {frames} frames"
 
 #: Every way in which a headline states a share of the base.
-SHARES_KEPT = KEEPS, KEEPS_ONLY, KEEPS_ABOUT, HAS_MORE, UNCERTAIN, NO_LOSS, LOOKS_FINE, BORDERLINE_SHARE
+SHARES_KEPT = KEEPS, KEEPS_ONLY, KEEPS_ABOUT, UNCERTAIN
 SHARES_LOST = MAY_HAVE_LOST, PROBABLY_LOST
 
 

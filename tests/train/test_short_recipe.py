@@ -26,9 +26,9 @@ def test_the_student_fails_no_motion_gate_and_the_undistilled_baseline_does(cli,
     baseline = "--untrained-calls=4", "--untrained-solver=unguided"
     assert cli("bench", "--model=demo", *baseline, "--flow=dis-1", "--batch-size=20", "--report-only", "--out=out") == 0
     results = [tmp_path / "out" / name for name in ("sprites", "sprites-unguided-4-calls", "demo")]
-    _, overview = report_on(results, tmp_path / "report")
-    _, undistilled, student = overview.rows
-    assert undistilled.verdict == "FAILED"
-    assert student.verdict in ("passed", "undecided")
+    _, report = report_on(results, tmp_path / "report")
+    undistilled, student = report.students
+    assert undistilled.status == "failed"
+    assert student.status in ("passed", "undecided")
     assert student.kept["motion"].share > 0.85
     assert student.kept["prompt accuracy"].share > 0.92

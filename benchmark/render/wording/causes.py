@@ -46,10 +46,12 @@ def open_checks(comparison: Comparison) -> list[Check]:
 
 
 def risen_artefacts(comparison: Comparison) -> list[Check]:
-    """Return the counts that do not block the pass, but are notable or have provably risen. The largest is first."""
+    """Return the counts that do not block the pass but are worth a remark, the largest first: those that are notable or
+    have provably risen, and blank, noisy or frozen samples of which the base has none."""
     risen = []
     for check, count in sorted(comparison.counts, key=lambda pair: -pair[1].student):
-        if not check.blocks_pass and (count.notable or is_proven(count, comparison)):
+        is_ruin = count.name in TOTAL_FAILURES and count.stands_out
+        if not check.blocks_pass and (count.notable or is_ruin or is_proven(count, comparison)):
             risen.append(check)
     return _without_repeats(risen)
 

@@ -115,6 +115,7 @@ def _passed(comparison: Comparison) -> str:
     doubts = [SAME_FILES] if comparison.same_files and not comparison.results.is_unchanged else []
     if loss := _largest_proven_loss(comparison, change):
         doubts.append(loss_words(loss))
+    doubts += _allowed_failures(comparison)
     doubts += [check.count.brief for check in risen_artefacts(comparison) if check.count]
     doubts += comparison.short_caveats
     if doubts:
@@ -154,7 +155,8 @@ def _describe(check: Check, comparison: Comparison) -> str:
     if check.count:
         return check.count.brief + since(check)
     if check is comparison.speed_gate:
-        return f"its speed falls short: {check.text}" if comparison.speedup else f"its speed {check.text}"
+        was_timed = comparison.speedup and comparison.speedup.denoising is not None
+        return "it is not as fast as the gates require" if was_timed else "its speed cannot be judged"
     estimate = estimate_of(check, comparison)
     if estimate is None:
         is_unmeasured = isinstance(check.evidence, UnmeasuredGate)
@@ -220,15 +222,21 @@ def reservations(comparison: Comparison) -> list[str]:
     for check in open_checks(comparison):
         if isinstance(check.evidence, UnmeasuredGate):
             lines.append(f"{check_title(check)} cannot be judged: {check.text}")
+        if check is comparison.speed_gate:
+            lines.append(f"speed: {check.text}")
         if isinstance(check.evidence, NotJudged):
             is_next_step = comparison.verdict == UNDECIDED and check is comparison.not_judged[0]
             lines.append(check.text if is_next_step else f"{check.text}; {check.evidence.advice}")
     if comparison.same_files:
         lines.append(UNCHANGED if comparison.results.is_unchanged else SAME_FILES)
-    if allowed := list(dict.fromkeys(f'"{check.name}"' for check in comparison.checks if check.would_fail)):
-        lines.append(f"the gates allow {with_and(allowed)}, which would fail")
+    lines += _allowed_failures(comparison)
     lines += comparison.caveats
     return [line for line in lines if line not in finding]
+
+
+def _allowed_failures(comparison: Comparison) -> list[str]:
+    names = list(dict.fromkeys(f'"{check.name}"' for check in comparison.checks if check.would_fail))
+    return [f"the gates allow {with_and(names)}, which would fail"] if names else []
 
 
 def _with_examples(check: Check, finding: str) -> str:

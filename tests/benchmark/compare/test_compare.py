@@ -25,8 +25,8 @@ from pdmd.benchmark.judging.checks import FAILED, NOT_MEASURED
 from pdmd.benchmark.judging.comparison import Comparison
 from pdmd.benchmark.judging.scales import FLOW_FLOOR
 from pdmd.benchmark.render.comparison_reporter import ComparisonReporter
-from pdmd.benchmark.render.verdict import more_seeds, sentences, table_notes
-from pdmd.benchmark.report import overview_of
+from pdmd.benchmark.render.record.report import report_of
+from pdmd.benchmark.render.wording import more_samples
 from pdmd.benchmark.results import schema
 from pdmd.errors import UserError
 from tests.support.added_metrics import without_added
@@ -104,7 +104,6 @@ def test_motion_gained_by_breaking_up_is_no_gain(old, tmp_path) -> None:
     comparison = compare(old, write(tmp_path / "new", values), gates)
     assert (status(comparison)["fidelity"], status(comparison)["optical_flow_dis"]) == (FAILED, "passed")
     answer = json.loads(ComparisonReporter(comparison).json())["answer"]
-    assert answer.endswith(sentences.ARTEFACT_CAVEAT)
     assert "its motion cannot be judged" in answer  # as the headline says
     assert "% of the motion" not in answer
 
@@ -115,7 +114,7 @@ def test_fidelity_is_gated_unless_neither_result_has_it(tmp_path) -> None:
     comparison = compare(old, new)
     assert comparison.passed
     assert status(comparison)["fidelity"] == NOT_MEASURED
-    assert any("look at them" in note for note in table_notes.background(comparison))
+    assert any("look at them" in note for note in ComparisonReporter(comparison).report.method)
 
     def record_lack(content: dict) -> None:
         content["missing"] = [{"metric": "fidelity", "reason": "its prompts are not known", "command": ""}]
@@ -505,7 +504,7 @@ def test_a_slow_slide_is_judged_against_the_first_baseline(old, tmp_path) -> Non
     assert compare(tmp_path / "v2", third).passed
     comparison = compare(base, third)
     assert (comparison.passed, comparison.failed) == (False, ["optical_flow_dis"])
-    assert report_on([base, third], tmp_path / "table")[1].rows[1].status == FAILED  # as pdmd bench judges
+    assert report_on([base, third], tmp_path / "table")[1].students[0].status == FAILED  # as pdmd bench judges
     lost = "since the first baseline (2026-11-21): 27 % less motion (all prompts alike), more than the 20 % allowed"
     assert f"optical flow (DIS): {lost}: FAILED" in comparison.summary
     assert json.loads(ComparisonReporter(comparison).json())["failures"] == [
@@ -536,7 +535,7 @@ def test_a_loss_since_the_first_baseline_can_be_undecided(old, tmp_path) -> None
     assert comparison.first.summary[0].startswith("motion: v2 against old: undecided: it probably lost 28 %")
     cases = ET.fromstring(ComparisonReporter(comparison).junit()).iter("testcase")
     own, first = (case for case in cases if case.get("name") == "optical_flow_dis")
-    assert "allowed: passed; the loss is at least" in own.findtext("system-out", "")
+    assert "allowed: passed; with this many samples" in own.findtext("system-out", "")
     skipped = first.find("skipped")
     assert skipped is not None
     assert skipped.get("message", "").endswith("allowed: undecided")
@@ -557,7 +556,7 @@ def test_more_seeds_are_advised_for_both_models(tmp_path, base_name, base_option
     base = write(tmp_path / "old" / base_name, values, change=made_by(f"pdmd bench --model student {base_options}"))
     student = write(tmp_path / "new" / "student", moved, change=made_by(command))
     results = with_base_first([base, student])
-    (advice,) = overview_of(results, judge_all(results), command).advice
+    advice = report_of(results, judge_all(results), command).next_step
     assert (f"{command} --seeds" in advice) == has_command
     assert ("both models with --seeds" in advice) != has_command
 
@@ -573,12 +572,14 @@ def test_two_undecided_students_get_one_command_with_the_most_seeds(tmp_path, mo
     moved = values["optical_flow_dis"] * 0.7 * np.exp(0.9 * np.tile([-1, 1], N // 2))
     paths += [write(tmp_path / name, values | {"optical_flow_dis": moved}, change=record_command) for name in "ab"]
     needed = {"a": 3, "b": 4}
-    monkeypatch.setattr(more_seeds, "seeds_needed", lambda comparison: needed[comparison.results.student.result.model])
+    monkeypatch.setattr(
+        more_samples, "seeds_needed", lambda comparison: needed[comparison.results.student.result.model]
+    )
     results = with_base_first(paths)
-    advice = "\n".join(overview_of(results, judge_all(results), command).advice)
+    advice = report_of(results, judge_all(results), command).next_step
     assert advice.count("--seeds") == 1
     assert "--model b --seeds 4" in advice
-    assert "What to do for a, b: sample more seeds" in advice
+    assert advice.startswith("b: sample more seeds")
 
 
 def test_a_first_baseline_that_cannot_be_compared_is_a_note(old, tmp_path) -> None:

@@ -14,7 +14,7 @@ from pdmd.benchmark.judging.comparison import Comparison
 from pdmd.benchmark.render.page.report_page import page
 from pdmd.benchmark.render.page.strips import ABOUT_THE_TINT, tinted_frames
 from pdmd.benchmark.render.record.report import report_of_comparison
-from pdmd.benchmark.render.verdict.tables import TableRow, table_rows
+from pdmd.benchmark.render.record.rows import Row, rows_of
 from pdmd.benchmark.render.wording.headline import headline_of
 from pdmd.benchmark.render.wording.next_step import next_step
 from pdmd.media import read_through, write_video
@@ -48,8 +48,8 @@ def compare_folders(base: Path, student: Path, out: Path, gates: Path | None = N
     return comparison
 
 
-def row_of(comparison: Comparison, title: str) -> TableRow:
-    return next(row for row in table_rows(comparison) if row.title.startswith(title))
+def row_of(comparison: Comparison, title: str) -> Row:
+    return next(row for row in rows_of(comparison) if row.title.startswith(title))
 
 
 def doubts(comparison: Comparison) -> str:
@@ -76,7 +76,7 @@ def test_one_clip_with_a_slower_camera_is_no_reason_to_blame_the_camera(tmp_path
 def test_slow_subjects_before_a_still_camera_are_named_and_blamed(compared) -> None:
     comparison = compared(Shot(), Shot(speed=0.4))
     assert {FLOW, SUBJECTS} <= set(comparison.failed)
-    assert "its subjects keep" in str(headline_of(comparison))
+    assert row_of(comparison, "subject motion").is_key
     assert "camera" not in str(comparison)
     assert not row_of(comparison, "camera motion").is_key
 
@@ -96,15 +96,15 @@ def test_the_subjects_still_fail_if_a_slower_camera_is_allowed(compared) -> None
     assert comparison.failed == [SUBJECTS]
     assert "camera" not in str(headline_of(comparison))  # it neither moves as much, nor more
     assert "camera moves less" in doubts(comparison)
-    assert next_step(comparison).startswith("first look at the tinted frames")
+    assert next_step(comparison).startswith("look at the samples whose subject motion")
 
 
 def test_slow_motion_under_a_slightly_faster_pan_fails_without_a_doubt(compared) -> None:
     comparison = compared(PAN, replace(PAN, pan=0.035, speed=0.5))
     assert comparison.failed == [SUBJECTS]
-    assert "although the camera moves more" in str(headline_of(comparison))
+    assert "although over the whole frame it keeps" in str(headline_of(comparison))
     assert not doubts(comparison)
-    assert "tinted" not in next_step(comparison)
+    assert next_step(comparison).startswith("the ")
 
 
 def test_a_probable_loss_is_the_subjects_and_not_the_cameras(compared) -> None:
@@ -112,7 +112,8 @@ def test_a_probable_loss_is_the_subjects_and_not_the_cameras(compared) -> None:
     loss = -compared(PAN, student).compared[SUBJECTS].change
     comparison = compared(PAN, student, f'extends = "default"\n[gate.{SUBJECTS}]\nmargin = {loss - 1e-4}')
     headline = str(headline_of(comparison))
-    assert headline.startswith(f"undecided: its subjects probably lost {100 * loss:.0f} % of their motion, although")
+    assert headline.startswith("undecided: over the whole frame it keeps")
+    assert f"but it probably lost {100 * loss:.0f} % of the subjects' motion" in headline
 
 
 @pytest.mark.parametrize(

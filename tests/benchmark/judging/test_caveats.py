@@ -74,7 +74,7 @@ def only_caveat(comparison: Comparison) -> str:
     claim = comparison.short_caveats[comparison.caveats.index(caveat)]
     assert caveat.startswith(f"{claim} (")
     if comparison.passed:
-        assert claim in comparison.summary[0] or wording.OTHER_CAVEATS in comparison.summary[0]
+        assert ", but " in comparison.summary[0]
     for text in str(comparison), ComparisonReporter(comparison).junit():
         assert caveat in text
     return caveat

@@ -14,11 +14,10 @@ import pytest
 
 import pdmd
 from pdmd.benchmark.artefacts.detectors import Detector, Samples
-from pdmd.benchmark.artefacts.faults import FAULTS, TITLES, Fault
+from pdmd.benchmark.artefacts.faults import FAULTS, Fault
 from pdmd.benchmark.compare.accept import accept
 from pdmd.benchmark.metrics.common.spec import UNFINISHED
 from pdmd.benchmark.render.comparison_reporter import ComparisonReporter
-from pdmd.benchmark.render.formats.reporter import Medium
 from tests.support import scrambled, wording
 from tests.support.film_clips import folder, swapped
 from tests.support.result_folders import flow, write
@@ -44,10 +43,6 @@ def compared(change, gates: str = "", **settings: object):
     Path("gates.toml").write_text(gates)
     sides = folder("base", images=True), folder("student", change, images=True)
     return pdmd.compare(*sides, "gates.toml" if gates else None, quiet=True, **settings)
-
-
-def verdicts_of_rows(comparison) -> dict[str, str]:
-    return {row[0]: row[-1] for row in ComparisonReporter(comparison).findings(Medium.SCREEN).rows}
 
 
 @pytest.mark.integration
@@ -109,12 +104,13 @@ def test_people_read_a_fault_once_and_programs_get_both_counts() -> None:
     assert {"soft", "damaged"} <= {line.partition(":")[0] for line in reporter.record()["failures"]}
 
 
-def test_a_count_that_holds_up_the_verdict_has_a_row() -> None:
+def test_a_count_that_holds_up_the_verdict_is_named() -> None:
     comparison = compared(mirrored)
-    assert verdicts_of_rows(comparison)[TITLES["damaged"]] == comparison.verdict == "undecided"
+    assert comparison.verdict == "undecided"
+    assert FAULTS["damaged"].description in comparison.summary[0]
 
 
-def test_the_first_baseline_and_the_gate_on_speed_have_rows(tmp_path) -> None:
+def test_the_first_baseline_and_the_gate_on_speed_are_named(tmp_path) -> None:
     values, results = flow(1), []
     for step in range(3):
         slower = values | {"optical_flow_dis": values["optical_flow_dis"] * 0.85**step}
@@ -122,8 +118,9 @@ def test_the_first_baseline_and_the_gate_on_speed_have_rows(tmp_path) -> None:
     for result in results[:2]:
         accept(Path("baseline"), result, "a small loss")
     Path("gates.toml").write_text("min_speedup = 2\n[gate.optical_flow_dis]\nmargin = 0.2")
-    rows = verdicts_of_rows(pdmd.compare("baseline", results[2], "gates.toml"))
-    assert rows[wording.ROW_SINCE_FIRST.format(metric="optical flow (DIS)")] == rows["speed"] == "FAILED"
+    report = ComparisonReporter(pdmd.compare("baseline", results[2], "gates.toml")).report
+    assert "FAILED: its speed cannot be judged" in report.headline
+    assert wording.ALSO_FAILS.format(topics="optical flow since the first baseline") in report.students[0].remarks
 
 
 def test_the_headline_names_a_count_that_the_gates_switch_off() -> None:

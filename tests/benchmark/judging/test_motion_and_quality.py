@@ -11,19 +11,17 @@ import pytest
 
 import pdmd
 from pdmd.benchmark.artefacts.slow_drift import moves_visibly, only_drift_slowly
-from pdmd.benchmark.judging.evidence import Basis
 from pdmd.benchmark.judging.gate_files import NON_INFERIOR, Gate, Gates
 from pdmd.benchmark.judging.gates import decide
 from pdmd.benchmark.judging.paired_tests import PairedValues
 from pdmd.benchmark.metrics.quality.sharpness import frame_sharpness
 from pdmd.benchmark.metrics.table import spec
 from pdmd.benchmark.render.comparison_reporter import ComparisonReporter
-from pdmd.benchmark.render.verdict.sentences import BASIS_WORDS
 from pdmd.benchmark.results import embeddings
 from pdmd.media import write_png, write_video
 from tests.scripts.flow_gate import statuses
 from tests.support import wording
-from tests.support.overviews import overview_of, screen
+from tests.support.joint_reports import joint, screen
 from tests.support.result_folders import write
 from tests.support.wording import says
 
@@ -77,12 +75,12 @@ def test_a_loss_in_fast_clips_is_not_called_non_inferior() -> None:
 def test_every_format_has_the_ratio_of_the_mean_flows(tmp_path) -> None:
     base = write(tmp_path / "base", {FLOW: MOSTLY_SLOW})
     student = write(tmp_path / "student", {FLOW: np.minimum(MOSTLY_SLOW, 5)})
-    comparison, overview = pdmd.compare(base, student), overview_of(base, student)
+    comparison, report = pdmd.compare(base, student), joint(base, student)
     assert comparison.failed == [FLOW]
     assert f"38 % {spec(FLOW).worse}" in str(comparison)  # 340 of 550 are left
     page = (tmp_path / "report" / "report.html").read_text()
     for text in (
-        overview.answers[0].headline,
+        report.headline,
         page,
         ComparisonReporter(comparison).markdown(),
         ComparisonReporter(comparison).json(),
@@ -93,10 +91,10 @@ def test_every_format_has_the_ratio_of_the_mean_flows(tmp_path) -> None:
 def test_a_failure_in_slow_clips_is_explained_although_the_mean_is_kept(tmp_path) -> None:
     flows = np.concatenate([np.linspace(1, 2, 40), np.linspace(20, 30, 20)])
     slowed = np.where(flows < 3, 0.3 * flows, flows)
-    overview = overview_of(write(tmp_path / "base", {FLOW: flows}), write(tmp_path / "student", {FLOW: slowed}))
-    base, student = (row.saved.result.metric(FLOW).value for row in overview.rows)
+    report = joint(write(tmp_path / "base", {FLOW: flows}), write(tmp_path / "student", {FLOW: slowed}))
+    base, student = (row.saved.result.metric(FLOW).value for row in report.models)
     assert student > 0.9 * base
-    assert says(overview.answers[0].headline, wording.SHARE, percent=45, topic=f"motion {BASIS_WORDS[Basis.TYPICAL]}")
+    assert says(report.headline, wording.SHARE, percent=45, topic="typical motion")
 
 
 @pytest.mark.integration
@@ -151,20 +149,10 @@ def test_a_blurred_baseline_does_not_keep_as_much_and_its_motion_is_no_merit(tmp
         return write(tmp_path / name, values, change=lambda content: content["generation"]["model"].update(model))
 
     baselines = result("blurred", 1.2, 0.7, untrained=True), result("soft", 1.0, 0.9, untrained=True)
-    overview = overview_of(result("base", 1, 1), result("student", 0.95, 1), *baselines)
-    assert [row.verdict for row in overview.rows] == ["base", "passed", "FAILED", "passed"]
-    assert says(overview.notes[-1], wording.NO_BASELINE_AS_GOOD, model="student")
-    assert "120 %*" in "".join(screen(overview))
-    assert "120 %*" in "".join(screen(overview, 36))  # the answer to the suite's question is the last column to go
-    assert "*" not in "".join(screen(overview, 20))  # the footnote goes with its column
-
-
-def test_a_narrow_table_keeps_the_share_of_the_motion_longer_than_the_prompt_accuracy(tmp_path) -> None:
-    base = write(tmp_path / "base", {FLOW: MOSTLY_SLOW, "fidelity": np.ones(220)})
-    student = write(tmp_path / "student", {FLOW: 0.93 * MOSTLY_SLOW, "fidelity": np.full(220, 0.987)})
-    (row,) = [line for line in screen(overview_of(base, student), 38) if line.startswith("student  ")]
-    assert "93 %" in row
-    assert "0.987" not in row
+    report = joint(result("base", 1, 1), result("student", 0.95, 1), *baselines)
+    assert [row[-1] for row in report.table.rows] == ["base", "passed", "FAILED", "passed"]
+    assert says(report.notes[-1], wording.NO_BASELINE_AS_GOOD, model="student")
+    assert "120 % (no gain)" in "".join(screen(report))
 
 
 def test_a_baseline_without_sharpness_still_compares_and_names_it(tmp_path) -> None:
@@ -182,6 +170,7 @@ def test_the_distance_to_the_base_tells_another_style_from_another_draw(tmp_path
         by_prompt = {f"m{i:03}": {i: vector / np.linalg.norm(vector)} for i, vector in enumerate(vectors)}
         folder = write(tmp_path / name, {"fidelity": np.ones(220), FLOW: MOSTLY_SLOW})
         embeddings.save(by_prompt, folder / embeddings.DINOV2)
-    _, again, styled = overview_of(tmp_path / "base", tmp_path / "again", tmp_path / "styled").rows
+    students = joint(tmp_path / "base", tmp_path / "again", tmp_path / "styled").students
+    again, styled = (student.comparison for student in students)
     assert again.distance.low < 0 < again.distance.high < styled.distance.low
     assert styled.verdict == "passed"

@@ -15,8 +15,6 @@ import pytest
 import pdmd
 from pdmd.benchmark.features import raft as raft_module
 from pdmd.benchmark.judging.comparison import Comparison
-from pdmd.benchmark.render.comparison_reporter import ComparisonReporter
-from pdmd.benchmark.render.formats.reporter import Medium
 from pdmd.benchmark.scoring import blank_frames, scorer
 from pdmd.media.writing import LOSSLESS, write_video
 from tests.support.blank_clips import NOISE_CLIPS
@@ -78,19 +76,15 @@ def flow_kept(comparison: Comparison) -> float:
     return change.student / change.base
 
 
-def screen_notes(comparison: Comparison) -> list[str]:
-    return list(ComparisonReporter(comparison).findings(Medium.SCREEN).notes)
-
-
 def test_a_student_that_slows_down_a_tracking_shot_fails(bench: Bench) -> None:
     comparison = bench.compare(bench.clips("base", FOLLOWED), bench.clips("student", SLOW))
     assert "optical_flow" in comparison.failed
     assert flow_kept(comparison) == pytest.approx(1 / 8)
-    assert not any("blank" in note or "uncorrected" in note for note in comparison.notes)
+    assert not any("blank" in note or "without that" in note for note in comparison.notes)
 
 
 @pytest.mark.parametrize("kind", ["grey", "blobs of 8 pixels", "blobs between black bars"])
-def test_a_ruined_student_fails_and_the_screen_has_the_uncorrected_flow(bench: Bench, kind: str) -> None:
+def test_a_ruined_student_fails_and_the_method_has_the_uncorrected_flow(bench: Bench, kind: str) -> None:
     student = bench.folder / "student"
     student.mkdir()
     for scene in range(6):
@@ -100,14 +94,14 @@ def test_a_ruined_student_fails_and_the_screen_has_the_uncorrected_flow(bench: B
     assert flow_kept(comparison) == 0
 
     base, noise = (pdmd.results(bench.folder / "results" / side).optical_flow.mean() for side in ("base", "student"))
-    (line,) = [note for note in screen_notes(comparison) if "count as still" in note]
+    (line,) = [note for note in comparison.background if "count as still" in note]
     assert "in 6 of the student's clips" in line
     assert f"without that, it would have {100 * noise / base:.0f} % of the base's optical flow instead of 0 %" in line
 
 
-def test_the_screen_says_what_the_floor_of_the_typical_prompt_hides(bench: Bench) -> None:
+def test_the_method_says_what_the_floor_of_the_typical_prompt_hides(bench: Bench) -> None:
     comparison = bench.compare(bench.clips("base", FOLLOWED), bench.clips("student", replace(FOLLOWED, speed=0.16)))
-    (line,) = [note for note in screen_notes(comparison) if "uncorrected" in note]
+    (line,) = [note for note in comparison.background if "without that" in note]
     assert "2 % of the base's optical flow in the typical prompt instead of 10 %" in line
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from pdmd.benchmark.render.verdict.sentences import SAME_FILES, UNCHANGED
+from pdmd.benchmark.render.wording.headline import SAME_FILES, UNCHANGED
 from tests.support.html_pages import Page
 
 ROOT = Path(__file__).parents[3]

@@ -19,7 +19,7 @@ from pdmd.benchmark.features.sprites import SpritesEncoder
 from pdmd.benchmark.metrics.common.arithmetic import pair_mean
 from pdmd.benchmark.metrics.common.similarity import cosines
 from pdmd.benchmark.metrics.world.factor_diversity import factor_entropies
-from pdmd.benchmark.render.result_report import markdown
+from pdmd.benchmark.render.formats.charts import figure
 from pdmd.benchmark.results import schema
 from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.samples.sample_folder import read_media
@@ -99,11 +99,9 @@ def test_every_file_is_there_and_the_numbers_agree(ran) -> None:
     assert len(made.provenance["lpips"]["sha256"]) == 64
 
 
-def test_the_report_has_fidelity_first_and_the_prompts_from_least_to_most_diverse(ran) -> None:
+def test_the_report_has_the_means_and_the_prompts_from_least_to_most_diverse(ran) -> None:
     made, text = schema.load(ran / "result.json"), (ran / "report.md").read_text()
-    header = next(line for line in text.splitlines() if line.startswith("| model"))
-    assert header.index("prompt accuracy") < header.index("LPIPS") < header.index("diversity")
-    assert all(markdown.number(metric) in text for metric in made.metrics)
+    assert all(f"| {figure(metric.value)} |" in text for metric in made.metrics)
     (caption,) = [line for line in text.splitlines() if "](seeds.png)" in line]
     assert "LPIPS" in caption
     picture, lpips = media.read_video(ran / "seeds.png").frames[0], pd.read_csv(ran / "prompts.csv")["lpips"]

@@ -26,7 +26,7 @@ from pdmd.benchmark.metrics.diversity.prompts_alike import prompts_alike
 from pdmd.benchmark.metrics.quality.content import prompt_discrimination
 from pdmd.benchmark.metrics.quality.dinov3_likeness import likeness
 from pdmd.benchmark.metrics.table import CONTENT
-from pdmd.benchmark.render.comparison_report.fill_overview import differences
+from pdmd.benchmark.render.record.rows import rows_of
 from pdmd.benchmark.results import embeddings
 from pdmd.benchmark.results.saved import read_saved
 from pdmd.benchmark.running import networks as scorers
@@ -212,12 +212,10 @@ def test_the_base_s_own_value_is_its_similarity(results) -> None:
     assert likeness.student == pytest.approx(own.student, abs=1e-6)
 
 
-def test_reports_of_several_models_have_it(results) -> None:
-    lines = differences(compare(results["base"], results["astray"]))
-    (line,) = [line for line in lines if line.startswith("DINOv3 similarity to the base: ")]
-    assert "less like the base" in line
-    prompts = next(c for c in compare(results["base"], results["astray"]).changes if "likeness" in c.metric).prompts
-    assert line.endswith(f"; least in {', '.join(prompt.id for prompt in prompts[:3])}")
+def test_a_report_has_its_row(results) -> None:
+    rows = rows_of(compare(results["base"], results["astray"]))
+    (row,) = [row for row in rows if row.title == "DINOv3 similarity to the base"]
+    assert row.change < 0
 
 
 def test_a_baseline_keeps_its_embeddings(results, tmp_path) -> None:

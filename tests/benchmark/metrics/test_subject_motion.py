@@ -13,7 +13,6 @@ import pdmd
 from pdmd.benchmark.features.dis import Dis
 from pdmd.benchmark.judging.align.availability import NO_SUBJECT
 from pdmd.benchmark.judging.comparison import Comparison
-from pdmd.benchmark.render.verdict.suite_answer import gained_and_kept
 from pdmd.benchmark.scoring.single_metric import subject_motion
 from pdmd.benchmark.suites import MOTION, SUITES
 from tests.support.html_pages import worst_prompts
@@ -97,9 +96,8 @@ def test_slow_motion_behind_a_pan_fails(tmp_path: Path, shot: Shot) -> None:
     comparison = compared(tmp_path, shot, replace(shot, speed=0.4))
     assert list(comparison.failed) == [METRIC]
     assert kept(comparison) == pytest.approx(0.4, abs=0.1)
-    assert f"its subjects keep only {100 * kept(comparison):.0f} % of their motion" in comparison.summary[0]
-    assert "the camera moves as much" in comparison.summary[0]
-    assert "its subjects keep only" in gained_and_kept(comparison)
+    assert f"it keeps only {100 * kept(comparison):.0f} % of the subjects' motion" in comparison.summary[0]
+    assert "over the whole frame it keeps" in comparison.summary[0]
     assert worst_prompts(comparison).reason == "greatest loss of subject motion (DIS)"
     assert comparison.subject_doubt is None
 

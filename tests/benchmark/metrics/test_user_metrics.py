@@ -476,7 +476,7 @@ def test_metrics_of_seeds_and_of_flow_are_measured_where_they_fit(renderer, caps
 
 
 @pytest.mark.integration
-def test_a_gate_of_the_user_stops_a_run_early_and_has_a_column(make_renderer) -> None:
+def test_a_gate_of_the_user_stops_a_run_early_and_has_a_row(make_renderer) -> None:
     class Darker(make_renderer):
         def generate(self, *arguments, **keywords):
             return (0.9 * super().generate(*arguments, **keywords)).astype(np.uint8)
@@ -485,11 +485,11 @@ def test_a_gate_of_the_user_stops_a_run_early_and_has_a_column(make_renderer) ->
     models = [make_renderer("one"), Darker("two")]
     request = Request(MOTION, models, Path("out"), limit=40, base="one", until_decided=True, metrics=[EXPOSURE])
     run = run_benchmark(request)
-    files, overview = run.files, run.overview
+    files, report = run.files, run.report
     assert "exposure" in load(files[1]).provenance["stopped"]["failed"]
     assert load(files[1]).expected == 16
-    assert "exposure" in overview.head
-    assert "it also fails on exposure" in overview.answers[0].remarks
+    assert "exposure" in [row[0] for row in report.screen_tables[0].rows]
+    assert "it also fails on exposure" in report.students[0].remarks
 
 
 @pytest.mark.integration

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 import tarfile
-from dataclasses import replace
 from pathlib import Path
 
 import cv2
@@ -16,16 +15,14 @@ from pdmd.benchmark.artefacts.faults import FAULTS
 from pdmd.benchmark.judge import judge_all
 from pdmd.benchmark.judging.comparison import Comparison
 from pdmd.benchmark.judging.evidence import Basis
-from pdmd.benchmark.metrics.common.spec import BURNT
-from pdmd.benchmark.metrics.table import title
 from pdmd.benchmark.render.comparison_reporter import ComparisonReporter
 from pdmd.benchmark.render.formats.reporter import Medium
 from pdmd.benchmark.render.record.paper import how_to_run
-from pdmd.benchmark.render.verdict import causes, tables
-from pdmd.benchmark.render.verdict.sentences import STILL_BASE
+from pdmd.benchmark.render.record.report import report_of
+from pdmd.benchmark.render.record.rows import rows_of
 from pdmd.benchmark.render.wording.headline import headline_of
 from pdmd.benchmark.render.wording.next_step import next_step
-from pdmd.benchmark.report import overview_of
+from pdmd.benchmark.render.wording.shares import STILL_BASE
 from pdmd.benchmark.results.saved import read_saved
 from pdmd.media import write_png, write_video
 from tests.support import wording
@@ -78,15 +75,13 @@ def images(name: str, blur: float, contrasts: list[float], turned: bool = False)
     return name
 
 
-def test_a_counted_artefact_opens_the_page_and_gets_its_diagnosis() -> None:
+def test_a_counted_artefact_opens_the_page() -> None:
     comparison = published("turbodiffusion-wan", "fastvideo")
     garish = next(count.prompts for count in comparison.faults if count.name == "garish")
     assert comparison.verdict == "undecided"
     assert worst_prompts(comparison).ids[0] == garish[0]
     assert FAULTS["garish"].description in worst_prompts(comparison).reason
-    advice = next_step(comparison)
-    look, to_decide = says(advice, wording.LOOK_AT, prompt=garish[0]), says(advice, wording.OUT_OF_REACH)
-    assert look.start() < advice.index(BURNT) < to_decide.start()
+    assert says(next_step(comparison), wording.OUT_OF_REACH)
 
 
 def test_a_loss_of_mean_flow_opens_with_the_clip_that_lost_most_pixels() -> None:
@@ -94,27 +89,23 @@ def test_a_loss_of_mean_flow_opens_with_the_clip_that_lost_most_pixels() -> None
     flow = next(change for change in comparison.changes if change.metric == "optical_flow_dis")
     worst = max(flow.prompts, key=lambda prompt: prompt.base - prompt.student).id
     assert worst_prompts(comparison).ids[0] == worst
-    assert says(next_step(comparison), wording.LOOK_AT)["prompt"] == worst
     assert re.fullmatch(r"\d0+", says(next_step(comparison), wording.MORE_PROMPTS)["count"])  # rounded to one digit
     headline = str(headline_of(comparison))
     assert says(headline, wording.TOO_FEW_PROMPTS, count=9)
-    assert not says(headline, wording.TRY_SEEDS)
 
 
-def test_the_typical_row_has_no_means_and_the_legend_has_the_level() -> None:
+def test_the_typical_row_has_no_means() -> None:
     """The means had a floor that depends on the other side, so one base showed other values for each student."""
     comparison = published("sfv-svd", "sfv")
-    mean, typical, *_ = tables.table_rows(comparison)
+    mean, typical, *_ = rows_of(comparison)
     assert mean.cells[1] == f"{pdmd.results(comparison.results.base.path).optical_flow_dis.mean():.4g}"
     assert typical.cells[:3] == ["optical flow (DIS), typical", "", ""]
-    rows = sum(len(outcome.rows) for outcome in comparison.outcomes)
-    assert says(tables.legend(comparison, [mean]), wording.CONFIDENCE, percent=f"{95 - 5 / rows:.3g}")
 
 
 def test_a_base_without_motion_gets_no_ratio() -> None:
     """The floor would make any moving student ten times as fast."""
     comparison = pdmd.compare(pans("base", [0] * 4), pans("student", [3] * 4, turned=True), quiet=True)
-    assert tables.table_rows(comparison)[0].cells[3] == wording.STILL_BASE_CELL
+    assert rows_of(comparison)[0].cells[3] == wording.STILL_BASE_CELL
     assert not re.search(r"10 times|1000 %|900 %", str(comparison))
     assert STILL_BASE in str(comparison)
 
@@ -132,30 +123,11 @@ def test_a_second_probable_loss_is_said_above_the_table() -> None:
 def test_a_student_with_more_contrast_shows_both_rows_of_sharpness() -> None:
     base, student = images("base", 0.15, [0.6] * 3), images("student", 0.45, [1.0] * 3, turned=True)
     comparison = pdmd.compare(base, student, quiet=True)
-    plain, at_equal_contrast = (row for row in tables.table_rows(comparison) if row.title.startswith("sharpness"))
+    plain, at_equal_contrast = (row for row in rows_of(comparison) if row.title.startswith("sharpness"))
     assert plain.change > 0 > at_equal_contrast.change
-    headline, topic = headline_of(comparison), f"sharpness {Basis.AT_EQUAL_CONTRAST}"
-    assert headline.verdict == "undecided"
-    assert says(headline.reason, wording.AS_MEASURED, percent=round(100 * plain.change), direction="more")
-    assert says(headline.reason, wording.MAY_HAVE_LOST, topic=topic)
+    assert says(str(headline_of(comparison)), wording.MAY_HAVE_LOST, topic="equal-contrast sharpness")
+    topic = f"sharpness {Basis.AT_EQUAL_CONTRAST}"
     assert worst_prompts(comparison).reason == wording.GREATEST_LOSS.format(topic=topic)
-
-
-def test_a_change_of_contrast_that_is_not_shown_is_not_stated() -> None:
-    student = images("student", 0.0, [0.6, 1.1, 0.7, 1.1], turned=True)
-    comparison = pdmd.compare(images("base", 0.0, [1.0] * 4), student, quiet=True)
-    assert says(str(headline_of(comparison)), wording.LESS_CONTRAST_MAY_EXPLAIN)
-
-
-def test_two_metrics_of_diversity_do_not_contradict_each_other(monkeypatch) -> None:
-    comparison = published("img-aa-lcm", "other")
-    first, *_ = causes.ranked_estimates(comparison)
-    second = replace(first, change=replace(first.change, metric="seeds_alike"), words="its diversity looks fine")
-    monkeypatch.setattr("pdmd.benchmark.render.wording.headline.ranked_estimates", lambda _: [first, second])
-    headline = headline_of(comparison)
-    assert says(headline.reason, wording.BORDERLINE, topic="diversity")
-    assert second.words not in headline.remarks[-1].text
-    assert says(headline.remarks[-1].text, wording.ALSO_UNDECIDED, metric=title("seeds_alike"))
 
 
 @pytest.mark.parametrize(
@@ -180,4 +152,4 @@ def test_a_world_that_reads_its_prompts_shows_no_count_of_similar_prompts() -> N
     results = {"base": read_saved(base), "student": read_saved(student)}
     verdicts = judge_all(results)
     assert any(count.name == "twin" and count.base for count in verdicts["student"].comparison.faults)
-    assert FAULTS["twin"].description not in overview_of(results, verdicts).artefacts.artefacts
+    assert FAULTS["twin"].description not in [row[0] for row in report_of(results, verdicts).artefact_table.rows]

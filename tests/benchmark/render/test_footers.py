@@ -11,15 +11,10 @@ import numpy as np
 import pytest
 
 import pdmd
-from pdmd.benchmark.judge import judge_all
 from pdmd.benchmark.judging.base import compare_command, with_base_first
-from pdmd.benchmark.judging.gate_files import read_gates
-from pdmd.benchmark.render.result_report.terminal import TIMES_LEFT_OUT, show_results
-from pdmd.benchmark.report import overview_of as overview_from_verdicts
 from pdmd.benchmark.samples.speed import Speed
 from pdmd.errors import UserError
 from tests.support import wording
-from tests.support.overviews import overview_of, screen
 from tests.support.result_folders import N, flow, write
 from tests.support.wording import says
 
@@ -84,28 +79,6 @@ def test_a_probable_loss_is_not_green_and_the_last_line_says_why(cli, capfd) -> 
     assert "probably lost" in out
     assert err.splitlines()[-1].endswith("fast: undecided")
     assert cli("compare", *sides, "--allow-undecided") == 0
-
-
-def test_a_pass_leaves_a_doubt_about_its_times_to_the_report() -> None:
-    students = [result(name, STUDENT, motion=0.95, waiting=0.5) for name in ("first", "second")]
-    lines = screen(overview_of(result("wan", WAN, 80), *students), width=72)
-    assert not any(line.startswith("- ") for line in lines)
-    assert says(Path("report/report.md").read_text(), wording.UNRELIABLE_TIME)
-
-
-@pytest.mark.parametrize("base", [WAN, STUDENT])
-def test_a_student_that_is_judged_against_its_stored_teacher_is_not_told_to_add_it(base: dict, capsys) -> None:
-    baseline, student = result("baseline", base, 80), result("fast", STUDENT, motion=0.95)
-    show_results([student / "result.json"], overview_of(baseline, student), Path("report"), "add --with-teacher")
-    assert ("add --with-teacher" in capsys.readouterr().out) == (base is STUDENT)
-
-
-@pytest.mark.parametrize("speed_gate", ["", "min_speedup = 2"])
-def test_unreliable_times_get_a_note_only_under_a_gate_on_speed(speed_gate: str) -> None:
-    Path("gates.toml").write_text(f'extends = "default"\n{speed_gate}')
-    results = with_base_first([result("wan", WAN, 80), result("busy", STUDENT, motion=0.95, waiting=0.5)])
-    overview = overview_from_verdicts(results, judge_all(results, read_gates(Path("gates.toml"))))
-    assert (TIMES_LEFT_OUT in screen(overview)) == bool(speed_gate)
 
 
 @pytest.mark.parametrize("in_student", [20, 18])

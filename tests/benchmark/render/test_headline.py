@@ -17,13 +17,13 @@ from pdmd.benchmark.artefacts.faults import FAULTS, TITLES
 from pdmd.benchmark.judging.comparison import Comparison
 from pdmd.benchmark.judging.counts import artefact_counts
 from pdmd.benchmark.judging.counts.paired_counts import PairedCounts
-from pdmd.benchmark.render.comparison_report.fill_overview import shares_kept
 from pdmd.benchmark.render.comparison_reporter import ComparisonReporter
 from pdmd.benchmark.render.formats import charts, markup
 from pdmd.benchmark.render.formats.reporter import Medium
-from pdmd.benchmark.render.verdict import tables
-from pdmd.benchmark.render.verdict.key_numbers import Concern, _share_wordings
-from pdmd.benchmark.render.wording.headline import MAX_WORDS, headline_of
+from pdmd.benchmark.render.record.models import shares_kept
+from pdmd.benchmark.render.record.rows import Row
+from pdmd.benchmark.render.wording.headline import headline_of, remarks_of
+from pdmd.benchmark.render.wording.next_step import advised_seeds
 from pdmd.benchmark.stats import Interval
 from tests.scripts.real_results import ARCHIVE
 from tests.support import wording
@@ -62,38 +62,23 @@ def real(tmp_path_factory) -> dict[str, Comparison]:
 
 
 def test_the_suite_s_own_question_leads_a_failure(tmp_path) -> None:
-    headline = headline_of(compared(tmp_path, 40, 0.5, 0.1, fidelity=(0.95, 0.5)))
-    assert str(headline).startswith("FAILED: " + wording.KEEPS_ONLY.format(percent=50, topic="motion") + " (")
-    assert wording.ALSO_FAILS.format(topics="prompt accuracy") in [remark.text for remark in headline.remarks]
+    comparison = compared(tmp_path, 40, 0.5, 0.1, fidelity=(0.95, 0.5))
+    assert str(headline_of(comparison)).startswith(
+        "FAILED: " + wording.KEEPS_ONLY.format(percent=50, topic="motion") + " ("
+    )
+    assert wording.ALSO_FAILS.format(topics="prompt accuracy") in remarks_of(comparison)
 
 
 def test_undecided_tells_a_good_model_from_a_probable_loss(tmp_path) -> None:
     good, bad = compared(tmp_path / "good", 4, 0.95, 0.3), compared(tmp_path / "bad", 8, 0.65, 0.3)
     assert good.verdict == bad.verdict == "undecided"
     about_good, about_bad = str(headline_of(good)), str(headline_of(bad))
-    assert says(about_good, wording.LOOKS_FINE, topic="typical motion")
+    assert says(about_good, wording.UNCERTAIN, topic="typical motion")
     assert says(about_good, wording.TOO_FEW_PROMPTS, count=4)
     assert 30 <= int(says(about_bad, wording.PROBABLY_LOST)["percent"]) < 40
     assert says(about_bad, wording.TOO_FEW_PROMPTS, count=8)
-    assert not says(about_bad, wording.TRY_SEEDS)  # seeds do not reduce the scatter between a few prompts
-    assert says(str(headline_of(compared(tmp_path / "large", 100, 0.8, 0.3))), wording.TRY_SEEDS, seeds=4)
-
-
-@pytest.mark.parametrize(
-    ("concern", "share", "percent", "message", "neutral_message"),
-    [
-        (Concern.FINE, 1.3, 130, wording.NO_LOSS, wording.UNCERTAIN),
-        (Concern.FINE, 0.95, 95, wording.LOOKS_FINE, wording.UNCERTAIN),
-        (Concern.BORDERLINE, 0.85, 85, wording.BORDERLINE_SHARE, wording.UNCERTAIN),
-        (Concern.POSSIBLE, 0.7, 30, wording.MAY_HAVE_LOST, wording.MAY_HAVE_LOST),
-        (Concern.PROBABLE, 0.7, 30, wording.PROBABLY_LOST, wording.PROBABLY_LOST),
-    ],
-)
-def test_each_concern_has_its_words(concern, share: float, percent: int, message: str, neutral_message: str) -> None:
-    """Other tests read the figures out of headlines by these wordings, and would miss one that has changed."""
-    words, neutral_words = _share_wordings("motion", share, concern)
-    assert says(words, message, percent=percent, topic="motion")
-    assert says(neutral_words, neutral_message, percent=percent, topic="motion")
+    assert not advised_seeds(bad)  # seeds do not reduce the scatter between a few prompts
+    assert advised_seeds(compared(tmp_path / "large", 100, 0.8, 0.3)) == 4
 
 
 @pytest.mark.parametrize(
@@ -105,14 +90,14 @@ def test_each_concern_has_its_words(concern, share: float, percent: int, message
     ],
 )
 def test_only_an_upper_end_that_tells_nothing_is_left_out(change: float, low: float, high: float, cell: str) -> None:
-    row = tables.TableRow("flow", (1, 1 + change), "ratio", change, Interval(low, high, 0.95, ""), allowed=-0.2)
+    row = Row("flow", FLOW, (1, 1 + change), "ratio", change, Interval(low, high, 0.95, ""), allowed=-0.2)
     assert row.cells[3] == cell
 
 
 def test_a_share_of_an_accuracy_does_not_reach_beyond_a_perfect_score(tmp_path) -> None:
     base = write(tmp_path / "base", {FLOW: np.ones(4), "fidelity": np.array([1, 1, 0.8, 1])})
     student = write(tmp_path / "student", {FLOW: np.ones(4), "fidelity": np.array([1, 1, 1, 0.6])})
-    kept = shares_kept(pdmd.compare(base, student), {})["prompt accuracy"]
+    kept = shares_kept(pdmd.compare(base, student))["prompt accuracy"]
     assert kept.interval() == wording.AT_LEAST.format(percent=round(100 * kept.low))
 
 
@@ -122,7 +107,7 @@ def test_real_models_have_short_headlines_on_which_all_formats_agree(real) -> No
     for name, comparison in real.items():
         reporter, headline = ComparisonReporter(comparison), headline_of(comparison)
         line = reporter.findings(Medium.SCREEN).headline
-        assert len(line.split()) <= MAX_WORDS, name
+        assert len(line.split()) <= 42, name
         assert comparison.summary[0].startswith(line)
         assert reporter.markdown().splitlines()[0].replace("\\", "") == f"## {line}"
         assert line.endswith(str(headline))
@@ -139,7 +124,7 @@ def test_each_row_of_a_table_has_one_line_at_80_columns(real) -> None:
 
 
 @pytest.mark.integration
-def test_a_joint_count_is_one_row_and_the_json_keeps_its_parts(real, monkeypatch) -> None:
+def test_a_joint_count_is_one_line_and_the_json_keeps_its_parts(real, monkeypatch) -> None:
     """Neither artefact is frequent enough to fail alone."""
     results = real["mogan-wan/mogan"].results
     numbers = [side.prompt_numbers for side in results.samples]
@@ -152,9 +137,7 @@ def test_a_joint_count_is_one_row_and_the_json_keeps_its_parts(real, monkeypatch
     comparison = pdmd.compare(results.base.path, results.student.path)
     assert sorted(comparison.failed) == ["cut", "jerky"]
     together = sum(count.student for count in comparison.faults)
-    (row,) = tables.check_rows(comparison)
-    assert row.cells[0] == wording.SEVERAL_ARTEFACTS
-    assert row.cells[3].startswith(f"+{together} of ")
+    assert sum(line.startswith("several artefacts: ") for line in remarks_of(comparison)) == 1
     assert str(headline_of(comparison)).startswith(f"FAILED: {together} of ")
     counts = json.loads(ComparisonReporter(comparison).json())["odd"]
     assert [(count["status"], "joint" in count) for count in counts] == [("failed", False)] * 2

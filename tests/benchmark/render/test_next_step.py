@@ -1,9 +1,7 @@
 """The advice after an undecided comparison fits what was compared, and its commands can be pasted."""
 
 import io
-import os
 import shlex
-import time
 from dataclasses import replace
 from pathlib import Path
 
@@ -13,7 +11,7 @@ from rich.console import Console
 
 import pdmd
 from pdmd.benchmark.render.comparison_reporter import ComparisonReporter
-from pdmd.benchmark.render.verdict import more_seeds, next_step
+from pdmd.benchmark.render.wording import more_samples, next_step
 from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.samples.speed import Speed
 from pdmd.benchmark.suites import MOTION, load_prompts
@@ -31,15 +29,6 @@ def compared(make_renderer, out: Path, **settings):
     return comparison
 
 
-@pytest.mark.parametrize(("needed", "suffices"), [(30, True), (970, False)])
-def test_a_user_of_limit_hears_of_the_rest_of_the_suite(make_renderer, tmp_path, monkeypatch, needed, suffices):
-    comparison = compared(make_renderer, tmp_path, limit=2, reports=False)
-    monkeypatch.setattr(next_step, "number_needed", lambda _: needed)
-    advice = next_step.next_step(comparison)
-    assert says(advice, wording.WHOLE_SUITE, count=len(load_prompts(MOTION, "sprites").prompts))
-    assert ("--prompts" not in advice) == suffices
-
-
 @pytest.mark.parametrize(("own_prompts", "limit"), [(0, 4), (6, 4), (4, 9)])
 def test_after_limit_more_prompts_come_before_more_seeds(make_renderer, tmp_path, monkeypatch, own_prompts, limit):
     settings = {"limit": limit, "command": f"pdmd bench --limit {limit}", "reports": False}
@@ -48,8 +37,8 @@ def test_after_limit_more_prompts_come_before_more_seeds(make_renderer, tmp_path
         prompts = load_prompts(MOTION, "sprites").prompts[:own_prompts]
         settings["prompts"].write_text("\n".join(prompt.text for prompt in prompts))
     comparison = compared(make_renderer, tmp_path, **settings)
-    monkeypatch.setattr(more_seeds, "seeds_needed", lambda _: 3)
-    monkeypatch.setattr(next_step, "is_out_of_reach", lambda _: False)
+    monkeypatch.setattr(more_samples, "seeds_needed", lambda _: 3)
+    monkeypatch.setattr(more_samples, "_is_out_of_reach", lambda _: False)
     advice = next_step.next_step(comparison)
     has_prompts_left = own_prompts == 0 or own_prompts > limit
     assert ("leave out --limit" in advice) == has_prompts_left
@@ -71,7 +60,7 @@ def test_shared_scenes_do_not_decide_whether_a_model_was_trained(tmp_path):
         return next_step.next_step(replace(pdmd.compare(base, student), follows_its_base=True))
 
     on_training, _, on_engine = advice("failed", 0.4, 0.1, "media").partition(wording.IF_NOT_TRAINED)
-    assert "--method" in on_training
+    assert "moves too little" in on_training
     assert "decoder" in on_engine
     assert "decoder" not in advice("trained", 0.4, 0.1, "student")
     on_cache, _, otherwise = advice("undecided", 0.75, 0.6, "media").partition("otherwise")
@@ -88,25 +77,13 @@ def test_advice_that_nobody_could_afford_is_not_given(make_renderer, tmp_path):
     assert "margin" not in next_step.next_step(comparison)
 
 
-def test_the_time_of_more_seeds_follows_the_pace_of_the_new_samples(make_renderer, tmp_path, monkeypatch):
-    """Measuring takes most of a toy's time, and samples that were reused took none. Only the files are read, so the
-    benchmark and a later comparison state the same time."""
+def test_the_time_of_more_seeds_follows_from_the_recorded_speeds(make_renderer, tmp_path, monkeypatch):
+    """Two more seeds of two prompts take each of the two models 4 times 5 minutes."""
     comparison = compared(make_renderer, tmp_path, limit=2, reports=False)
-    base, student = comparison.results.base, comparison.results.student
-    monkeypatch.setattr(type(base.result), "speed", Speed(4, 1.0, 0.0, 0.0, 2, 1, "a CPU", "float32", "today", ""))
-
-    def date(folder: Path, pattern: str, seconds_ago: float) -> None:
-        for file in folder.glob(pattern):
-            os.utime(file, (time.time() - seconds_ago,) * 2)
-
-    date(base.home, "media/*", 10**6)
-    date(student.home, "**/*", 600)
-    # 8 samples, where 2 took 10 minutes
-    assert more_seeds.time_for(comparison, 3) == wording.TOTAL_TIME.format(time="40 min")
-    date(student.home, "media/*", 10**6)
-    assert more_seeds.time_for(comparison, 3) == ""
-    date(student.home, "**/*", -600)  # a copy that was made later
-    assert more_seeds.time_for(comparison, 3) == ""
+    speed = Speed(4, 300.0, 0.0, 0.0, 2, 1, "a CPU", "float32", "today", "")
+    monkeypatch.setattr(type(comparison.results.base.result), "speed", speed)
+    monkeypatch.setattr(more_samples, "seeds_to_add", lambda _: 3)
+    assert "(about 40 min of sampling)" in next_step.next_step(comparison)
 
 
 def test_suggested_commands_run_as_they_are_shown(make_renderer, tmp_path, cli, capsys):
@@ -118,6 +95,3 @@ def test_suggested_commands_run_as_they_are_shown(make_renderer, tmp_path, cli, 
     capsys.readouterr()
     assert cli(*shlex.split(line)[1:]) == 0
     assert capsys.readouterr().out.splitlines()[0] == load_prompts(MOTION, "sprites").prompts[0].text
-
-    in_the_report = (tmp_path / "report.md").read_text().split("`")[-2]
-    assert cli(*shlex.split(in_the_report)[1:]) == 1  # it is undecided

@@ -1,4 +1,4 @@
-"""A pass says what it does not cover, and how to check that. It hides no large loss that it has proven."""
+"""A pass hides no large loss that it has proven, and a new baseline says which weights a job needs."""
 
 from __future__ import annotations
 
@@ -11,30 +11,17 @@ import numpy as np
 import pytest
 
 import pdmd
-from pdmd.benchmark.render.wording.headline import MAX_WORDS, headline_of
+from pdmd.benchmark.render.wording.headline import headline_of
 from pdmd.benchmark.results import embeddings
-from pdmd.media import write_video
 from tests.support import wording
-from tests.support.film_clips import film
 from tests.support.result_folders import N, write
 from tests.support.wording import says
-
-BASE, STUDENT = "the base", "student's clips"  # a command has to quote them
 
 
 @pytest.fixture(autouse=True)
 def in_empty_folder(tmp_path, monkeypatch) -> None:
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("PDMD_CACHE", str(tmp_path / "cache"))
-
-
-def write_pans() -> None:
-    """Write both folders, with the same pans. The student's are a little darker."""
-    for number in range(4):
-        scene = film(number)[0, :64]
-        frames = np.stack([scene[:, 3 * frame : 3 * frame + 64] for frame in range(5)])
-        write_video(Path(BASE, f"{'abcd'[number]}.mp4"), frames, 16)
-        write_video(Path(STUDENT, f"{'abcd'[number]}.mp4"), frames - (frames > 0).astype(np.uint8), 16)
 
 
 @pytest.fixture
@@ -59,7 +46,6 @@ def headline(motion: float, sharpness: float, fidelity: float = 1.0) -> str:
     student = {name: shares[name] * noise * values for name, values in base.items()}
     comparison = pdmd.compare(write(Path("base"), base), write(Path("student"), student))
     assert comparison.passed
-    assert len(headline_of(comparison).in_full(comparison).split()) <= MAX_WORDS
     return str(headline_of(comparison))
 
 

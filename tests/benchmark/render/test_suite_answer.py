@@ -14,8 +14,8 @@ from pdmd.benchmark.judging.checks import FAILED, PASSED, UNDECIDED
 from pdmd.benchmark.judging.comparison import Comparison
 from pdmd.benchmark.judging.counts.artefact_counts import with_decay
 from pdmd.benchmark.judging.evidence import ArtefactCount, count_check
-from pdmd.benchmark.render.wording.causes import doubtful_prompts, ranked_failures
-from pdmd.benchmark.render.wording.headline import MAX_WORDS, headline_of
+from pdmd.benchmark.render.wording.causes import ranked_failures
+from pdmd.benchmark.render.wording.headline import first_line, headline_of, remarks_of
 from tests.support import wording
 from tests.support.html_pages import worst_prompts
 from tests.support.result_folders import write
@@ -66,21 +66,20 @@ def test_every_headline_answers_its_suite_s_question(tmp_path, suite: str, asked
     assert (plain.statuses[metric], plain.statuses["sharpness"]) == (asked, sharpness)
     burnt = [with_count(plain, "garish", status, ("m001", "m002")) for status in (UNDECIDED, FAILED)]
     for comparison in plain, *burnt:
-        line = headline_of(comparison).in_full(comparison)
-        assert len(line.split()) <= MAX_WORDS, line
+        line = first_line(comparison)
+        assert len(line.split()) <= 40, line
         assert percents_kept(line, topic) == [pytest.approx(100 * SHARES[asked][0], abs=5)], line
     if sharpness == plain.verdict != asked:
-        assert "sharpness" in headline_of(plain).reason
+        assert "sharpness" in headline_of(plain).finding
 
 
 def test_a_figure_that_artefacts_may_inflate_is_left_out(tmp_path) -> None:
     sound = compared(tmp_path / "sound", "motion", SHARES[PASSED], SHARES[PASSED])
     flickering = with_count(sound, "flicker", FAILED, ("m001", "m002"))
     blurred = compared(tmp_path / "blurred", "motion", (1.5, 0.01), SHARES[FAILED])
-    # Only the flicker was counted as an artefact. The blurred model has merely failed the gate on sharpness.
-    for comparison, answer in (flickering, wording.SPOILT_BY_ARTEFACTS), (blurred, wording.MAY_BE_INFLATED):
-        reason = headline_of(comparison).reason
-        assert says(reason, answer, topic="motion")
+    for comparison in flickering, blurred:
+        reason = headline_of(comparison).finding
+        assert says(reason, wording.MAY_BE_INFLATED, topic="motion")
         assert not percents_kept(reason, "motion")
 
 
@@ -88,12 +87,6 @@ def test_a_guess_at_the_prompts_does_not_lead_where_they_are_read_exactly(tmp_pa
     blurred = compared(tmp_path, "motion", SHARES[PASSED], SHARES[FAILED])
     failures = ranked_failures(with_count(blurred, "twin", FAILED, ("m001", "m002")))
     assert [check.name for check in failures] == ["sharpness", "twin"]
-
-
-def test_the_sample_to_look_at_has_the_counted_artefact(tmp_path) -> None:
-    undecided = compared(tmp_path, "motion", SHARES[UNDECIDED], SHARES[PASSED])
-    assert doubtful_prompts(undecided)[0] == ["m000"]
-    assert doubtful_prompts(with_count(undecided, "garish", PASSED, ("m003", "m004")))[0] == ["m004"]
 
 
 def test_a_failed_decay_is_not_counted_again_with_other_artefacts() -> None:
@@ -122,9 +115,9 @@ def test_a_failure_opens_the_page_with_the_cause_in_its_headline(tmp_path) -> No
 
 def test_no_remark_repeats_a_loss_that_the_headline_states(tmp_path) -> None:
     slower = compared(tmp_path, "motion", (0.75, 0.3), SHARES[PASSED])
-    headline = headline_of(with_count(slower, "garish", UNDECIDED, ("m003", "m004")))
-    assert percents_kept(headline.reason, "motion")
-    assert not [remark for remark in headline.remarks if percents_kept(remark.text, "motion")]
+    comparison = with_count(slower, "garish", UNDECIDED, ("m003", "m004"))
+    assert percents_kept(headline_of(comparison).finding, "motion")
+    assert not [remark for remark in remarks_of(comparison) if percents_kept(remark, "motion")]
 
 
 def test_a_blurred_model_is_not_credited_with_its_mean_motion_if_its_typical_motion_is_inflated(tmp_path) -> None:
@@ -132,5 +125,5 @@ def test_a_blurred_model_is_not_credited_with_its_mean_motion_if_its_typical_mot
     flow = np.resize([0.5, 0.5, 0.5, 10.0], N)
     base = write(tmp_path / "base", {"optical_flow_dis": flow, "sharpness": np.full(N, 100.0)})
     blurred = {"optical_flow_dis": np.where(flow < 1, 1.0, 8.5), "sharpness": 30 + SIGNS}
-    reason = headline_of(pdmd.compare(base, write(tmp_path / "student", blurred))).reason
+    reason = headline_of(pdmd.compare(base, write(tmp_path / "student", blurred))).finding
     assert says(reason, wording.MAY_BE_INFLATED, topic="motion")

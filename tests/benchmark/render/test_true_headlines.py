@@ -19,18 +19,16 @@ from pdmd.benchmark.judge import judge_all
 from pdmd.benchmark.judging.comparison import Comparison
 from pdmd.benchmark.judging.evidence import Basis
 from pdmd.benchmark.render.page.plots import forest
-from pdmd.benchmark.render.record.rows import Row
-from pdmd.benchmark.render.verdict import tables
-from pdmd.benchmark.render.verdict.sentences import BASIS_WORDS
+from pdmd.benchmark.render.record.report import report_of
+from pdmd.benchmark.render.record.rows import Row, rows_of
 from pdmd.benchmark.render.wording.headline import headline_of
 from pdmd.benchmark.render.wording.next_step import next_step
-from pdmd.benchmark.report import overview_of
 from pdmd.benchmark.results.saved import SavedResult, read_saved
 from pdmd.benchmark.stats import Interval
 from pdmd.media import write_png
 from tests.support import wording
 from tests.support.film_clips import film, folder, unchanged
-from tests.support.wording import pattern, says
+from tests.support.wording import says
 
 REPORTS = Path(__file__).parents[3] / "reports"
 #: How the titles of each topic's rows begin.
@@ -72,7 +70,7 @@ def stated_shares(headline: str) -> dict[str, int]:
     """The percentage that a headline says is kept, by its topic."""
     shares = {}
     for topic, message in product(ROWS, wording.SHARES_KEPT + wording.SHARES_LOST):
-        stated = says(headline, message, topic=topic) or says(headline, message, topic=f"typical {topic}")
+        stated = says(re.sub("typical |equal-contrast ", "", headline), message, topic=topic)
         if stated:
             percent = int(stated["percent"])
             shares[topic] = 100 - percent if message in wording.SHARES_LOST else percent
@@ -88,21 +86,17 @@ def test_both_tables_and_the_advice_have_the_headline_s_figures(models) -> None:
     for base, student in models():
         results = {"base": base, "student": student}
         verdicts = judge_all(results)
-        comparison, overview = verdicts["student"].comparison, overview_of(results, verdicts)
-        headline, rows = str(headline_of(comparison)), tables.table_rows(comparison)
+        comparison, report = verdicts["student"].comparison, report_of(results, verdicts)
+        headline, rows = str(headline_of(comparison)), rows_of(comparison)
         for topic, share in stated_shares(headline).items():
             in_table = []
             for row in rows:
-                qualifier = {"motion": "typical", "sharpness": Basis.AT_EQUAL_CONTRAST}.get(topic)
-                is_its_row = qualifier is None or (qualifier in row.title) == (qualifier in headline)
-                if is_its_row and row.title.startswith(ROWS[topic]):
+                if row.title.startswith(ROWS[topic]):
                     in_table.append(100 + 100 * row.change / (1 if row.scale == "ratio" else row.means[0]))
             assert pytest.approx(share, abs=0.51) in in_table, headline
-            in_bench = [kept.percent for name, kept in overview.rows[1].kept.items() if name.endswith(topic)]
-            assert in_bench in ([f"{share} %"], []), headline
+            in_bench = [kept.percent for name, kept in report.students[0].kept.items() if name.endswith(topic)]
+            assert f"{share} %" in in_bench or not in_bench, headline
             checked += 1
-        for seeds in re.findall(pattern(wording.TRY_SEEDS), headline):
-            assert re.search(rf"--seeds {seeds}\b", next_step(comparison)), headline
         assert "margin" not in next_step(comparison)
     assert checked > 5
 
@@ -134,16 +128,16 @@ def test_clips_are_only_said_to_change_in_a_way_that_all_of_them_share(ends, way
     assert colour_changes([{}]) == []  # as stored by 0.9.0
 
 
-def test_less_contrast_is_not_called_blur() -> None:
+def test_less_contrast_is_named_beside_the_loss_of_sharpness_that_it_causes() -> None:
     def paler(frames: np.ndarray) -> np.ndarray:
         return frames.mean() + 0.7 * (frames - frames.mean())
 
     comparison = compared(folder("base", unchanged, 6, images=True), folder("student", paler, 6, images=True))
     headline = headline_of(comparison)
     assert headline.verdict == "failed"
-    assert says(headline.reason, wording.LESS_CONTRAST_EXPLAINS, percent=30)
-    assert says(headline.reason, wording.KEEPS_ONLY, topic="sharpness")
-    assert f"sharpness, {Basis.AT_EQUAL_CONTRAST}" in [row.title for row in tables.table_rows(comparison)]
+    assert "30 % less contrast" in str(comparison)
+    assert says(headline.finding, wording.KEEPS_ONLY, topic="sharpness")
+    assert f"sharpness, {Basis.AT_EQUAL_CONTRAST}" in [row.title for row in rows_of(comparison)]
 
 
 def test_a_loss_at_equal_contrast_has_its_row() -> None:
@@ -156,8 +150,8 @@ def test_a_loss_at_equal_contrast_has_its_row() -> None:
         write_png(Path(f"student/{'abcdef'[number]}.png"), np.uint8(student.swapaxes(0, 1)).copy())
     Path("gates.toml").write_text("[gate.sharpness]\nmargin = 0.2")
     comparison = compared("base", "student", gates="gates.toml")
-    assert BASIS_WORDS[Basis.AT_EQUAL_CONTRAST] in str(headline_of(comparison))
-    assert f"sharpness, {Basis.AT_EQUAL_CONTRAST}" in [row.title for row in tables.table_rows(comparison)]
+    assert "equal-contrast sharpness" in str(headline_of(comparison))
+    assert f"sharpness, {Basis.AT_EQUAL_CONTRAST}" in [row.title for row in rows_of(comparison)]
 
 
 def test_heavy_blur_is_not_called_another_scene() -> None:

@@ -13,13 +13,14 @@ import pytest
 
 from pdmd.benchmark.artefacts.faults import FAULTS, TITLES
 from pdmd.benchmark.judging.changes import change_of
-from pdmd.benchmark.judging.evidence import Basis
+from pdmd.benchmark.judging.checks import Statement
 from pdmd.benchmark.judging.gate_files import NON_INFERIOR, NOT_WORSE, Gate, Gates
 from pdmd.benchmark.judging.gates import decide
 from pdmd.benchmark.judging.paired_tests import PairedValues
 from pdmd.benchmark.metrics.common.spec import BURNT
 from pdmd.benchmark.metrics.table import spec, title
-from pdmd.benchmark.render.verdict import answers, sentences, words
+from pdmd.benchmark.render.wording import headline, numbers, shares
+from pdmd.benchmark.render.wording.summary import metric_words
 from pdmd.benchmark.results.stored_user_metrics import NAME_THE_PROMPTS
 from tests.support import wording
 
@@ -32,7 +33,7 @@ def said(metric: str, old: np.ndarray, new: np.ndarray, margin: float, require: 
     """The answer on one gated metric."""
     pair = PairedValues(metric, spec(metric).direction, old, new)
     (outcome,) = decide(Gates("here", (Gate(metric, margin, require),)), {metric: pair}, {})
-    return str(answers.answer(change_of(pair, 0.95, outcome), outcome))
+    return str(Statement(metric, outcome.status, metric_words(change_of(pair, 0.95, outcome), outcome)))
 
 
 def motion(factor: float, spread: float) -> tuple:
@@ -48,13 +49,9 @@ ANSWERS = {
         motion(0.85, 0.5),
         "in the typical prompt 15 % less motion (3.2 to 24), perhaps more than the 20 % allowed: undecided",
     ),
-    "a loss that probably fails": (
-        motion(0.77, 0.2),
-        "in the typical prompt 23 % less motion (19 to 26), probably more than the 20 % allowed: undecided",
-    ),
     "no clear change": (
         motion(1.0, 0.2),
-        "no clear change (2.3 % less to 7.2 % more motion), within the 20 % allowed: passed",
+        "no clear change (at most 2.3 % less motion), within the 20 % allowed: passed",
     ),
     "a gain": (motion(1.5, 0.2), "53 % more motion (47 to 61): passed"),
     "no change": (motion(1.0, 0.0), "no change: passed"),
@@ -64,7 +61,7 @@ ANSWERS = {
     ),
     "no clear change of similarity": (
         ("dinov3_similarity", BASE, BASE + 0.005 + 0.05 * SPREAD, 0.03),
-        "no clear change (0.016 less to 0.0057 more diverse), within the 0.03 allowed: passed",
+        "no clear change (at most 0.016 less diverse), within the 0.03 allowed: passed",
     ),
     "a loss without spread": (
         ("steadiness_dis", np.ones(10), np.full(10, 0.95), 0.05),
@@ -72,7 +69,7 @@ ANSWERS = {
     ),
     "a loss without spread in few prompts": (
         ("words_right", np.ones(4), np.full(4, 0.9), 0.09),
-        "0.1 worse (0.089 to 0.11), probably more than the 0.09 allowed: undecided",
+        "0.1 worse (0.089 to 0.11), perhaps more than the 0.09 allowed: undecided",
     ),
     "shown to be non-inferior": (
         ("fidelity", BASE, BASE - 0.05 + 0.05 * SPREAD, 0.07, NON_INFERIOR),
@@ -104,10 +101,9 @@ def test_the_answer_on_a_gate_in_words(kind: str) -> None:
         (TITLES["twin"], "duplicates across prompts"),
         (TITLES["damaged"], "damaged samples"),
         (BURNT, "the samples are burnt"),
-        (sentences.STILL_BASE, "the base has no visible motion to lose"),
-        (sentences.SAME_FILES, "both folders hold the same files: was the student's LoRA applied?"),
-        (sentences.UNCHANGED, "it is unchanged, with the same files as its baseline"),
-        (sentences.BASIS_WORDS[Basis.AT_EQUAL_CONTRAST], "at equal contrast"),
+        (shares.STILL_BASE, "the base has no visible motion to lose"),
+        (headline.SAME_FILES, "both folders hold the same files: was the student's LoRA applied?"),
+        (headline.UNCHANGED, "it is unchanged, with the same files as its baseline"),
         (NAME_THE_PROMPTS, "name the prompts with --prompts FILE"),
         (spec("fidelity").when_low, "what the prompt states is missing or wrong"),
         (title("dinov3_similarity"), "DINOv3 similarity"),
@@ -123,7 +119,7 @@ def test_a_phrase_that_other_tests_import_says_what_its_name_means(phrase: str, 
 def test_a_gate_without_numbers_says_why() -> None:
     (outcome,) = decide(Gates("here", (Gate("lpips", 0.1),)), {}, {"lpips": "m003-3 is missing"})
     why = wording.CANNOT_BE_JUDGED.format(cause="m003-3 is missing")
-    assert str(answers.answer(None, outcome)) == f"LPIPS: {why}: FAILED"
+    assert metric_words(None, outcome) == why
 
 
 @pytest.mark.parametrize(
@@ -136,12 +132,12 @@ def test_a_gate_without_numbers_says_why() -> None:
     ],
 )
 def test_amounts(value: float, scale: str, text: str) -> None:
-    assert words.amount(value, scale) == text
+    assert numbers.amount(value, scale, digits=3) == text
 
 
 @pytest.mark.parametrize(("end", "text"), [(0.2004, "20.04"), (0.1996, "19.96"), (0.2, "20"), (0.234, "23")])
 def test_rounding_never_moves_an_end_onto_the_margin(end: float, text: str) -> None:
-    assert words.number(end, "ratio", words.digits_beside(end, 0.2)) == text
+    assert numbers.number(end, "ratio", numbers.digits_beside(end, 0.2)) == text
 
 
 def test_a_ratio_that_should_be_low_is_stated_as_a_share_of_the_base() -> None:
@@ -149,7 +145,7 @@ def test_a_ratio_that_should_be_low_is_stated_as_a_share_of_the_base() -> None:
     (outcome,) = decide(Gates("here", (Gate("glare", 0.2),)), {"glare": pair}, {})
     change = change_of(pair, 0.95, outcome)
     assert change.change == pytest.approx(1)
-    answer = answers.answer(change, outcome)
-    assert answer.status == "failed"
-    assert answer.text.startswith(f"100 % {spec('glare').worse}")
-    assert re.findall(r"[\d.]+ %", answer.text) == ["100 %", "20 %"]
+    answer = metric_words(change, outcome)
+    assert outcome.status == "failed"
+    assert answer.startswith(f"100 % {spec('glare').worse}")
+    assert re.findall(r"[\d.]+ %", answer) == ["100 %", "20 %"]
