@@ -103,5 +103,5 @@ def _worst_prompts(student: Student) -> list[tuple[str, str]]:
     for prompt in [prompt for prompt in by_loss(change, student.comparison) if prompt.loss > 0][:WORST_PROMPTS]:
         text = prompt.prompt if len(prompt.prompt) <= PROMPT_LENGTH else prompt.prompt[: PROMPT_LENGTH - 1] + "…"
         rows.append([prompt.id, text, f"{prompt.base:.4g}", f"{prompt.student:.4g}"])
-    heading = f"The worst prompts of {student.label}, by {loss_title(change)}"
+    heading = f"The worst prompts of {student.label}, by {loss_title(change)} ({change.metric})"
     return [(heading, markdown_table(["id", "prompt", "base", "student"], rows))] if rows else []

@@ -6,7 +6,7 @@ A count by itself is no alarm, because good models have artefacts too. Only a co
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from itertools import compress
 
 from pdmd.errors import listed
@@ -71,14 +71,13 @@ def judged_artefacts(saved: SavedResult, comparison: Comparison, base_ids: Mappi
     artefacts = dict(alone)
     for check, count in comparison.counts:
         is_guess = is_read_exactly(count.name, saved.result) and not count.notable
-        if check.is_repeat or is_guess or not count.student:
+        ruined = alone.get(count.name) if count.name in (BLANK, STATIC) else None
+        if check.is_repeat or is_guess or not count.student or (ruined and ruined.affected > count.student):
             continue
         prompts = [base_ids.get(prompt, prompt) for prompt in count.prompts]
-        artefact = Artefact(count.name, count.description, count.student, count.total, prompts, count.prompts)
-        if count.name in (BLANK, STATIC) and count.name in alone and alone[count.name].affected > count.student:
-            artefact = alone[count.name]
         proven = count.notable or is_proven(count, comparison)
-        artefacts[count.name] = replace(artefact, in_base=count.base, status=check.status, is_proven=proven)
+        counted = count.name, count.description, count.student, count.total, prompts, count.prompts
+        artefacts[count.name] = Artefact(*counted, count.base, check.status, proven)
     return list(artefacts.values())
 
 
@@ -89,6 +88,13 @@ def suspicions(artefacts: Sequence[Artefact], saved: SavedResult) -> list[str]:
         line = f"{artefact.affected} of {artefact.total} {sample_noun(saved)} {artefact.description}"
         lines.append(f"{line}: {listed(artefact.files)}" if artefact.name in TOTAL_FAILURES else f"suspected: {line}")
     return lines
+
+
+def unjudged_ruins(artefacts: Sequence[Artefact], saved: SavedResult) -> list[str]:
+    """Return a line on the blank or noisy clips that no comparison has counted, such as the base's. A comparison has
+    its own note on black images."""
+    ruins = [artefact for artefact in artefacts if artefact.name in (BLANK, STATIC) and artefact.in_base is None]
+    return suspicions(ruins, saved) if sample_noun(saved) == "clips" else []
 
 
 def sample_noun(saved: SavedResult) -> str:

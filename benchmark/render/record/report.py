@@ -19,7 +19,7 @@ from ..wording.headline import reservations
 from ..wording.next_step import advised_seeds
 from ..wording.numbers import counted, with_and
 from ..wording.summary import further_findings
-from .artefacts import suspicions
+from .artefacts import suspicions, unjudged_ruins
 from .models import Model, Student, ValueToBase, model_of, student_of
 from .paper import not_run
 from .ranking import against_undistilled, ranking_of
@@ -188,7 +188,10 @@ def _notes(base: Model, students: Sequence[Student], featured: Sequence[Student]
         by_student[student.label] = [note for note in comparison.notes if note not in comparison.background]
         if comparison.speedup and comparison.speedup.problem:
             by_student[student.label].append(comparison.speedup.problem)
-    notes = _each_once(by_student) + against_undistilled(students)
+    notes = _each_once(by_student)
+    for model in base, *featured:
+        notes += [f"{model.label}: {line}" for line in unjudged_ruins(model.artefacts, model.saved)]
+    notes += against_undistilled(students)
     return [*notes, EARLY_STOP] if any(student.saved.result.stopped_early for student in students) else notes
 
 

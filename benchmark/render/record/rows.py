@@ -6,7 +6,6 @@ optical flow, mean  2.10  1.34     -36 % (-38 to -34)  -20 %    FAILED
 
 from __future__ import annotations
 
-import math
 from dataclasses import dataclass, replace
 
 from ...judging.change_records import Change, Figure, as_change
@@ -120,9 +119,9 @@ def _figure_row(change: Change, figure: Figure, comparison: Comparison) -> Row:
     row = Row(name, change.metric, _means(change, figure), change.scale, figure.change, figure.interval)
     if change.has_still_base:
         return replace(row, means=change.measured_means, change="the base is still", interval=None)
-    # In a ratio of motion, a clip that stands still counts with VISIBLE_SHARE of its partner's motion.
+    # In a ratio of motion, a clip that stands still counts with at least VISIBLE_SHARE of its partner's motion.
     has_floor = change.quantity in (FLOW, SUBJECT_MOTION) and figure.basis is not Basis.MEAN
-    if has_floor and math.isclose(1 + figure.change, VISIBLE_SHARE, abs_tol=ROUNDING):
+    if has_floor and all(prompt.student <= VISIBLE_SHARE * prompt.base + ROUNDING for prompt in change.prompts):
         return replace(row, change=f"{amount(figure.change, change.scale)} or more", interval=None)
     return row
 

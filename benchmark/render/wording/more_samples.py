@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import math
 import re
+from dataclasses import dataclass
 from pathlib import Path
 
 from pdmd.train.memory.machine import duration
@@ -44,17 +45,17 @@ def advice_on_samples(comparison: Comparison, command: str = "") -> str:
     if not comparison.has_prompts:
         return f"{more_prompts(comparison)} (a larger --limit in the benchmark of both models)"
 
-    in_suite, listing = _suite_prompts(comparison)
-    realistic = max(in_suite, MAX_OWN_PROMPTS, 2 * _prompt_count(comparison))
-    advice = f"for a verdict, {more_prompts(comparison, in_suite)}"
+    shipped = _shipped_prompts(comparison)
+    realistic = max(shipped.count, MAX_OWN_PROMPTS, 2 * _prompt_count(comparison))
+    advice = f"for a verdict, {more_prompts(comparison, shipped.count)}"
     if _was_limited(comparison):
         return f"{advice}: leave out --limit{then_accept(comparison)}"
     if comparison.prompts_needed > realistic:
         return f"a verdict would probably take more than {realistic} prompts, {BY_EYE}"
-    if _has_suite_prompts(comparison) or not in_suite:
+    if not shipped.count or (shipped.was_used and _prompt_count(comparison) >= shipped.count):
         return f"{advice}, from a longer file of your own with --prompts"
-    source = "starting with" if comparison.prompts_needed > in_suite else "which you can pick from"
-    return f"{advice}, {source} the suite's {in_suite}: {listing}"
+    source = "starting with" if comparison.prompts_needed > shipped.count else "which you can pick from"
+    return f"{advice}, {source} the suite's {shipped.count}: {shipped.command}"
 
 
 def then_accept(comparison: Comparison) -> str:
@@ -162,37 +163,37 @@ def _is_out_of_reach(comparison: Comparison) -> bool:
     return comparison.suite != UNCONDITIONAL or _number_needed(comparison) > MAX_IMAGES
 
 
-def _suite_prompts(comparison: Comparison) -> tuple[int, str]:
-    """Return how many prompts pdmd ships for such a comparison, or 0, and the command that lists them."""
+@dataclass(frozen=True)
+class _ShippedPrompts:
+    """The `count` prompts that pdmd ships for a comparison's suite and domain, and the `command` that lists them."""
+
+    count: int = 0
+    command: str = ""
+    was_used: bool = False
+
+
+def _shipped_prompts(comparison: Comparison) -> _ShippedPrompts:
     student = comparison.results.student
-    is_image_to_video = (
-        comparison.suite == MOTION.name and student.is_from_another_tool and comparison.shares_first_frames
-    )
-    suite = SUITES.get(FIRST_FRAMES if is_image_to_video else comparison.suite)
+    # For another tool's clips, the suite "motion" is only a guess. Equal first frames show image-to-video.
+    was_guessed = comparison.suite == MOTION.name and student.is_from_another_tool
+    suite = SUITES.get(FIRST_FRAMES if was_guessed and comparison.shares_first_frames else comparison.suite)
     if suite is None or "open" not in suite.prompt_files:
-        return 0, ""
-    domain = str(student.result.made.prompts.domain)
-    if domain == "open" or domain not in suite.prompt_files:
-        return len(load_prompts(suite, "open").prompts), f"pdmd prompts {suite.name}"
-    return len(load_prompts(suite, domain).prompts), f"pdmd prompts {suite.name} --domain {domain}"
-
-
-def _has_suite_prompts(comparison: Comparison) -> bool:
-    """Return whether the student was sampled with all prompts of its suite. A user's file has the version 0."""
-    in_suite, _ = _suite_prompts(comparison)
-    return bool(comparison.results.student.result.made.prompts.version) and _prompt_count(comparison) >= in_suite
+        return _ShippedPrompts()
+    used = student.result.made.prompts
+    domain = str(used.domain) if used.domain in suite.prompt_files else "open"
+    command = f"pdmd prompts {suite.name}" + ("" if domain == "open" else f" --domain {domain}")
+    was_used = used.file == suite.prompt_files[domain] and bool(used.version)  # a user's file has the version 0
+    return _ShippedPrompts(len(load_prompts(suite, domain).prompts), command, was_used)
 
 
 def _was_limited(comparison: Comparison) -> bool:
     """Return whether the benchmark used only the first of its prompts. A result does not record the length of a user's
     file, so such a file counts as longer if it has filled the --limit."""
-    student = comparison.results.student.result
-    prompts = student.made.prompts
-    if prompts.version:
-        in_suite, _ = _suite_prompts(comparison)
-        return 0 < prompts.n < in_suite
+    student, shipped = comparison.results.student.result, _shipped_prompts(comparison)
+    if shipped.was_used:
+        return 0 < student.made.prompts.n < shipped.count
     limit = LIMIT_OPTION.search(str(student.measured.command))
-    return comparison.has_prompts and limit is not None and int(limit[1]) == prompts.n
+    return comparison.has_prompts and limit is not None and int(limit[1]) == student.made.prompts.n
 
 
 def _prompt_count(comparison: Comparison) -> int:

@@ -400,7 +400,7 @@ def test_undecided_is_one_word_for_people_and_programs(tmp_path) -> None:
     options = "--markdown", said[0], "--junit", said[1], "--json", said[2]
     code, text = run("compare", old, new, *options)
     assert code == 1
-    assert text.startswith("motion: b against a: undecided: its motion looks fine (91 % kept), but 9 prompts")
+    assert text.startswith("motion: b against a: undecided: its motion is uncertain (91 % kept); 9 prompts")
     assert re.search("What to do: .* more prompts", " ".join(text.split()))
     assert run("compare", old, new, "--allow-undecided")[0] == 0
     assert "undecided" in said[0].read_text().splitlines()[0]

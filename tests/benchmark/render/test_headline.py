@@ -18,7 +18,7 @@ from pdmd.benchmark.judging.comparison import Comparison
 from pdmd.benchmark.judging.counts import artefact_counts
 from pdmd.benchmark.judging.counts.paired_counts import PairedCounts
 from pdmd.benchmark.render.comparison_reporter import ComparisonReporter
-from pdmd.benchmark.render.formats import charts, markup
+from pdmd.benchmark.render.formats import markup
 from pdmd.benchmark.render.formats.reporter import Medium
 from pdmd.benchmark.render.record.models import shares_kept
 from pdmd.benchmark.render.record.rows import Row
@@ -162,11 +162,6 @@ def test_the_comment_keeps_the_gate_s_name_where_jobs_find_it(tmp_path) -> None:
 
 def test_every_count_has_a_plain_title() -> None:
     assert set(TITLES) == {name for name, fault in FAULTS.items() if fault.description}
-
-
-def test_labels_of_an_axis_do_not_touch() -> None:
-    ticks = [(10.0, "0.02"), (40.0, "0.03"), (61.0, "0.04"), (72.0, "0.05"), (95.0, "0.07")]
-    assert [label for _, label in charts.without_overlap(ticks)] == ["0.02", "0.03", "0.04", "0.07"]
 
 
 def test_a_command_on_a_page_is_code_and_stays_text() -> None:

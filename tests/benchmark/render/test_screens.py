@@ -23,7 +23,6 @@ from pdmd.benchmark.render.record.results import not_measured
 from pdmd.benchmark.render.text import report_md
 from pdmd.benchmark.results.saved import read_saved
 from pdmd.benchmark.results.schema import Missing
-from tests.scripts.real_results import ARCHIVE
 from tests.support import wording
 from tests.support.joint_reports import cells_of, joint, screen
 from tests.support.result_folders import flow, write
@@ -40,9 +39,9 @@ def sides(folder: Path, changes: dict, student: str = "student") -> tuple[Path, 
 def dmd(tmp_path_factory) -> Comparison:
     """Wan's DMD student has lost its motion, and some of its clips are burnt, though too few to fail."""
     folder = tmp_path_factory.mktemp("real")
-    with tarfile.open(ARCHIVE) as archive:
+    with tarfile.open(Path(__file__).parents[3] / "reports/real/excerpts.tar.xz") as archive:
         archive.extraction_filter = getattr(tarfile, "data_filter", None)  # since Python 3.11.4
-        archive.extractall(folder, [member for member in archive if member.name.startswith("mogan-wan/dmd/")])
+        archive.extractall(folder, [member for member in archive if "mogan-wan/dmd/" in member.name])
     return pdmd.compare(folder / "mogan-wan/dmd/base", folder / "mogan-wan/dmd/dmd")
 
 
@@ -89,12 +88,12 @@ def test_the_sharpness_has_one_direction(tmp_path) -> None:
         assert f"{base.mean():.0f}" not in (tmp_path / "report" / name).read_text().partition("base64")[0]
 
 
-def test_a_fall_to_no_motion_is_not_given_as_exactly_90_percent(tmp_path) -> None:
-    """A clip that stands still counts with a tenth of its partner's motion."""
+def test_a_fall_to_no_motion_is_given_as_a_lower_bound(tmp_path) -> None:
+    """A clip that stands still counts with about a tenth of its partner's motion."""
     moving = np.linspace(2, 3, 12)
     folders = [write(tmp_path / name, {"optical_flow_dis": share * moving}) for name, share in [("a", 1), ("b", 1e-3)]]
     cells = cells_of(joint(*folders), "optical flow (DIS), typical")
-    assert [cells[head] for head in ("base", "student", "change")] == ["", "", "-90 % or more"]
+    assert [cells[head] for head in ("base", "student", "change")] == ["", "", "-89 % or more"]
 
 
 @pytest.mark.parametrize(

@@ -88,7 +88,7 @@ def test_the_report_says_what_training_gains_over_fewer_steps(results) -> None:
 
 def test_the_table_has_the_values_of_the_suites_metrics(results) -> None:
     cells, student = cells_of(joint(*results.values()), "student"), load(results["student"] / "result.json")
-    assert cells["optical flow (DIS)"].startswith(f"{student.metric('optical_flow_dis').value:.3f}")
+    assert cells["optical flow (DIS)"].startswith(f"{student.metric('optical_flow_dis').value:.3g}")
     assert cells["dynamic degree (DIS)"].startswith(f"{100 * student.metric('dynamic_degree_dis').value:.1f} %")
     assert cells["prompt accuracy"].startswith(f"{student.metric('fidelity').value:.3f}")
 
