@@ -12,6 +12,12 @@ from tests.released import record
 
 ADVICE = f"""pdmd stores something else than version {__version__} did. Raise the version in pdmd/version.py,
 and end it in .dev0 until it is released (CONTRIBUTING.md)."""
+#: What the last release stored, and a step in pdmd/upgrade/ replaces.
+MIGRATED = (
+    "run/config.json: .version = 1",
+    "run/config.json: .made_of.rules",
+    "run/config.json: .made_of.with_configuration",
+)
 
 
 def differences(then: set[str], now: set[str], added_metrics: set[str]) -> list[str]:
@@ -37,11 +43,12 @@ def by_column(lines: set[str]) -> set[str]:
 
 
 def check_that_nothing_stored_is_gone(folder: Path) -> None:
-    """A version in development may add files and keys to those of the last release, but it has to keep them all."""
+    """A version in development may add files and keys to those of the last release, but it may drop only MIGRATED."""
     release = record.ARCHIVES[-1].name.removesuffix(".tar.gz")
     assert version_numbers(__version__) > version_numbers(release)
     lines = record.RECORD.with_name(f"{release}.txt").read_text(encoding="utf-8").splitlines()
     stored = {line.replace(release, __version__) for line in lines if line.startswith("stores ")}
+    stored = {line for line in stored if not line.endswith(MIGRATED)}
     assert sorted(by_column(stored) - by_column(record.today(folder))) == []
 
 
