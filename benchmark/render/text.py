@@ -8,13 +8,13 @@ from dataclasses import replace
 from rich.console import Console
 
 from ..judging.checks import FAILED
+from ..metrics.table import title
 from ..results.schema import Result
 from .formats import findings
 from .formats.findings import Findings, markdown_list, markdown_table
-from .formats.markdown_text import escape
 from .record.models import Student
 from .record.report import Report
-from .record.tables import Table, table_of_metrics, table_of_rows
+from .record.tables import Table, table_of_rows
 from .wording.causes import change_of
 from .wording.losses import by_loss, loss_title
 
@@ -74,9 +74,14 @@ def report_md(report: Report, further_lines: Sequence[str] = ()) -> str:
 
 
 def for_model_card(result: Result) -> str:
-    """Return a result's metrics as Markdown."""
-    table = table_of_metrics({result.model: result})
-    return f"The suite {escape(result.suite)}:\n\n{markdown_table(table.head, table.rows)}"
+    """Return a table with one row: a result's means, with their 95 % intervals."""
+    head = ["model", "n"]
+    cells = [result.model, f"{min((metric.n for metric in result.metrics), default=0)} of {result.planned}"]
+    for metric in result.metrics:
+        head.append(f"{title(metric.name)} ({metric.unit})")
+        ends = f" ({metric.interval.low:.4g} to {metric.interval.high:.4g})" if metric.interval else ""
+        cells.append(f"{metric.value:.4g}{ends}")
+    return markdown_table(head, [cells])
 
 
 def _findings(report: Report, table: Table) -> Findings:

@@ -90,13 +90,13 @@ def test_seeds_of_different_prompts_never_meet(name: str, count: int) -> None:
 
 def test_all_is_every_suite_that_the_models_can_do(renderer, tmp_path, monkeypatch, cli, capsys) -> None:
     monkeypatch.setattr("pdmd.sample.load_source", lambda source, *_: renderer)
-    command = "bench", "--suite", "all", "--model", "sprites", "--out", tmp_path, "--limit", 1, "--quiet"
+    command = "bench", "--suite", "all", "--model", "sprites", "--out", tmp_path, "--limit", 1
     assert cli(*command) == 0
     said = capsys.readouterr().out
     for name, suite in SUITES.items():
         fits = "sprites" in suite.prompt_files and not suite.first_frames
         assert (tmp_path / name / "sprites" / "result.json").is_file() == fits
-        assert (str(tmp_path / name / "sprites" / "report.md") in said) == fits
+        assert (str(tmp_path / name / "sprites" / "report.html") in said) == fits
     renderer.domain = "mixture"
     assert cli(*command) == 2
     assert "no suite has prompts for 'mixture' models" in capsys.readouterr().err

@@ -316,8 +316,7 @@ def test_a_folder_of_clips_that_is_named_first_is_the_base(wan, bench, tmp_path)
     shutil.copytree(bench("motion", "--model", wan) / "wan/media", tmp_path / "original")
     media, model = "--media=original", f"--model={wan}"
     for words, base in ([media, model], "original"), ([model, media], "wan"):
-        lines = (bench("motion", *words) / "report.md").read_text().splitlines()
-        assert [line.split("|")[1].strip() for line in lines if line.endswith("| base |")] == [base]
+        assert f" against {base}: " in (bench("motion", *words) / "report.md").read_text().splitlines()[0]
 
 
 @pytest.mark.integration

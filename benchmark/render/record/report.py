@@ -23,7 +23,7 @@ from .artefacts import suspicions, unjudged_ruins
 from .models import Model, Student, ValueToBase, model_of, student_of
 from .paper import not_run
 from .ranking import against_undistilled, ranking_of
-from .results import summary, warnings_on_means
+from .results import blank_notes, left_out, summary
 from .rows import NO_CLEAR_LOSS, prompt_count
 from .tables import Table, table_of_artefacts, tables_of
 
@@ -181,7 +181,7 @@ def _legend(students: Sequence[Student]) -> str:
 
 def _notes(base: Model, students: Sequence[Student], featured: Sequence[Student]) -> list[str]:
     if not students:
-        return suspicions(base.artefacts, base.saved) + warnings_on_means(base.saved.result)
+        return suspicions(base.artefacts, base.saved) + blank_notes(base.saved.result) + left_out(base.saved.result)
     by_student = {}
     for student in featured:
         comparison = student.comparison
@@ -190,7 +190,8 @@ def _notes(base: Model, students: Sequence[Student], featured: Sequence[Student]
             by_student[student.label].append(comparison.speedup.problem)
     notes = _each_once(by_student)
     for model in base, *featured:
-        notes += [f"{model.label}: {line}" for line in unjudged_ruins(model.artefacts, model.saved)]
+        lines = unjudged_ruins(model.artefacts, model.saved) + blank_notes(model.saved.result)
+        notes += [f"{model.label}: {line}" for line in lines]
     notes += against_undistilled(students)
     return [*notes, EARLY_STOP] if any(student.saved.result.stopped_early for student in students) else notes
 

@@ -7,7 +7,7 @@ from pdmd.io.files import identity_without_path
 
 from ...metrics.table import SHARPNESS, TOPICS, title
 from ...results.schema import LEFT_OUT, NOT_AVERAGED, Metric, Missing, Result
-from ...results.stored_user_metrics import user_metrics_of
+from ...results.stored_user_metrics import spec_in, user_metrics_of
 from ..formats.charts import figure
 from ..formats.public_text import public
 from .paper import STAND_INS
@@ -44,10 +44,13 @@ def blank_note(metric: Metric) -> str:
     return f"{blank} of {dynamic} dynamic clips are blank or noise" if blank else ""
 
 
-def warnings_on_means(result: Result) -> list[str]:
-    """Return lines on the samples that a result's means leave out, or wrongly count as moving."""
-    lines = [blank_note(metric) for metric in result.metrics if blank_note(metric)]
-    reasons, other_formats = [], 0
+def blank_notes(result: Result) -> list[str]:
+    return list(filter(None, map(blank_note, result.metrics)))
+
+
+def left_out(result: Result) -> list[str]:
+    """Return lines on the samples that a result's means leave out."""
+    lines, reasons, other_formats = [], [], 0
     for sample, problems in result.problems.items():
         if NOT_AVERAGED in problems:
             other_formats += 1
@@ -97,8 +100,8 @@ def facts(result: Result) -> dict[str, str]:
     by_topic["measured"] = f"{measured.created} by {measured.command}"
     by_topic["code"] = f"git {_plain(measured.git)}; {_plain(measured.packages)}; {measured.platform}"
     for metric in result.metrics:
-        about = f"{metric.unit}, {metric.direction} is better", metric.estimator, *metric.details.get("quirks", [])
-        by_topic[title(metric.name)] = "; ".join(about)
+        about = f"{metric.unit}, {metric.direction} is {spec_in(result, metric.name).better}", metric.estimator
+        by_topic[title(metric.name)] = "; ".join([*about, *metric.details.get("quirks", [])])
     return {topic: _plain(value) for topic, value in by_topic.items() if value}
 
 

@@ -9,7 +9,7 @@ Each kind has ever narrower forms for the screen, which shows the first that fit
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import IntEnum
 from itertools import chain
@@ -41,7 +41,7 @@ class Table:
 def tables_of(models: Sequence[Model], students: Sequence[Student]) -> tuple[Table, list[Table]]:
     """Return the whole table, and its forms for the screen, the widest first."""
     if not students:
-        table = table_of_metrics({model.label: model.saved.result for model in models})
+        table = _table_of_metrics(models)
         return table, [table]
     if len(students) == 1:
         rows = [*students[0].rows]
@@ -59,12 +59,13 @@ def table_of_rows(rows: Sequence[Row]) -> Table:
     return Table(HEAD, [row.cells for row in rows], [row.status for row in rows])
 
 
-def table_of_metrics(results: Mapping[str, Result]) -> Table:
-    """`results` usually has one label. Several come from a result of sets, which has no samples to compare."""
+def _table_of_metrics(models: Sequence[Model]) -> Table:
+    """There is usually one model. Several come from a result of sets, which has no samples to compare."""
     rows = []
-    for label, result in results.items():
+    for model in models:
+        result = model.saved.result
         for metric in result.metrics:
-            name = f"{label}: {title(metric.name)}" if len(results) > 1 else title(metric.name)
+            name = f"{model.label}: {title(metric.name)}" if len(models) > 1 else title(metric.name)
             rows.append([name, _mean(metric), _ends(metric) or ABSENT, f"{metric.n} of {result.planned}"])
     return Table(["metric", "mean", "95 % interval", "n"], rows)
 

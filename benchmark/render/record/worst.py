@@ -98,7 +98,7 @@ def _visible_cause(student: Student) -> Count | Change | None:
         if check.count and check.count.prompts_to_look_at:
             return check.count
         for change in student.comparison.changes:
-            if change.metric == check.name and change.prompts and change.prompts[0].loss > 0:
+            if change.metric == check.name and any(prompt.loss > 0 for prompt in by_loss(change, student.comparison)):
                 return change
     return None
 

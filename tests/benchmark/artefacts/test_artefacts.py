@@ -252,10 +252,10 @@ def test_a_single_folder_reports_all_artefacts_that_need_no_base(tmp_path, cli, 
     first, second = scene(0, 1)[:12, ::2, ::2], scene(2, 0)[:12, ::2, ::2]
     write_video(tmp_path / "clips/cut.mp4", np.concatenate([first, 255 - second]), 16)
     write_video(tmp_path / "clips/jerky.mp4", second.repeat(2, axis=0), 16)
-    assert cli("bench", "--media", tmp_path / "clips", "--quiet", "--out", tmp_path / "out") == 0
+    assert cli("bench", "--media", tmp_path / "clips", "--out", tmp_path / "out") == 0
     said = capsys.readouterr().out
-    (line,) = [line for line in said.splitlines() if line.startswith("Suspected artefacts: 1 of 2 clips ")]
-    assert "repeat frames; 1 jump to another scene" in line
+    for artefact in "repeat frames", "jump to another scene":
+        assert f"- suspected: 1 of 2 clips {artefact}" in said
     page = (tmp_path / "out/clips/report.html").read_text(encoding="utf-8")
     rows = page.split('class="prompt-row"')[1:]
     for artefact, name in ("scene cuts", "cut"), ("repeated frames", "jerky"):

@@ -129,11 +129,11 @@ def run(cli, wan_folder, tmp_path, capfd) -> Path:
 @pytest.mark.integration
 def test_the_teacher_is_the_one_of_the_training_and_every_report_begins_with_the_answer(run, cli, capfd) -> None:
     home = run.parent
-    assert cli("bench", "--model", "run", "--limit", 4, "--quiet") == 0
+    assert cli("bench", "--model", "run", "--limit", 4) == 0
     alone = capfd.readouterr().out
     speed = result_of(home, "run").speed
     assert speed.network_calls == 4
-    assert alone.startswith(f"run: {speed}")
+    assert f"motion: run: {speed}" in alone
     assert float(says(alone, wording.TEACHER_TIME)["seconds"]) >= 0
 
     assert cli("bench", "--model", "run", "--with-teacher", "--report-only", "--steps=6", "--limit=4", "--quiet") == 0
@@ -142,10 +142,9 @@ def test_the_teacher_is_the_one_of_the_training_and_every_report_begins_with_the
     assert (teacher["guidance"], teacher["negative_prompt"], teacher["fine_tune"]["strength"]) == (2.5, "blurred", 0.5)
     faster = speedup(result_of(home, "base").speed, result_of(home, "run").speed)
     assert faster.network_calls == 3
-    assert faster.in_words(nfe="calls").startswith(faster.nfe_in_words("calls"))
-    assert printed.startswith("run passed")
+    assert printed.startswith("motion: run against base: passed")
     assert "add --with-teacher" not in printed
-    assert (home / "bench/motion/report.md").read_text().startswith("# motion\n\n**run passed")
+    assert (home / "bench/motion/report.md").read_text().startswith("## motion: run against base: passed")
     page = re.sub("<[^>]+>", "", (home / "bench/motion/report.html").read_text().partition("<h1>")[2])
     assert re.match("run against .*: passed", page)
 

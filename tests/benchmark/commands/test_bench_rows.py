@@ -61,7 +61,7 @@ def test_the_predictor_corrector_converges_faster_than_euler() -> None:
 def test_a_sweep_and_an_untrained_row_are_measured_against_the_first_steps(wan_folder, cli, capfd, tmp_path) -> None:
     """Of repeated --steps only the last was measured."""
     rows = "--steps=4", "--steps=3", "--untrained-calls=4", "--untrained-solver=euler", "--report-only"
-    assert cli("bench", "--model", wan_folder, *rows, "--limit=2", "--batch-size=2", "--out=out", "--quiet") == 0
+    assert cli("bench", "--model", wan_folder, *rows, "--limit=2", "--batch-size=2", "--out=out") == 0
     calls = {path.parent.name: load(path).speed.network_calls for path in tmp_path.glob("out/*/result.json")}
     name = wan_folder.name
     assert calls == {f"{name}-4-steps": 8, f"{name}-3-steps": 6, f"{name}-4-steps-euler-4-calls": 4}

@@ -36,7 +36,7 @@ def test_the_student_of_a_module_is_gated_from_the_command_line(run, cli, capfd,
     """Without --prompts, the module's own are repeated: it knows none of the suite's."""
     options = "bench", "--teacher", TEACHER, "--limit=4", "--batch-size=4", "--out=out", "--quiet"
     assert cli(*options, "--model", run, "--untrained-calls=4", "--untrained-solver=euler", "--report-only") == 0
-    assert capfd.readouterr().out.startswith("run ")
+    assert capfd.readouterr().out.startswith("motion: run against teacher: ")
     assert sorted(names_of([*tmp_path.glob("out/*/result.json")])) == ["run", "teacher", "teacher-euler-4-calls"]
     assert list(pdmd.results("out/run").prompt) == ["a", "b", "c", "a"]
     assert cli(*options, "--model", TEACHER) == 0  # the teacher alone, as a job measures its baseline

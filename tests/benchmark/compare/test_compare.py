@@ -434,15 +434,14 @@ def test_the_flow_has_an_interval_however_few_clips_move(tmp_path, moving: int) 
     assert change.test is not None
 
 
-def test_a_joint_report_suggests_a_comparison_with_the_base_first(tmp_path) -> None:
+def test_a_joint_report_takes_the_teacher_for_its_base(tmp_path) -> None:
     kinds = {"student": "student", "teacher": "teacher"}
     results = [
         write(tmp_path / name, flow(1), change=lambda row, kind=kind: put("generation", "model", "kind")(row, kind))
         for name, kind in kinds.items()
     ]
     report = report_on(results, tmp_path / "both")[0][0].read_text()
-    assert "student passed, but both folders hold the same files" in report
-    assert report.splitlines()[-2].endswith("`pdmd compare ../teacher ../student`")
+    assert "student against teacher: passed, but both folders hold the same files" in report
 
 
 def test_accept_replaces_the_baseline_and_writes_whose_and_why(old, tmp_path) -> None:

@@ -291,7 +291,7 @@ def test_every_answer_says_what_to_do_after_a_failure(cli, tmp_path, capfd) -> N
     clips(tmp_path / "student", 0, NAMES)
     assert cli("compare", "base", "student", "--json", "a.json", "--markdown", "a.md", "--html", "a.html") == 1
     answers = [capfd.readouterr().out, *((tmp_path / f"a.{end}").read_text() for end in ("json", "md", "html"))]
-    assert all("the student moves too little: use --method phased" in answer for answer in answers)
+    assert all("the student moves too little: compare an earlier" in answer for answer in answers)
 
 
 def test_every_artefact_and_default_gate_has_a_remedy() -> None:

@@ -129,7 +129,7 @@ def test_the_documented_metric_is_in_results_reports_and_comparisons(program, ma
     means = [media.read_through(sample, lambda clip: clip.whole().mean()) for sample in media.samples]
     assert metric.value == pytest.approx(sum(means) / 255 / 2)
     assert metric.value == pytest.approx(pd.read_csv(tmp_path / "one" / "items.csv")["exposure"].mean())
-    assert "**exposure**: Higher is brighter" in (tmp_path / "one" / "report.md").read_text()
+    assert "higher is brighter" in (tmp_path / "one" / "report.md").read_text()
     assert "share of white, higher is better" in (tmp_path / "report.html").read_text()
     assert "exposure: no change" in str(compare(*paths))
 
@@ -182,7 +182,7 @@ def test_a_new_metric_of_seeds(alone, make_renderer, tmp_path, monkeypatch) -> N
     expected = [by_seed.std(axis=0).mean() / 255 for by_seed in np.split(images, 2)]
     assert pd.read_csv(tmp_path / "one" / "prompts.csv")["pixel_spread"].tolist() == pytest.approx(expected)
     assert schema.load(paths[0]).metric("pixel_spread").value == pytest.approx(np.mean(expected))
-    assert "Higher is more varied" in (tmp_path / "one" / "report.md").read_text()
+    assert "higher is more varied" in (tmp_path / "one" / "report.md").read_text()
     assert "pixel spread: no change" in str(compare(*paths, gate_on("pixel_spread", suite, tmp_path)))
 
 
@@ -196,7 +196,7 @@ def test_a_new_metric_of_flow(alone, make_renderer, tmp_path, monkeypatch) -> No
     values = pd.read_csv(tmp_path / "one" / "items.csv")["largest_flow_dis"]
     assert values.max() > 0
     assert schema.load(paths[0]).metric("largest_flow_dis").value == pytest.approx(values.mean())
-    assert "Higher is faster" in (tmp_path / "one" / "report.md").read_text()
+    assert "higher is faster" in (tmp_path / "one" / "report.md").read_text()
     assert "largest flow (DIS): no change" in str(compare(*paths, gate_on("largest_flow_dis", suite, tmp_path)))
 
 

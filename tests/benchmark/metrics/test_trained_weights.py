@@ -126,7 +126,6 @@ def test_the_motion_suite_from_the_command_to_the_report(cli, tmp_path, raft_fil
     for text in printed, *reports:
         assert f"{dynamic} of {dynamic} dynamic clips are blank" in text
         assert "did not run" not in text
-    assert "compare a student with its teacher and not with the paper&#39;s rows" in reports[1]
 
     (tmp_path / "gates.toml").write_text(
         "[gate.fidelity]\nmargin = 0.1\noptional = true\n[gate.optical_flow]\nmargin = 0.2\n"

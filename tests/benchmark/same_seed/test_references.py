@@ -145,7 +145,7 @@ def test_a_model_of_other_scenes_fails_if_its_clips_decay(change, words: str) ->
     comparison = compared(folder("base"), folder("student", change, first=4))
     assert "drifting" in comparison.failed
     assert re.search(f"FAILED: . of 4 clips {words}", comparison.summary[0])
-    assert "full-length clips" in next_step(comparison)
+    assert "make clips no longer" in next_step(comparison)
     page = ComparisonReporter(comparison).page()
     assert opening_of(page).count('class="strip"') == 2  # each model's frames over time
     assert "decay over time:" in page

@@ -302,7 +302,7 @@ def test_lpips_equals_the_package_s_and_has_its_own_column(cli, random_weights) 
     options = "--suite=diversity", "--media=base", "--media=new", f"--weights=lpips_trunk={weights}", "--out=table"
     assert cli("bench", *options, "--same-seed", "--report-only") == 0
     report = Path("table/report.md").read_text()
-    assert re.search(r"PSNR.*SSIM.*LPIPS to base.*same sample", report)
+    assert re.search(r"PSNR.*SSIM.*LPIPS to base.*same sample", report, re.DOTALL)
     assert all(f"{value} ({ends})" in report.replace("\\", "") for value, ends in comparison.mean_cells().values())
 
 

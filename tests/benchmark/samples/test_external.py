@@ -207,7 +207,7 @@ def odd(tmp_path) -> Path:
 
 def test_odd_files_are_named_in_a_line_each_and_the_run_continues(odd, tmp_path, cli, capsys) -> None:
     before = state(odd)
-    assert cli("bench", "--media", odd, "--domain", "sprites", "--limit", 10, "--out", "out", "--quiet") == 0
+    assert cli("bench", "--media", odd, "--domain", "sprites", "--limit", 10, "--out", "out") == 0
     assert state(odd) == before
     folder = tmp_path / "out" / "theirs"
     assert "2 of other sizes or frame rates are not in the means" in capsys.readouterr().out
@@ -452,11 +452,11 @@ def test_the_command_ends_in_a_table_and_names_what_was_left_out(cli, tmp_path, 
         media.write_video(tmp_path / "clips" / f"clip {i}.mp4", clip(PROMPTS[i]), 8)
     for i in range(4):
         (tmp_path / "clips" / f"clip {i}.mp4").write_bytes(b"no video")
-    assert cli("bench", "--media", "clips", "--out", "out", "--quiet") == 0
+    assert cli("bench", "--media", "clips", "--out", "out") == 0
     lines = capsys.readouterr().out.splitlines()
-    assert any(re.match(r" optical flow \(DIS\) +\d\.\d+ +\d\.\d+ to \d\.\d+ +4 *$", line) for line in lines)
-    assert sum(line.startswith("left out: clip ") for line in lines) == 3
-    assert "and 1 more, which out/clips/report.md lists" in lines
+    assert any(re.match(r"optical flow \(DIS\) +\d\.\d+ +\d\.\d+ to \d\.\d+ +4 of 8$", line) for line in lines)
+    (left_out,) = [line for line in lines if line.startswith("- left out: clip ")]
+    assert left_out.endswith("and 1 more")
 
 
 @pytest.mark.parametrize("form", ["{row},\n{row}\n", "[{row}]", "[\n{row}\n]"])

@@ -13,6 +13,7 @@ import pytest
 import pdmd
 from pdmd.benchmark.metrics.sets.jackknife import SMOOTH, pseudo_values
 from pdmd.benchmark.metrics.sets.kernel_distance import kernel_distance
+from pdmd.benchmark.render.formats.charts import figure
 from pdmd.benchmark.results.schema import load, load_all
 from pdmd.benchmark.stats import t_interval
 from pdmd.io.markers import ownership_of
@@ -101,6 +102,6 @@ def test_the_sets_file_of_an_earlier_version_opens(cli, tmp_path, refused):
     results = load_all(tmp_path / "old/sets.json")
     assert len(results) == 10
     for result in results:
-        assert f"{result.metric('kernel_distance').value:.4g}" in (tmp_path / "report/report.md").read_text()
+        assert figure(result.metric("kernel_distance").value) in (tmp_path / "report/report.md").read_text()
         assert result.model in (tmp_path / "history/history.html").read_text()
     assert "in the cache: pdmd bench --model race/path-0 " in refused("compare", "old", "old/sets.json")
