@@ -1,4 +1,4 @@
-"""Measured results of tiny clips that pan over blocks of colour, for the tests of the page."""
+"""Measured results of tiny clips that pan over patches of colour, for the tests of the page."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
+import cv2
 import numpy as np
 
 from pdmd.benchmark.features.dis import Dis
@@ -32,13 +33,13 @@ def measured(
     lines = []
     for number, prompt in enumerate(prompts):
         for seed in map(int, seeds):
-            picture = np.random.default_rng([number, seed]).integers(0, 256, (4, 6, 3), np.uint8)
-            picture = picture.repeat(8, 0).repeat(8, 1)
+            picture = np.random.default_rng([number, seed]).integers(0, 256, (12, 24, 3), np.uint8)
+            picture = cv2.resize(picture, (128, 64), interpolation=cv2.INTER_CUBIC)
             file = f"{prompt}-{seed}.{'png' if frames == 1 else 'mp4'}"
             if frames == 1:
                 write_png(folder / file, picture)
             else:
-                clip = [np.roll(picture, speed(prompt, seed) * time, axis=1) for time in range(frames)]
+                clip = [picture[:, speed(prompt, seed) * time :][:, :96] for time in range(frames)]
                 write_video(folder / file, np.stack(clip), 8)
             lines.append(json.dumps({"id": prompt, "seed": seed, "prompt": text.format(prompt), "file": file}))
     (folder / "manifest.jsonl").write_text("\n".join(lines))

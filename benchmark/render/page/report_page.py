@@ -19,7 +19,7 @@ from ..record.rows import HEAD
 from ..record.worst import WorstFirst, worst_first, worst_first_alone
 from .plots import decay_plot, forest
 from .prompt_table import prompt_table
-from .scenes import Scene, columns_of, is_grid, opening, scenes_of, worst_column
+from .scenes import Scene, Urgency, columns_of, is_grid, opening, scene_of, worst_column
 from .tiles import TileMaker
 
 MAX_ANSWERS = 3  # above the opening; more would push it off the first screen
@@ -81,19 +81,24 @@ class Prompt:
 
 def _prompts(models: Sequence[Model], orders: Sequence[WorstFirst], maker: TileMaker) -> dict[str, Prompt]:
     """Return the prompts of all tables by their ids. The tables take turns at the budgets, from their worst prompts."""
-    claimed_by: dict[str, str] = {}  # by a prompt's id, the label of the table in which it comes earliest
+    earliest: dict[str, tuple[int, str]] = {}  # by a prompt's id: its best claim, as a rank and the table's label
     for rank in range(MAX_ROWS):
         for order in orders:
             if rank < len(order.ids):
-                claimed_by.setdefault(order.ids[rank], order.model.label)
+                earliest.setdefault(order.ids[rank], (rank, order.model.label))
 
     prompts: dict[str, Prompt] = {}
-    for prompt_id, label in claimed_by.items():
+    for prompt_id, (rank, label) in earliest.items():
         columns = columns_of(models, prompt_id)
+        groups = [columns] if is_grid(models, columns) else [[column] for column in columns]  # one for each scene
         first_scene = {}
         for order in orders:
-            first_scene[order.model.label] = 0 if is_grid(models, columns) else worst_column(models[0], order, columns)
-        scenes = scenes_of(models, columns, first_scene[label], maker)
+            first_scene[order.model.label] = worst_column(models[0], order, columns) if len(groups) > 1 else 0
+        urgency = Urgency.WORST if rank < PREVIEWED_PROMPTS else Urgency.FIRST_SEED
+        scenes = []
+        for number, group in enumerate(groups):
+            is_first = number == first_scene[label]
+            scenes.append(scene_of(models, group, maker, urgency if is_first else Urgency.OTHER_SEED))
         first_rows = [next(iter(column.values())) for column in columns]
         text = first_rows[0]["prompt"] if first_rows else ""
         prompts[prompt_id] = Prompt(len(prompts), text, scenes, [row["seed"] for row in first_rows], first_scene)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
+from enum import IntEnum, auto
 from itertools import chain
 
 from ...artefacts.faults import DRIFTING
@@ -19,14 +20,23 @@ from ..formats.embedded_media import MEDIA_BYTES
 from ..record.models import Model
 from ..record.worst import WorstFirst
 from . import strips
-from .tiles import Row, Tile, TileMaker
+from .tiles import Row, Tile, TileMaker, effort_of
 
 MAX_SEEDS = 16
 OPENING_SEEDS, OPENING_SEEDS_IF_TINY = 4, 8
 OPENING_BYTES = MEDIA_BYTES // 3  # of the opening's files together
+MAX_EFFORT_IF_LARGE = 1.5  # a longer or larger clip only gets a small preview in the opening
 
 #: The samples of one seed, by their model's label.
 Column = Mapping[str, Row]
+
+
+class Urgency(IntEnum):
+    """How much the page needs to embed a scene."""
+
+    OTHER_SEED = auto()  # its row opens another seed first
+    FIRST_SEED = auto()
+    WORST = auto()  # the first seed of one of the few worst prompts
 
 
 @dataclass(frozen=True)
@@ -82,10 +92,11 @@ def opening(models: Sequence[Model], order: WorstFirst, maker: TileMaker) -> Ope
         draw_strip, legend = strips.with_tinted_subjects, strips.ABOUT_THE_TINT
 
     bytes_each = OPENING_BYTES // (len(models) * len(columns))
+    is_large = len(columns) == 1 and effort_of(first_row) <= MAX_EFFORT_IF_LARGE
     tiles: dict[str, list[Tile | None]] = {}
     for model in models:
         for row in (column[model.label] for column in columns if model.label in column):
-            tile = maker.tile(model.saved, row, needs_preview=True, opening_bytes=bytes_each)
+            tile = maker.opening_tile(model.saved, row, bytes_each, scale=2 if is_large else 1)
             if not tile.problem:
                 strip = draw_strip(model.saved, row) if draw_strip and tile.is_clip else ""
                 tiles.setdefault(model.label, []).append(replace(tile, strip=strip))
@@ -93,18 +104,17 @@ def opening(models: Sequence[Model], order: WorstFirst, maker: TileMaker) -> Ope
     return Opening(Scene(tiles), reason, first_row["prompt"] or prompt_id, legend) if tiles else None
 
 
-def scenes_of(models: Sequence[Model], columns: Sequence[Column], previewed: int, maker: TileMaker) -> list[Scene]:
-    """Return the scenes that a prompt's row opens: one grid, or a scene for each column. Only the scene with the
-    number `previewed` gets previews, so that they last for more prompts."""
-    groups = [columns] if is_grid(models, columns) else [[column] for column in columns]
-    scenes = []
-    for number, group in enumerate(groups):
-        tiles = {}
-        for model in models:
-            rows = [column.get(model.label) for column in group]
-            tiles[model.label] = [maker.tile(model.saved, row, number == previewed) if row else None for row in rows]
-        scenes.append(Scene(tiles))
-    return scenes
+def scene_of(models: Sequence[Model], columns: Sequence[Column], maker: TileMaker, urgency: Urgency) -> Scene:
+    """Return the scene of these columns, for a row of the table. It gets previews of all its samples, or of none."""
+    rows = list(chain(*(column.values() for column in columns)))
+    scale = 1 if urgency > Urgency.OTHER_SEED and maker.has_time_for(rows) else 0
+    # Without time for previews, whole files take more room but no time.
+    max_bytes = maker.bytes_left * 3 // (4 * len(rows)) if urgency is Urgency.WORST and rows and not scale else 0
+    tiles = {}
+    for model in models:
+        samples = [column.get(model.label) for column in columns]
+        tiles[model.label] = [maker.tile(model.saved, row, max_bytes, scale) if row else None for row in samples]
+    return Scene(tiles)
 
 
 def columns_of(models: Sequence[Model], prompt_id: str) -> list[Column]:

@@ -6,9 +6,10 @@ page plays the linked file if it finds it, and otherwise the preview. So the cal
 
 from __future__ import annotations
 
+import math
 import os
-from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from pdmd.errors import UserError
@@ -21,9 +22,9 @@ from ..formats.embedded_media import MEDIA_BYTES, clip_preview, image_preview, p
 from ..formats.markup import data_uri, relative_url
 
 LIGHT_BYTES = 200_000  # about the size of a preview, so that a preview of a lighter file would save nothing
-CLIP_SIDE, IMAGE_SIDE = 240, 512  # pixels: a preview's short side. In the opening it is twice as long
-#: A preview of a usual clip (5 seconds of 480p) takes half a second. Smaller samples count as a part of such a clip.
-USUAL_PIXELS, MIN_PART = 81 * 480 * 832, 0.05
+CLIP_SIDE, IMAGE_SIDE = 240, 512  # pixels: a preview's short side
+USUAL_PIXELS = 81 * 480 * 832  # of a usual clip, whose preview takes half a second
+MIN_EFFORT = 0.05  # however small a sample is, its preview takes this share of that time
 #: The media types of the image formats that browsers show, by the first bytes of a file.
 IMAGE_TYPES = {b"\x89PNG": "image/png", b"\xff\xd8\xff": "image/jpeg", b"RIFF": "image/webp"}
 
@@ -39,6 +40,7 @@ class Tile:
     link        the file's URL; empty if the file is embedded, or if the URL would show a path of this machine
     path, size  the file with the name of its model's folder, and its bytes. By these, the page finds the file in a
                 folder that the reader chooses
+    in_opening  the sample's number in the opening, from 1, whose tile has the `embedded` data; 0 for other samples
     strip       a data URL with some frames, from strips.py
     problem     the reason, if there is nothing to show
     """
@@ -49,6 +51,7 @@ class Tile:
     link: str = ""
     path: str = ""
     size: int = 0
+    in_opening: int = 0
     strip: str = ""
     problem: str = ""
 
@@ -68,39 +71,46 @@ class TileMaker:
     folder: Path
     previews_left: float
     bytes_left: int = MEDIA_BYTES
+    opening_tiles: dict[Path, Tile] = field(default_factory=dict)
 
-    def tile(self, saved: SavedResult, row: Row, needs_preview: bool, opening_bytes: int = 0) -> Tile:
-        """Return a sample's tile. A tile of the opening may take `opening_bytes`, and is always embedded."""
+    def has_time_for(self, rows: Iterable[Row]) -> bool:
+        return sum(map(effort_of, rows)) <= self.previews_left
+
+    def opening_tile(self, saved: SavedResult, row: Row, max_bytes: int, scale: int) -> Tile:
+        """Return a tile of the opening. The row of the same prompt will use what this tile has embedded."""
+        tile = replace(self.tile(saved, row, max_bytes, scale), in_opening=len(self.opening_tiles) + 1)
+        self.opening_tiles[saved.home / row["file"]] = replace(tile, embedded="")
+        return tile
+
+    def tile(self, saved: SavedResult, row: Row, max_bytes: int = 0, scale: int = 0) -> Tile:
+        """Return a sample's tile. A file that is light, or has at most `max_bytes`, is embedded as it is. Any other
+        file gets a preview of `scale` times the usual size, and so none by default."""
+        if in_opening := self.opening_tiles.get(saved.home / row["file"]):
+            return in_opening
         try:
             path = path_inside(saved.home, row["file"])
             check_file(path)
             if row["frames"] == "0":
                 return Tile(row, problem=f"{row['file']} cannot be read")
-            tile = Tile(row, link=self._link(path, saved.home), path=f"{saved.home.resolve().name}/{row['file']}")
-            tile = replace(tile, size=path.stat().st_size)
-            if self.bytes_left < LIGHT_BYTES and not opening_bytes:
+            name = f"{saved.home.resolve().name}/{row['file']}"
+            tile = Tile(row, link=self._link(path, saved.home), path=name, size=path.stat().st_size)
+            may_be_whole = tile.size <= max(LIGHT_BYTES, max_bytes)
+            if self.bytes_left < LIGHT_BYTES or not (may_be_whole or scale):
                 return tile
-            tile = self._with_content(tile, saved, needs_preview, opening_bytes)
+            with_content = self._with_content(tile, saved.file_of(row), may_be_whole, scale)
         except (UserError, OSError, ValueError) as error:
             return Tile(row, problem=str(error).replace(f"{saved.home}{os.sep}", ""))
-        self.bytes_left -= len(tile.embedded)
-        return tile
+        if len(with_content.embedded) > self.bytes_left:
+            return tile
+        self.bytes_left -= len(with_content.embedded)
+        return with_content
 
-    def _with_content(self, tile: Tile, saved: SavedResult, needs_preview: bool, opening_bytes: int) -> Tile:
-        """Return the tile with its whole file if that is light, or else with a preview if there is time for one."""
-        row = tile.row
-        is_light = tile.size <= max(LIGHT_BYTES, opening_bytes)
-        has_time = bool(opening_bytes) or (needs_preview and self.previews_left > 0)
-        if not (is_light or has_time):
-            return tile
-        path = saved.file_of(row)
-        if is_light and (media_type := playable(path) if tile.is_clip else _image_type(path)):
+    def _with_content(self, tile: Tile, path: Path, may_be_whole: bool, scale: int) -> Tile:
+        if may_be_whole and (media_type := playable(path) if tile.is_clip else _image_type(path)):
             return replace(tile, embedded=data_uri(path.read_bytes(), media_type), link="")
-        if not has_time:
+        if not scale:
             return tile
-        pixels = int(row["frames"]) * int(row["height"]) * int(row["width"])
-        self.previews_left -= min(1, max(MIN_PART, pixels / USUAL_PIXELS))
-        scale = 2 if opening_bytes else 1
+        self.previews_left -= effort_of(tile.row)
         preview = clip_preview(path, scale * CLIP_SIDE) if tile.is_clip else image_preview(path, scale * IMAGE_SIDE)
         return replace(tile, embedded=preview, is_preview=True)
 
@@ -115,6 +125,12 @@ class TileMaker:
             if top != top.parent and page_folder.is_relative_to(top) and home.is_relative_to(top):
                 return relative_url(path, page_folder)
         return ""
+
+
+def effort_of(row: Row) -> float:
+    """Return the time that a sample's preview takes, where 1 is that of a usual clip."""
+    pixels = math.prod(int(row[column] or 0) for column in ("frames", "height", "width"))
+    return max(MIN_EFFORT, pixels / USUAL_PIXELS)
 
 
 def _image_type(path: Path) -> str:

@@ -11,12 +11,16 @@ from ...judging.checks import FAILED, UNDECIDED
 from ...judging.comparison import Comparison
 from ...judging.evidence import Basis
 from ...metrics.table import title
-from .shares import as_quoted
+from .shares import as_quoted, main_change
 
 
 def by_loss(change: Change, comparison: Comparison) -> list[PromptChange]:
     """Return a metric's prompts from the greatest loss to the greatest gain, with the loss on its `loss_basis`."""
     prompts = list(change.prompts)
+    main = main_change(comparison)
+    if main and main.metric != change.metric:  # the suite's metric breaks ties, as between answers of yes or no
+        rank = {prompt.id: number for number, prompt in enumerate(by_loss(main, comparison))}
+        prompts.sort(key=lambda prompt: rank.get(prompt.id, len(rank)))
     basis = loss_basis(change)
     if basis is Basis.MEAN:  # the mean flow depends on absolute losses, not on ratios
         prompts = [replace(prompt, loss=prompt.base - prompt.student) if prompt.loss else prompt for prompt in prompts]

@@ -87,7 +87,7 @@ def test_hostile_text_is_shown_and_nothing_else(hostile) -> None:
 def test_one_model_has_its_prompts_from_least_to_most_diverse(images) -> None:
     page = checked(images / "one" / "report.html").source
     order = re.findall(r"<small><bdi>(d\d\d)</bdi></small>", page)
-    score = {row["id"]: float(row["factor_diversity"]) for row in read_saved(images / "one").prompts}
+    score = {row["id"]: float(row["sprites_distance"]) for row in read_saved(images / "one").prompts}
     assert "Worst means: lowest" in page
     assert order == sorted(score, key=lambda key: score[key])
     assert len(set(score.values())) > 1

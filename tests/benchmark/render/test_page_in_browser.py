@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from pdmd.benchmark.commands.report import report_on
-from pdmd.benchmark.render.page import tiles
+from pdmd.benchmark.render.page import report_page, tiles
 from tests.support.browser import Browser, needs_browser
 from tests.support.panning_clips import measured
 
@@ -42,8 +42,8 @@ def project(tmp_path_factory) -> Path:
     results = [measured(folder / name, speed=speed, prompts=PROMPTS, text=TEXT) for name, speed in speeds.items()]
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(tiles, "LIGHT_BYTES", 0)
-        patch.setattr(tiles, "MIN_PART", 1)
-        patch.setattr("pdmd.benchmark.render.page.report_page.MAX_PREVIEWS", 3)
+        patch.setattr(tiles, "MIN_EFFORT", 1)
+        patch.setattr(report_page, "PREVIEWED_PROMPTS", 1)
         report_on(results, folder / "report")
     return folder
 
@@ -122,7 +122,9 @@ def test_with_reduced_motion_the_clips_wait_for_the_button(project, browser, wid
 def test_a_page_that_was_sent_plays_its_previews_and_the_files_of_a_chosen_folder(project, browser, tmp_path) -> None:
     (tmp_path / "mail").mkdir()
     reader = browser(Path(shutil.copy(project / "report/report.html", tmp_path / "mail")), 1280)
-    click(reader, ".prompt-row button")
+    click(reader, ".prompt-row button")  # it has the clips of the opening
+    wait_until_it_plays(reader, ".opened")
+    click(reader, ".prompt-row:nth-child(3) button")  # the second prompt, below the opened scene
     wait_until_it_plays(reader, ".opened")
     assert reader.see("document.querySelectorAll('.shows-preview').length") == 3
 

@@ -101,19 +101,29 @@ def test_a_base_without_its_samples_leaves_the_opening_to_the_student(motion, tm
 
 def test_heavy_clips_are_linked_and_the_worst_get_previews(motion, monkeypatch) -> None:
     monkeypatch.setattr(tiles, "LIGHT_BYTES", 0)
-    monkeypatch.setattr(tiles, "MIN_PART", 1)
-    monkeypatch.setattr(report_page, "PREVIEWED_PROMPTS", 2)
+    monkeypatch.setattr(tiles, "MIN_EFFORT", 1)
+    monkeypatch.setattr(scenes, "OPENING_BYTES", 0)
+    monkeypatch.setattr(report_page, "PREVIEWED_PROMPTS", 3)
     html = page_of(motion / "base", motion / "frozen", motion)
     with_clips = re.findall(r'<template id="scene-([\d-]+)">(?:(?!</template>).)*data:video', html, re.DOTALL)
-    assert with_clips == ["0-1", "1-1"]
+    assert with_clips == ["1-1", "2-1"]  # the first prompt shares the previews of the opening
     links = {url for url in Page(html).urls() if not url.startswith("data:")}
     assert links == {file.relative_to(motion).as_posix() for file in motion.rglob("*.mp4")}
 
 
+def test_without_time_for_previews_the_worst_clips_are_embedded_whole(motion, monkeypatch) -> None:
+    monkeypatch.setattr(tiles, "LIGHT_BYTES", 0)
+    monkeypatch.setattr(tiles, "MIN_EFFORT", 100)
+    monkeypatch.setattr(report_page, "PREVIEWED_PROMPTS", 3)
+    html = page_of(motion / "base", motion / "frozen", motion)
+    assert html.count('src="data:video') == 3 * 2
+    assert 'class="tile has-preview"' not in html
+
+
 def test_the_samples_stay_within_the_budget(motion) -> None:
     saved = read_saved(motion / "base")
-    maker = TileMaker(motion, previews_left=0, bytes_left=tiles.LIGHT_BYTES + 10_000)
-    made = [maker.tile(saved, row, needs_preview=True) for row in saved.items]
+    maker = TileMaker(motion, previews_left=0, bytes_left=tiles.LIGHT_BYTES + 30_000)
+    made = [maker.tile(saved, row) for row in saved.items]
     assert made[0].embedded
     assert not made[-1].embedded
     assert all(bool(tile.embedded) != bool(tile.link) for tile in made)
@@ -127,12 +137,12 @@ def test_a_link_never_names_the_folders_outside_the_project(motion, tmp_path, mo
     report = report_of({"base": read_saved(motion / "base")})
     assert "href" not in page(report, tmp_path).partition("<script>")[0]
     monkeypatch.chdir(tmp_path.parent)
-    assert f'href="../{motion.name}/base/cat-0.mp4"' in page(report, tmp_path)
+    assert f'href="../{motion.name}/base/' in page(report, tmp_path)
 
 
-def tile_of(saved: SavedResult, file: str, frames: int, opening_bytes: int = 0) -> tiles.Tile:
+def tile_of(saved: SavedResult, file: str, frames: int, max_bytes: int = 0) -> tiles.Tile:
     row = {"file": file, "seed": "0", "frames": str(frames), "height": "600", "width": "900"}
-    return TileMaker(saved.home, previews_left=1).tile(saved, row, True, opening_bytes)
+    return TileMaker(saved.home, previews_left=1).tile(saved, row, max_bytes, scale=1)
 
 
 @pytest.fixture
