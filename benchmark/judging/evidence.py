@@ -208,6 +208,11 @@ class Count:
         return f"{count} (base: {count.base})" if count.base else str(count)
 
     @property
+    def stands_out(self) -> bool:
+        """Whether a report shows these samples. If the base has such samples too, a few more are no reason to."""
+        return self.student > self.base and (self.notable or not self.base)
+
+    @property
     def prompts_to_look_at(self) -> tuple[str, ...]:
         return self.prompts
 

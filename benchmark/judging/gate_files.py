@@ -286,7 +286,7 @@ def extended(gates: Gates, suite: str, measured: Collection[str], user_metrics: 
 
 def _users_gate(metric: str, default: Gate | None, gates: Gates, measured: Collection[str]) -> Gate:
     """Return a gate that the user's file names: the `default` gate, if there is one, with the file's keys."""
-    keys = {"optional": False} | gates.settings_for(metric)
+    keys: dict[str, Any] = {"optional": False} | gates.settings_for(metric)
     if "margin" in keys:  # the default's narrower margins for special cases go with the default's margin
         keys = {"small_frames_margin": None, "relative_margin": None} | keys
     elif default is None:
