@@ -52,6 +52,7 @@ PAPERS_LAUNCHER = (
 REPLACED = {
     PAPERS_LAUNCHER: "pdmd",
     "lr=9e-5 --set generator_steps=720": "lr=9e-5 --set generator_steps=6",
+    "--report-to mlflow": "--report-to mlflow --set checkpoint_every=1",  # so both kept checkpoints are of phase 2
     "--processes 8": "--processes 2",
     "--nproc-per-node 8": "--standalone --nproc-per-node 2",
     "pip install nox && nox": "nox --no-venv --no-install",
@@ -149,7 +150,8 @@ def shortened(line: str, names: dict[str, str] | None = None, on_card: bool = Fa
         return f"{line} -- --set generator_steps={UPDATES} {SHORT_TRAINING} {ONE_BATCH}"
     if kind == "bench" and "--suite diversity" in line:
         return f"{line} --limit 2 --seeds 4"
-    if kind == "bench" and "--suite" in line and not on_card:  # a card chooses its own batch size
+    has_batches = not re.search(r"--media|\.py:|--model Wan-AI/(?!.* --shift)", line)  # only Euler steps take batches
+    if kind == "bench" and "--suite" in line and has_batches and not on_card:  # a card chooses its own batch size
         return f"{line} {ONE_BATCH}"
     if kind == "bench" and ("--suite" in line or "prepare-i2v" in line):
         return f"{line} --limit {FEW_PROMPTS}"

@@ -20,7 +20,11 @@ LOSSES = r"^  (critic|error) \d+\.\d+  \|g\| \d+\.\d+"
 #: Neither a crash nor a library's warning, which names a line of source.
 CRASH = r"Traceback|\.py:\d+: \w*Warning"
 #: Validation's warnings about a bad student. A shortened run makes one.
-BAD_STUDENT = r"step \d+: |the student in "
+BAD_STUDENT = r"^warning: (step \d+: |the student in )"
+#: The warnings that only a stand-in causes: its tokenizer is tiny, and the U-Net's random weights burn its images.
+OF_STAND_INS = r"longer than the 16 tokens|of the teacher's values are burnt"
+#: The verdict in a student's headline.
+NOT_PASSED = r"\S: (FAILED|undecided)\b"
 SERVER_IS_UP = r"^TensorBoard .* at http://localhost:\d+"
 
 
@@ -38,8 +42,13 @@ def run(terminal: Terminal, line: str) -> Shown:
 
 
 def warnings(shown: Shown) -> list[str]:
-    """The first line of each warning on a screen, apart from those about a bad student."""
-    return re.findall(rf"^warning: (?!{BAD_STUDENT}).*", shown.text, re.MULTILINE)
+    """The beginning of each warning on a screen that the manual's own command would cause."""
+    lines, unexpected = shown.text.splitlines(), []
+    for number, line in enumerate(lines):
+        warning = " ".join(lines[number : number + 4])  # the terminal wraps it
+        if line.startswith("warning:") and not re.search(f"{BAD_STUDENT}|{OF_STAND_INS}", warning):
+            unexpected.append(warning)
+    return unexpected
 
 
 def suggestions(shown: Shown) -> list[str]:
@@ -105,10 +114,9 @@ def bench(shown: Shown, folder: Path) -> None:
     else:
         assert shown.had_row(r"^\S.*" + BAR), shown
     if "--with-teacher" in shown.command:
-        assert re.search(r"against \S+: .*calls|model NFE|as good as|worse than", shown.prose), shown
-    not_passed = re.search(r"  (FAILED|undecided)$", shown.text, re.MULTILINE)  # in the table's last column
-    if "--report-only" not in shown.command and "untrained" not in shown.command:
-        assert shown.code == bool(not_passed), shown
+        assert re.search(r" against \S+: |model NFE|as good as|worse than", shown.prose), shown
+    if "--report-only" not in shown.command:
+        assert shown.code == bool(re.search(NOT_PASSED, shown.prose)), shown
     for name in "--junit", "--markdown", "--html":
         if file := option(shown, name):
             assert (folder / file).stat().st_size, shown

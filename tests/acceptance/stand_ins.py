@@ -134,7 +134,7 @@ def write_prompts_with_images(file: Path) -> None:
     rows = []
     for number, text in enumerate(stock_pipelines.PROMPTS):
         image = f"my images/{number}.png"
-        write_png(file.parent / image, stock_pipelines.picture(number))
+        write_png(file.parent / image, stock_pipelines.picture(number, 64, 64))  # the samples are square too
         rows.append(json.dumps({"text": text, "image": image}) + "\n")
     file.write_text("".join(rows))
 

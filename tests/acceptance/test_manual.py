@@ -156,9 +156,10 @@ def test_the_three_commands_of_readme(cold_terminal, stand_in) -> None:
     assert trained.had_row("^samples for the next phase" + screens.BAR), trained
     assert re.search(r"step +━{10,} .*\n  critic \d.*\n  validation: prompt accuracy \d", trained.text), trained
     assert "student: runs/sprites-phased/student" in trained.text
-    assert re.search(r"sprites-phased (passed|is undecided|FAILED)", measured.prose), measured
-    assert measured.had_row(r"^sprites +80 "), measured
-    assert measured.had_row(r"^sprites-phased +4 .* \d+ %"), measured
+    for screen in measured, checked:
+        assert re.search(r"motion: sprites-phased against sprites: (passed|undecided|FAILED)", screen.prose), screen
+        assert screen.had_row(r"^optical flow \(DIS\), mean.* -20 % "), screen
+        assert "4 instead of 80" in screen.prose, screen
     assert checked.code == measured.code, checked
     failures = list(ET.parse(cold_terminal.folder / "gates.xml").iter("failure"))
     assert bool(failures) == (checked.code == 1)
