@@ -120,8 +120,8 @@ def decay_curves(cells: Sequence[np.ndarray]) -> dict[str, str]:
 def colour_changes(rows: Sequence[Mapping[str, str]]) -> list[str]:
     """Return words for the ways in which the colours of all these clips change, such as ["darken", "lose contrast"].
 
-    The largest change comes first. The list is empty if the clips share no change, or if their rows of items.csv are
-    too old to have the tones.
+    The largest change comes first. The list is empty if the clips share no change, or if their rows of items.csv
+    lack the tones.
     """
     try:
         changes = np.array([_aspects(row[END_TONES]) - _aspects(row[START_TONES]) for row in rows])

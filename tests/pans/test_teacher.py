@@ -69,7 +69,7 @@ def test_its_diversity_is_that_of_clips_and_of_the_camera_s_three_factors(tmp_pa
 
 
 @pytest.mark.integration
-def test_a_score_of_the_heading_alone_is_neither_reused_nor_judged_against_three_factors(tmp_path, monkeypatch):
+def test_a_score_of_the_heading_alone_is_not_reused_and_is_measured_again_for_a_comparison(tmp_path, monkeypatch):
     """pdmd 0.11 has left such scores in people's caches and baselines."""
     monkeypatch.setenv("PDMD_CACHE", str(tmp_path / "cache"))
     with monkeypatch.context() as earlier:
@@ -81,12 +81,13 @@ def test_a_score_of_the_heading_alone_is_neither_reused_nor_judged_against_three
     assert list(metrics["factor_diversity"]["details"]["by_factor"]) == ["heading", "direction", "speed"]
 
     (tmp_path / "gates.toml").write_text("[gate.factor_diversity]\nmargin = 0.12")
-    stored = pdmd.results(old.parent)["factor_diversity"].mean()
-    for sides in (old, new), (new, old):
-        comparison = pdmd.compare(*sides, gates=tmp_path / "gates.toml", quiet=True)
-        (change,) = (change for change in comparison.changes if change.metric == "factor_diversity")
-        assert (change.base, change.student) == pytest.approx((stored, stored))
-        assert "only the factors that an earlier pdmd read" in " ".join(comparison.caveats)
+    stored = json.loads(old.read_text())
+    del stored["provenance"]["statistics"]  # as in any result of its time
+    old.write_text(json.dumps(stored))
+    (other,) = pdmd.bench("diversity", ["pans"], tmp_path / "other", limit=2, steps=[3], quiet=True)
+    comparison = pdmd.compare(old, other, gates=tmp_path / "gates.toml", quiet=True)
+    (change,) = (change for change in comparison.changes if change.metric == "factor_diversity")
+    assert change.base == pytest.approx(metrics["factor_diversity"]["value"])
 
 
 @pytest.mark.parametrize(

@@ -130,13 +130,6 @@ def test_a_missing_network_asks_for_no_further_round() -> None:
         assert replace(comparison, checks=(*comparison.checks, TOO_EARLY)).is_unfinished
 
 
-def test_a_baseline_without_contrast_still_compares_and_says_so() -> None:
-    compare()
-    items = Path("out/base/items.csv")
-    items.write_text(items.read_text().replace("grey_spread", "unknown"))
-    assert wording.CONTRAST_NOT_COMPARED in only_caveat(compare(*RESULTS))
-
-
 @pytest.mark.parametrize(("prompts", "seeds", "unpaired"), [(4, 3, 6), (6, 1, 12)])
 def test_files_that_the_base_lacks_rule_out_a_pass_unless_they_are_allowed(prompts, seeds, unpaired: int) -> None:
     images("base", prompts=prompts, seeds=seeds)
