@@ -11,7 +11,7 @@ import pytest
 from pdmd.benchmark.commands.report import report_on
 from pdmd.benchmark.render.page import report_page, tiles
 from tests.support.browser import Browser, needs_browser
-from tests.support.panning_clips import measured
+from tests.support.measured_pans import measured
 
 pytestmark = needs_browser
 PROMPTS = "ant", "bee", "cat", "dog", "eel", "fox", "gnu", "hen", "owl", "pig", "rat", "yak"

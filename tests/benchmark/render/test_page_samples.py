@@ -20,7 +20,7 @@ from pdmd.benchmark.render.record.worst import worst_first
 from pdmd.benchmark.results.saved import SavedResult, read_saved
 from pdmd.media import LOSSLESS, read_video, write_png, write_video
 from tests.support.html_pages import Page, opening_of, samples_in
-from tests.support.panning_clips import PROMPTS, measured
+from tests.support.measured_pans import PROMPTS, measured
 from tests.support.result_folders import write
 
 
