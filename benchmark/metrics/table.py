@@ -119,8 +119,6 @@ TABLE_NOUNS = {
     "prompt accuracy": "prompt accuracy",
     "sharpness": "sharpness",
 }
-#: The topics for which a comparison says what percentage of the base's value the student has kept.
-TOPIC_NOUNS = {topic: TABLE_NOUNS[topic] for topic in ("motion", "diversity", "text", "prompt accuracy")}
 
 
 def spec(name: str) -> MetricSpec:

@@ -73,7 +73,7 @@ class ComparisonReporter(Reporter[Comparison]):
     def record(self) -> dict[str, Any]:
         """Return the content of the JSON. Scripts split `failures` at the first colon to get each gate's name."""
         comparison = self.comparison
-        lines = statements(comparison) + statements_since_first(comparison)
+        lines = statements(comparison, with_repeats=True) + statements_since_first(comparison, with_repeats=True)
         record: dict[str, Any] = {
             "failures": [line.line(line.name) for line in lines if line.status == FAILED],
             "next_step": next_step(comparison),

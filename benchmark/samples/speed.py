@@ -147,14 +147,8 @@ class Speedup:
     doubt: str = ""
 
     def __str__(self) -> str:
-        return self.in_words()
-
-    def in_words(self, nfe: str = "NFE") -> str:
-        """Return a phrase such as "20 times fewer NFE, 19 times as fast (12 with text encoder and decoder)".
-
-        `nfe` is the word to use for NFE.
-        """
-        calls = self.nfe_in_words(nfe)
+        """Return a phrase such as "20 times fewer NFE, 19 times as fast (12 with text encoder and decoder)"."""
+        calls = self._nfe_in_words()
         if self.denoising is None or self.end_to_end is None:
             return f"{calls} ({self.problem})" if calls else self.problem
         end_to_end = rounded(self.end_to_end)
@@ -162,15 +156,15 @@ class Speedup:
         faster = f"{rounded(self.denoising)} times as fast{note}"
         return _with_doubt(f"{calls}, {faster}" if calls else faster, self.doubt)
 
-    def nfe_in_words(self, nfe: str) -> str:
-        """Return a phrase such as "20 times fewer NFE", with `nfe` as its last word; empty if the ratio is unknown."""
+    def _nfe_in_words(self) -> str:
+        """Return a phrase such as "20 times fewer NFE"; empty if the ratio is unknown."""
         if self.network_calls is None:
             return ""
         if self.network_calls == 1:
-            return f"as many {nfe}"
+            return "as many NFE"
         if self.network_calls > 1:
-            return f"{rounded(self.network_calls)} times fewer {nfe}"
-        return f"{rounded(1 / self.network_calls)} times as many {nfe}"
+            return f"{rounded(self.network_calls)} times fewer NFE"
+        return f"{rounded(1 / self.network_calls)} times as many NFE"
 
 
 def speedup(base: Speed | None, student: Speed | None) -> Speedup | None:

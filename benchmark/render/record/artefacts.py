@@ -6,7 +6,7 @@ A count by itself is no alarm, because good models have artefacts too. Only a co
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import compress
 
 from pdmd.errors import listed
@@ -15,7 +15,7 @@ from ...artefacts.detectors import Samples
 from ...artefacts.faults import BLANK, FAULTS, STATIC, TOTAL_FAILURES, detectors, find_artefacts
 from ...judging.comparison import Comparison
 from ...results.saved import SavedResult
-from ..wording.causes import is_proven, is_read_exactly
+from ..wording.causes import is_read_exactly
 
 
 @dataclass(frozen=True)
@@ -27,7 +27,7 @@ class Artefact:
     prompts      the ids of these samples
     files        the names under which a report lists them
 
-    Only a comparison sets the other fields: the base's count among the same pairs, and what it has made of the rise.
+    Only a comparison sets the other fields: the base's count among the same pairs, and the count's status.
     """
 
     name: str
@@ -38,7 +38,6 @@ class Artefact:
     files: Sequence[str]
     in_base: int | None = None
     status: str = ""
-    is_proven: bool = False
 
 
 def artefacts_of(saved: SavedResult) -> list[Artefact]:
@@ -75,9 +74,8 @@ def judged_artefacts(saved: SavedResult, comparison: Comparison, base_ids: Mappi
         if check.is_repeat or is_guess or not count.student or (ruined and ruined.affected > count.student):
             continue
         prompts = [base_ids.get(prompt, prompt) for prompt in count.prompts]
-        proven = count.notable or is_proven(count, comparison)
-        counted = count.name, count.description, count.student, count.total, prompts, count.prompts
-        artefacts[count.name] = Artefact(*counted, count.base, check.status, proven)
+        artefact = Artefact(count.name, count.description, count.student, count.total, prompts, count.prompts)
+        artefacts[count.name] = replace(artefact, in_base=count.base, status=check.status)
     return list(artefacts.values())
 
 

@@ -16,11 +16,12 @@ from itertools import chain
 
 from ...artefacts.faults import FAULTS
 from ...judging.checks import FAILED, word
-from ...metrics.table import SHARPNESS, title
+from ...metrics.table import SHARPNESS, TABLE_NOUNS, title
 from ...results.schema import Metric, Result
 from ...samples.speed import rounded
 from ..formats.charts import figure
-from ..wording.shares import changes_by_topic, noun_of
+from ..wording.causes import change_of
+from ..wording.shares import noun_of
 from .artefacts import sample_noun
 from .models import Model, Student
 from .results import main_metrics
@@ -88,11 +89,11 @@ class _Need(IntEnum):
     """How much a reader needs a column, or the intervals in it. A narrow screen leaves out the lower levels."""
 
     ONLY_IN_FILES = 0
-    DETAIL = 1
-    MEAN = 2
-    COST = 3
-    INTERVAL = 4
-    ANSWER = 5
+    DETAIL = 1  # further metrics and shares
+    MEAN = 2  # of the metric that the suite asks about
+    COST = 3  # the speed-up, and what it costs in sharpness
+    INTERVAL = 4  # of the main shares; also the NFE
+    ANSWER = 5  # the share that the suite asks about, and the verdict
 
 
 @dataclass(frozen=True)
@@ -123,7 +124,7 @@ def _columns_of_models(base: Model, students: Sequence[Student]) -> list[_Column
         _plain("model", _Need.ANSWER, [model.label for model in models]),
         *_columns_of_samples(results),
         *_columns_of_costs(results, students),
-        *_columns_of_means(results),
+        *_columns_of_means(results, students),
         *_columns_of_shares(students),
         *_columns_to_base(students),
         _plain("verdict", _Need.ANSWER, verdicts),
@@ -158,36 +159,39 @@ def _columns_of_costs(results: Sequence[Result], students: Sequence[Student]) ->
     ]
 
 
-def _columns_of_means(results: Sequence[Result]) -> list[_Column]:
+def _columns_of_means(results: Sequence[Result], students: Sequence[Student]) -> list[_Column]:
+    asked = [student.main_change.metric for student in students if student.main_change]
     names: dict[str, None] = {}
     for result in results:
         names |= dict.fromkeys(metric.name for metric in main_metrics(result))
     columns = []
-    for index, name in enumerate(names):
+    for name in names:
         metrics = [result.metric(name) for result in results]
         cells = [(_mean(metric), _ends(metric)) if metric else (ABSENT, "") for metric in metrics]
-        columns.append(_Column(title(name), _Need.DETAIL if index else _Need.MEAN, cells, _Need.ONLY_IN_FILES))
+        columns.append(_Column(title(name), _Need.MEAN if name in asked else _Need.DETAIL, cells, _Need.ONLY_IN_FILES))
     return columns
 
 
 def _columns_of_shares(students: Sequence[Student]) -> list[_Column]:
-    """A share is needed most if it answers the suite's question, and next if it keeps a student from passing."""
-    needs: dict[str, _Need] = {}
-    for student in students:
-        needs = dict.fromkeys(student.kept, _Need.ONLY_IN_FILES) | needs
-        for change in changes_by_topic(student.comparison).values():
-            main_noun = noun_of(change.on_basis(change.main_figure.basis))
-            is_asked = student.main_change is not None and change.metric == student.main_change.metric
-            need = _Need.COST if change.metric == SHARPNESS else _Need.DETAIL
-            needs[main_noun] = max(needs.get(main_noun, need), _Need.ANSWER if is_asked else need)
-            if student.cause and student.cause.name == change.metric and not student.is_undistilled:
-                needs[noun_of(change)] = max(needs.get(noun_of(change), need), _Need.INTERVAL)
     columns = []
-    for noun, need in needs.items():
-        if any(noun in student.kept for student in students):
-            cells = [_share_cell(student, noun) for student in students]
-            columns.append(_Column(f"{noun} kept", need, [("100 %", ""), *cells]))
+    for noun in dict.fromkeys(chain.from_iterable(student.kept for student in students)):
+        need = max(_need_of_share(student, noun) for student in students)
+        cells = [("100 %", ""), *(_share_cell(student, noun) for student in students)]
+        columns.append(_Column(f"{noun} kept", need, cells, _Need.INTERVAL if need >= _Need.INTERVAL else _Need.MEAN))
     return columns
+
+
+def _need_of_share(student: Student, noun: str) -> _Need:
+    """A share is needed most if it answers the suite's question, and next if the student's headline quotes it."""
+    main = student.main_change
+    if main and noun == noun_of(main.on_basis(main.main_figure.basis)):
+        return _Need.ANSWER
+    cause = change_of(student.cause, student.comparison) if student.cause and not student.is_undistilled else None
+    if cause and noun == noun_of(cause):
+        return _Need.INTERVAL
+    if noun == SHARPNESS:
+        return _Need.COST
+    return _Need.DETAIL if noun in TABLE_NOUNS.values() else _Need.ONLY_IN_FILES
 
 
 def _share_cell(student: Student, noun: str) -> tuple[str, str]:

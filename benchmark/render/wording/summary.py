@@ -31,26 +31,30 @@ def with_summary(comparison: Comparison) -> Comparison:
     return replace(comparison, first=first, summary=lines)
 
 
-def statements(comparison: Comparison) -> list[Statement]:
-    """Return a statement on each metric, each count that blocks the pass, and the speed. Failures come first."""
+def statements(comparison: Comparison, with_repeats: bool = False) -> list[Statement]:
+    """Return a statement on each metric, each count that blocks the pass, and the speed. Failures come first.
+
+    People read of a fault once, whereas programs get every count that has found it (`with_repeats`).
+    """
     changes = {change.metric: change for change in comparison.changes}
     lines = []
     for metric in dict.fromkeys([*comparison.metric_gates, *changes]):
         gate = comparison.metric_gates.get(metric)
         lines.append(Statement(metric, gate.status if gate else "", metric_words(changes.get(metric), gate)))
-    lines += [check for check, _ in comparison.counts if check.blocks_pass]
+    lines += [check for check, _ in comparison.counts if check.blocks_pass and (with_repeats or not check.is_repeat)]
     if comparison.speed_gate or comparison.speedup:
         lines.append(comparison.speed_gate or Statement(SPEED, "", str(comparison.speedup)))
     return sorted(lines, key=lambda line: line.status != FAILED)
 
 
-def statements_since_first(comparison: Comparison) -> list[Statement]:
+def statements_since_first(comparison: Comparison, with_repeats: bool = False) -> list[Statement]:
     """Return a statement on each failure or proven loss since the first baseline."""
     first = comparison.first
     if first is None:
         return []
     since = f"since the first baseline ({first.base.created[:10]})"
-    return [replace(line, text=f"{since}: {line.text}") for line in statements(first) if line.name in first.lost]
+    losses = [line for line in statements(first, with_repeats) if line.name in first.lost]
+    return [replace(line, text=f"{since}: {line.text}") for line in losses]
 
 
 def further_findings(comparison: Comparison) -> list[str]:

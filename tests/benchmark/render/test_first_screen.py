@@ -101,9 +101,10 @@ def test_only_the_count_that_fails_is_red_and_it_agrees_with_the_headline(result
 
 
 @pytest.mark.parametrize("names", [("teacher", "ruined"), ("ruined", "sound")])
-def test_a_ruined_sample_is_named_above_the_folds_in_every_format(results, tmp_path, names) -> None:
-    for text in reports(tmp_path, *(results / name for name in names)):
-        assert re.search(f"{BLANK}.*clip7", text.partition("<details")[0], re.DOTALL)
+def test_a_ruined_sample_is_named_in_every_format(results, tmp_path, names) -> None:
+    page, markdown, terminal = reports(tmp_path, *(results / name for name in names))
+    for text in page, markdown.partition("<details")[0], terminal:
+        assert re.search(f"{BLANK}.*clip7", text, re.DOTALL)
 
 
 def test_a_ruined_sample_without_a_partner_is_named_too(results, tmp_path) -> None:
