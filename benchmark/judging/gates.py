@@ -13,7 +13,7 @@ caution, and leave more gates undecided.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from ..metrics.table import SHARPNESS
@@ -40,14 +40,7 @@ def decide(
     problems = {metric: values.problem for metric, values in paired.items() if values.problem} | dict(unjudged)
     measured = [gate for gate in gates.gates if gate.metric in paired and gate.metric not in problems]
     has_primary = any(not paired[gate.metric].is_secondary for gate in measured)
-
-    # The lower end of any not-worse interval can fail the student, so these ends split the rate of false alarms: at a
-    # level of 0.95, five intervals get 1 % each (Bonferroni). A pass needs all upper ends within their margins, so each
-    # upper end may use the whole 5 % (intersection-union).
-    not_worse = [paired[gate.metric].judged for gate in measured if gate.require == NOT_WORSE]
-    interval_count = sum(len(scales_of(values)) for values in not_worse)
-    alpha = 1 - gates.level
-    tails = gates.alpha_share * alpha / max(1, interval_count), alpha
+    tails = _tails(gates, [paired[gate.metric] for gate in measured if gate.require == NOT_WORSE])
 
     outcomes: list[MeasuredGate | UnmeasuredGate] = []
     for gate in gates.gates:
@@ -63,6 +56,18 @@ def decide(
                 outcome = replace(outcome, decides=False, needed=None)
             outcomes.append(outcome)
     return tuple(outcomes)
+
+
+def _tails(gates: Gates, not_worse: Sequence[PairedValues]) -> tuple[float, float]:
+    """Return the chances that a true loss lies below and above its interval, given the metrics of the not-worse gates.
+
+    Any interval's lower end can fail the student, so these ends split the rate of false alarms: at a level of 0.95,
+    five intervals get 1 % each (Bonferroni). A pass needs all upper ends within their margins, so each upper end may
+    use the whole 5 % (intersection-union).
+    """
+    interval_count = sum(len(scales_of(values.judged)) for values in not_worse)
+    alpha = 1 - gates.level
+    return gates.alpha_share * alpha / max(1, interval_count), alpha
 
 
 def decide_gate(gate: Gate, paired: PairedValues, tails: tuple[float, float], is_last: bool) -> MeasuredGate:

@@ -1,8 +1,11 @@
 """Two saved results, a base and a student, with their samples paired. Says which samples can be compared.
 
-Every rule asks `AlignedResults` for its `samples`. So all rules leave out the same samples: those that are unreadable,
-that only one side has, or that differ in size. The other properties each answer one question about the two results, and
-can be read alone. They only read the rows of items.csv, and open no sample.
+For example, if the base has the seeds 0 to 3 of a prompt, and the student's seed 2 is unreadable, the seeds 0, 1 and 3
+are compared. Every rule asks `AlignedResults` for its `samples`, so all rules leave out the same samples: those that
+are unreadable, that only one side has, or that differ in size.
+
+The other properties each answer one question about the two results, and can be read alone. They only read the rows
+of items.csv, and open no sample.
 """
 
 from __future__ import annotations

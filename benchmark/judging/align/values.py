@@ -18,7 +18,6 @@ import numpy as np
 
 from pdmd.errors import UserError
 
-from ...metrics.table import FLOW
 from ...results.saved import FIRST_BASELINE, SavedResult, locate, read_saved
 from ..corrections import Rule
 from ..paired_tests import PairedValues
@@ -94,10 +93,11 @@ def align_saved(
 def values_by_clip(results: AlignedResults, metrics: Sequence[str]) -> dict[str, PairedValues]:
     """Return the paired values of single clips, with their `halves`, for those `metrics` that have a value for each.
 
-    Each pair of clips is corrected as it would be with one seed, and a ratio's logarithms are averaged over the clips.
-    The logarithm of a prompt's mean would rise with the number of seeds, so halves of them would be off centre.
+    An interval over seeds compares two halves of each prompt's seeds. It needs single clips, because the logarithm of a
+    prompt's mean depends on how many seeds went into it. Each pair of clips is corrected as if it were a prompt.
     """
     clips, base = results.by_clip, results.base
+    # A metric such as diversity has no value for a single clip: its rows are those of prompts.csv.
     per_clip = [metric for metric in metrics if base.result.metric(metric) and base.rows(metric) is base.items]
     all_values, _ = _corrected_values([pair_stored(clips, metric) for metric in per_clip], clips)
 
@@ -119,20 +119,24 @@ def _corrected_values(stored: Sequence[PairedValues], results: AlignedResults) -
     all_values, noise_notes = [], list[str]()
     for values in stored:
         values = replace(values, same_files=results.same_files)
-        is_subject_motion = results.availability(values.metric).is_subject_motion
-        if (values.is_flow or is_subject_motion) and values.ids:
-            values = replace(values, measured_means=(float(values.base.mean()), float(values.student.mean())))
-        if values.quantity in (FLOW, "steadiness"):
-            values = _without_slow_drift(values, results)
         if values.is_flow:
+            values = _without_slow_drift(_with_measured_means(values), results)
             if not is_toy_world:  # a toy world's clips have no grain
                 values, noise_notes = under_equal_noise(values, results)
-            values = corrected(values, replace(values, has_floor=True), Rule.FLOOR, ON_FLOOR)
-        if not is_subject_motion:
+            all_values.append(corrected(values, replace(values, has_floor=True), Rule.FLOOR, ON_FLOOR))
+        elif values.quantity == "steadiness":
+            all_values.append(_without_slow_drift(values, results))
+        elif not results.availability(values.metric).is_subject_motion:
             all_values.append(values)
-        elif subjects := of_subjects(values, results):  # keeps only the prompts in which more than the camera moves
+        elif subjects := of_subjects(_with_measured_means(values), results):  # None if only the camera moves
             all_values.append(subjects)
     return all_values, noise_notes
+
+
+def _with_measured_means(values: PairedValues) -> PairedValues:
+    """Return the values with a record of both means, before the corrections that depend on the other side."""
+    means = (float(values.base.mean()), float(values.student.mean())) if values.ids else None
+    return replace(values, measured_means=means)
 
 
 def with_first_baseline(aligned: Aligned, student: SavedResult, same_noise: bool, options: NetworkOptions) -> Aligned:
