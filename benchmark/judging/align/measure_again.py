@@ -26,7 +26,7 @@ from ...features.weights_sources import SOURCES
 from ...metrics.reserved_names import displaced_column
 from ...metrics.table import parse_name, plain_title, spec
 from ...results.judging import JUDGING, STATISTICS, judging_record, names_of_user_metrics
-from ...results.saved import SavedResult, key_of
+from ...results.saved import SavedResult
 from ...results.schema import Metric, Missing
 from ...samples.frame_format import size_of
 from ...samples.sample_folder import SampleFolder
@@ -158,7 +158,8 @@ def _networks(names: Sequence[str], saved: SavedResult, other: SavedResult, opti
     """Return the networks of these metrics, with the weights that have measured the `other` result. Raises UserError
     if they are not here."""
     flow = flow_of(saved)
-    networks: dict[str, Any] = {"dis": dis_version(flow if flow and flow != RAFT else "dis-1")}
+    dis = flow if flow and flow != RAFT else "dis-1"  # a Scorer needs an estimator, even if it measures no flow
+    networks: dict[str, Any] = {"dis": dis_version(dis)}
     needed = {spec(name).network for name in names if not parse_name(name).is_by_dis} - {None}
     if not needed:
         return networks
@@ -197,22 +198,29 @@ def _with_means(saved: SavedResult, means: Sequence[Metric], estimators: Mapping
 
 
 def _with_values(saved: SavedResult, groups: Sequence[PromptScore], names: Sequence[str]) -> SavedResult:
-    """Return `saved` with the new statistics, and the new values of the metrics `names`, in its rows."""
+    """Return `saved` with the new statistics, and the new values of the metrics `names`, in its rows. Raises
+    UserError if a sample has become unreadable."""
     user_metrics = names_of_user_metrics(saved.result)
-    rows = {key_of(row): dict(row) for row in saved.items}
+    items_by_file = {}
     for group in groups:
-        for item in group.items:
-            row = rows[item.id, str(item.seed)]
-            for column, cell in fact_cells(item).items():
-                if cell is not None:
-                    row[displaced_column(column) if column in user_metrics else column] = str(cell)
-            for name in names:
-                if name in item.values or name in item.problems:
-                    row[name] = str(item.values.get(name, ""))
+        items_by_file |= {item.file: item for item in group.items}
+    rows = [dict(row) for row in saved.items]
+    for row in rows:
+        if row["frames"] == "0":
+            continue
+        item = items_by_file[row["file"]]
+        if not item.frames:
+            raise UserError(f"{item.file} cannot be read here")
+        for column, cell in fact_cells(item).items():
+            if cell is not None:
+                row[displaced_column(column) if column in user_metrics else column] = str(cell)
+        for name in names:
+            if name in item.values or name in item.problems:
+                row[name] = str(item.values.get(name, ""))
 
     values_by_prompt = {group.id: group.values for group in groups}
     prompts = []
     for prompt_row in saved.prompts:
         values = values_by_prompt.get(prompt_row["id"], {})
         prompts.append({**prompt_row, **{name: str(values.get(name, "")) for name in names if name in prompt_row}})
-    return replace(saved, items=list(rows.values()), prompts=prompts)
+    return replace(saved, items=rows, prompts=prompts)

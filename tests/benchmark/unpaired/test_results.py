@@ -104,4 +104,4 @@ def test_the_sets_file_of_an_earlier_version_opens(cli, tmp_path, refused):
     for result in results:
         assert figure(result.metric("kernel_distance").value) in (tmp_path / "report/report.md").read_text()
         assert result.model in (tmp_path / "history/history.html").read_text()
-    assert "in the cache: pdmd bench --model race/path-0 " in refused("compare", "old", "old/sets.json")
+    assert "repeat its benchmark: pdmd bench --model race/path-0 " in refused("compare", "old", "old/sets.json")
