@@ -7,7 +7,7 @@
     checkpoints.py  checkpoints                                     train/saved_state/, train/trainers/subclass_state.py
     prompts.py      the prompts that a run began with               train/data/training_prompts.py
     students.py     a student's student.json                        teachers/sources/model_files.py
-    identities.py   checksums of teachers, and of cached embeddings wherever a recorded checksum is compared
+    identities.py   checksums of teachers and of cached embeddings  wherever a recorded checksum is compared
 
 Results and baselines are upgraded in benchmark/upgrade/. An upgraded run keeps its settings, prompts and state, and
 continues with today's arithmetic.

@@ -5,7 +5,6 @@
 
 from __future__ import annotations
 
-import copy
 from collections.abc import Mapping, Sequence
 from typing import Any
 
@@ -20,12 +19,11 @@ UNRECORDED = "unrecorded"
 WARM_START_LR_WIDTH = "warm_start_lr_width"
 
 
-def upgraded_run(stored: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the content of a config.json in today's form. The content of a newer pdmd is returned unchanged.
+def upgraded_run(content: dict[str, Any]) -> dict[str, Any]:
+    """Change the content of a config.json into today's form, and return it. That of a newer pdmd stays as it is.
 
     A damaged file raises KeyError, TypeError or AttributeError.
     """
-    content = copy.deepcopy(dict(stored))
     while content["version"] < VERSION:
         for step in STEPS[content["version"]]:
             step(content)

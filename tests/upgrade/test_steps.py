@@ -37,7 +37,7 @@ def test_each_version_has_its_steps_and_todays_run_is_left_alone():
     assert list(runs.STEPS) == list(range(1, runs.VERSION))
     assert upgraded()["version"] == runs.VERSION
     today = {"version": runs.VERSION, "config": {"attention": "flash3", "tune": True}, "made_of": {"prompts": ""}}
-    assert runs.upgraded_run(today) == today
+    assert runs.upgraded_run(json.loads(json.dumps(today))) == today
 
 
 def test_reading_a_run_does_not_change_its_file(tmp_path):

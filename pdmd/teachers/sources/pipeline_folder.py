@@ -254,7 +254,7 @@ class PipelineFolder:
 
     def has_sha256(self, stated: object) -> bool:
         """Return whether `stated` is a hash of these weights."""
-        return stated == self.sha256 or stated in earlier_weights_sha256s(self)
+        return stated == self.sha256 or str(stated) in earlier_weights_sha256s(self)
 
     def sha256_of(self, files: Iterable[str]) -> str:
         digest = hashlib.sha256()
