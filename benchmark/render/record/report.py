@@ -8,12 +8,14 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
+from itertools import chain
 
 from ...judge import Verdict
 from ...judging.checks import UNDECIDED, Statement
 from ...judging.comparison import Comparison
 from ...judging.gate_files import NON_INFERIOR
 from ...judging.paired_tests import MIN_PROMPTS
+from ...metrics.table import FLOW
 from ...results.saved import SavedResult
 from ..wording.headline import reservations
 from ..wording.next_step import advised_seeds
@@ -34,9 +36,10 @@ EARLY_STOP = (
 HOW_TO_READ = (
     "a gate passes if its whole range is within the allowed change, and fails if its whole range is worse",
     f'"{NO_CLEAR_LOSS}" marks an undecided secondary metric, which does not affect the verdict',
-    '"typical" gives each moving prompt the same weight; sharpness and tone are geometric means',
+    "sharpness and tone are geometric means",
     "noise and artefacts also raise motion, diversity and sharpness, so more than 100 % is not always a gain",
 )
+TYPICAL = '"typical" gives each moving prompt the same weight'
 NON_INFERIOR_RULE = "a non-inferior gate fails if any part of its range is worse than the allowed change"
 
 
@@ -211,7 +214,9 @@ def _next_step(ranked: Sequence[Student]) -> str:
 
 def _method(students: Sequence[Student]) -> list[str]:
     lines = list(HOW_TO_READ) if students else []
-    for student in students:
-        if any(gate.require == NON_INFERIOR for gate in student.comparison.outcomes):
-            lines = [*HOW_TO_READ, NON_INFERIOR_RULE]
+    gates = list(chain.from_iterable(student.comparison.metric_gates.values() for student in students))
+    if any(gate.require == NON_INFERIOR for gate in gates):
+        lines.append(NON_INFERIOR_RULE)
+    if any(gate.quantity == FLOW for gate in gates):
+        lines.append(TYPICAL)
     return lines + _each_once({student.label: student.method for student in students})

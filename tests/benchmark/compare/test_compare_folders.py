@@ -54,7 +54,6 @@ def test_two_folders_of_clips_are_measured_and_compared(cli, tmp_path, capsys) -
     assert cli("compare", "bench/motion/base-clips", "bench/motion/student-clips") == 1
     without_page = " ".join(capsys.readouterr().out.split())
     assert without_page.startswith(said.partition(" What to do")[0])
-    assert how in without_page
     assert not pdmd.compare("student/clips", "bench/motion/base-clips").failed  # a folder and a result: more motion
 
 

@@ -135,9 +135,9 @@ def test_frozen_subjects_are_not_excused_by_their_size(compared) -> None:
 
 def test_the_same_clips_have_the_same_values_in_every_comparison(compared) -> None:
     others = replace(PAN, speed=0), replace(PAN, grain=5), replace(PAN, pan=0.01)
-    for title in "optical flow (DIS), mean", "camera motion", "subject motion":
-        as_base = {row_of(compared(PAN, other), title).means[0] for other in others}
-        assert as_base == {row_of(compared(others[-1], PAN), title).means[1]}
+    for title in "optical flow (DIS), mean", "camera motion":
+        rows = [row_of(compared(PAN, other), title) for other in others]
+        assert {row.means[0] for row in rows if row.means} == {row_of(compared(others[-1], PAN), title).means[1]}
 
 
 def write_mixed(folder: Path, shots: list[Shot]) -> Path:

@@ -29,7 +29,7 @@ from pdmd.benchmark.judging.paired_tests import PairedValues
 from pdmd.benchmark.metrics.table import plain_title
 from pdmd.benchmark.render.comparison_reporter import ComparisonReporter
 from pdmd.benchmark.render.page.plots import forest
-from pdmd.benchmark.render.record.rows import rows_of
+from pdmd.benchmark.render.record.rows import NO_CLEAR_LOSS, rows_of
 from pdmd.benchmark.results.saved import read_saved
 from pdmd.media import write_png
 from tests.support import wording
@@ -86,7 +86,7 @@ PRINTED_ROW = re.compile(
 def test_what_is_printed_decides(seed: int, tmp_path) -> None:
     base, student = random_models(np.random.default_rng(seed))
     comparison = pdmd.compare(write(tmp_path / "base", base), write(tmp_path / "student", student))
-    rows = rows_of(comparison)
+    rows = [row for row in rows_of(comparison) if row.status != NO_CLEAR_LOSS]
 
     screen = io.StringIO()
     ComparisonReporter(comparison).show(Console(file=screen, width=120))

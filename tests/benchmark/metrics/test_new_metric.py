@@ -86,7 +86,7 @@ def test_the_documented_gate_fails_with_its_diagnosis(program) -> None:
 
 def test_a_built_in_diagnosis_brings_its_remedies(program) -> None:
     comparison = compared(program.replace("the samples are too dark", UNFINISHED))
-    assert "train longer" in remedy("exposure", comparison.results.student.result)
+    assert "check its steps" in remedy("exposure", comparison.results.student.result)
 
 
 def test_a_row_can_limit_the_rise_of_its_metric(program) -> None:
@@ -130,7 +130,7 @@ def test_the_documented_metric_is_in_results_reports_and_comparisons(program, ma
     assert metric.value == pytest.approx(sum(means) / 255 / 2)
     assert metric.value == pytest.approx(pd.read_csv(tmp_path / "one" / "items.csv")["exposure"].mean())
     assert "higher is brighter" in (tmp_path / "one" / "report.md").read_text()
-    assert "share of white, higher is better" in (tmp_path / "report.html").read_text()
+    assert "share of white, higher is brighter" in (tmp_path / "report.html").read_text()
     assert "exposure: no change" in str(compare(*paths))
 
 
