@@ -148,7 +148,7 @@ def test_every_documented_command_is_run_or_has_a_reason() -> None:
 @pytest.mark.integration
 def test_the_three_commands_of_readme(cold_terminal, stand_in) -> None:
     lines = [command.line for command in commands_of("README.md") if command.heading == THREE_COMMANDS]
-    trained = screens.run(cold_terminal, f"{shortened(lines[0])} --set pool=128")  # a small pool shows no bar
+    trained = screens.run(cold_terminal, shortened(lines[0]).replace("pool=4", "pool=128"))  # a small one shows no bar
     measured, checked = Reader(cold_terminal, stand_in).follow(lines[1:])
     assert screens.warnings(trained) == [], trained
     for phase in 1, 2:

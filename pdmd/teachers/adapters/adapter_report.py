@@ -89,7 +89,7 @@ def report_other_training(file: Path, pipeline: Any, clip_skip: int | None) -> N
     if training.clip_skip not in (0, clip_skip) and not is_xl:
         note_once_per_command(
             f"{file} was trained with clip skip {training.clip_skip + 1}; to sample it so, its base needs "
-            f'"call": {{"clip_skip": {training.clip_skip}}} in a {SETTINGS_FILE} (docs/models.md#other-pipelines)'
+            f'"call": {{"clip_skip": {training.clip_skip}}} in a {SETTINGS_FILE} (docs/models.md#pdmdjson)'
         )
 
 
