@@ -42,7 +42,11 @@ NOT_RUN = {
 }
 
 #: What is replaced in a command that is typed, because tests have no GPU and no server with the metrics' weights.
-WITHOUT_GPU = {"--device cuda": "--device cpu", " --fetch": ""}
+WITHOUT_GPU = {
+    "--device cuda": "--device cpu",
+    " --fetch": "",
+    "--clips --model runs/wan": "--clips --without lpips --without dinov3_similarity --model runs/wan",
+}
 #: How docs/methods.md starts pdmd on eight machines.
 PAPERS_LAUNCHER = (
     "torchrun --nnodes 8 --nproc-per-node 8 --rdzv-backend c10d --rdzv-endpoint node1:29500 --rdzv-id paper "

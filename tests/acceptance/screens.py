@@ -21,8 +21,12 @@ LOSSES = r"^  (critic|error) \d+\.\d+  \|g\| \d+\.\d+"
 CRASH = r"Traceback|\.py:\d+: \w*Warning"
 #: Validation's warnings about a bad student. A shortened run makes one.
 BAD_STUDENT = r"^warning: (step \d+: |the student in )"
-#: The warnings that only a stand-in causes: its tokenizer is tiny, and the U-Net's random weights burn its images.
-OF_STAND_INS = r"longer than the 16 tokens|of the teacher's values are burnt"
+#: The warnings that only the tests cause.
+OF_THE_TESTS = (
+    "longer than the 16 tokens",  # the stand-ins have a tiny tokenizer
+    "of the teacher's values are burnt",  # the U-Net has random weights
+    "because --batch-size 4 is given too",  # it shortens the quickstart and the demo
+)
 #: The verdict in a student's headline.
 NOT_PASSED = r"\S: (FAILED|undecided)\b"
 SERVER_IS_UP = r"^TensorBoard .* at http://localhost:\d+"
@@ -46,7 +50,8 @@ def warnings(shown: Shown) -> list[str]:
     lines, unexpected = shown.text.splitlines(), []
     for number, line in enumerate(lines):
         warning = " ".join(lines[number : number + 4])  # the terminal wraps it
-        if line.startswith("warning:") and not re.search(f"{BAD_STUDENT}|{OF_STAND_INS}", warning):
+        is_expected = re.match(BAD_STUDENT, line) or any(words in warning for words in OF_THE_TESTS)
+        if line.startswith("warning:") and not is_expected:
             unexpected.append(warning)
     return unexpected
 
