@@ -9,8 +9,10 @@ from pathlib import Path
 
 import cv2
 import numpy as np
+import pytest
 
 from pdmd.benchmark.features.dis import Dis
+from pdmd.benchmark.render.page import tiles
 from pdmd.benchmark.samples.sample_folder import read_media
 from pdmd.benchmark.scoring.scorer import Scorer
 from pdmd.benchmark.suites import get_suite
@@ -47,3 +49,11 @@ def measured(
     samples = replace(read_media(folder, suite), clips=has_clips)
     measure(samples, Scorer(get_suite(suite, has_clips), {"dis": Dis()}), folder, reports=False)
     return folder
+
+
+def make_clips_heavy(patch: pytest.MonkeyPatch) -> None:
+    """Let pages treat these clips like real ones: too heavy to embed whole, and slow to shrink."""
+    make_tile = tiles.TileMaker.tile
+    patch.setattr(tiles, "LIGHT_BYTES", 0)
+    patch.setattr(tiles, "USUAL_PIXELS", 6 * 64 * 96)
+    patch.setattr(tiles.TileMaker, "tile", lambda self, saved, row, _, scale: make_tile(self, saved, row, 0, scale))

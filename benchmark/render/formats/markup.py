@@ -21,7 +21,7 @@ from markupsafe import Markup, escape
 from pdmd.io.files import relative_path
 
 from ...judging.checks import FAILED, PASSED, UNDECIDED, word
-from ...metrics.table import spec, title
+from ...metrics.table import title
 from . import charts
 from .public_text import public
 
@@ -82,7 +82,6 @@ def _environment() -> Environment:
         "metric_title": title,
     }
     env.globals |= {
-        "spec": spec,
         "word": word,
         "status_class": {PASSED: "good", UNDECIDED: "unsure", FAILED: "bad"}.get,  # the class that gives the colour
         "figure": charts.figure,

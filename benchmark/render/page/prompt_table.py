@@ -4,8 +4,8 @@ and a column for each metric."""
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
 
 from ...artefacts.faults import TITLES
 from ...judging.change_records import Change, PromptChange
@@ -13,6 +13,7 @@ from ...judging.evidence import Basis
 from ...judging.scales import Ratio, Share
 from ...metrics.table import title
 from ..formats.charts import figure, prompt_figure
+from ..record.artefacts import Artefact
 from ..record.models import Model, Student
 from ..record.worst import WorstFirst, by_value
 from ..wording.losses import by_loss, loss_basis, loss_title
@@ -33,12 +34,11 @@ class Cell:
 
 @dataclass(frozen=True)
 class PromptTable:
-    """`columns` has the cells by the metric's title and the prompt's id. `artefacts` has the ids of the affected
-    prompts by the artefact's title."""
+    """`columns` has the cells by the metric's title and the prompt's id. `artefacts` are by their titles."""
 
     order: WorstFirst
     columns: Mapping[str, Mapping[str, Cell]]
-    artefacts: Mapping[str, set[str]]
+    artefacts: Mapping[str, Artefact]
 
 
 def prompt_table(order: WorstFirst) -> PromptTable:
@@ -47,11 +47,15 @@ def prompt_table(order: WorstFirst) -> PromptTable:
     if not model.saved.result.has_prompts:  # its rows are groups of samples, whose values mean nothing alone
         return PromptTable(order, {}, {})
     columns = _changes(model, order.metric) if isinstance(model, Student) else _values(model, order.metric)
-    artefacts: dict[str, set[str]] = {}
-    for artefact in model.artefacts:
-        if artefact.prompts:
-            artefacts.setdefault(TITLES.get(artefact.name, artefact.name), set()).update(artefact.prompts)
+    artefacts = {TITLES.get(artefact.name, artefact.name): artefact for artefact in _artefacts_with_files(model)}
     return PromptTable(order, {head: cells for head, cells in columns.items() if cells}, artefacts)
+
+
+def _artefacts_with_files(model: Model) -> list[Artefact]:
+    """Return a model's artefacts, in which `files` are the affected samples, also if a comparison has counted them."""
+    counts = model.comparison.faults if isinstance(model, Student) else ()
+    files = {count.name: count.affected_files for count in counts}
+    return [replace(artefact, files=files.get(artefact.name) or artefact.files) for artefact in model.artefacts]
 
 
 def _values(model: Model, first: str) -> dict[str, dict[str, Cell]]:
@@ -66,8 +70,7 @@ def _values(model: Model, first: str) -> dict[str, dict[str, Cell]]:
 
 def _changes(student: Student, first: str) -> dict[str, dict[str, Cell]]:
     columns = {}
-    changes: Sequence[Change] = student.comparison.changes
-    for change in sorted(changes, key=lambda change: change.metric != first):
+    for change in sorted(student.comparison.changes, key=lambda change: change.metric != first):
         cells = {}
         for rank, prompt in enumerate(by_loss(change, student.comparison)):
             values = f"{prompt_figure(prompt.base, change.unit)} → {prompt_figure(prompt.student, change.unit)}"

@@ -6,7 +6,7 @@ prompts, and the method in a fold. With several students, the reader chooses who
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -19,7 +19,7 @@ from ..record.rows import HEAD
 from ..record.worst import WorstFirst, worst_first, worst_first_alone
 from .plots import decay_plot, forest
 from .prompt_table import prompt_table
-from .scenes import Scene, Urgency, columns_of, is_grid, opening, scene_of, worst_column
+from .scenes import Scene, columns_of, first_scene_of, is_grid, opening, scene_of, worst_column
 from .tiles import TileMaker
 
 MAX_ANSWERS = 3  # above the opening; more would push it off the first screen
@@ -78,27 +78,36 @@ class Prompt:
     seeds: Sequence[str]
     first_scene: Mapping[str, int]
 
+    def scene_with(self, label: str, files: Collection[str]) -> int:
+        """Return the number of the first scene in which a model's sample is one of these files."""
+        for number, scene in enumerate(self.scenes):
+            if any(tile and tile.row["file"] in files for tile in scene.tiles[label]):
+                return number
+        return self.first_scene[label]
+
 
 def _prompts(models: Sequence[Model], orders: Sequence[WorstFirst], maker: TileMaker) -> dict[str, Prompt]:
     """Return the prompts of all tables by their ids. The tables take turns at the budgets, from their worst prompts."""
-    earliest: dict[str, tuple[int, str]] = {}  # by a prompt's id: its best claim, as a rank and the table's label
+    earliest: dict[str, tuple[int, str]] = {}  # each prompt's first rank in any table, and that table's label
     for rank in range(MAX_ROWS):
         for order in orders:
             if rank < len(order.ids):
                 earliest.setdefault(order.ids[rank], (rank, order.model.label))
 
+    worst_count = sum(rank < PREVIEWED_PROMPTS for rank, _ in earliest.values())
     prompts: dict[str, Prompt] = {}
-    for prompt_id, (rank, label) in earliest.items():
+    for prompt_id, (_, label) in earliest.items():
         columns = columns_of(models, prompt_id)
         groups = [columns] if is_grid(models, columns) else [[column] for column in columns]  # one for each scene
         first_scene = {}
         for order in orders:
             first_scene[order.model.label] = worst_column(models[0], order, columns) if len(groups) > 1 else 0
-        urgency = Urgency.WORST if rank < PREVIEWED_PROMPTS else Urgency.FIRST_SEED
         scenes = []
         for number, group in enumerate(groups):
-            is_first = number == first_scene[label]
-            scenes.append(scene_of(models, group, maker, urgency if is_first else Urgency.OTHER_SEED))
+            if number == first_scene[label]:
+                scenes.append(first_scene_of(models, group, maker, max(0, worst_count - len(prompts))))
+            else:
+                scenes.append(scene_of(models, group, maker))
         first_rows = [next(iter(column.values())) for column in columns]
         text = first_rows[0]["prompt"] if first_rows else ""
         prompts[prompt_id] = Prompt(len(prompts), text, scenes, [row["seed"] for row in first_rows], first_scene)

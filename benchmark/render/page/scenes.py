@@ -7,8 +7,8 @@ of the diversity suite, form a grid with a row for each model and a column for e
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
-from enum import IntEnum, auto
 from itertools import chain
 
 from ...artefacts.faults import DRIFTING
@@ -20,7 +20,7 @@ from ..formats.embedded_media import MEDIA_BYTES
 from ..record.models import Model
 from ..record.worst import WorstFirst
 from . import strips
-from .tiles import Row, Tile, TileMaker, effort_of
+from .tiles import MIN_EFFORT, Row, Tile, TileMaker, effort_of, is_tiny
 
 MAX_SEEDS = 16
 OPENING_SEEDS, OPENING_SEEDS_IF_TINY = 4, 8
@@ -29,14 +29,6 @@ MAX_EFFORT_IF_LARGE = 1.5  # a longer or larger clip only gets a small preview i
 
 #: The samples of one seed, by their model's label.
 Column = Mapping[str, Row]
-
-
-class Urgency(IntEnum):
-    """How much the page needs to embed a scene."""
-
-    OTHER_SEED = auto()  # its row opens another seed first
-    FIRST_SEED = auto()
-    WORST = auto()  # the first seed of one of the few worst prompts
 
 
 @dataclass(frozen=True)
@@ -51,7 +43,7 @@ class Scene:
 
     @property
     def is_tiny(self) -> bool:
-        return any(tile and tile.is_tiny for tile in chain(*self.tiles.values()))
+        return any(tile and is_tiny(tile.row) for tile in chain(*self.tiles.values()))
 
 
 @dataclass(frozen=True)
@@ -72,18 +64,10 @@ def opening(models: Sequence[Model], order: WorstFirst, maker: TileMaker) -> Ope
     if not order.ids:
         return None
     prompt_id = order.ids[0 if order.shows_cause else len(order.ids) // 2]
-    columns = columns_of(models, prompt_id)
+    columns = _opening_columns(models, order, columns_of(models, prompt_id))
     if not columns:
         return None
     first_row = next(iter(columns[0].values()))
-    worst = worst_column(models[0], order, columns) if order.shows_cause else 0
-    if is_grid(models, columns):
-        # Only the seeds that the most models have: two samples beside three would look like a collapse.
-        shared = [column for column in columns if len(column) == len(columns[0])]
-        shown = shared[: OPENING_SEEDS_IF_TINY if Tile(first_row).is_tiny else OPENING_SEEDS]
-        columns = [*shown[:-1], columns[worst]] if order.files and columns[worst] not in shown else shown
-    else:
-        columns = [columns[worst]]
 
     draw_strip, legend = None, ""
     if order.artefact == DRIFTING:
@@ -100,16 +84,45 @@ def opening(models: Sequence[Model], order: WorstFirst, maker: TileMaker) -> Ope
             if not tile.problem:
                 strip = draw_strip(model.saved, row) if draw_strip and tile.is_clip else ""
                 tiles.setdefault(model.label, []).append(replace(tile, strip=strip))
-    reason = order.reason if order.shows_cause else "near the median" if order.metric else "example"
+    reason = order.reason
+    if not order.shows_cause:
+        reason = "near the median" if order.metric else "example"
     return Opening(Scene(tiles), reason, first_row["prompt"] or prompt_id, legend) if tiles else None
 
 
-def scene_of(models: Sequence[Model], columns: Sequence[Column], maker: TileMaker, urgency: Urgency) -> Scene:
-    """Return the scene of these columns, for a row of the table. It gets previews of all its samples, or of none."""
+def _opening_columns(models: Sequence[Model], order: WorstFirst, columns: Sequence[Column]) -> list[Column]:
+    """Return the worst seed's column, or for a grid the first few columns."""
+    if not columns:
+        return []
+    worst = columns[worst_column(models[0], order, columns) if order.shows_cause else 0]
+    if not is_grid(models, columns):
+        return [worst]
+    # Only the seeds that the most models have: two samples beside three would look like a collapse.
+    shared = [column for column in columns if len(column) == len(columns[0])]
+    shown = shared[: OPENING_SEEDS_IF_TINY if any(map(is_tiny, worst.values())) else OPENING_SEEDS]
+    return shown if worst in shown else [*shown[:-1], worst]
+
+
+def first_scene_of(models: Sequence[Model], columns: Sequence[Column], maker: TileMaker, worst_left: int) -> Scene:
+    """Return the scene that a row opens first. It gets previews of all its heavy samples, or of none.
+
+    `worst_left` counts this and the following scenes of the few worst prompts, which share the bytes that are left. A
+    file that fits its share is embedded whole, which takes no time. Other prompts, with 0, only get previews of images
+    and of tiny clips.
+    """
     rows = list(chain(*(column.values() for column in columns)))
-    scale = 1 if urgency > Urgency.OTHER_SEED and maker.has_time_for(rows) else 0
-    # Without time for previews, whole files take more room but no time.
-    max_bytes = maker.bytes_left * 3 // (4 * len(rows)) if urgency is Urgency.WORST and rows and not scale else 0
+    is_quick = all(effort_of(row) == MIN_EFFORT for row in rows)
+    has_previews = (worst_left > 0 or is_quick) and maker.has_time_for(rows)
+    max_bytes = 0
+    if worst_left and rows:
+        shares = len(rows) * (worst_left if has_previews else 1)
+        max_bytes = maker.bytes_left * 3 // 4 // shares  # a data URL is a third larger than its file
+    return scene_of(models, columns, maker, max_bytes, scale=int(has_previews))
+
+
+def scene_of(
+    models: Sequence[Model], columns: Sequence[Column], maker: TileMaker, max_bytes: int = 0, scale: int = 0
+) -> Scene:
     tiles = {}
     for model in models:
         samples = [column.get(model.label) for column in columns]
@@ -117,7 +130,7 @@ def scene_of(models: Sequence[Model], columns: Sequence[Column], maker: TileMake
     return Scene(tiles)
 
 
-def columns_of(models: Sequence[Model], prompt_id: str) -> list[Column]:
+def columns_of(models: Sequence[Model], prompt_id: str) -> Sequence[Column]:
     """Return a prompt's samples with a column for each seed, beginning with the seeds that the most models have.
 
     A model that shares no seed with the base has its samples beside the base's, in order.
@@ -151,9 +164,8 @@ def worst_column(base: Model, order: WorstFirst, columns: Sequence[Column]) -> i
 
     losses = {}
     for number, column in enumerate(columns):
-        value = column.get(model.label, {}).get(order.metric)
-        base_value = "0" if model is base else column.get(base.label, {}).get(order.metric)
-        if value and base_value:  # a metric of diversity has no value for a single sample
-            sign = 1 if spec_in(model.saved.result, order.metric).direction == "higher" else -1
-            losses[number] = sign * (float(base_value) - float(value))
+        with suppress(KeyError, ValueError):  # a sample is missing, or the metric only has values for whole prompts
+            base_value = 0.0 if model is base else float(column[base.label][order.metric])
+            drop = base_value - float(column[model.label][order.metric])
+            losses[number] = drop if spec_in(model.saved.result, order.metric).direction == "higher" else -drop
     return max(losses, key=losses.__getitem__, default=0)

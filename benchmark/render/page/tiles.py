@@ -1,7 +1,7 @@
 """Prepares single samples for the page, within the page's budgets of bytes and of time.
 
-A light file is embedded as it is. A heavy file is linked, and gets a small embedded preview while the budgets last. The
-page plays the linked file if it finds it, and otherwise the preview. So the caller asks for the worst samples first.
+A file that fits is embedded as it is. A heavy file is linked, and gets a small embedded preview while the budgets last.
+So the caller asks for the worst samples first. The page plays the linked file if it finds it, and else the preview.
 """
 
 from __future__ import annotations
@@ -58,10 +58,6 @@ class Tile:
     @property
     def is_clip(self) -> bool:
         return self.row["frames"] != "1"
-
-    @property
-    def is_tiny(self) -> bool:
-        return 0 < int(self.row["height"] or 0) <= SMALL
 
 
 @dataclass
@@ -129,8 +125,16 @@ class TileMaker:
 
 def effort_of(row: Row) -> float:
     """Return the time that a sample's preview takes, where 1 is that of a usual clip."""
-    pixels = math.prod(int(row[column] or 0) for column in ("frames", "height", "width"))
+    pixels = math.prod(_number(row[column]) for column in ("frames", "height", "width"))
     return max(MIN_EFFORT, pixels / USUAL_PIXELS)
+
+
+def is_tiny(row: Row) -> bool:
+    return 0 < _number(row["height"]) <= SMALL
+
+
+def _number(cell: str) -> int:
+    return int(cell) if cell.isdecimal() else 0
 
 
 def _image_type(path: Path) -> str:

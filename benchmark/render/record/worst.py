@@ -105,10 +105,10 @@ def _visible_cause(student: Student) -> Count | Change | None:
 
 def _gained_first(count: Count, comparison: Comparison) -> list[str]:
     """Return the student's files that have an artefact. Those whose partners in the base have it too come last."""
-    if not count.base:
-        return list(count.affected_files)
     base, _ = comparison.results.samples
-    has_artefact = find_artefacts(base, student=False).get(count.name, [])
+    has_artefact = find_artefacts(base, student=False).get(count.name) if count.base else None
+    if has_artefact is None:
+        return list(count.affected_files)
     in_base = {row["file"] for row in compress(base.rows, has_artefact)}
     in_both = {row["file"] for partner, row in comparison.results.paired_rows if partner["file"] in in_base}
     return sorted(count.affected_files, key=lambda file: file in in_both)

@@ -50,7 +50,7 @@ def risen_artefacts(comparison: Comparison) -> list[Check]:
     have provably risen, and blank, noisy or frozen samples of which the base has none."""
     risen = []
     for check, count in sorted(comparison.counts, key=lambda pair: -pair[1].student):
-        is_ruin = count.name in TOTAL_FAILURES and count.student > 0 and not count.base
+        is_ruin = count.name in TOTAL_FAILURES and count.stands_out
         if not check.blocks_pass and (count.notable or is_ruin or is_proven(count, comparison)):
             risen.append(check)
     return _without_repeats(risen)

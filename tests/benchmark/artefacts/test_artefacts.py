@@ -259,4 +259,4 @@ def test_a_single_folder_reports_all_artefacts_that_need_no_base(tmp_path, cli, 
     page = (tmp_path / "out/clips/report.html").read_text(encoding="utf-8")
     rows = page.split('class="prompt-row"')[1:]
     for artefact, name in ("scene cuts", "cut"), ("repeated frames", "jerky"):
-        assert [f"<bdi>{name}" in row for row in rows if f'"artefact">{artefact}<' in row] == [True]
+        assert [f"<bdi>{name}" in row for row in rows if f">{artefact}</span>" in row] == [True]

@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 
 from pdmd.benchmark.commands.report import report_on
-from pdmd.benchmark.render.page import report_page, tiles
+from pdmd.benchmark.render.page import report_page
 from tests.support.browser import Browser, needs_browser
-from tests.support.measured_pans import measured
+from tests.support.measured_pans import make_clips_heavy, measured
 
 pytestmark = needs_browser
 PROMPTS = "ant", "bee", "cat", "dog", "eel", "fox", "gnu", "hen", "owl", "pig", "rat", "yak"
@@ -32,7 +32,7 @@ PLAYS_IN_STEP = """(clips => {{
 
 @pytest.fixture(scope="module")
 def project(tmp_path_factory) -> Path:
-    """A folder with three models and their report.html. Only the opening is embedded whole, as with heavy clips."""
+    """A folder with three models and their report.html. Only the worst prompts have previews."""
     folder = tmp_path_factory.mktemp("project")
     speeds = {
         "base": lambda prompt, seed: 4,
@@ -41,9 +41,8 @@ def project(tmp_path_factory) -> Path:
     }
     results = [measured(folder / name, speed=speed, prompts=PROMPTS, text=TEXT) for name, speed in speeds.items()]
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(tiles, "LIGHT_BYTES", 0)
-        patch.setattr(tiles, "MIN_EFFORT", 1)
-        patch.setattr(report_page, "PREVIEWED_PROMPTS", 1)
+        make_clips_heavy(patch)
+        patch.setattr(report_page, "PREVIEWED_PROMPTS", 2)
         report_on(results, folder / "report")
     return folder
 
@@ -126,7 +125,7 @@ def test_a_page_that_was_sent_plays_its_previews_and_the_files_of_a_chosen_folde
     wait_until_it_plays(reader, ".opened")
     click(reader, ".prompt-row:nth-child(3) button")  # the second prompt, below the opened scene
     wait_until_it_plays(reader, ".opened")
-    assert reader.see("document.querySelectorAll('.shows-preview').length") == 3
+    assert reader.see("document.querySelectorAll('.opened .shows-preview').length") == 3
 
     click(reader, ".prompt-row:nth-child(9) button")
     reader.wait("document.querySelectorAll('.missing').length === 3")

@@ -20,7 +20,7 @@ from pdmd.benchmark.render.record.worst import worst_first
 from pdmd.benchmark.results.saved import SavedResult, read_saved
 from pdmd.media import LOSSLESS, read_video, write_png, write_video
 from tests.support.html_pages import Page, opening_of, samples_in
-from tests.support.measured_pans import PROMPTS, measured
+from tests.support.measured_pans import PROMPTS, make_clips_heavy, measured
 from tests.support.result_folders import write
 
 
@@ -55,6 +55,11 @@ def test_the_evidence_of_a_slower_seed_is_that_seed(tmp_path) -> None:
     opening = opening_of(page_of(base, slow, tmp_path))
     assert "Greatest loss of optical flow" in opening
     assert samples_in(opening) == ["base, seed 1", "slow, seed 1"]
+
+
+def test_an_artefacts_tag_opens_the_seed_that_has_it(motion) -> None:
+    html = page_of(motion / "base", motion / "frozen", motion)
+    assert re.findall(r'data-scene="scene-\d+-(\d)">frozen clips<', html) == ["1"] * len(PROMPTS)
 
 
 def test_the_opening_prompt_leads_the_table_and_its_metrics_column(tmp_path) -> None:
@@ -100,9 +105,7 @@ def test_a_base_without_its_samples_leaves_the_opening_to_the_student(motion, tm
 
 
 def test_heavy_clips_are_linked_and_the_worst_get_previews(motion, monkeypatch) -> None:
-    monkeypatch.setattr(tiles, "LIGHT_BYTES", 0)
-    monkeypatch.setattr(tiles, "MIN_EFFORT", 1)
-    monkeypatch.setattr(scenes, "OPENING_BYTES", 0)
+    make_clips_heavy(monkeypatch)
     monkeypatch.setattr(report_page, "PREVIEWED_PROMPTS", 3)
     html = page_of(motion / "base", motion / "frozen", motion)
     with_clips = re.findall(r'<template id="scene-([\d-]+)">(?:(?!</template>).)*data:video', html, re.DOTALL)
@@ -111,9 +114,9 @@ def test_heavy_clips_are_linked_and_the_worst_get_previews(motion, monkeypatch) 
     assert links == {file.relative_to(motion).as_posix() for file in motion.rglob("*.mp4")}
 
 
-def test_without_time_for_previews_the_worst_clips_are_embedded_whole(motion, monkeypatch) -> None:
+def test_the_worst_clips_are_embedded_whole_if_they_fit(motion, monkeypatch) -> None:
     monkeypatch.setattr(tiles, "LIGHT_BYTES", 0)
-    monkeypatch.setattr(tiles, "MIN_EFFORT", 100)
+    monkeypatch.setattr(tiles, "USUAL_PIXELS", 6 * 64 * 96)
     monkeypatch.setattr(report_page, "PREVIEWED_PROMPTS", 3)
     html = page_of(motion / "base", motion / "frozen", motion)
     assert html.count('src="data:video') == 3 * 2
@@ -131,7 +134,7 @@ def test_the_samples_stay_within_the_budget(motion) -> None:
 
 
 def test_a_link_never_names_the_folders_outside_the_project(motion, tmp_path, monkeypatch) -> None:
-    monkeypatch.setattr(tiles, "LIGHT_BYTES", 0)
+    make_clips_heavy(monkeypatch)
     monkeypatch.setenv("HOME", str(tmp_path))
     monkeypatch.chdir(tmp_path)
     report = report_of({"base": read_saved(motion / "base")})

@@ -88,7 +88,7 @@ def test_each_clip_is_decoded_once_for_the_same_answer(
     monkeypatch.setenv("PDMD_CACHE", str(tmp_path / "another cache"))
     monkeypatch.setattr(Spool, "get", lambda self, key: None)
     assert cli("compare", "base", "student", "--out=again", *options) == code
-    assert max(decoded.values()) == 1 + 3
+    assert max(decoded.values()) == 1 + 2
     assert sorted(embedded) == from_first_pass
 
 
