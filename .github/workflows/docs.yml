@@ -5,7 +5,7 @@ on:
   workflow_dispatch:
   push:
     branches: [main]
-    paths: ["docs/**", "README.md", "mkdocs.yml", "pdmd/**", "benchmark/api.py"]
+    paths: ["docs/**", "README.md", "mkdocs.yml", "pdmd/**", "benchmark/api.py", "benchmark/commands/**"]
 
 permissions:
   contents: read
