@@ -129,11 +129,6 @@ class Outcome:
     def quantity(self) -> str:
         return parse_name(self.metric).quantity
 
-    @property
-    def blind(self) -> bool:
-        """Whether this is a non-inferior gate with so few prompts that it too often fails a model without any loss."""
-        return self.unchanged is not None and self.unchanged < POWER
-
 
 class MeasuredGate(Outcome):
     """A gate that has compared its metric's values."""

@@ -129,7 +129,6 @@ def test_non_inferior_passes_where_the_bound_stays_short_of_the_margin() -> None
         assert outcome.status == status
         assert (outcome.bound < 0.05) == (status == PASSED)
         assert outcome.unchanged == pytest.approx(0.967, abs=0.01)  # t's chance at 3.54 standard errors
-        assert not outcome.blind
 
 
 def test_what_a_gate_could_have_seen_follows_from_n_spread_and_rows() -> None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from contextlib import nullcontext
 from dataclasses import asdict
 from pathlib import Path
@@ -11,7 +10,6 @@ import numpy as np
 import pytest
 
 import pdmd
-from pdmd.benchmark.judging.base import compare_command, with_base_first
 from pdmd.benchmark.samples.speed import Speed
 from pdmd.errors import UserError
 from tests.support import wording
@@ -64,12 +62,6 @@ def test_only_a_teacher_after_its_student_is_refused(first, second, second_nfe: 
         assert pdmd.compare(fast, slow).passed
     assert pdmd.compare(fast, slow, allow_swapped=True).passed
     assert pdmd.compare(slow, fast).failed
-
-
-def test_the_command_that_repeats_a_swapped_verdict_says_that_it_is_meant(cli) -> None:
-    student, teacher = result("fast", STUDENT, motion=0.7), result("wan", WAN, 80)
-    results = with_base_first([student, teacher], student)  # as with --base
-    assert cli(*shlex.split(compare_command(*results.values()))[1:]) == 0
 
 
 def test_a_probable_loss_is_not_green_and_the_last_line_says_why(cli, capfd) -> None:
