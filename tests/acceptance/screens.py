@@ -23,7 +23,7 @@ CRASH = r"Traceback|\.py:\d+: \w*Warning"
 BAD_STUDENT = r"^warning: (step \d+: |the student in )"
 #: The warnings that only the tests cause.
 OF_THE_TESTS = (
-    "longer than the 16 tokens",  # the stand-ins have a tiny tokenizer
+    "tokens of the text encoder, so the end is cut",  # the stand-ins have a tiny tokenizer
     "of the teacher's values are burnt",  # the U-Net has random weights
     "because --batch-size 4 is given too",  # it shortens the quickstart and the demo
 )
