@@ -12,9 +12,9 @@
 Results and baselines are upgraded in benchmark/upgrade/. An upgraded run keeps its settings, prompts and state, and
 continues with today's arithmetic.
 
-To add a migration, write a step in the record's module: a short function that takes the old form and returns today's.
-Its docstring names the last release with the old form, and its test goes into tests/upgrade. For config.json, also
-raise `runs.VERSION`, and list the step in `runs.STEPS`.
+To add a migration, write a step in the record's module: a short function that turns the old form into today's.
+Its docstring names the last release with the old form, and its test goes into tests/upgrade. A step for config.json
+changes the content in place. List it in `runs.STEPS`, and raise `runs.VERSION`.
 
 The readers import this package, so it imports none of them. A step that needs a teacher gets it as an argument.
 """
