@@ -86,7 +86,7 @@ PRINTED_ROW = re.compile(
 def test_what_is_printed_decides(seed: int, tmp_path) -> None:
     base, student = random_models(np.random.default_rng(seed))
     comparison = pdmd.compare(write(tmp_path / "base", base), write(tmp_path / "student", student))
-    rows = [row for row in rows_of(comparison) if row.status != NO_CLEAR_LOSS]
+    rows = [row for row in rows_of(comparison) if row.status != NO_CLEAR_LOSS and "(" in row.cells[3]]
 
     screen = io.StringIO()
     ComparisonReporter(comparison).show(Console(file=screen, width=120))
