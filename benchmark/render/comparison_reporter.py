@@ -72,13 +72,13 @@ class ComparisonReporter(Reporter[Comparison]):
 
     def record(self) -> dict[str, Any]:
         """Return the content of the JSON. Scripts split `failures` at the first colon to get each gate's name."""
-        comparison = self.comparison
+        comparison, headline = self.comparison, headline_of(self.comparison)
         lines = statements(comparison, with_repeats=True) + statements_since_first(comparison, with_repeats=True)
         record: dict[str, Any] = {
             "failures": [line.line(line.name) for line in lines if line.status == FAILED],
             "next_step": next_step(comparison),
             "titles": {name: title(name) for name in (*comparison.scales, *comparison.statuses)},
-            "answer": headline_of(comparison).finding.removeprefix("but ") or comparison.verdict,
+            "answer": headline.finding or str(headline),
             **_as_json(comparison),
         }
         if comparison.round:

@@ -13,8 +13,9 @@ from ...metrics.table import PROMPT_FIDELITY_METRICS, title
 from ...results.saved import SavedResult
 from ...results.schema import is_undistilled
 from ..wording.causes import cause_of
-from ..wording.headline import headline_of, remarks_of
+from ..wording.headline import headline_of
 from ..wording.next_step import next_step
+from ..wording.remarks import remarks_of
 from ..wording.shares import changes_by_topic, main_change, noun_of, share_kept
 from ..wording.summary import further_findings, sensitivity_words
 from . import results

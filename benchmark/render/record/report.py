@@ -17,9 +17,9 @@ from ...judging.gate_files import NON_INFERIOR
 from ...judging.paired_tests import MIN_PROMPTS
 from ...metrics.table import FLOW
 from ...results.saved import SavedResult
-from ..wording.headline import reservations
 from ..wording.next_step import advised_seeds
 from ..wording.numbers import counted, with_and
+from ..wording.remarks import reservations
 from ..wording.summary import further_findings
 from .artefacts import suspicions, unjudged_ruins
 from .models import Model, Student, ValueToBase, model_of, student_of

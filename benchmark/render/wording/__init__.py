@@ -1,6 +1,7 @@
 """Puts the verdict of one comparison into words. judge.py has decided it, and these files only explain it.
 
-headline.py      the headline, such as "FAILED: it keeps only 48 % of the motion (39 to 62)", and the remarks below it
+headline.py      the headline, such as "FAILED: it keeps only 48 % of the motion (39 to 62)"
+remarks.py       the lines below it: further failures, artefacts, and what was not judged
 causes.py        chooses the check that the headline is about
 losses.py        orders the prompts by their loss in one metric
 shares.py        what a student keeps of the motion or the diversity, as a number and in words

@@ -1,4 +1,4 @@
-"""Writes the headline of a comparison, and the remarks below it. The headline has one form for each verdict:
+"""Writes the headline of a comparison. It has one form for each verdict:
 
     passed: it keeps 96 % of the motion (92 to 103), but it keeps only 71 % of the sharpness (66 to 76)
     undecided: it keeps 95 % of the motion, but 3 of 10 clips flicker; 10 prompts are too few
@@ -11,33 +11,25 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from pdmd.errors import listed
-
 from ...artefacts.faults import BLANK
 from ...judging.change_records import CameraRole, Change
 from ...judging.checks import FAILED, PASSED, UNDECIDED, word
 from ...judging.comparison import Comparison
-from ...judging.evidence import Basis, Check, MissingSamples, NotJudged, UnmeasuredGate
-from ...judging.scales import Ratio
+from ...judging.evidence import Basis, Check, MissingSamples, UnmeasuredGate
 from ...metrics.table import FLOW, PICTURES_ALIKE, SHARPNESS, SUBJECT_MOTION, parse_name
 from .causes import (
     cause_of,
     change_of,
     check_title,
     estimate_of,
-    open_checks,
-    ranked_estimates,
-    ranked_failures,
     risen_artefacts,
     since,
 )
-from .numbers import amount, counted, with_and
+from .numbers import counted, with_and
 from .shares import changes_by_topic, kept_words, loss_words, main_change, may_be_inflated, noun_of, share_kept
 
 SAME_FILES = "both folders hold the same files: was the student's LoRA applied?"
 UNCHANGED = "it is unchanged, with the same files as its baseline"
-LARGE_CHANGE = 1.2  # the factor from which a change of tone is worth a remark
-NAMED_COUNTS = 3  # so many failed counts get a remark each; any further ones are only listed
 
 
 @dataclass(frozen=True)
@@ -46,28 +38,29 @@ class Headline:
 
     scope    which question was answered, such as " on these 220 prompts"; usually empty
     finding  the reason for the verdict, such as "it keeps only 48 % of the motion (39 to 62)"; a pass may have none
+    doubt    what follows the "but" of a pass, if anything
     """
 
     verdict: str
     scope: str
     finding: str
+    doubt: str = ""
 
     def __str__(self) -> str:
-        separator = ", " if self.finding.startswith("but ") else ": "
-        return word(self.verdict) + self.scope + (separator + self.finding if self.finding else "")
+        text = word(self.verdict) + self.scope + (f": {self.finding}" if self.finding else "")
+        return f"{text}, but {self.doubt}" if self.doubt else text
 
 
 def headline_of(comparison: Comparison) -> Headline:
-    cause = cause_of(comparison)
+    cause, scope = cause_of(comparison), _scope(comparison)
     if comparison.passed:
-        finding = _passed(comparison)
-    elif cause is None:
-        finding = "no gate has measured anything"
-    elif comparison.verdict == FAILED:
-        finding = _failed(cause, comparison)
-    else:
-        finding = _undecided(cause, comparison)
-    return Headline(comparison.verdict, _scope(comparison), finding)
+        quoted = _quoted_in_pass(comparison)
+        return Headline(PASSED, scope, _passed(quoted, comparison), _doubt_about_pass(quoted, comparison))
+    if cause is None:
+        return Headline(UNDECIDED, scope, "no gate has measured anything")
+    if comparison.verdict == FAILED:
+        return Headline(FAILED, scope, _failed(cause, comparison))
+    return Headline(UNDECIDED, scope, _undecided(cause, comparison))
 
 
 def first_line(comparison: Comparison) -> str:
@@ -103,24 +96,26 @@ def _undecided(cause: Check, comparison: Comparison) -> str:
     return f"{finding}; {counted(count, comparison.units)} {'is not enough' if count == 1 else 'are too few'}"
 
 
-def _passed(comparison: Comparison) -> str:
-    """Say what the student keeps, and after a "but" its largest proven loss, or else the first caveat."""
-    change = _quoted_in_pass(comparison)
-    clauses = [UNCHANGED] if comparison.results.is_unchanged else []
-    if change:
-        kept = share_kept(change) if noun_of(change) else None
-        interval = f" ({kept.interval()})" if kept else ""
-        clauses.append(kept_words(change) + (interval if change.judged.status else " (no gate judges this)"))
+def _passed(quoted: Change | None, comparison: Comparison) -> str:
+    if comparison.results.is_unchanged:
+        return UNCHANGED
+    if quoted is None:
+        return ""
+    if not quoted.judged.status:
+        return f"{kept_words(quoted)} (no gate judges this)"
+    kept = share_kept(quoted) if noun_of(quoted) else None
+    return f"{kept_words(quoted)} ({kept.interval()})" if kept else kept_words(quoted)
 
+
+def _doubt_about_pass(quoted: Change | None, comparison: Comparison) -> str:
+    """Return the most important thing that speaks against a student that has passed, or "" if nothing does."""
     doubts = [SAME_FILES] if comparison.same_files and not comparison.results.is_unchanged else []
-    if loss := _largest_proven_loss(comparison, change):
+    if loss := _largest_proven_loss(comparison, quoted):
         doubts.append(loss_words(loss))
-    doubts += _allowed_failures(comparison)
+    doubts += allowed_failures(comparison)
     doubts += [check.count.brief for check in risen_artefacts(comparison) if check.count]
     doubts += comparison.short_caveats
-    if doubts:
-        clauses.append(f"but {doubts[0]}")
-    return ", ".join(clauses)
+    return doubts[0] if doubts else ""
 
 
 def _quoted_in_pass(comparison: Comparison) -> Change | None:
@@ -140,6 +135,8 @@ def _largest_proven_loss(comparison: Comparison, quoted: Change | None) -> Chang
     that its interval reaches are left out."""
     largest, largest_part = None, 0.5
     for metric, gate in comparison.metric_gates.items():
+        if metric not in comparison.compared:
+            continue
         for loss in gate.losses:
             change = comparison.compared[metric].on_basis(loss.basis)
             is_said = False
@@ -199,64 +196,7 @@ def _suite_answer(comparison: Comparison, cause: Check) -> tuple[str, str]:
     return scope + kept_words(change), PASSED if change.judged.status else ""
 
 
-def remarks_of(comparison: Comparison) -> list[str]:
-    """Return what else a reader has to know: further reasons for the verdict, the `reservations`, and the tone."""
-    cause, finding = cause_of(comparison), headline_of(comparison).finding
-    checks = ranked_failures(comparison) if comparison.verdict == FAILED else open_checks(comparison)
-    counts = [check for check in checks if check.count][:NAMED_COUNTS]
-    others = [check_title(check) for check in checks if check is not cause and check not in counts]
-    remarks = [f"it also fails on {with_and(others)}"] if others and comparison.verdict == FAILED else []
-    remarks += [_with_examples(check, finding) for check in counts]
-    if comparison.verdict == UNDECIDED:
-        remarks += [str(estimate) for estimate in ranked_estimates(comparison) if estimate.is_beyond_margin]
-    remarks += reservations(comparison)
-    if tones := _changes_of_tone(comparison):
-        remarks.append(f"it has {with_and(tones)}")
-    return [remark for remark in remarks if remark not in finding]
-
-
-def reservations(comparison: Comparison) -> list[str]:
-    """Return the remarks that neither the verdict nor a table shows: risen artefacts, and what was not judged."""
-    finding = headline_of(comparison).finding
-    lines = [_with_examples(check, finding) for check in risen_artefacts(comparison)]
-    for check in open_checks(comparison):
-        if isinstance(check.evidence, UnmeasuredGate):
-            lines.append(f"{check_title(check)} cannot be judged: {check.text}")
-        if check is comparison.speed_gate:
-            lines.append(f"speed: {check.text}")
-        if isinstance(check.evidence, NotJudged):
-            is_next_step = comparison.verdict == UNDECIDED and check is comparison.not_judged[0]
-            lines.append(check.text if is_next_step else f"{check.text}; {check.evidence.advice}")
-    if comparison.same_files:
-        lines.append(UNCHANGED if comparison.results.is_unchanged else SAME_FILES)
-    lines += _allowed_failures(comparison)
-    lines += comparison.caveats
-    return [line for line in lines if line not in finding]
-
-
-def _allowed_failures(comparison: Comparison) -> list[str]:
+def allowed_failures(comparison: Comparison) -> list[str]:
+    """Return a line on the counts that only pass because the user's gates allow them, or [] if there are none."""
     names = list(dict.fromkeys(f'"{check.name}"' for check in comparison.checks if check.would_fail))
     return [f"the gates allow {with_and(names)}, which would fail"] if names else []
-
-
-def _with_examples(check: Check, finding: str) -> str:
-    """Return a count with its first prompts. If the headline's `finding` has its numbers, its title replaces them."""
-    assert check.count
-    words = check.count.brief + since(check)
-    if words in finding:
-        words = check.title
-    elif check.status == FAILED:
-        words = f"also failed: {words}"
-    return f"{words}: {listed(check.count.as_judged.prompts)}"
-
-
-def _changes_of_tone(comparison: Comparison) -> list[str]:
-    """Return the proven and large changes of tone, such as "32 % more colour"."""
-    changes = []
-    for tone in comparison.tone:
-        is_proven = tone.interval is not None and (tone.interval.low > 0 or tone.interval.high < 0)
-        if is_proven and not 1 / LARGE_CHANGE < 1 + tone.change < LARGE_CHANGE:
-            changes.append(
-                f"{amount(abs(tone.change), Ratio.name)} {'more' if tone.change > 0 else 'less'} {tone.aspect}"
-            )
-    return changes

@@ -110,6 +110,8 @@ def has_risen_too_far(change: Change) -> bool:
 
 def may_be_inflated(change: Change, comparison: Comparison) -> bool:
     """Return whether artefacts may have raised a metric of motion or diversity, as flicker raises the optical flow."""
+    if change.metric not in (*TOPICS["motion"], *TOPICS["diversity"], *TOPICS["factors"]):
+        return False
     open_counts = {count.name for check, count in comparison.counts if check.blocks_pass}
     if not open_counts.isdisjoint(MIMICKING_ARTEFACTS):
         return True

@@ -14,8 +14,9 @@ from ...judging.evidence import Basis, Outcome
 from ...judging.gate_files import NON_INFERIOR
 from ...results.schema import Result, is_undistilled
 from ...samples.speed import SPEED
-from .headline import first_line, remarks_of
+from .headline import first_line
 from .numbers import amount, counted, digits_beside
+from .remarks import remarks_of
 from .shares import STILL_BASE, as_quoted, loss_range
 
 BASIS_WORDS = {Basis.TYPICAL: "in the typical prompt ", Basis.AT_EQUAL_CONTRAST: "at equal contrast "}

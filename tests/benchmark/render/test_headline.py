@@ -22,8 +22,9 @@ from pdmd.benchmark.render.formats import markup
 from pdmd.benchmark.render.formats.reporter import Medium
 from pdmd.benchmark.render.record.models import shares_kept
 from pdmd.benchmark.render.record.rows import Row
-from pdmd.benchmark.render.wording.headline import headline_of, remarks_of
+from pdmd.benchmark.render.wording.headline import headline_of
 from pdmd.benchmark.render.wording.next_step import advised_seeds
+from pdmd.benchmark.render.wording.remarks import remarks_of
 from pdmd.benchmark.stats import Interval
 from tests.scripts.real_results import ARCHIVE
 from tests.support import wording

@@ -15,7 +15,8 @@ from pdmd.benchmark.judging.comparison import Comparison
 from pdmd.benchmark.judging.counts.artefact_counts import with_decay
 from pdmd.benchmark.judging.evidence import ArtefactCount, count_check
 from pdmd.benchmark.render.wording.causes import ranked_failures
-from pdmd.benchmark.render.wording.headline import first_line, headline_of, remarks_of
+from pdmd.benchmark.render.wording.headline import first_line, headline_of
+from pdmd.benchmark.render.wording.remarks import remarks_of
 from tests.support import wording
 from tests.support.html_pages import worst_prompts
 from tests.support.result_folders import write

@@ -1,0 +1,83 @@
+"""Writes the remarks below a headline: what else a reader has to know, and the headline has not said.
+
+- it also fails on sharpness
+- 9 of 59 clips have burnt, garish colours (base: 1): cat.mp4, dog.mp4, fox.mp4 and 6 more
+- it has 26 % more colour
+"""
+
+from __future__ import annotations
+
+from pdmd.errors import listed
+
+from ...judging.checks import FAILED, UNDECIDED
+from ...judging.comparison import Comparison
+from ...judging.evidence import Check, NotJudged, UnmeasuredGate
+from ...judging.scales import Ratio
+from .causes import cause_of, check_title, open_checks, ranked_estimates, ranked_failures, risen_artefacts, since
+from .headline import SAME_FILES, UNCHANGED, allowed_failures, headline_of
+from .numbers import amount, with_and
+from .shares import main_change
+
+NAMED_COUNTS = 3  # so many counts that block a pass get a remark each
+LARGE_CHANGE = 1.2  # the factor from which a change of tone is worth a remark
+
+
+def remarks_of(comparison: Comparison) -> list[str]:
+    return [*_further_reasons(comparison), *reservations(comparison), *_changes_of_tone(comparison)]
+
+
+def _further_reasons(comparison: Comparison) -> list[str]:
+    """Return lines on the other failures, or on the other likely losses of an undecided student."""
+    cause, main = cause_of(comparison), main_change(comparison)
+    checks = ranked_failures(comparison) if comparison.verdict == FAILED else open_checks(comparison)
+    counts = [check for check in checks if check.count][:NAMED_COUNTS]
+    lines = [_with_examples(check, is_in_headline=check is cause) for check in counts]
+    if comparison.verdict == FAILED:
+        others = [check_title(check) for check in checks if check is not cause and check not in counts]
+        return [f"it also fails on {with_and(others)}", *lines] if others else lines
+    for estimate in ranked_estimates(comparison):
+        answers_suite = main is not None and estimate.check.name == main.metric and not estimate.check.since_first
+        if estimate.is_beyond_margin and estimate.check is not cause and not answers_suite:
+            lines.append(str(estimate))
+    return lines
+
+
+def reservations(comparison: Comparison) -> list[str]:
+    """Return the remarks that neither the verdict nor a table shows: risen artefacts, and what was not judged."""
+    cause, doubt = cause_of(comparison), headline_of(comparison).doubt
+    lines = []
+    for check in risen_artefacts(comparison):
+        assert check.count
+        lines.append(_with_examples(check, is_in_headline=check is cause or check.count.brief == doubt))
+    for check in open_checks(comparison):
+        if isinstance(check.evidence, UnmeasuredGate):
+            lines.append(f"{check_title(check)} cannot be judged: {check.text}")
+        elif check is comparison.speed_gate:
+            lines.append(f"speed: {check.text}")
+        elif isinstance(check.evidence, NotJudged) and check is not cause:
+            is_next_step = comparison.verdict == UNDECIDED and check is comparison.not_judged[0]
+            lines.append(check.text if is_next_step else f"{check.text}; {check.evidence.advice}")
+    if comparison.same_files and not comparison.passed:
+        lines.append(UNCHANGED if comparison.results.is_unchanged else SAME_FILES)
+    lines += [line for line in allowed_failures(comparison) if line != doubt]
+    return [*lines, *comparison.caveats]
+
+
+def _with_examples(check: Check, is_in_headline: bool) -> str:
+    """Return a count with its first prompts. If the headline has its numbers already, its title replaces them."""
+    assert check.count
+    examples = listed(check.count.as_judged.prompts)
+    if is_in_headline:
+        return f"{check.title}: {examples}"
+    return f"{'also failed: ' if check.status == FAILED else ''}{check.count.brief}{since(check)}: {examples}"
+
+
+def _changes_of_tone(comparison: Comparison) -> list[str]:
+    """Return a line on the proven and large changes of tone, such as "it has 32 % more colour", or []."""
+    changes = []
+    for tone in comparison.tone:
+        is_proven = tone.interval is not None and (tone.interval.low > 0 or tone.interval.high < 0)
+        if is_proven and not 1 / LARGE_CHANGE < 1 + tone.change < LARGE_CHANGE:
+            size = amount(abs(tone.change), Ratio.name)
+            changes.append(f"{size} {'more' if tone.change > 0 else 'less'} {tone.aspect}")
+    return [f"it has {with_and(changes)}"] if changes else []
