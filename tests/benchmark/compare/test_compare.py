@@ -605,4 +605,4 @@ def test_notes_that_end_with_a_pasted_comment_outlive_a_refused_comparison(old, 
     notes = tmp_path / "notes.md"
     notes.write_text(f"## My notes\n\n{ComparisonReporter(compare(old, old)).markdown()}", encoding="utf-8")
     assert run("compare", old, tmp_path / "nowhere", "--markdown", notes)[0] == 2
-    assert (tmp_path / "notes.md.earlier").read_text("utf-8").startswith("## My notes")
+    assert notes.read_text("utf-8").startswith("## My notes")
