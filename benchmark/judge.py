@@ -27,12 +27,18 @@ from .judging.counts.damaged_pairs import check_damage, with_repeats_marked
 from .judging.counts.missing_samples import check_missing
 from .judging.distributions import coverage_of, distance_to_base
 from .judging.evidence import Check, MeasuredGate, TooEarly, UnmeasuredGate, gate_check
-from .judging.first_baseline import gates_for_first_baseline, with_first, without_first
+from .judging.first_baseline import gates_for_first_baseline, with_checks_against_first, without_first
 from .judging.gate_files import Gates, for_small_frames, gates_in
-from .judging.gate_fit import check_gates, gates_for, unjudged_gates, without_idle_subject_gates, without_other_versions
+from .judging.gate_fit import (
+    check_gates,
+    gates_for,
+    unjudged_gates,
+    without_needless_subject_gates,
+    without_other_versions,
+)
 from .judging.gates import decide, decide_speed
 from .judging.inflated_values import mark_inflated
-from .judging.not_judged import checks_of_gaps
+from .judging.not_judged import check_not_judged
 from .judging.subject_doubt import caveats_on_subjects, doubt_about_subjects
 from .judging.tone import tone_of
 from .judging.votes import Ballots, count_votes
@@ -73,7 +79,7 @@ def apply_rules(aligned: Aligned, gates: Gates) -> Comparison:
     results = aligned.results
     gates = without_other_versions(gates, results)
     check_gates(gates, results)
-    gates = without_idle_subject_gates(gates, aligned)  # no gate on a subject's motion if the base has none to lose
+    gates = without_needless_subject_gates(gates, aligned)  # no gate on a subject's motion if the base has none to lose
     damage = check_damage(results, gates)  # looks for damage in each sample, against the base's sample for its prompt
     camera = camera_change(aligned, gates.level)
     subject_doubt = doubt_about_subjects(aligned, camera, gates.level)
@@ -133,7 +139,7 @@ def _judge_by(aligned: Aligned, gates: Gates) -> Comparison:
         comparison = replace(comparison, level=overall_level)
     if round and comparison.passed and not round.may_pass:  # too few prompts so far, so the pass becomes undecided
         comparison = replace(comparison, checks=(*comparison.checks, TOO_EARLY))
-    gaps = checks_of_gaps(aligned.results, gates, comparison.outcomes)
+    gaps = check_not_judged(aligned.results, gates, comparison.outcomes)
     return replace(comparison, checks=(*comparison.checks, *gaps))
 
 
@@ -145,7 +151,7 @@ def _against_both_baselines(aligned: Aligned, first: Aligned | str, gates: Gates
         return without_first(comparison, first)
     try:
         against_first = apply_rules(first, gates_for_first_baseline(gates, first.results))
-        return with_first(comparison, against_first, gates.is_last)
+        return with_checks_against_first(comparison, against_first, gates.is_last)
     except UserError as error:
         return without_first(comparison, str(error))
 

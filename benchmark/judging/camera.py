@@ -19,7 +19,7 @@ from .change_records import CameraChange, CameraRole, as_change
 from .changes import equal_tails
 from .checks import FAILED, UNDECIDED
 from .evidence import Basis, MeasuredGate, UnmeasuredGate
-from .paired_tests import MIN_PROMPTS, VISIBLE_SHARE
+from .paired_values import MIN_PROMPTS, VISIBLE_SHARE
 from .scales import FLOW_FLOOR, Difference, RatioOfMeans
 
 CAMERA_MOTION = "camera_motion"  # names the camera's row, as a metric's name does

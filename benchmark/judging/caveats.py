@@ -156,7 +156,7 @@ def turned_off_gates(comparison: Comparison, gates: Gates) -> Iterator[Caveat]:
         yield Caveat(f"there is no gate on {metric} to turn off", advice)
     for secondary, main in BACKS_UP.items():  # a secondary gate goes off with its main gate
         is_built_in = secondary in comparison.scales and not is_custom(results.base.result, secondary)
-        if is_built_in and gates.is_default and gates.is_off(main) and not gates.mentions(secondary):
+        if is_built_in and gates.includes_defaults and gates.is_off(main) and not gates.mentions(secondary):
             titles.append(plain_title(secondary))
     if titles:
         claim = "the gate on {} was turned off" if len(titles) == 1 else "the gates on {} were turned off"

@@ -24,11 +24,11 @@ from .change_records import Change, Figure, PromptChange, ShareOfBase, as_change
 from .checks import UNDECIDED
 from .evidence import Basis, Loss, Outcome
 from .gates import losses_of
-from .paired_tests import PairedValues
+from .paired_values import PairedValues
 from .scales import FLOW_FLOOR, Ratio, RatioOfMeans, Share
 
 BETTER, SAME, WORSE = "better", "same within margin", "worse"
-NEGLIGIBLE = 5e-7  # a change by a smaller share of the values is a rounding error
+ROUNDING_SHARE = 5e-7  # a change by a smaller share of the values is a rounding error
 
 
 def changes_of(aligned: Aligned, outcomes: Sequence[Outcome], level: float) -> tuple[Change, ...]:
@@ -75,7 +75,7 @@ def change_of(values: PairedValues, level: float, outcome: Outcome | None = None
 def as_figure(loss: Loss, values: PairedValues) -> Figure:
     """Return a loss and its interval with the sign of student minus base. Rounding errors become 0."""
     is_a_share = values.scale.name == Ratio.name
-    rounding_error = NEGLIGIBLE * (1.0 if is_a_share else max(abs(loss.base), abs(loss.student)))
+    rounding_error = ROUNDING_SHARE * (1.0 if is_a_share else max(abs(loss.base), abs(loss.student)))
 
     def to_change(amount: float) -> float:
         return as_change(amount, values.direction) if abs(amount) > rounding_error else 0.0

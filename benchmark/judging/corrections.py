@@ -1,7 +1,7 @@
 """Lists the rules that change a metric's values, or leave some out, before the values are judged.
 
 A rule that has touched any prompt leaves a `Correction` in the metric's `PairedValues`. So a report can tell how far
-the rules have moved a figure (align/uncorrected.py), and reports/real counts what each rule does to real models.
+the rules have moved a figure (align/corrected_values.py), and reports/real counts what each rule does to real models.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ Shares = Mapping[Basis, float]
 class Rule(Enum):
     """Each rule's value says what it does. The comment names the file in align/ that applies it."""
 
-    # paired_values.py
+    # pair_metrics.py
     BLANK_FRAMES = "blank frames, noise and cuts count as still"
     UNUSABLE_PAIRS = "pairs with a black image or a ruined base are left out"
     PURE_NOISE = "pure noise has no motion, detail or diversity"

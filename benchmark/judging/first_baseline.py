@@ -1,8 +1,8 @@
 """Adds the comparison with the first baseline to the comparison with the current baseline.
 
 Small losses add up: if each of three accepted baselines has lost 10 % of the flow, every step has passed, and yet 27 %
-are gone. So judge.py applies the rules twice. The second time, it uses `gates_for_first_baseline`, and `with_first`
-then merges the two comparisons.
+are gone. So judge.py applies the rules twice, the second time with `gates_for_first_baseline`.
+`with_checks_against_first` then merges the two comparisons.
 """
 
 from __future__ import annotations
@@ -22,10 +22,10 @@ from .user_metric_caveats import SAME_VERSION
 WITHOUT_FIRST_BASELINE = Caveat("the losses since the first baseline were not judged", "it cannot be compared")
 
 
-def with_first(comparison: Comparison, against_first: Comparison, is_last: bool) -> Comparison:
+def with_checks_against_first(comparison: Comparison, against_first: Comparison, is_last: bool) -> Comparison:
     """Return the comparison with the checks against the first baseline added. `is_last` is false if more rounds can
     follow."""
-    # The current baseline's files have already been judged against the first baseline with all prompts.
+    # A student with the current baseline's very files needs no more prompts: those files were judged with all of them.
     awaits_more_prompts = not (is_last or comparison.same_files)
     checks = list(comparison.checks)
     for check in against_first.checks:
@@ -38,6 +38,7 @@ def with_first(comparison: Comparison, against_first: Comparison, is_last: bool)
 
 
 def without_first(comparison: Comparison, reason: str) -> Comparison:
+    """Return the comparison with a note and a caveat that the first baseline was left out for this `reason`."""
     notes = *comparison.notes, f"the first baseline is left out: {reason}"
     return replace(comparison, notes=notes).with_caveats(WITHOUT_FIRST_BASELINE)
 
@@ -59,16 +60,16 @@ def _decides(check: Check, against_first: Comparison, awaits_more_prompts: bool)
     does. An undecided check counts if its loss is significant, or if it may fail in a later round."""
     if check.status != UNDECIDED:
         return check.status == FAILED
-    if check.outcome:
+    if check.outcome:  # a gate; `lost` names the metrics with a significant loss
         return check.name in against_first.lost or (awaits_more_prompts and may_fail_later(check.outcome))
-    return check.count is not None and awaits_more_prompts
+    return check.count is not None and awaits_more_prompts  # a count of faults
 
 
 def _caveats_on_changed_code(comparison: Comparison, against_first: AlignedResults) -> list[Caveat]:
     """Return a caveat for each judged metric whose code or version has changed since the first baseline."""
     caveats = []
     for metric, gate in comparison.metric_gates.items():
-        if not gate.losses:
+        if not gate.losses:  # it was not judged against the current baseline either
             continue
         not_judged = f"{title(metric)} was not judged against the first baseline"
         if against_first.availability(metric).has_other_code:

@@ -9,10 +9,12 @@ Each suite has a default file in benchmark/gates/, and --gates names a user's fi
     enabled = false       # no gate on this metric
 
 A file changes only what it names, unless it starts from no gates with extends = "none". `read_gates` reads such a
-file (gate_schema.py has its keys). Once the suite is known, `extended` merges it into the default gates.
+file into `Gates` (gate_schema.py has its keys). The default gates depend on the suite, which is known only later. So
+the list `Gates.gates` stays empty until `extended` merges the file into the suite's default gates.
 
-A metric of the flow has a name for each estimator, such as optical_flow and optical_flow_dis. A table for one name
-holds for both, unless each has its own.
+Optical flow is measured by one of two estimators, RAFT or DIS, so each metric of the flow has two names, such as
+optical_flow and optical_flow_dis. `for_each_estimator` gives both. A table for one name holds for both, unless each has
+its own.
 """
 
 from __future__ import annotations
@@ -59,10 +61,7 @@ def read_gates(path: Path) -> Gates:
 
 
 def parse_gates(text: str | bytes, where: str) -> Gates:
-    """Parse the text of a gates file, which messages call `where`. Raises UserError if the text is invalid.
-
-    A text that extends the default has no gates yet, since these depend on the suite. `extended` adds them.
-    """
+    """Parse the text of a gates file, which messages call `where`. Raises UserError if the text is invalid."""
     try:
         content = parse_toml(text)
     except ValueError as error:
@@ -75,19 +74,19 @@ def gates_in(content: Mapping[str, Any], where: str) -> Gates:
     file = checked_file(content, where)
     count_names = names_of_counts()  # maps synonyms, such as "blur", to the name of their count
     gates = Gates(
-        where,
-        (),
-        file.level,
-        file.suite,
+        source=where,
+        gates=(),
+        level=file.level,
+        suite=file.suite,
         allow=None if file.allow is None else tuple(count_names[name] for name in file.allow),
         min_speedup=file.min_speedup,
-        is_default=file.extends == "default",
+        includes_defaults=file.extends == "default",
         forbid=tuple(count_names[name] for name in file.forbid),
         pair_limits=file.pair_limits,
         has_suite_gates=bool(file.gate or file.min_speedup or file.allow or file.forbid),
         content=content,
     )
-    if gates.is_default:
+    if gates.includes_defaults:  # `extended` will fill in the gates
         return gates
     return replace(gates, gates=tuple(Gate(metric, **keys) for metric, keys in gates.user_settings.items()))
 
@@ -98,10 +97,10 @@ def default_gates(suite: str) -> Gates:
         names = ", ".join(_suites_with_gates())
         raise UserError(f"no default gates for the suite {suite!r} (only for {names}); use --gates FILE")
     gates = parse_gates(DEFAULT_FILES.joinpath(f"{suite}.toml").read_bytes(), f"default ({suite}.toml)")
-    if gates.is_default:  # a variant such as "motion-i2v" has the gates of "motion"
+    if gates.includes_defaults:  # a default file can extend another: that of "motion-i2v" extends "motion"
         parent = suite.partition("-")[0]
         gates = replace(extended(replace(gates, suite=parent), parent, ()), suite=suite)
-    return replace(gates, is_default=True, content={})
+    return replace(gates, includes_defaults=True, content={})
 
 
 def _suites_with_gates() -> list[str]:
@@ -141,43 +140,30 @@ class Gate:
 
 @dataclass(frozen=True)
 class Gates:
-    """The content of a gates file, and the fields that judge.py sets: `alpha_share`, `is_early` and `is_last`.
+    """All gates of a comparison, and the other settings of their file."""
 
-    source           where the gates come from, for messages
-    level            the confidence of all gates together, so 1 - level is the rate of false alarms. The counts of
-                     artefacts have a separate rate of the same size
-    suite            the suite that the file is meant for; None for any
-    alpha_share      the part of that rate that one comparison may use. It is half if the student is compared twice:
-                     with the base, and with the first baseline
-    allow, forbid    the counts that may pass, and those that may not; see `allows`
-    min_speedup      if given, the student must denoise this many times as fast as the base
-    is_default       whether these are the gates that come with pdmd, or extend them
-    pair_limits      the limits for each pair of samples under --same-seed, by metric
-    has_suite_gates  False if the file has nothing but `pair_limits`
-    is_early         whether this is an early round of --until-decided, which has only some of the prompts
-    is_last          False if a round with more prompts or seeds can follow
-    content          what a user's file says, as parsed TOML; empty for the default gates
-    """
-
-    source: str
+    source: str  # where the gates come from, for messages
     gates: tuple[Gate, ...]
-    level: float = stats.LEVEL
-    suite: str | None = None
+    level: float = stats.LEVEL  # the confidence of all gates together; the counts of faults get the same again
+    suite: str | None = None  # the suite that the file is meant for; None for any
+    #: The part of the false-alarm rate, 1 - level, that one comparison may use. judge.py sets it to a half if the
+    #: student is compared twice: with the base, and with the first baseline.
     alpha_share: float = 1.0
-    allow: tuple[str, ...] | None = None
-    min_speedup: Positive | None = None
-    is_default: bool = False
-    forbid: tuple[str, ...] = ()
-    pair_limits: Mapping[str, float] = field(default_factory=dict, hash=False)
-    has_suite_gates: bool = True
-    is_early: bool = False
-    is_last: bool = True
-    content: Mapping[str, Any] = field(default_factory=dict, compare=False)
+    allow: tuple[str, ...] | None = None  # the counts of faults that always pass; see `allows`
+    min_speedup: Positive | None = None  # the student must denoise this many times as fast as the base
+    includes_defaults: bool = False  # True for the default gates, and for a user's file that extends them
+    forbid: tuple[str, ...] = ()  # the counts of faults that are always judged
+    pair_limits: Mapping[str, float] = field(default_factory=dict, hash=False)  # only for --same-seed, by metric
+    has_suite_gates: bool = True  # False if the file has nothing but `pair_limits`
+    # judge.py sets these two for a round of --until-decided.
+    is_early: bool = False  # the round has only some of the prompts
+    is_last: bool = True  # no round with more prompts or seeds can follow
+    content: Mapping[str, Any] = field(default_factory=dict, compare=False)  # a user's file as parsed TOML, or empty
 
     @property
     def extends_default(self) -> bool:
         """Whether these come from a user's file that changes the default gates."""
-        return self.is_default and bool(self.content)
+        return self.includes_defaults and bool(self.content)
 
     @property
     def user_settings(self) -> Mapping[str, Mapping[str, Any]]:
@@ -190,7 +176,8 @@ class Gates:
 
     @property
     def asked_for(self) -> list[Gate]:
-        """The gates without the default ones on fidelity to the prompt, which most models cannot be measured for."""
+        """The gates whose metrics a result is expected to have. Few models can be measured for fidelity to the prompt,
+        so those gates are only included if the user's file names them."""
         return [gate for gate in self.gates if gate.metric not in PROMPT_FIDELITY_METRICS or self.mentions(gate.metric)]
 
     @property
@@ -221,7 +208,7 @@ class Gates:
         The first of these rules that applies gives the answer:
 
         1. A count that `forbid` names is not allowed.
-        2. A count that is marked `opt_in` in FAULTS is allowed.
+        2. A count that is only judged on request (`opt_in`), such as "still_start", is allowed.
         3. Without `allow`, as after extends = "none", every artefact is allowed, but missing samples are not.
         4. Otherwise a count is allowed if `allow` names it.
         """
@@ -231,15 +218,13 @@ class Gates:
         if fault.opt_in:
             return True
         if self.allow is None:
-            return fault.detector is not None
+            return fault.detector is not None  # only artefacts have a detector
         return count in self.allow
 
     @property
     def allowed_causes(self) -> list[str]:
-        """The causes that `allow` permits. A cause is a kind of damage that --same-seed finds in a pair of samples.
-
-        Some causes are synonyms of artefacts. For example, allowing the artefact "soft" also permits the cause "blur".
-        """
+        """The kinds of damage in a pair of samples that `allow` permits. For example, allowing the artefact "soft"
+        also permits damage whose cause is "blur"."""
         return [FAULTS[name].cause for name in self.allow or () if FAULTS[name].has_synonym and self.allows(name)]
 
 
@@ -256,22 +241,24 @@ def extended(gates: Gates, suite: str, measured: Collection[str], user_metrics: 
     Raises UserError if the file does not fit the suite, has a margin that is out of range, or adds a gate without a
     margin.
     """
+    # 1. Check the file.
     check_suite(gates, suite)
     for name, table in gates.user_settings.items():
         is_built_in = spec(name) is not UNKNOWN_METRIC and parse_name(name).quantity not in user_metrics
         if is_built_in and "margin" in table:
             check_margin(gates.source, name, table["margin"], spec(name).max_margin)
 
+    # 2. Start from the default gates, and apply the file's tables. Without a default to extend, start from `gates`.
     default = default_gates(suite) if gates.extends_default and suite in _suites_with_gates() else gates
     by_metric = {gate.metric: gate for gate in default.gates}
-    if gates.is_default:
+    if gates.includes_defaults:
         by_metric = {metric: gate for metric, gate in by_metric.items() if gate.quantity not in user_metrics}
     for name in gates.user_settings:
         for metric in for_each_estimator(name):
             by_metric[metric] = _users_gate(metric, by_metric.get(metric), gates, measured)
     enabled = {metric: gate for metric, gate in by_metric.items() if not gates.is_off(metric)}
 
-    # A secondary gate that the file does not name follows the file's gate on the main metric.
+    # 3. If the file relaxes or turns off a main gate, such as the flow's, its secondary gate follows unless named too.
     for secondary, main in BACKS_UP.items():
         if secondary in enabled and gates.mentions(main) and not gates.mentions(secondary):
             if main in enabled:
@@ -279,6 +266,7 @@ def extended(gates: Gates, suite: str, measured: Collection[str], user_metrics: 
             else:
                 del enabled[secondary]
 
+    # 4. The file's `allow` replaces the default's, whereas its `forbid` adds to the default's.
     allow = default.allow if gates.allow is None else gates.allow
     forbid = [name for name in default.forbid if name not in (allow or ())] + list(gates.forbid)
     return replace(gates, gates=tuple(enabled.values()), allow=allow, forbid=tuple(dict.fromkeys(forbid)))
@@ -287,28 +275,31 @@ def extended(gates: Gates, suite: str, measured: Collection[str], user_metrics: 
 def _users_gate(metric: str, default: Gate | None, gates: Gates, measured: Collection[str]) -> Gate:
     """Return a gate that the user's file names: the `default` gate, if there is one, with the file's keys."""
     keys: dict[str, Any] = {"optional": False} | gates.settings_for(metric)
-    if "margin" in keys:  # the default's narrower margins for special cases go with the default's margin
+    if "margin" in keys:  # the user's margin also replaces the default's narrower margins for special cases
         keys = {"small_frames_margin": None, "relative_margin": None} | keys
     elif default is None:
         raise UserError(f"gates {gates.source}, gate.{metric}: margin is missing, and the suite has no default for it")
 
-    # Only one estimator of the flow runs, so its two gates cannot both be required. If the base has neither metric,
-    # the gate that the file names stays required.
-    estimators = for_each_estimator(metric)
-    base_has_either = any(name in measured for name in estimators)
-    if len(estimators) > 1 and (base_has_either or metric not in gates.user_settings):
+    # A named gate is required. But a result has only one of optical_flow and optical_flow_dis, so both become optional.
+    # If the base has neither, the name that the file uses stays required, so that the lack is reported.
+    names = for_each_estimator(metric)
+    stays_required = metric in gates.user_settings and not any(name in measured for name in names)
+    if len(names) > 1 and not stays_required:
         keys["optional"] = True
     return replace(default, **keys) if default else Gate(metric, **keys)
 
 
 def _no_stricter(secondary: Gate, main: Gate) -> Gate:
-    """Return the `secondary` gate, widened to the loss that the `main` gate allows. Both margins are shares."""
+    """Return the `secondary` gate, widened to the loss that the `main` gate allows.
+
+    For example, if the user lets the flow fall by 50 %, the subject's motion may fall by 50 % too.
+    """
 
     def widened(main_margin: float) -> float:
         return max(secondary.margin, min(main_margin, main.relative_margin or main_margin))
 
-    for_small_frames = widened(main.small_frames_margin) if main.small_frames_margin else None
-    return replace(secondary, margin=widened(main.margin), small_frames_margin=for_small_frames)
+    small_margin = widened(main.small_frames_margin) if main.small_frames_margin else None
+    return replace(secondary, margin=widened(main.margin), small_frames_margin=small_margin)
 
 
 # What other steps ask of the gates
@@ -332,10 +323,8 @@ def check_suite(gates: Gates, suite: str) -> None:
 def required_metrics(gates: Gates) -> list[str]:
     """Return the metrics that a result must have so that these gates can be judged.
 
-    Nothing is required for optional gates, or for the gates on what the samples show (CONTENT).
-
-    No single result has a value for a metric such as "dinov3_likeness", which compares the embeddings of two results.
-    So the list has the metric whose measurement stores these embeddings instead, here "dinov3_similarity".
+    Nothing is required for optional gates, or for the gates on what the samples show (CONTENT). "dinov3_likeness" is
+    only computed in a comparison, so MISSING_REASON_FROM replaces it by "dinov3_similarity", which stores its inputs.
     """
     names = [gate.metric for gate in gates.gates if not gate.optional and gate.metric not in CONTENT]
     return [MISSING_REASON_FROM.get(name, name) for name in names]

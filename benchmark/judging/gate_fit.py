@@ -76,7 +76,7 @@ def check_gates(gates: Gates, results: AlignedResults) -> None:
         raise UserError(f"gates {gates.source}: neither result has any of {names}; there is nothing to compare")
 
 
-def without_idle_subject_gates(gates: Gates, aligned: Aligned) -> Gates:
+def without_needless_subject_gates(gates: Gates, aligned: Aligned) -> Gates:
     """Return the gates without the default gates on the subject's motion, if the base has no such motion to lose.
 
     That is so if neither result has the metric, or if nothing but the base's camera moves.

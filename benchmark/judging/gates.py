@@ -22,7 +22,7 @@ from ..stats import ROUNDING, Interval
 from .checks import FAILED, NOT_MEASURED, PASSED, UNDECIDED, WORST_FIRST
 from .evidence import Basis, Loss, MeasuredGate, Outcome, SpeedGate, UnmeasuredGate
 from .gate_files import NON_INFERIOR, NOT_WORSE, Gate, Gates
-from .paired_tests import MIN_PROMPTS, PairedValues
+from .paired_values import MIN_PROMPTS, PairedValues
 from .scales import Difference, Ratio, RatioOfMeans
 from .sensitivity import Sensitivity
 

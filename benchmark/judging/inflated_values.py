@@ -21,10 +21,10 @@ from .change_records import Change
 from .checks import UNDECIDED
 from .evidence import Check, InflatedValues, count_check
 
-#: A student may restore the motion that its base had lost. So up to the factor MAX_RESTORED, more flow is only
+#: A student may restore the motion that its base had lost. So up to the factor MAX_RESTORED_FACTOR, more flow is only
 #: suspicious if the metric "steadiness" has fallen too, as it does in boiling clips. It may fall by
 #: MAX_STEADINESS_LOSS, which is also the default limit for a student to pass.
-MAX_RESTORED, MAX_STEADINESS_LOSS = 4.0, 0.05
+MAX_RESTORED_FACTOR, MAX_STEADINESS_LOSS = 4.0, 0.05
 
 
 def mark_inflated(changes: Sequence[Change], results: AlignedResults) -> tuple[tuple[Change, ...], tuple[Check, ...]]:
@@ -88,7 +88,7 @@ def _rise_in_words(change: Change) -> str:
 def _is_restored_motion(quantity: str, factor: float, changes: Sequence[Change]) -> bool:
     """Return whether a rise by this `factor` is more optical flow that looks like real motion: the rise is moderate,
     and the steadiness was measured and has hardly fallen."""
-    if quantity != FLOW or factor > MAX_RESTORED:
+    if quantity != FLOW or factor > MAX_RESTORED_FACTOR:
         return False
     steadiness = [change for change in changes if change.quantity == "steadiness"]
     return any(change.is_compared and change.change >= -MAX_STEADINESS_LOSS for change in steadiness)

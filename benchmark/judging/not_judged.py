@@ -34,11 +34,11 @@ VERSIONS = "versions"  # the name of a check
 ACCEPT = "--accept --allow-undecided --reason upgrade"
 
 
-def checks_of_gaps(results: AlignedResults, gates: Gates, outcomes: Sequence[Outcome]) -> list[Check]:
+def check_not_judged(results: AlignedResults, gates: Gates, outcomes: Sequence[Outcome]) -> list[Check]:
     """Return a check for each gap that rules out a pass. `outcomes` are what the `gates` have decided."""
     checks = [*_stale_results(results), *check_networks(results, gates), *_other_versions(results, gates)]
     checks += _samples_without_partner(results, gates)
-    if gates.is_default:  # with extends = "none", the user has chosen what is judged
+    if gates.includes_defaults:  # with extends = "none", the user has chosen what is judged
         checks += _diversity_without_seeds(results, gates, outcomes)
         checks += _unjudged_main_metric(results, gates, outcomes)
     if needs_network(results, gates, outcomes):  # only thumbnails have judged the diversity

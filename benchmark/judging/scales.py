@@ -1,11 +1,18 @@
-"""The scales on which a metric is compared: by difference, by ratio, or as a share of yes-or-no answers.
+"""Computes the student's loss in one metric, and the confidence interval of that loss.
 
-A scale (`Difference` and its subclasses) holds both models' values, and gives the student's `loss` and its `interval`.
-It averages each prompt's "drop", and converts that average into the loss that users see. On the scale `Ratio`, for
-example, a fall from 10 to 8 is the drop log(10 / 8), and the loss 0.2. `scale_of` chooses a metric's scale.
+A "scale" is a way to compare two models' values. It takes the "drop" of each prompt, averages the drops, and converts
+the average into the loss that users see:
 
-An interval is usually over prompts. If a large suite of motion has several seeds, the interval is over seeds instead.
-The values are then those of single clips, and `Halves` says which clips share a prompt.
+    scale         a prompt's drop    example      loss  chosen by
+    Difference    base - student     0.5 -> 0.4   0.1   `scale_of`, for most metrics
+    Ratio         log(base/student)  10 -> 8      0.2   `scale_of`, for flow and sharpness (SmallRatio for tiny values)
+    Share         base - student     yes -> no    1     `scale_of`, for yes or no (MeanShare for means over seeds)
+    RisingRatio   log(student/base)  10 -> 12     0.2   `PairedValues.scale`, in place of Ratio if lower is better
+    RatioOfMeans  base - student     10 -> 8      0.2   callers that need the arithmetic mean, such as the flow's gate
+
+An interval usually shows how the loss would vary with other prompts. But once a large suite has been sampled whole,
+the question is the loss on these very prompts, and only the seeds are left to chance. `Halves` then splits each
+prompt's seeds in two. The halves are two independent runs of the prompt, so their difference shows that chance.
 """
 
 from __future__ import annotations
@@ -23,20 +30,16 @@ from ..stats import Cells, Interval, PValue
 #: In pixels a frame. A clip with less optical flow stands still. Of 440 clips that pdmd rendered with known
 #: motion, the still ones are below it by a factor of 1000, and the moving ones are all above it.
 FLOW_FLOOR = 0.01
-MAX_GAIN = 1e6  # as a factor: keeps the intervals of very uneven prompts finite
-#: A mean over seeds that has missed the base's rare fast clips has too small a loss, and too little scatter to show it.
-#: So its upper tail is multiplied by this factor, which was chosen to keep the rate of wrong passes (reports/gates).
-SKEWED_TAIL = 0.6
+MAX_GAIN = 1e6  # the student counts as at most this many times as good, which keeps all intervals finite
+#: A few fast clips dominate the mean flow. If the seeds happen to miss them, the loss and its interval are both too
+#: small. So the chance that the loss lies above its interval is cut by this factor, from 5 % to 3 % (reports/gates).
+UPPER_TAIL_FACTOR = 0.6
 
 
-def scale_of(metric: str, first: np.ndarray, second: np.ndarray, scale_name: str = "") -> type[Difference]:
-    """Return the class of the scale on which these values of a metric are compared.
-
-    `scale_name` is a key of SCALES, and by default the scale that the metric declares. `Share` needs a yes or no for
-    each prompt, so means over several seeds get `MeanShare`. Ratios of very small values get `SmallRatio`.
-    """
+def scale_of(metric: str, base: np.ndarray, student: np.ndarray, scale_name: str = "") -> type[Difference]:
+    """Return the scale for these values of a metric. `scale_name`, a key of SCALES, overrides the metric's own."""
     scale = SCALES[scale_name or spec(metric).scale]
-    values = np.concatenate([first, second])
+    values = np.concatenate([base, student])
     if scale is Share and not np.isin(values, (0.0, 1.0)).all():
         return MeanShare
     is_flow = parse_name(metric).quantity == FLOW  # a flow below FLOW_FLOOR is no motion, so flow keeps that floor
@@ -103,11 +106,15 @@ class Difference:
 
     @property
     def share_between_seeds(self) -> float:
-        """The share of the variance over prompts that comes from the seeds. It needs `halves`."""
+        """The share of the loss's variance that more seeds would remove. It needs `halves`.
+
+        Let a and b be how far the two halves of a prompt deviate from the overall drop. The prompt's own effect cancels
+        in a - b, which leaves the seeds' effect, whereas a + b has both. The share is sum((a - b)²) / sum((a + b)²).
+        """
         assert self.halves
-        drop = self.drops[self.counted].sum() / self.weights[self.counted].sum()
-        first, second = self.halves.means((self.drops - drop * self.weights) * self.counted).T
-        between_seeds, total = ((first - second) ** 2).sum(), ((first + second) ** 2).sum()
+        overall_drop = self.drops[self.counted].sum() / self.weights[self.counted].sum()
+        a, b = self.halves.means((self.drops - overall_drop * self.weights) * self.counted).T
+        between_seeds, total = ((a - b) ** 2).sum(), ((a + b) ** 2).sum()
         return float(between_seeds / total) if between_seeds < total else 1.0
 
     def p_value(self) -> PValue:
@@ -171,7 +178,10 @@ def _floor_below(values: np.ndarray) -> float:
 
 
 class RatioOfMeans(Difference):
-    """The scale whose loss is the share of the arithmetic mean that is lost. Prompts with large values dominate it."""
+    """The scale whose loss is the share of the arithmetic mean that is lost. Prompts with large values dominate it.
+
+    Each prompt weighs as much as the base's value, so the loss is sum(base - student) / sum(base).
+    """
 
     name = "ratio"
 
@@ -181,7 +191,7 @@ class RatioOfMeans(Difference):
 
     def interval(self, tails: tuple[float, float]) -> Interval:
         lower, upper = tails
-        interval = super().interval((lower, upper * SKEWED_TAIL if self.halves else upper))
+        interval = super().interval((lower, upper * UPPER_TAIL_FACTOR if self.halves else upper))
         return replace(interval, level=1 - lower - upper)
 
     @staticmethod
@@ -229,21 +239,18 @@ SCALES = {"difference": Difference, "ratio": Ratio, "share": Share}
 
 @dataclass(frozen=True)
 class Halves:
-    """Divides each prompt's `seeds` into two halves. With an odd number, the first half has one seed more.
+    """Splits each prompt's seeds into two halves: its seeds 0, 2, 4 and so on, and its seeds 1, 3, 5."""
 
-    For each pair of clips (n,), `prompts` has the index of its prompt, and `places` that of its seed in that prompt.
-    """
-
-    prompts: np.ndarray
-    places: np.ndarray
-    seeds: int
+    prompts: np.ndarray  # for each pair of clips (n,), the index of its prompt
+    seed_indices: np.ndarray  # for each pair of clips (n,), the index of its seed among that prompt's seeds
+    seeds: int  # how many seeds a prompt has
 
     def means(self, values: np.ndarray) -> np.ndarray:
         """Return the mean of the clips' `values` (n,) in each half, (prompts, 2). An absent clip counts as 0."""
         sums = np.zeros((self.prompts.max() + 1, 2))
-        np.add.at(sums, (self.prompts, self.places % 2), values)
+        np.add.at(sums, (self.prompts, self.seed_indices % 2), values)
         return sums / np.bincount(np.arange(self.seeds) % 2)
 
-    def of_prompt(self, values: np.ndarray) -> np.ndarray:
+    def prompt_means(self, values: np.ndarray) -> np.ndarray:
         """Return for each clip the mean of the `values` (n,) of all its prompt's clips."""
         return np.bincount(self.prompts, values)[self.prompts] / np.bincount(self.prompts)[self.prompts]

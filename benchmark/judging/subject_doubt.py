@@ -21,7 +21,7 @@ from .camera import CLEAR_FACTOR, differs_clearly
 from .change_records import CameraChange, SubjectDoubt
 from .checks import Caveat
 from .evidence import Outcome
-from .paired_tests import VISIBLE_SHARE, PairedValues
+from .paired_values import VISIBLE_SHARE, PairedValues
 from .scales import SmallRatio
 
 #: Subjects that keep less than this would have to be half as wide to be as fast, so their size is no excuse.

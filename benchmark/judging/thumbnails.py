@@ -53,7 +53,7 @@ def needs_network(results: AlignedResults, gates: Gates, outcomes: Sequence[Outc
 def _user_relies_on_thumbnails(results: AlignedResults, gates: Gates) -> bool:
     """Return whether the user's file replaces the default gates, sets its own gate on the thumbnails, or turns off the
     gate of a better metric that was measured."""
-    if not gates.is_default or PICTURES_ALIKE in gates.user_settings:
+    if not gates.includes_defaults or PICTURES_ALIKE in gates.user_settings:
         return True
     return any(_is_better_than_thumbnails(name) and results.availability(name).in_base for name in gates.turned_off)
 

@@ -1,7 +1,16 @@
-"""The caveats on a user's own metrics (--metric), whose code may change between two benchmarks.
+"""The caveats on a user's own metrics, whose code may change between two benchmarks.
 
-For example, a user edits the function behind a metric, and compares a new student with last month's base. A result
-stores the metric's version, its scale and checksums of its code, so that the comparison can say what has changed.
+For example, a user edits the function behind a metric, and compares a new student with last month's base. Each result
+stores the metric's version, its scale (by difference or by ratio) and checksums of its code. For a metric of --metric:
+
+    the user has changed                 stated versions  the test             the values are
+    code that the metric uses            none             has_other_code       not compared
+    the version                          differ           has_other_code       not compared
+    only code that it seems not to use   none             may_have_other_code  compared, with a caveat
+    any code or weights                  equal            is_edited            compared, with a caveat
+
+A Python script can also add a metric to pdmd's table of metrics. Such a metric has a version, but no checksums.
+`is_custom` is true of both kinds. Everywhere, `judged` names the metrics whose gates were applied.
 """
 
 from __future__ import annotations
@@ -15,14 +24,13 @@ from .align.aligned_results import AlignedResults
 from .align.values import Aligned
 from .checks import Caveat
 from .gate_files import Gates
-from .paired_tests import PairedValues
+from .paired_values import PairedValues
 
 #: The cause of a caveat about a user's metric that was edited but still states the same version.
 SAME_VERSION = "the checksums of its code or weights differ; raise its version if that changes its values"
 
 
 def caveats_on_user_metrics(aligned: Aligned, gates: Gates, judged: Sequence[str]) -> Iterator[Caveat]:
-    """Yield the caveats. `judged` names the metrics whose gates were applied."""
     yield from _changed_definitions(aligned, judged)
     yield from _edited_without_new_version(aligned)
     yield from _one_sided_user_metrics(aligned.results, gates)
@@ -32,6 +40,7 @@ def _changed_definitions(aligned: Aligned, judged: Sequence[str]) -> Iterator[Ca
     """Yield caveats for the metrics whose definition differs between the two results, or is not known."""
     results = aligned.results
     base, student = results.base.result, results.student.result
+    # A user's metric may have the name of the built-in sharpness, and then takes its place.
     if is_custom(base, SHARPNESS) != is_custom(student, SHARPNESS) and SHARPNESS not in judged:
         yield Caveat("sharpness was not judged", "only one result has your own metric of that name")
     for values in aligned.values:
@@ -46,29 +55,28 @@ def _changed_definitions(aligned: Aligned, judged: Sequence[str]) -> Iterator[Ca
 def _different_definition(
     results: AlignedResults, values: PairedValues, in_base: Judging, in_student: Judging, is_judged: bool
 ) -> Iterator[Caveat]:
-    """Yield a caveat if the two results record different code, versions or scales for a metric. The scale says whether
-    values are compared by their difference or by their ratio."""
-    metric, name = values.metric, title(values.metric)
-    is_user_metric = values.user_spec is not None
-    if is_user_metric and results.availability(metric).has_other_code:
-        if not is_judged:  # a judged gate needs no caveat, because the other code has already failed it
+    """Yield a caveat if the two results record different code, versions or scales for a metric."""
+    name, availability = title(values.metric), results.availability(values.metric)
+    is_from_option = values.user_spec is not None  # --metric
+    is_from_script = is_custom(results.student.result, values.metric) and not is_from_option
+    if is_from_option and availability.has_other_code:
+        if not is_judged:  # otherwise the other code has already failed the metric's gate
             yield Caveat(f"the base has other code for {name}", "measure both with the same --metric")
-    elif is_user_metric and results.availability(metric).may_have_other_code:
+    elif is_from_option and availability.may_have_other_code:
         yield Caveat(f"the base may have other code for {name}", STATE_A_VERSION)
-    elif is_custom(results.student.result, metric) and not is_user_metric and in_base.version != in_student.version:
+    elif is_from_script and in_base.version != in_student.version:
         yield Caveat(f"{name} has changed from version {in_base.version} to {in_student.version}", "measure both again")
     elif in_base.scale != in_student.scale:
         yield Caveat(f"{name} was judged by its {in_student.scale}", f"the base records the scale {in_base.scale}")
 
 
 def _unknown_definition(metric: str, recorded: Judging | None, is_judged: bool) -> Iterator[Caveat]:
-    """Yield a caveat for a user's metric whose version and scale at most one of the results has `recorded`."""
+    """Yield a caveat for a user's metric if a result lacks the record of its version and scale. `recorded` is the
+    other result's record, or None if both lack it."""
     name = title(metric)
-    if recorded:
-        has_had_other_versions = recorded.version != "1"
-        if has_had_other_versions:
-            yield Caveat(f"{name} may have changed", "only one result records its version; measure both again")
-    elif is_judged and spec(metric) is UNKNOWN_METRIC:
+    if recorded and recorded.version != "1":  # a metric that is still at version 1 has never changed
+        yield Caveat(f"{name} may have changed", "only one result records its version; measure both again")
+    if not recorded and is_judged and spec(metric) is UNKNOWN_METRIC:  # pdmd's table has no scale for it either
         yield Caveat(f"{name} was judged by its difference", "neither result records its scale; measure both again")
 
 
@@ -85,8 +93,5 @@ def _one_sided_user_metrics(results: AlignedResults, gates: Gates) -> Iterator[C
     those that have a gate."""
     gated = {gate.metric for gate in gates.gates}
     for metric in user_metrics_of(results.student.result):
-        if metric in gated:
-            continue
-        cause = results.availability(metric).why_one_sided()
-        if cause:
+        if metric not in gated and (cause := results.availability(metric).why_one_sided()):
             yield Caveat(f"{title(metric)} was not compared", cause)

@@ -4,7 +4,7 @@
    cannot tell which model made it.
 2. The page saves each person's answers as a JSON file, a ballot. `read_ballots` reads these files.
 3. `count_votes` builds the same pairs again to trace each vote back to its model, and returns the student's share of
-   the votes with a confidence interval.
+   the votes with a confidence interval, as in "the student gets 62 % (54 to 70) of 240 votes by 8 people".
 
 Votes are only reported, and do not affect the verdict.
 """
@@ -110,7 +110,7 @@ class Ballot:
 
     pdmd_votes: Annotated[int, Range(1, 1)]  # the version of the file
     question: str
-    session: str
+    session: str  # the id that the page gives to one person
     votes: tuple[Vote, ...]
 
 
@@ -129,9 +129,8 @@ class Preference:
     share     the student's share of the votes; a vote for "no difference" gives half to each side
     interval  the confidence interval of the share; None if a single person voted, or if all votes are on one prompt
     ties      how many of the `votes` are for "no difference"
-    more      about how many more votes on the same prompts would make the interval exclude one half, and so decide the
-              question. 0 means that it is decided already. None means that there is no interval, or that even
-              MAX_VOTERS people would be too few
+    more      about how many more votes would decide the question, so that the interval excludes 50 %; 0 if it is
+              decided, and None if there is no interval or even MAX_VOTERS people would be too few
     """
 
     question: str
@@ -148,6 +147,7 @@ class Preference:
         return "people prefer" if self.question == QUESTION else self.question
 
     def __str__(self) -> str:
+        """Return the answer that follows "people prefer:", such as "the student; the student gets 62 % ..."."""
         share = f"the student gets {100 * self.share:.0f} %"
         votes = f"{self.votes} vote{'s' if self.votes > 1 else ''}"
         if self.interval is None:
@@ -224,39 +224,41 @@ def count_votes(ballots: Ballots, results: AlignedResults) -> tuple[tuple[Prefer
     return tuple(preferences), tuple(left_out)
 
 
-def preference(question: str, prompts: Sequence[str], people: Sequence[str], shares: Sequence[float]) -> Preference:
+def preference(question: str, prompts: Sequence[str], people: Sequence[str], votes: Sequence[float]) -> Preference:
     """Return the student's share of the votes on one question, with its interval.
 
     The three sequences have an entry for each vote: its prompt, its voter, and what it gives to the student (0, 0.5 or
     1).
 
-    Votes on one prompt are correlated, and so are the votes of one person. The interval therefore takes three steps:
+    Votes on one prompt tend to agree, and so do the votes of one person. So 240 votes may say only as much as 100
+    independent votes. The interval is computed for that "effective" number:
 
     1. Estimate the share's variance with both correlations (Cameron, Gelbach and Miller 2011, J. Business & Economic
        Statistics 29:238).
-    2. Convert it to an effective number of independent votes (Korn and Graubard 1998, Survey Methodology 24:193).
-    3. Compute Wilson's interval for that number. Its quantile is Student's t for the number of prompts or people,
-       whichever is smaller.
+    2. Find the number of independent votes with this variance (Korn and Graubard 1998, Survey Methodology 24:193).
+    3. Compute Wilson's interval of a proportion for that number of votes.
     """
-    scores = np.array(shares)
+    scores = np.array(votes)
     n_votes, n_voters, n_prompts = len(scores), len(set(people)), len(set(prompts))
     share = float(scores.mean())
     ties = int((scores == SCORE_OF_LEFT["same"]).sum())
     if min(n_voters, n_prompts) <= 1:
         return Preference(question, share, None, n_votes, ties, n_voters, n_prompts, more=None)
 
+    # 1. The variance, if the votes agree within a prompt, within a person, or not at all.
     by_prompt = _variance(scores, prompts)
     by_person = _variance(scores, people)
-    unclustered = _variance(scores, range(n_votes))
-    # Both clustered variances contain the unclustered one, so it is subtracted once. By chance the result may be too
-    # small, or even negative, so it is raised to at least each of the two.
-    variance = max(by_prompt + by_person - unclustered, by_prompt, by_person)
-    z = float(special.stdtrit(min(n_voters, n_prompts) - 1, (1 + LEVEL) / 2))
-    # How far the interval reaches below and above the share
-    below, above = _wilson_arms(share, int(_effective_votes(share, variance, n_votes)), z)
+    if_independent = _variance(scores, range(n_votes))
+    # The first two both contain the third, so it is subtracted once. By chance the result may be too small, or even
+    # negative, so it is raised to at least each of the two.
+    variance = max(by_prompt + by_person - if_independent, by_prompt, by_person)
+
+    # 2. and 3. `below` and `above` are how far the interval reaches from the share.
+    effective_votes = int(_effective_votes(share, variance, n_votes))
+    below, above = _wilson_arms(share, effective_votes, float(_t_quantile(n_voters, n_prompts)))
     interval = Interval(share - below, share + above, LEVEL, "Wilson, votes clustered by prompt and by person")
 
-    prompt_variance = max(by_prompt - unclustered, 0)
+    prompt_variance = max(by_prompt - if_independent, 0)
     more = _further_votes_needed(share, variance, prompt_variance, n_votes, n_voters, n_prompts)
     return Preference(question, share, interval, n_votes, ties, n_voters, n_prompts, more)
 
@@ -271,19 +273,25 @@ def _further_votes_needed(
     """
     voter_counts = np.arange(n_voters, max(MAX_VOTERS, n_voters) + 1)
     variances = prompt_variance + (variance - prompt_variance) * n_voters / voter_counts
-    z = special.stdtrit(np.minimum(voter_counts, n_prompts) - 1, (1 + LEVEL) / 2)
     effective_votes = _effective_votes(share, variances, n_votes * voter_counts / n_voters)
-    is_decided = abs(share - 0.5) * np.sqrt(effective_votes) > z / 2  # Wilson's interval then excludes one half
+    # Wilson's interval excludes one half if |share - 0.5| exceeds t times the standard error, 0.5 / sqrt(votes).
+    is_decided = abs(share - 0.5) * np.sqrt(effective_votes) > _t_quantile(voter_counts, n_prompts) / 2
     if not is_decided.any():
         return None
     further_voters = voter_counts[is_decided.argmax()] - n_voters
     return int(float(f"{further_voters * n_votes / n_voters:.2g}"))  # two significant digits
 
 
+def _t_quantile(n_voters: int | np.ndarray, n_prompts: int) -> np.ndarray:
+    """Return Student's t for an interval at LEVEL. The smaller of the two numbers sets the degrees of freedom."""
+    return special.stdtrit(np.minimum(n_voters, n_prompts) - 1, (1 + LEVEL) / 2)
+
+
 def _variance(scores: np.ndarray, groups: Sequence[str] | range) -> float:
     """Return the variance of the mean of `scores` (n,), if the scores within a group depend on each other.
 
-    `groups` names the group of each score, and must have at least two different groups.
+    `groups` names the group of each score, and must have at least two different groups. This is the cluster-robust
+    estimate: the deviations from the mean are summed within each group before they are squared.
     """
     _, group_numbers = np.unique(groups, return_inverse=True)
     sums = np.bincount(group_numbers, scores - scores.mean())
@@ -291,8 +299,11 @@ def _variance(scores: np.ndarray, groups: Sequence[str] | range) -> float:
 
 
 def _effective_votes(share: float, variance: float | np.ndarray, n: float | np.ndarray) -> np.ndarray:
-    """Return the number of independent votes, at most `n`, whose share would have this variance."""
+    """Return the number of independent votes, at most `n`, whose share would have this variance.
+
+    The share of k independent votes has the variance share * (1 - share) / k, which is solved for k.
+    """
     variance_of_one_vote = share * (1 - share)
-    if not variance_of_one_vote:
+    if not variance_of_one_vote:  # all votes are for the same side
         return np.floor(n)
     return np.floor(variance_of_one_vote / np.maximum(variance, variance_of_one_vote / n))

@@ -29,7 +29,7 @@ from pdmd.benchmark.judging.counts.count_rules import ALLOWED_RISE, decide_artef
 from pdmd.benchmark.judging.counts.paired_counts import PairedCounts
 from pdmd.benchmark.judging.gate_files import Gates, default_gates
 from pdmd.benchmark.judging.gates import decide
-from pdmd.benchmark.judging.paired_tests import PairedValues
+from pdmd.benchmark.judging.paired_values import PairedValues
 from pdmd.benchmark.render.formats.markdown_text import grid
 from pdmd.benchmark.results.provenance import commit_text
 from pdmd.benchmark.results.saved import SavedResult, read_saved

@@ -15,7 +15,7 @@ import numpy as np
 
 from pdmd.benchmark.judging.gate_files import default_gates
 from pdmd.benchmark.judging.gates import decide
-from pdmd.benchmark.judging.paired_tests import PairedValues
+from pdmd.benchmark.judging.paired_values import PairedValues
 
 FLOW, OTHER_METRICS = "optical_flow", ("fidelity", "dynamic_degree", "steadiness", "sharpness")
 MEDIAN_SPEED, SPEED_SPREAD, CREEP = 3.0, 1.1, 0.08  # the spread is that of the logarithms

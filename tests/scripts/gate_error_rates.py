@@ -20,7 +20,7 @@ from pdmd.benchmark.judging.align.values import align
 from pdmd.benchmark.judging.checks import FAILED, UNDECIDED
 from pdmd.benchmark.judging.gate_files import NON_INFERIOR, Gates, default_gates, for_small_frames
 from pdmd.benchmark.judging.gates import decide
-from pdmd.benchmark.judging.paired_tests import PairedValues
+from pdmd.benchmark.judging.paired_values import PairedValues
 from pdmd.benchmark.judging.scales import Ratio, Share
 from pdmd.benchmark.render.formats.markdown_text import grid
 from pdmd.benchmark.results.provenance import commit_text

@@ -33,7 +33,7 @@ from pdmd.benchmark.judging.counts.count_rules import decide_artefacts
 from pdmd.benchmark.judging.counts.paired_counts import PairedCounts
 from pdmd.benchmark.judging.gate_files import Gates, default_gates
 from pdmd.benchmark.judging.gates import decide, scales_of
-from pdmd.benchmark.judging.paired_tests import PairedValues
+from pdmd.benchmark.judging.paired_values import PairedValues
 from pdmd.benchmark.judging.scales import Halves, Ratio
 from pdmd.benchmark.metrics.optical_flow import MAX_SLOW_DRIFT
 from pdmd.benchmark.metrics.table import FLOW, SHARPNESS, spec

@@ -20,7 +20,7 @@ import pandas as pd
 import pdmd
 from pdmd.benchmark.judging.align.values import align
 from pdmd.benchmark.judging.comparison import Comparison
-from pdmd.benchmark.judging.paired_tests import PairedValues
+from pdmd.benchmark.judging.paired_values import PairedValues
 from pdmd.benchmark.render.record.rows import rows_of
 from pdmd.benchmark.render.wording.headline import headline_of
 

@@ -24,7 +24,7 @@ from ...scoring.single_metric import mean_flow, subject_motion
 
 #: The most noise that may remain in the frames once DIS has downscaled them. At 8 to 10, DIS misses up to four fifths
 #: of the motion.
-MAX_NOISE = 5
+MAX_NOISE_LEVELS = 5
 #: This many noise images are used in rotation, so that consecutive frames never share their noise.
 NOISE_IMAGES = 3
 MEASURES = {FLOW: mean_flow, SUBJECT_MOTION: subject_motion}
@@ -62,7 +62,7 @@ class NoisyFrames:
         for grain_index, frame in zip(cycle(range(NOISE_IMAGES)), self.frames, strict=False):
             if len(grains) < NOISE_IMAGES:
                 grain = rng.normal(0, self.noise, frame.shape[:2]).astype(np.float32)
-                if halved(grain).std() > MAX_NOISE:
+                if halved(grain).std() > MAX_NOISE_LEVELS:
                     raise UserError("noise hides the motion")
                 grains.append(cv2.merge([grain.round().astype(np.int16)] * 3))
             yield cv2.add(frame, grains[grain_index], dtype=cv2.CV_8U)

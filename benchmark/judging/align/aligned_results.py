@@ -1,11 +1,14 @@
 """Two saved results, a base and a student, with their samples paired. Says which samples can be compared.
 
-For example, if the base has the seeds 0 to 3 of a prompt, and the student's seed 2 is unreadable, the seeds 0, 1 and 3
-are compared. Every rule asks `AlignedResults` for its `samples`, so all rules leave out the same samples: those that
-are unreadable, that only one side has, or that differ in size.
+Every rule asks `AlignedResults` for its samples, so that all rules leave out the same ones. The choice has three steps.
+For example, the base has the seeds 0 to 3 of a prompt, and the student has 0 to 2, of which 2 is unreadable:
 
-The other properties each answer one question about the two results, and can be read alone. They only read the rows
-of items.csv, and open no sample.
+    rows      every line of each side's items.csv                        base 0 1 2 3, student 0 1 2
+    readable  without the samples that either side lacks or cannot read  base 0 1, student 0 1
+    samples   also without the prompts whose two sides differ in size    the same, each with its partner
+
+The built-in metrics skip a few of these `samples` too: the `skipped_pairs`, which have a black image or a ruined base.
+The other properties each answer one question about the two results, and can be read alone. None opens a sample.
 """
 
 from __future__ import annotations
@@ -41,9 +44,9 @@ T = TypeVar("T")
 #: Reads a sample's signature by the sample's sha256. It returns None if the signature is not stored.
 ReadSignature = Callable[[str], Signature | None]
 #: Two samples show different scenes if their thumbnails correlate less than this.
-OTHER_SCENE = 0.5
-#: An interval over seeds needs about as many seeds for each prompt. This share of the pairs may be absent.
-MAX_ABSENT_PAIRS = 0.1
+MIN_SAME_SCENE_CORRELATION = 0.5
+#: The prompts count as having equally many seeds if at most this share of the pairs is absent.
+MAX_ABSENT_SHARE = 0.1
 WITH_BLACK_IMAGES = "prompts whose values include black images"
 
 
@@ -54,9 +57,9 @@ class AlignedResults:
     base: SavedResult
     student: SavedResult
     pairs: JointTable  # says which prompts and files of the two sides belong together
-    waived_networks: frozenset[str] = frozenset()  # by the options of the comparison
-    other_versions: tuple[str, ...] = ()  # the measurements that are left out for their versions (measure_again.py)
-    why_not_measured_again: str = ""
+    waived_networks: frozenset[str] = frozenset()  # the metrics' networks that the user does without, as by --without
+    other_versions: tuple[str, ...] = ()  # the metrics that were removed because the two sides' versions differ
+    why_not_measured_again: str = ""  # why measure_again.py could not give them the same version
 
     # Which samples are compared
 
@@ -65,7 +68,7 @@ class AlignedResults:
         """The samples of the base and of the student that can be compared, each with its partner. They are readable on
         both sides, and have the same size and frame rate."""
         base, student = self.readable
-        ids = [prompt for prompt in base if prompt in student and prompt not in self.other_format]
+        ids = [prompt for prompt in base if prompt in student and prompt not in self.format_mismatches]
         return _with_partners(ids, base, student), _with_partners(ids, student, base)
 
     @property
@@ -100,25 +103,25 @@ class AlignedResults:
     @cached_property
     def rows(self) -> tuple[dict[Key, ItemRow], dict[Key, ItemRow]]:
         """All rows of the base and of the student, by key."""
-        return _by_sample(self.base), _by_sample(self.student)
+        base_rows, student_rows = self.base.built_in_rows, self.student.built_in_rows
+        return {key_of(row): row for row in base_rows}, {key_of(row): row for row in student_rows}
 
     def in_both(self, base: Mapping[Key, T], student: Mapping[Key, T]) -> tuple[dict[Key, T], dict[Key, T]]:
-        """Return both mappings without the samples that only one of them has. The prompts in `other_noise` keep all
-        their samples."""
-        shared = base.keys() & student.keys()
-
-        def comparable(side: Mapping[Key, T]) -> dict[Key, T]:
-            return {key: value for key, value in side.items() if key in shared or key[0] in self.other_noise}
-
-        return comparable(base), comparable(student)
+        """Return both mappings without the samples that only one of them has, except in `prompts_with_other_seeds`."""
+        keys = {(prompt, seed) for prompt, seed in (*base, *student) if prompt in self.prompts_with_other_seeds}
+        keys |= base.keys() & student.keys()
+        return {key: base[key] for key in base if key in keys}, {key: student[key] for key in student if key in keys}
 
     @cached_property
-    def other_noise(self) -> frozenset[str]:
-        """The ids of the prompts that the two models sampled with different seeds on purpose.
+    def prompts_with_other_seeds(self) -> frozenset[str]:
+        """The ids of the prompts that the two models sampled with different seeds on purpose (--other-noise).
 
         All samples of these prompts are compared. Of any other prompt, only the seeds that both results have are.
         """
         return frozenset(without_common_seed(self.base.samples, self.student.samples))
+
+    # Whether confidence intervals are over seeds. Usually they are over prompts, and show how a loss would vary with
+    # other prompts. For a whole large suite only the seeds are left to chance, so two halves of them are compared.
 
     @cached_property
     def shared_seeds(self) -> dict[str, list[str]]:
@@ -137,24 +140,23 @@ class AlignedResults:
 
     @cached_property
     def has_halves(self) -> bool:
-        """Whether the prompts have several seeds on both sides, and nearly all have the same number."""
+        """Whether each prompt's seeds can be split into two halves: there are several, and hardly any is absent."""
         pairs = sum(map(len, self.shared_seeds.values()))
-        return self.seed_count > 1 and pairs >= (1 - MAX_ABSENT_PAIRS) * self.seed_count * len(self.shared_seeds)
+        return self.seed_count > 1 and pairs >= (1 - MAX_ABSENT_SHARE) * self.seed_count * len(self.shared_seeds)
 
     @property
     def is_whole_large_suite(self) -> bool:
-        """Whether the question is the loss on these very prompts, so that further seeds can decide it."""
+        """Whether this is a large suite of motion, and the student was sampled with all its prompts."""
         student = self.student.result
         return is_large_motion_suite(student.suite, len(self.shared_seeds)) and not student.stopped_early
 
     @property
     def is_over_seeds(self) -> bool:
-        """Whether the intervals are over halves of each prompt's seeds, and not over prompts."""
         return self.is_whole_large_suite and self.has_halves
 
     @cached_property
     def by_clip(self) -> AlignedResults:
-        """These results with each sample as a prompt of its own, whose id is its `clip_id`."""
+        """These results with each sample as its own prompt, such as "m003/1", to get the values of single clips."""
         sides = []
         for saved in self.base, self.student:
             samples = zip(saved.samples, saved.items, strict=True)
@@ -164,7 +166,7 @@ class AlignedResults:
     # Which samples are left out, and why
 
     @cached_property
-    def other_format(self) -> Mapping[str, str]:
+    def format_mismatches(self) -> Mapping[str, str]:
         """For each prompt whose first samples differ in size or frame rate, a sentence that states both formats."""
         base, student = self.readable
         differing = {}
@@ -189,8 +191,10 @@ class AlignedResults:
 
     @cached_property
     def black_pairs(self) -> frozenset[Key]:
-        """The keys of the pairs that are skipped because either image is black, as a safety checker leaves it. A
-        prompt's pairs are not skipped if fewer than MIN_REMAINING would remain."""
+        """The keys of the pairs that are skipped because a safety checker has left either image black.
+
+        Diversity needs MIN_REMAINING images of a prompt. If fewer would remain, the prompt keeps all its pairs.
+        """
         black = {key_of(row) for row in (*self.base.black_images, *self.student.black_images)}
         for side in self.readable:
             for rows in side.values():
@@ -207,7 +211,7 @@ class AlignedResults:
         the base is like that. Black images are not listed here, but in `black_pairs`.
         """
         base = self.base_samples
-        if not base.has("look"):
+        if not base.has("look"):  # the column with the thumbnails, which the detectors need
             return {}
         student = Samples(base.partners, base.rows)  # the same pairs, with the roles swapped
         only_base_is_noise = newly_pure_noise(base)
@@ -219,13 +223,14 @@ class AlignedResults:
 
     @cached_property
     def averaged_with_black(self) -> frozenset[str]:
-        """The prompts whose stored metric values are distorted, because they include black images.
+        """The prompts in which black images have distorted the base's stored values.
 
-        The metrics skip black images, unless a prompt has too few other images. That counts only for the base, since in
-        the student it is a real loss.
+        The metrics have skipped a result's `black_images`. But a prompt with too few other images was measured with
+        its black ones. That makes it useless in the base, whereas in the student it is a real loss.
         """
         with_black_images = {row["id"] for row in self.base.items if is_black_image(row)}
-        return frozenset(with_black_images - {row["id"] for row in self.base.black_images})
+        measured_without_them = {row["id"] for row in self.base.black_images}
+        return frozenset(with_black_images - measured_without_them)
 
     @property
     def why_ruined_pairs_are_skipped(self) -> str:
@@ -235,10 +240,8 @@ class AlignedResults:
     def note_on_skipped_pairs(self) -> str:
         """A line that says which pairs are left out for black images or for the base's ruined samples."""
         reasons = []
-        if self.averaged_with_black:
-            reasons.append(WITH_BLACK_IMAGES)
-        elif self.black_pairs:
-            reasons.append("pairs with a black image")
+        if self.averaged_with_black or self.black_pairs:
+            reasons.append(WITH_BLACK_IMAGES if self.averaged_with_black else "pairs with a black image")
         if self.ruined_in_base:
             reasons.append(self.why_ruined_pairs_are_skipped)
         return f"left out: {'; '.join(reasons)}"
@@ -262,7 +265,7 @@ class AlignedResults:
         """Whether pdmd sampled the two models with different --seeds."""
         base_seeds = self.base.result.made.suite.seeds
         student_seeds = self.student.result.made.suite.seeds
-        if self.student.result.made.suite.planned_seeds:  # its rounds may have needed fewer seeds than the base has
+        if self.student.result.made.suite.planned_seeds:  # --until-decided may stop with fewer seeds than the base
             return 0 < len(base_seeds) < len(student_seeds)
         return bool(base_seeds and student_seeds and len(base_seeds) != len(student_seeds))
 
@@ -270,13 +273,11 @@ class AlignedResults:
     def has_small_frames(self) -> bool:
         """Whether all of the base's samples have a short side of fewer than SMALL_FRAMES pixels."""
         base = self.base_samples
-        if not base.rows:
-            return False
         short_sides = np.minimum(base.column("height"), base.column("width"))
-        return bool((short_sides < SMALL_FRAMES).all())
+        return bool(base.rows) and bool((short_sides < SMALL_FRAMES).all())
 
     @cached_property
-    def other_length(self) -> list[tuple[ItemRow, ItemRow]]:
+    def length_mismatches(self) -> list[tuple[ItemRow, ItemRow]]:
         """The base's row and the student's row of each pair of clips that differ in length. A difference of one frame
         does not count, because tools that convert clips often lose one."""
         base, student = self.rows
@@ -304,19 +305,20 @@ class AlignedResults:
         return frozenset(row["id"] for row in (*base.rows, *student.rows) if moves_visibly(row))
 
     @cached_property
-    def show_other_scenes(self) -> bool:
-        """Whether most pairs look unrelated, as samples from different noise do."""
+    def most_pairs_look_unrelated(self) -> bool:
+        """Whether most pairs' thumbnails (the column "look") differ, as those of samples from different noise do."""
         student = self.student_samples
         if not student.rows or not all(row.get("look") for row in (*student.rows, *student.partners)):
             return False
         correlations = (student.thumbnails * thumbnails_of(student.partners)).sum(axis=1)
-        return bool(np.median(correlations) < OTHER_SCENE)
+        return bool(np.median(correlations) < MIN_SAME_SCENE_CORRELATION)
 
     @property
     def pairing_advice(self) -> str:
         """Advice on which options to type if the files were paired by their names alone and most pairs look unrelated.
         It is empty otherwise."""
-        if not (all(sample.is_guessed for sample in self.student.samples) and self.show_other_scenes):
+        paired_by_name = all(sample.is_guessed for sample in self.student.samples)
+        if not (paired_by_name and self.most_pairs_look_unrelated):
             return ""
         or_sets = ", or compare the images with --as sets" if self.sample_noun == "images" else ""
         return f"most pairs show different scenes; if they are of different prompts, pair them with --names{or_sets}"
@@ -328,10 +330,10 @@ class AlignedResults:
         """Whether both results were measured on the same files.
 
         Usually the checksums decide. If a result has none, all values that both results have must be equal.
-        The base's further seeds do not count if the student's rounds have not reached them.
         """
         base, student = self.rows
         if self.student.result.round and self.base.by_prompt.keys() == self.student.by_prompt.keys():
+            # --until-decided may have stopped the student before it reached all of the base's seeds.
             base = {key: row for key, row in base.items() if key in student}
         if not base or base.keys() != student.keys():
             return False
@@ -388,10 +390,6 @@ def _is_same_model(base: SavedResult, student: SavedResult) -> bool:
         return base_folder.resolve() == student_folder.resolve()
     keys = "kind", "name", "sha256", "fine_tune", "added_lora"
     return all(base_model.get(key) == student_model.get(key) for key in keys)
-
-
-def _by_sample(saved: SavedResult) -> dict[Key, ItemRow]:
-    return {key_of(row): row for row in saved.built_in_rows}
 
 
 def _readable(rows: Mapping[Key, ItemRow]) -> dict[Key, ItemRow]:

@@ -27,11 +27,11 @@ from ...metrics.table import LIKENESS, spec
 from ...results.embeddings import Embeddings
 from ...results.saved import SavedResult
 from ..corrections import Rule
-from ..paired_tests import PairedValues
+from ..paired_values import PairedValues
 from .aligned_results import AlignedResults
 from .availability import embeddings_file
+from .corrected_values import corrected
 from .paired_embeddings import MIN_CONTENT_PROMPTS, content_embeddings, load_embeddings
-from .uncorrected import corrected
 
 ROUNDING = 1e-4  # tolerance for a mean that is computed twice
 

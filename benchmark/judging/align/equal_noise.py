@@ -17,19 +17,19 @@ import numpy as np
 from pdmd.errors import UserError
 
 from ...artefacts.detectors import ItemRow, newly_pure_noise
-from ...features.dis import VERSIONS
+from ...features.dis import VERSIONS as DIS_BY_VERSION
 from ...metrics.table import FLOW, SUBJECT_MOTION
 from ...results.saved import key_of
 from ...results.values import without_blank_frames
 from ...samples.frame_format import size_of
 from ...scoring.workers import TaskProgress, in_parallel
 from ..corrections import Rule
-from ..paired_tests import PairedValues
+from ..paired_values import PairedValues
 from .added_noise import measure_with_noise
 from .aligned_results import AlignedResults
+from .corrected_values import corrected
 from .estimators import RAFT, flow_of
-from .paired_values import ON_PURE_NOISE
-from .uncorrected import corrected
+from .pair_metrics import ON_PURE_NOISE
 
 #: Noise is a standard deviation (SD) in grey levels. If the noise of two clips differs by more than this, it affects
 #: their flow. The noise of clean films differs by up to 0.8.
@@ -206,7 +206,7 @@ def _measure_partners(
 
     The value is None if RAFT has measured the results, if the partner's file is gone, or if the noise hides the motion.
     """
-    estimator = VERSIONS.get(results.base.result.measured.flow_name)  # only DIS can be run here
+    estimator = DIS_BY_VERSION.get(results.base.result.measured.flow_name)  # only DIS can be run here
     if not (estimator and clips):
         return [(clip, None) for clip in clips]
 

@@ -16,7 +16,7 @@ from typing import Any
 from pdmd.io.libraries.installed import OPENCV, SAMPLING
 
 from ...features.dino import RELEASED
-from ...features.dis import VERSIONS
+from ...features.dis import VERSIONS as DIS_BY_VERSION
 from ...features.estimators import RAFT
 from ...features.weights_sources import RELEASED_TRUNKS, SOURCES, VGG, WeightsSource
 from ...metrics.table import FLOW, METRICS, spec
@@ -41,7 +41,7 @@ def flow_of(saved: SavedResult) -> str | None:
     name = saved.result.measured.flow_name
     if name == "raft_large":
         return RAFT
-    return name if name in VERSIONS else None
+    return name if name in DIS_BY_VERSION else None
 
 
 def weights_of(record: Mapping[str, Any]) -> str | None:

@@ -1,10 +1,12 @@
-"""Measures a result's samples again if it has another version of a measurement than the result it is compared with.
+"""Measures a result's samples again if one of its metrics has another version than in the other result.
 
-Only those measurements are repeated, and their values replace the stored ones in memory. So a baseline keeps its files,
-its history and its user's metrics, and the cache of scores saves the work the next time.
+For example, a baseline was measured with version 1 of `sharpness`, and today's student with version 2. The baseline's
+samples then get version 2 as well. Only the values in memory are replaced, so the baseline's files stay as they are.
 
-That needs all of the result's samples, unchanged, and the same networks. Without them, the metrics are taken out of
-both results, and judging/not_judged.py keeps the student from passing.
+That needs all of the result's samples, unchanged, and the same networks. Without them, the metric is taken out of both
+results, and judging/not_judged.py keeps the student from passing.
+
+A "measurement" is a metric, or STATISTICS: the columns of items.csv from which artefacts are counted.
 """
 
 from __future__ import annotations
@@ -44,43 +46,44 @@ from .versions import is_current, other_versions
 
 @dataclass(frozen=True)
 class NetworkOptions:
-    """The command's --weights and --device, and the networks that its --without and --flow waive. Without a file for a
-    network, its weights are looked for in the cache."""
+    """What the command's options say about the networks that metrics need."""
 
-    weights: Mapping[str, Path] = field(default_factory=dict)
+    weights: Mapping[str, Path] = field(default_factory=dict)  # --weights, by network; the others come from the cache
     device: str = "cpu"
-    waived: frozenset[str] = frozenset()
+    waived: frozenset[str] = frozenset()  # the networks that the user does without, by --without or --flow
 
 
 NO_OPTIONS = NetworkOptions()
 
 
 def with_same_versions(results: AlignedResults, options: NetworkOptions) -> AlignedResults:
-    """Return the results with one version of each of their metrics. Usually they have that already."""
-    base, student = results.base, results.student
-    differing = other_versions(base.result, student.result)
+    """Return the results, measured again or without the metrics whose versions differ. Usually none differs."""
+    differing = other_versions(results.base.result, results.student.result)
     if not differing:
         return results
     reason = ""
-    if not results.same_files:  # otherwise no measurement could tell the two sides apart
+    if not results.same_files:  # equal files would only get equal values
         try:
-            for saved in base, student:
-                if _outdated(saved, differing):
-                    _check_samples(saved)
-            base = _measured_again(base, student, _outdated(base, differing), options)
-            student = _measured_again(student, base, _outdated(student, differing), options)
-            return replace(results, base=base, student=student)
+            return _both_measured_again(results, differing, options)
         except UserError as error:
             reason = str(error)
     base, student = _without(results.base, differing), _without(results.student, differing)
     return replace(results, base=base, student=student, other_versions=differing, why_not_measured_again=reason)
 
 
-def _outdated(saved: SavedResult, measurements: Sequence[str]) -> list[str]:
-    return [name for name in measurements if not is_current(saved.result, name)]
+def _both_measured_again(results: AlignedResults, differing: Sequence[str], options: NetworkOptions) -> AlignedResults:
+    """Return the results with today's version of the `differing` measurements. Raises UserError if that fails."""
+    outdated_in_base = [name for name in differing if not is_current(results.base.result, name)]
+    outdated_in_student = [name for name in differing if not is_current(results.student.result, name)]
+    for saved, outdated in (results.base, outdated_in_base), (results.student, outdated_in_student):
+        if outdated:  # check both sides before the slow work begins
+            _check_samples(saved)
+    base = _measured_again(results.base, results.student, outdated_in_base, options)
+    return replace(results, base=base, student=_measured_again(results.student, base, outdated_in_student, options))
 
 
 def _without(saved: SavedResult, measurements: Sequence[str]) -> SavedResult:
+    """Return a copy without these metrics. As in every changed copy, `stored` keeps the result as it is on disk."""
     metrics = tuple(metric for metric in saved.result.metrics if metric.name not in measurements)
     return replace(saved, result=replace(saved.result, metrics=metrics), stored=saved.stored or saved)
 
@@ -91,6 +94,7 @@ def _check_samples(saved: SavedResult) -> None:
     for row in saved.items:
         if row["frames"] == "0":  # it could not be read
             continue
+        # Without a checksum, only the files in the result's own folder are trusted to be unchanged.
         can_be_verified = row.get("sha256") or saved.home == saved.path.parent
         try:
             is_there = saved.file_of(row).exists()  # raises UserError if the checksum differs
@@ -106,6 +110,8 @@ def _measured_again(
     """Return a result with today's version of these measurements. Raises UserError if they cannot be measured here."""
     if not measurements:
         return saved
+
+    # 1. Score the samples as a benchmark does, but only with these metrics. Any scoring also renews the STATISTICS.
     names = [name for name in measurements if name != STATISTICS]
     folder = _folder_of(saved)
     suite = get_suite(folder.suite, folder.clips)
@@ -116,27 +122,30 @@ def _measured_again(
         if lacking := set(names) - {metric.name for metric in metrics}:
             raise UserError(f"only a benchmark can measure {plain_title(min(lacking))}")
         _announce(saved, measurements, folder, scorer)
-        groups = one_pass(folder, scorer.groups(folder), scorer, metrics, no_progress)
+        scores = one_pass(folder, scorer.groups(folder), scorer, metrics, no_progress)
     except Exception as error:
         if not out_of_memory(error):
             raise
         raise UserError(f"{options.device} {LACK_OF_MEMORY} for the networks") from error
 
-    prompts = averaged_prompts(groups, metrics, scorer)
+    # 2. Average each metric over the prompts.
+    prompts = averaged_prompts(scores, metrics, scorer)
     means = []
     for metric in metrics:
         mean = average(metric, prompts, folder, scorer)
         if isinstance(mean, Missing):
             raise UserError(mean.reason)
         means.append(mean)
+
+    # 3. Put the means and the samples' values into the result, with a record of what has measured them.
     estimators = scorer.provenance(folder, metrics)
     if not any(metric.spec.of_flow for metric in metrics):
-        estimators.pop("flow", None)
-    return _with_values(_with_means(saved, means, estimators), groups, names)
+        estimators.pop("flow", None)  # the stored flow keeps its own record
+    return _with_values(_with_means(saved, means, estimators), scores, names)
 
 
 def _folder_of(saved: SavedResult) -> SampleFolder:
-    """Return a result's samples as it has read them, whatever else their folder holds."""
+    """Return the folder to score: exactly the result's samples, at the sizes at which it has measured them."""
     result = saved.result
     sizes = {}
     if result.made.model.downscaled_to:
@@ -158,7 +167,8 @@ def _networks(names: Sequence[str], saved: SavedResult, other: SavedResult, opti
     """Return the networks of these metrics, with the weights that have measured the `other` result. Raises UserError
     if they are not here."""
     flow = flow_of(saved)
-    dis = flow if flow and flow != RAFT else "dis-1"  # a Scorer needs an estimator, even if it measures no flow
+    # A Scorer always needs a version of DIS, the estimator of flow that has no network, even if it does not use it.
+    dis = flow if flow and flow != RAFT else "dis-1"
     networks: dict[str, Any] = {"dis": dis_version(dis)}
     needed = {spec(name).network for name in names if not parse_name(name).is_by_dis} - {None}
     if not needed:
@@ -169,12 +179,13 @@ def _networks(names: Sequence[str], saved: SavedResult, other: SavedResult, opti
 
     check_device(options.device)
     records = networks_behind(other)
-    for name in filter(needed.__contains__, SOURCES):
+    downloadable = [name for name in SOURCES if name in needed]
+    for name in downloadable:
         network = features.load(name, options.weights, options.device)
         if network is None or weights_of(network.provenance()) != weights_of(records.get(name, {})):
             raise UserError(f"its weights of {SOURCES[name].name} are not here")
         networks[name] = network
-    return networks | features.load_shipped(needed, options.device)
+    return networks | features.load_shipped(needed, options.device)  # the networks that come with pdmd
 
 
 def _announce(saved: SavedResult, measurements: Sequence[str], folder: SampleFolder, scorer: Scorer) -> None:
@@ -188,7 +199,7 @@ def titles_of(measurements: Sequence[str]) -> list[str]:
 
 
 def _with_means(saved: SavedResult, means: Sequence[Metric], estimators: Mapping[str, Any]) -> SavedResult:
-    """Return `saved` with these metrics and their versions in its result. Any pass also renews the statistics."""
+    """Return `saved` with these metrics' means, and with their versions and `estimators` in its provenance."""
     result = saved.result
     metrics = {metric.name: metric for metric in (*result.metrics, *means)}
     judging = {**result.provenance.get(JUDGING, {}), **judging_record(means)[JUDGING]}
@@ -197,13 +208,12 @@ def _with_means(saved: SavedResult, means: Sequence[Metric], estimators: Mapping
     return replace(saved, result=result, stored=saved.stored or saved)
 
 
-def _with_values(saved: SavedResult, groups: Sequence[PromptScore], names: Sequence[str]) -> SavedResult:
+def _with_values(saved: SavedResult, scores: Sequence[PromptScore], names: Sequence[str]) -> SavedResult:
     """Return `saved` with the new statistics, and the new values of the metrics `names`, in its rows. Raises
     UserError if a sample has become unreadable."""
+    # The rows of items.csv, one for each sample
     user_metrics = names_of_user_metrics(saved.result)
-    items_by_file = {}
-    for group in groups:
-        items_by_file |= {item.file: item for item in group.items}
+    items_by_file = {item.file: item for score in scores for item in score.items}
     rows = [dict(row) for row in saved.items]
     for row in rows:
         if row["frames"] == "0":
@@ -211,14 +221,15 @@ def _with_values(saved: SavedResult, groups: Sequence[PromptScore], names: Seque
         item = items_by_file[row["file"]]
         if not item.frames:
             raise UserError(f"{item.file} cannot be read here")
-        for column, cell in fact_cells(item).items():
-            if cell is not None:
+        for column, cell in fact_cells(item).items():  # the statistics
+            if cell is not None:  # a statistic takes another column if a user's metric has its name
                 row[displaced_column(column) if column in user_metrics else column] = str(cell)
         for name in names:
-            if name in item.values or name in item.problems:
+            if name in item.values or name in item.problems:  # a failed measurement leaves an empty cell
                 row[name] = str(item.values.get(name, ""))
 
-    values_by_prompt = {group.id: group.values for group in groups}
+    # The rows of prompts.csv, which has metrics such as diversity
+    values_by_prompt = {score.id: score.values for score in scores}
     prompts = []
     for prompt_row in saved.prompts:
         values = values_by_prompt.get(prompt_row["id"], {})

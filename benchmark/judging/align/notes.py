@@ -15,10 +15,10 @@ from ...samples.black import is_black_image
 from ...samples.matching.pairing import IN_ORDER
 from ...suites import NO_PROMPTS
 from ..corrections import Rule
-from ..paired_tests import PairedValues
+from ..paired_values import PairedValues
 from .aligned_results import AlignedResults
 from .estimators import other_libraries
-from .paired_values import note_on_blank_frames
+from .pair_metrics import note_on_blank_frames
 
 
 def notes_on(results: AlignedResults, all_values: Sequence[PairedValues]) -> list[str]:
@@ -61,13 +61,17 @@ def _notes_on_pairing(results: AlignedResults) -> Iterator[str]:
         yield f"{len(copies)} of the student's files are identical to the base's: {listed(copies)}"
     if unpaired_seeds := _unpaired_seeds(results):
         yield f"only seeds that both sides have are compared; left out: {listed(unpaired_seeds)}"
-    if results.other_length:
-        base_row, student_row = results.other_length[0]
+    if results.length_mismatches:
+        base_row, student_row = results.length_mismatches[0]
         lengths = f"{base_row['frames']} frames in the base, {student_row['frames']} in the student"
-        pairs = "1 pair differs" if len(results.other_length) == 1 else f"{len(results.other_length)} pairs differ"
+        pairs = (
+            "1 pair differs"
+            if len(results.length_mismatches) == 1
+            else f"{len(results.length_mismatches)} pairs differ"
+        )
         yield f"{pairs} in length: {base_row['file']} has {lengths}"
-    if results.other_format:
-        differing = list(results.other_format.values())
+    if results.format_mismatches:
+        differing = list(results.format_mismatches.values())
         pairs = "1 pair is" if len(differing) == 1 else f"{len(differing)} pairs are"
         yield f"{pairs} left out for another size or frame rate: {listed(differing, '; ')}"
 

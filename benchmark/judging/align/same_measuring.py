@@ -26,7 +26,7 @@ from .versions import other_versions
 
 #: The keys of an estimator's provenance that may differ: the device, the paths of its weights, and the rule for blank
 #: frames, which is a part of the metrics' versions. The weights themselves are compared by the key "sha256".
-INCIDENTAL = ("device", "weights", "trunk_weights", GUARD_KEY)
+INCIDENTAL_KEYS = ("device", "weights", "trunk_weights", GUARD_KEY)
 USE_SAME_WEIGHTS = "benchmark the student again, and name the base's file with --weights"
 
 
@@ -56,7 +56,7 @@ def check_estimators(base: SavedResult, student: SavedResult) -> None:
         in_student = student.result.provenance.get(name)
         if not isinstance(in_student, Mapping) or name in skipped:
             continue
-        keys = (in_base.keys() | in_student.keys()) - {*INCIDENTAL, *VERSION_KEYS}
+        keys = (in_base.keys() | in_student.keys()) - {*INCIDENTAL_KEYS, *VERSION_KEYS}
         if weights_of(in_base) == weights_of(in_student):  # different files can hold the same weights
             keys.discard("sha256")
         for key in sorted(keys, key=lambda key: (key != "name", key)):  # another name explains any other difference

@@ -1,8 +1,8 @@
-"""Decides on which prompts the metric `subject_motion` is compared, and corrects its values. values.py calls it.
+"""Decides on which prompts the metric `subject_motion` is compared, and corrects its values.
 
 The subject is what moves against the scene, such as a running dog. Its motion is the optical flow that remains once the
-camera's move is taken out. `of_subjects` gets that number for each prompt, in the base and in the student, and takes
-five steps:
+camera's move is taken out, in pixels a frame. That is a mean over the whole frame, and so the subject's share of the
+area times its speed. A dog that covers a tenth of the frame and runs 5 pixels a frame gives 0.5. The steps are:
 
 1. Keep only the prompts in which the base's clip has a subject. If nothing but the camera moves, the number is only the
    error of the flow's estimator, and a student with a smaller error has lost nothing.
@@ -10,6 +10,8 @@ five steps:
 3. Correct for a camera that follows its subject (`_across_the_camera`).
 4. Correct for grain in one side's clips, which hides motion (equal_noise.py).
 5. Raise tiny values to a floor, so that their ratios stay meaningful.
+
+Each step goes through `corrected(before, after, rule, note)`, which returns `after` with a record for the report.
 """
 
 from __future__ import annotations
@@ -22,30 +24,30 @@ import numpy as np
 from ...metrics.motion.subject_motion import ACROSS, AREA, CAMERA_X, CAMERA_Y
 from ...metrics.table import BACKS_UP, parse_name
 from ..corrections import Rule
-from ..paired_tests import MIN_PROMPTS, VISIBLE_SHARE, PairedValues
+from ..paired_values import MIN_PROMPTS, VISIBLE_SHARE, PairedValues
 from .aligned_results import AlignedResults
-from .equal_noise import subjects_under_equal_noise
+from .corrected_values import ON_FLOOR, corrected
+from .equal_noise import BASE, STUDENT, subjects_under_equal_noise
 from .sample_statistics import statistic_by_prompt
-from .uncorrected import ON_FLOOR, corrected
 
-#: A clip has a subject if its value exceeds both of these shares: of its optical flow, and of its short side. Synthetic
-#: pans, zooms and rotations without a subject mostly stay below them, unless they are heavily compressed.
+#: A clip has a subject if its `subject_motion` exceeds FLOW_SHARE of its optical flow, and SIDE_SHARE of its short
+#: side. Synthetic pans, zooms and rotations without a subject mostly stay below that, unless heavily compressed.
 FLOW_SHARE, SIDE_SHARE = 0.01, 1e-4
 #: If a smaller share of the prompts seems to have a subject, these may well be the estimator's largest errors.
 MIN_PROMPT_SHARE = 0.2
-#: DIS loses a subject that covers more than this share of the short side in a frame. Above it, real clips at half the
-#: base's speed read as fast as the base's (reports/metrics).
+#: DIS loses a subject that moves further than this share of the short side from one frame to the next. Above it, real
+#: clips at half the base's speed read as fast as the base's (reports/metrics).
 FASTEST_FOR_DIS = 0.06
 
 #: Two cameras move alike if the cosine between their flows is at least this, whatever their speeds and signs.
-SAME_AXIS = 0.9
+SAME_AXIS_COSINE = 0.9
 #: A camera moves if its flow at the subject is at least this share of the subject's motion.
-MOVING_CAMERA = 0.5
+MIN_CAMERA_SHARE = 0.5
 #: The motion across the camera's move is more than the estimator's error if it is this share of the subject's motion.
-MIN_ACROSS = 0.15
+MIN_ACROSS_SHARE = 0.15
 
 
-def of_subjects(paired: PairedValues, results: AlignedResults) -> PairedValues | None:
+def compared_subject_motion(paired: PairedValues, results: AlignedResults) -> PairedValues | None:
     """Return the subject's motion in the prompts that have a subject, or None if too few prompts have one."""
     if paired.problem:  # the values cannot be judged anyway
         return paired
@@ -66,7 +68,7 @@ def of_subjects(paired: PairedValues, results: AlignedResults) -> PairedValues |
 
 def _least_visible(paired: PairedValues, results: AlignedResults) -> np.ndarray:
     """Return the value above which each prompt has a subject (n,), in pixels a frame."""
-    base_flow, _ = column_by_prompt(paired, results, BACKS_UP[paired.metric])
+    base_flow, _ = column_by_prompt(paired, results, BACKS_UP[paired.metric])  # the flow by the same estimator
     return np.fmax(FLOW_SHARE * base_flow, SIDE_SHARE * _short_side(paired, results))
 
 
@@ -84,9 +86,10 @@ def _without_too_fast(paired: PairedValues, results: AlignedResults) -> PairedVa
     """
     if not parse_name(paired.metric).is_by_dis:
         return paired
-    # A value is the subject's area times its speed.
-    fastest_value = FASTEST_FOR_DIS * _short_side(paired, results) * column_by_prompt(paired, results, AREA)
-    is_too_fast = (np.stack([paired.base, paired.student]) > fastest_value).all(axis=0)
+    # Each side's motion (n,) if its subject's area moved at the highest speed that DIS can follow
+    top_speed = FASTEST_FOR_DIS * _short_side(paired, results)
+    base_limit, student_limit = top_speed * column_by_prompt(paired, results, AREA)
+    is_too_fast = (paired.base > base_limit) & (paired.student > student_limit)
     if (~is_too_fast).sum() < MIN_PROMPTS:
         return paired
     note = f"in {is_too_fast.sum()} of the prompts, the subjects are too fast for DIS, so their motion is left out"
@@ -104,20 +107,20 @@ def _across_the_camera(paired: PairedValues, results: AlignedResults) -> PairedV
 
     A subject that moves only along with the camera, or against it, keeps its values.
     """
-    # Each of these arrays is (2, n): row 0 is the base, and row 1 the student.
+    # Each of these arrays is (2, n), with the rows BASE and STUDENT.
     motion = np.stack([paired.base, paired.student])
-    across = column_by_prompt(paired, results, ACROSS)
+    across = column_by_prompt(paired, results, ACROSS)  # the part of `motion` at right angles to the camera's move
     camera_x, camera_y = column_by_prompt(paired, results, CAMERA_X), column_by_prompt(paired, results, CAMERA_Y)
     camera_speed = np.hypot(camera_x, camera_y)
 
-    both_cameras_move = (camera_speed > MOVING_CAMERA * motion).all(axis=0)
-    dot_product = camera_x[0] * camera_x[1] + camera_y[0] * camera_y[1]
-    on_same_axis = dot_product > SAME_AXIS * camera_speed.prod(axis=0)
-    moves_across = (across > MIN_ACROSS * motion).any(axis=0) & (across[0] > 0)
+    both_cameras_move = (camera_speed > MIN_CAMERA_SHARE * motion).all(axis=0)
+    dot_product = camera_x[BASE] * camera_x[STUDENT] + camera_y[BASE] * camera_y[STUDENT]
+    on_same_axis = dot_product > SAME_AXIS_COSINE * camera_speed.prod(axis=0)
+    moves_across = (across > MIN_ACROSS_SHARE * motion).any(axis=0) & (across[BASE] > 0)
     uses_across = both_cameras_move & on_same_axis & moves_across
     # The base's motion across may be only the estimator's error. Dividing by that would give the student any gain.
-    base_across = np.maximum(across[0], MIN_ACROSS * paired.base)
-    student = np.where(uses_across, paired.base * across[1] / base_across, paired.student)
+    base_across = np.maximum(across[BASE], MIN_ACROSS_SHARE * paired.base)
+    student = np.where(uses_across, paired.base * across[STUDENT] / base_across, paired.student)
     note = f"in {uses_across.sum()} of the prompts, a followed subject is compared across the camera's move"
     return corrected(paired, replace(paired, student=student), Rule.ACROSS_CAMERA, note)
 

@@ -100,7 +100,7 @@ def why_gate_fails(results: AlignedResults, gaps: list[str], shared: Sequence[st
 
     `gaps` describes the serious gaps in its values, and `shared` has the prompts with a value on both sides.
     """
-    other_formats = [results.other_format[prompt] for prompt in shared if prompt in results.other_format]
+    other_formats = [results.format_mismatches[prompt] for prompt in shared if prompt in results.format_mismatches]
     both_made_by_pdmd = not (results.base.is_from_another_tool or results.student.is_from_another_tool)
     problems = gaps + other_formats if both_made_by_pdmd else gaps  # other tools' samples may differ in format
     if problems:

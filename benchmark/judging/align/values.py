@@ -20,16 +20,16 @@ from pdmd.errors import UserError
 
 from ...results.saved import FIRST_BASELINE, SavedResult, locate, read_saved
 from ..corrections import Rule
-from ..paired_tests import PairedValues
+from ..paired_values import PairedValues
 from ..scales import Halves
 from .aligned_results import AlignedResults, clip_id
 from .comparable import check_comparable
+from .corrected_values import ON_FLOOR, corrected, notes_on_moved_figures
 from .equal_noise import under_equal_noise
 from .measure_again import NO_OPTIONS, NetworkOptions, with_same_versions
 from .notes import background_of, notes_on
-from .paired_values import pair_all, pair_stored
-from .subjects import of_subjects
-from .uncorrected import ON_FLOOR, corrected, notes_on_moved_figures
+from .pair_metrics import pair_all, pair_stored
+from .subjects import compared_subject_motion
 
 
 def align(baseline: Path, new: Path, same_noise: bool = True, options: NetworkOptions = NO_OPTIONS) -> Aligned:
@@ -103,13 +103,13 @@ def values_by_clip(results: AlignedResults, metrics: Sequence[str]) -> dict[str,
 
     indices = {}  # of each clip's prompt and seed
     for prompt_index, (prompt, seeds) in enumerate(results.shared_seeds.items()):
-        for place, seed in enumerate(seeds):
-            indices[clip_id(prompt, seed)] = prompt_index, place
+        for seed_index, seed in enumerate(seeds):
+            indices[clip_id(prompt, seed)] = prompt_index, seed_index
     by_metric = {}
     for values in all_values:
         if values.ids:
-            prompts, places = np.array([indices[clip] for clip in values.ids]).T
-            by_metric[values.metric] = replace(values, halves=Halves(prompts, places, results.seed_count))
+            prompts, seed_indices = np.array([indices[clip] for clip in values.ids]).T
+            by_metric[values.metric] = replace(values, halves=Halves(prompts, seed_indices, results.seed_count))
     return by_metric
 
 
@@ -128,7 +128,9 @@ def _corrected_values(stored: Sequence[PairedValues], results: AlignedResults) -
             all_values.append(_without_slow_drift(values, results))
         elif not results.availability(values.metric).is_subject_motion:
             all_values.append(values)
-        elif subjects := of_subjects(_with_measured_means(values), results):  # None if only the camera moves
+        elif subjects := compared_subject_motion(
+            _with_measured_means(values), results
+        ):  # None if only the camera moves
             all_values.append(subjects)
     return all_values, noise_notes
 

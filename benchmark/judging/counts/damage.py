@@ -37,7 +37,7 @@ from .count_rules import ALLOWED_RISE
 from .majority import count_against_reference, decide_majority
 from .prominence import HEADLINE_RISE
 
-TOLERANCE, GROSS_TOLERANCE = 1.7, 3.0  # the severities above which damage is mild, and gross
+MILD_SEVERITY, GROSS_SEVERITY = 1.7, 3.0  # the severities above which damage is mild, and gross
 
 
 @dataclass(frozen=True)
@@ -63,7 +63,7 @@ class DamageFindings:
 def damage_above_tolerance(reference: Signature, new: Signature, ignored_causes: Collection[str]) -> list[Damage]:
     """Return a sample's mild and gross damage, the most telling first."""
     damages = []
-    for damage in damage_of(differences_of_signatures(reference, new), TOLERANCE):
+    for damage in damage_of(differences_of_signatures(reference, new), MILD_SEVERITY):
         is_mild_jump = damage.cause == "jump" and not is_gross([damage])  # good caches jerk between their chunks
         if damage.fails and damage.cause not in ignored_causes and not is_mild_jump:
             damages.append(damage)
@@ -71,12 +71,12 @@ def damage_above_tolerance(reference: Signature, new: Signature, ignored_causes:
 
 
 def severity_of(damages: Sequence[Damage]) -> float:
-    """Return a sample's severity, or 0 if it has no damage. A damage's `excess` is a multiple of TOLERANCE."""
-    return TOLERANCE * max((damage.excess for damage in damages), default=0.0)
+    """Return a sample's severity, or 0 if it has no damage. A damage's `excess` is a multiple of MILD_SEVERITY."""
+    return MILD_SEVERITY * max((damage.excess for damage in damages), default=0.0)
 
 
 def is_gross(damages: Sequence[Damage]) -> bool:
-    return severity_of(damages) > GROSS_TOLERANCE
+    return severity_of(damages) > GROSS_SEVERITY
 
 
 def have_same_grid(reference: Signature, new: Signature) -> bool:
@@ -102,12 +102,12 @@ def count_damage(
         cause += ", among other faults"
     description = f"{FAULTS[fault_name].description} ({cause})"
     status = _status(damage_by_sample, severities, gates)
-    is_notable = status != PASSED or (severities > GROSS_TOLERANCE).mean() >= HEADLINE_RISE
+    is_notable = status != PASSED or (severities > GROSS_SEVERITY).mean() >= HEADLINE_RISE
     return (count_check(count_against_reference(fault_name, description, severities, results, status, is_notable)),)
 
 
 def _status(damage_by_sample: Sequence[Sequence[Damage]], severities: np.ndarray, gates: Gates) -> str:
-    status_of_gross = decide_majority(severities > GROSS_TOLERANCE, gates)
+    status_of_gross = decide_majority(severities > GROSS_SEVERITY, gates)
     if status_of_gross == FAILED:
         return FAILED
     most_may_be_damaged = decide_majority(severities > 0, gates) != PASSED

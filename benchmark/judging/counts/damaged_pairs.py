@@ -38,10 +38,12 @@ from .wrong_starts import check_first_frames
 
 #: Samples with a shorter side, in pixels, are not compared with their partners. The limits were made for real samples,
 #: and in a toy model's sample a redrawn object looks like a damaged region.
-MIN_SIDE = 96
-#: All pairs are only read if MIN_SAME_SCENE of the SURVEYED_PAIRS show the same scene.
-SURVEYED_PAIRS, MIN_SAME_SCENE = 9, 2 / 9
-CLOSE = 0.75  # the median similarity of caches and quantised models exceeds this, and that of trained students does not
+MIN_SIDE_PIXELS = 96
+#: All pairs are only read if MIN_SAME_SCENE_SHARE of the SURVEYED_PAIRS show the same scene.
+SURVEYED_PAIRS, MIN_SAME_SCENE_SHARE = 9, 2 / 9
+CLOSE_SIMILARITY = (
+    0.75  # the median similarity of caches and quantised models exceeds this, and that of trained students does not
+)
 
 
 def check_damage(results: AlignedResults, gates: Gates) -> DamageFindings:
@@ -52,7 +54,7 @@ def check_damage(results: AlignedResults, gates: Gates) -> DamageFindings:
     student = results.student_samples
     if not student.rows or results.same_files or not results.base.result.has_prompts:
         return DamageFindings()
-    is_large = np.median(np.minimum(student.column("height"), student.column("width"))) >= MIN_SIDE
+    is_large = np.median(np.minimum(student.column("height"), student.column("width"))) >= MIN_SIDE_PIXELS
     with results.signature_readers() as (read_base, read_student):
         stored = StoredSignatures(results, read_base, read_student)
         findings = _check_partners(stored, gates) if is_large else DamageFindings()
@@ -67,13 +69,13 @@ def _check_partners(stored: StoredSignatures, gates: Gates) -> DamageFindings:
     surveyed = list(comparable_pairs(stored, evenly(results.paired_rows, SURVEYED_PAIRS)))
     if not surveyed:
         # Missing signatures only matter if both models draw the same scenes, which their thumbnails (`look`) show.
-        if results.student_samples.has("look") and not results.show_other_scenes:
+        if results.student_samples.has("look") and not results.most_pairs_look_unrelated:
             return stored.report_missing(DAMAGED, gates, "the check for damaged samples did not run")
         return DamageFindings()
 
     may_reframe = results.base.result.suite != FIRST_FRAMES  # an input image fixes the framing
     findings = DamageFindings()
-    if np.mean([_shows_same_scene(pair, may_reframe) for pair in surveyed]) >= MIN_SAME_SCENE:
+    if np.mean([_shows_same_scene(pair, may_reframe) for pair in surveyed]) >= MIN_SAME_SCENE_SHARE:
         findings = _count_damaged(_judge_all_pairs(stored, gates, may_reframe), results, gates)
     return _with_closeness(findings, surveyed)
 
@@ -95,10 +97,10 @@ def _with_closeness(findings: DamageFindings, surveyed: Sequence[Pair]) -> Damag
     if most_lengths_differ:
         return findings
     in_the_middle = np.median([similarity(*_middle_lumas(pair)) for pair in surveyed])
-    if in_the_middle > CLOSE:
+    if in_the_middle > CLOSE_SIMILARITY:
         return replace(findings, follows_its_base=True)
     at_the_start = np.median([similarity(*_lumas(pair, key_frame=0)) for pair in surveyed])
-    return replace(findings, shares_first_frames=bool(at_the_start > CLOSE))
+    return replace(findings, shares_first_frames=bool(at_the_start > CLOSE_SIMILARITY))
 
 
 def _middle_lumas(pair: Pair) -> tuple[np.ndarray, np.ndarray]:

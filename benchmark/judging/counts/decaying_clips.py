@@ -1,7 +1,8 @@
 """Counts the student's clips that decay: they change colour or lose detail as they go on.
 
 Autoregressive video models often do, as in "12 of 20 clips darken after about 2 seconds". Each result has stored curves
-of every clip's colour and detail over time, for the two kinds of decay: COLOUR and FADING.
+of every clip's colour and detail over time, for the two kinds of decay: COLOUR (a change of colour or
+brightness) and FADING (a loss of detail). The count's name in a gates file is DRIFTING.
 
 Good clips change too, so a clip only counts if it decays clearly more than its partner. The difference, divided by the
 limit for that kind of decay, is the clip's `excess`. A clip decays if its excess is above 1.
@@ -28,15 +29,17 @@ from ..gate_files import Gates
 from .majority import count_against_reference, decide_majority
 from .prominence import HEADLINE_PROMPTS, HEADLINE_RISE
 
-#: A clip that moves more than its partner shows more new things. So its limits grow with the ratio of the two optical
-#: flows, to the power MOTION_POWER. They grow by at most the factor MAX_ALLOWANCE, since decay causes optical flow too.
-#: SLOW, a share of the frame's short side, is added to both flows, so that nearly still clips get a ratio near 1.
-MOTION_POWER, MAX_ALLOWANCE, SLOW = 0.5, 2.0, 0.004
+#: A clip that moves more than its partner shows more new things, so its limits grow by a factor, its "allowance". That
+#: is the ratio of the two optical flows to the power MOTION_POWER: twice the flow gives 1.4. It is at most
+#: MAX_ALLOWANCE, since decay causes optical flow too.
+MOTION_POWER, MAX_ALLOWANCE = 0.5, 2.0
+#: This share of the frame's short side is added to both flows, so that nearly still clips get a ratio near 1.
+SLOW_FLOW_SHARE = 0.004
 #: An excess above this is gross. The comparison's headline mentions such clips even if they are a minority, provided
 #: that the base has none.
-GROSS = 2
+GROSS_EXCESS = 2
 #: The student must have this many times as many decaying clips as the base, since cuts and fades occur in both.
-MIN_LEAD = 3
+MIN_LEAD_FACTOR = 3
 
 
 @dataclass(frozen=True)
@@ -86,7 +89,7 @@ def decaying(student: Samples) -> Decaying | None:
 
 def _motion_allowance(student: Samples) -> np.ndarray:
     """Return the factor (n,) by which each clip's limits grow because the clip moves more than its partner."""
-    slow = SLOW * np.minimum(student.column("height"), student.column("width"))
+    slow = SLOW_FLOW_SHARE * np.minimum(student.column("height"), student.column("width"))
     more_motion = np.nan_to_num((student.column(FLOW) + slow) / (student.partner_column(FLOW) + slow), nan=1.0)
     return np.minimum(np.maximum(more_motion, 1) ** MOTION_POWER, MAX_ALLOWANCE)
 
@@ -95,18 +98,21 @@ def check_decay(decay: Decaying, results: AlignedResults, gates: Gates) -> Check
     """Return the check of the student's decay, or None if it is not worth showing, since good models decay at times."""
     student = results.student_samples
     base = Samples(student.partners, student.rows)  # the same pairs, with the roles swapped
+
+    # The student needs at least two decaying clips, and clearly more than the base.
     base_decay = decaying(base)
     base_excess = base_decay.excess if base_decay else np.zeros(len(base.rows))
     base_count = int(np.count_nonzero(base_excess))
     # A ruined clip cannot decay. It counts as damaged too, or it would keep the decaying clips from being a majority.
     is_damaged = (decay.excess > 0) | (_is_ruined(student) & ~_is_ruined(base))
-    if np.count_nonzero(decay.excess) < 2 or is_damaged.sum() < MIN_LEAD * base_count:
+    if np.count_nonzero(decay.excess) < 2 or is_damaged.sum() < MIN_LEAD_FACTOR * base_count:
         return None
 
+    # A majority fails. A minority passes, and is only shown if many of its clips decay grossly.
     status = decide_majority(is_damaged, gates)
-    is_gross = decay.excess > GROSS
+    is_gross = decay.excess > GROSS_EXCESS
     many_are_gross = is_gross.sum() >= HEADLINE_PROMPTS and is_gross.mean() >= HEADLINE_RISE
-    is_worth_a_headline = many_are_gross and not (base_excess > GROSS).any()
+    is_worth_a_headline = many_are_gross and not (base_excess > GROSS_EXCESS).any()
     if status == PASSED and not is_worth_a_headline:
         return None
 

@@ -5,6 +5,7 @@ compares only the shared parts. Another framing is a shift and a zoom: a picture
 with an empty border is not excused.
 
 Everything works on the cells of signatures, uint8 (key frames, rows, columns, channels), so lengths are in cells.
+A cell's channels have its luma, its chroma and its amount of detail.
 """
 
 from __future__ import annotations
@@ -21,15 +22,17 @@ from ...artefacts.same_sample import MAX_SHIFT
 from ...artefacts.signature import Signature
 
 ZOOMS = np.geomspace(1 / 1.7, 1.7, 19).tolist()  # the search tries these, and then refines the best
-MIN_SHARED = 1 / 3  # of each picture's area
+MIN_SHARED_AREA = 1 / 3  # of each picture's area
 MIN_SIMILARITY = 0.7  # of the shared parts
 MAX_DISTORTION = 0.06  # the share by which a picture may be stretched, sheared or turned
+#: OpenCV's image alignment, ECC, stops after 30 steps, or once a step gains less than 1e-4.
 ECC_CRITERIA = cv2.TERM_CRITERIA_COUNT | cv2.TERM_CRITERIA_EPS, 30, 1e-4
 #: Enlarging a picture by a factor z costs it up to DETAIL_PER_ZOOM * log2(z) doublings of detail.
 DETAIL_PER_ZOOM = 1.5
-EMPTY_DETAIL = 2  # a cell with no more stored detail than this is of one flat colour
-#: A border is padding if more than EMPTY_BORDER of its cells are flat, unless FLAT_SCENE of the base's cells are too.
-EMPTY_BORDER, FLAT_SCENE = 0.9, 0.5
+MAX_FLAT_DETAIL = 2  # a cell with no more stored detail than this is of one flat colour
+#: A border is padding if more than FLAT_BORDER_SHARE of its cells are flat. But if FLAT_SCENE_SHARE of the base's
+#: cells are flat too, the scene itself is flat, as a clear sky is.
+FLAT_BORDER_SHARE, FLAT_SCENE_SHARE = 0.9, 0.5
 
 
 def shared_parts(base: Signature, student: Signature) -> tuple[Signature, Signature] | None:
@@ -100,7 +103,7 @@ def _find_framing(base: np.ndarray, student: np.ndarray) -> _Framing | None:
     rows, columns = framing.in_student(base.shape)
     share_of_base = _is_inside(rows).mean() * _is_inside(columns).mean()
     smaller_share = share_of_base * min(1, zoom**2)  # in the student, the same part has zoom**2 times the area
-    if smaller_share < MIN_SHARED:
+    if smaller_share < MIN_SHARED_AREA:
         return None
     base_part, student_part = _shared_cells(base, student, framing)
     return framing if similarity(base_part[..., LUMA], student_part[..., LUMA]) > MIN_SIMILARITY else None
@@ -111,7 +114,7 @@ def _structure(cells: np.ndarray) -> np.ndarray:
     ruined region does not decide the fit."""
     luma = cells[..., LUMA].astype(np.float32)
     detail = luma - cv2.blur(luma, (7, 7))
-    return detail / np.sqrt(cv2.blur(detail * detail, (7, 7)) + 4)
+    return detail / np.sqrt(cv2.blur(detail * detail, (7, 7)) + 4)  # the 4 keeps faint noise from being amplified
 
 
 def _coarse_map(base: np.ndarray, student: np.ndarray) -> np.ndarray:
@@ -133,7 +136,7 @@ def _coarse_map(base: np.ndarray, student: np.ndarray) -> np.ndarray:
 
 
 def _is_inside(positions: np.ndarray) -> np.ndarray:
-    """Return which of the positions (n,) lie within a frame's side of n cells."""
+    """Return which of the positions (n,) lie within a frame's side of n cells, give or take a quarter cell."""
     return (positions > -0.25) & (positions < len(positions) - 0.75)
 
 
@@ -156,9 +159,9 @@ def _has_empty_border(base: np.ndarray, student: np.ndarray, framing: _Framing) 
     is_new[top : math.ceil(rows[-1]) + 2, left : math.ceil(columns[-1]) + 2] = False
     if not is_new.any():
         return False
-    empty_in_border = (student[is_new][:, DETAIL] <= EMPTY_DETAIL).mean()
-    empty_in_base = (base[..., DETAIL] <= EMPTY_DETAIL).mean()
-    return bool(empty_in_border > EMPTY_BORDER and empty_in_base < FLAT_SCENE)
+    flat_in_border = (student[is_new][:, DETAIL] <= MAX_FLAT_DETAIL).mean()
+    flat_in_base = (base[..., DETAIL] <= MAX_FLAT_DETAIL).mean()
+    return bool(flat_in_border > FLAT_BORDER_SHARE and flat_in_base < FLAT_SCENE_SHARE)
 
 
 def _with_detail_before_zoom(base: np.ndarray, student: np.ndarray, zoom: float) -> np.ndarray:

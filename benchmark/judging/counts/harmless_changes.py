@@ -21,14 +21,14 @@ from ...artefacts.signature import Signature
 MAX_GAIN = 1.5  # the largest factor of contrast or colour that is undone
 NEUTRAL = 128  # the chroma of grey
 #: Two cells look the same up to this distance of their appearances.
-SAME_APPEARANCE = 20.0
+MAX_APPEARANCE_DISTANCE = 20.0
 #: If more than this share of a frame's cells differ, the two samples share no background, and no move is undone.
-MAX_CHANGED = 1 / 3
+MAX_CHANGED_SHARE = 1 / 3
 MAX_GROWTH = 2  # a thing that has moved may cover this many times as many cells as in the base
 #: If a thing has moved, at least this share of the changed cells show it. The others show its edges and what it
 #: uncovers.
 MIN_MOVED_SHARE = 0.2
-MIN_IN_ONE_PLACE = 0.9  # a model's changes lie in one place if that place has this share of all changed cells
+MIN_STUCK_SHARE = 0.9  # a model's changes lie in one place if that place has this share of all changed cells
 
 #: For each shape of grid, the cells that `stuck_cells` has marked, bool (rows, columns).
 StuckCells = Mapping[tuple[int, ...], np.ndarray]
@@ -68,7 +68,7 @@ def with_things_in_place(base: Signature, student: Signature, stuck: StuckCells)
         return student
     base_cells, student_cells = _appearances(base), _appearances(student)
     changes = _changed_cells(base, student)
-    share_a_background = changes.mean(axis=(1, 2)).max() <= MAX_CHANGED
+    share_a_background = changes.mean(axis=(1, 2)).max() <= MAX_CHANGED_SHARE
     if not (share_a_background and _has_moved_thing(base_cells[changes], student_cells[changes])):
         return student
     cells = student.cells.copy()
@@ -94,7 +94,7 @@ def _has_moved_thing(old_cells: np.ndarray, new_cells: np.ndarray) -> bool:
 
 def _changed_cells(base: Signature, student: Signature) -> np.ndarray:
     """Return which cells look different in two signatures of the same shape, bool (key frames, rows, columns)."""
-    return np.linalg.norm(_appearances(student) - _appearances(base), axis=-1) > SAME_APPEARANCE
+    return np.linalg.norm(_appearances(student) - _appearances(base), axis=-1) > MAX_APPEARANCE_DISTANCE
 
 
 def stuck_cells(pairs: Iterable[tuple[Signature, Signature]]) -> StuckCells:
@@ -118,7 +118,7 @@ def _stuck_place(changed: Sequence[np.ndarray]) -> np.ndarray:
     share_of_pairs = np.mean([cells.all(axis=0) for cells in changed], axis=0)
     place = cv2.dilate((share_of_pairs > 0.5).astype(np.uint8), np.ones((3, 3), np.uint8)).astype(bool)
     changes = np.sum([cells.mean(axis=0) for cells in changed], axis=0)
-    if changes[place].sum() >= MIN_IN_ONE_PLACE * changes.sum():
+    if changes[place].sum() >= MIN_STUCK_SHARE * changes.sum():
         return place
     return np.zeros_like(place)
 
@@ -130,4 +130,4 @@ def _appearances(signature: Signature) -> np.ndarray:
 
 def _count_similar(cells: np.ndarray, frame: np.ndarray) -> np.ndarray:
     """Return, for each of these appearances (n, 4), how many cells of a `frame` (..., 4) look the same."""
-    return (cdist(cells, frame.reshape(-1, frame.shape[-1])) <= SAME_APPEARANCE).sum(axis=1)
+    return (cdist(cells, frame.reshape(-1, frame.shape[-1])) <= MAX_APPEARANCE_DISTANCE).sum(axis=1)

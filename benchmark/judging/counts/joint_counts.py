@@ -64,7 +64,7 @@ def discount_hidden_artefacts(
     for failure in TOTAL_FAILURES:  # in this order, since a blank clip hides that it stands still
         if failure in names and counts[failure].better_prompt_count == 0:
             total_failures.append(failure)
-            counts = {name: count.without_falls_in(counts[failure]) for name, count in counts.items()}
+            counts = {name: count.without_gains_from(counts[failure]) for name, count in counts.items()}
     return total_failures, counts
 
 

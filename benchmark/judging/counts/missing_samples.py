@@ -90,7 +90,9 @@ def _expected_samples(base_rows: Sequence[ItemRow], results: AlignedResults) -> 
 def _gaps_in(prompt: str, expected: list[ItemRow], results: AlignedResults) -> list[Gap]:
     """Return a gap for each of a prompt's `expected` samples that has no whole partner in the student."""
     student_rows = results.student.by_prompt.get(prompt, [])
-    if prompt in results.other_noise:  # the seeds differ on purpose, so the samples are paired in their order
+    if (
+        prompt in results.prompts_with_other_seeds
+    ):  # the seeds differ on purpose, so the samples are paired in their order
         partners = dict(zip(map(key_of, expected), student_rows, strict=False))
     else:
         partners = {key_of(row): row for row in student_rows}
@@ -103,7 +105,7 @@ def _gaps_in(prompt: str, expected: list[ItemRow], results: AlignedResults) -> l
         frames, base_frames = int(partner["frames"]), int(base_row["frames"])
         if frames == 0:
             gaps.append(Gap(prompt, Lack.UNREADABLE))
-        elif prompt in results.other_format:
+        elif prompt in results.format_mismatches:
             gaps.append(Gap(prompt, Lack.OTHER_FORMAT))
         elif frames < base_frames - 1:  # tools that convert clips often lose one frame
             gaps.append(Gap(prompt, Lack.SHORT, 1 - frames / base_frames))

@@ -67,7 +67,7 @@ class PairedCounts:
         in_twos = any(paired.in_twos for paired in counts)
         return replace(counts[0], base=np.any(in_base, axis=0), student=np.any(in_student, axis=0), in_twos=in_twos)
 
-    def without_falls_in(self, ruined: PairedCounts) -> PairedCounts:
+    def without_gains_from(self, ruined: PairedCounts) -> PairedCounts:
         """Return these counts without the improvements that only come from ruined samples.
 
         In each prompt where this artefact has become rarer and `ruined` samples more frequent, this artefact is counted

@@ -15,7 +15,7 @@ from ...judging.changes import equal_tails
 from ...judging.checks import PASSED, word
 from ...judging.evidence import Basis
 from ...judging.gates import losses_of
-from ...judging.paired_tests import PairedValues
+from ...judging.paired_values import PairedValues
 from ...judging.teacher_results import nfe_of
 from ...metrics.table import SHARPNESS, plain_title
 from ...samples.speed import speedup

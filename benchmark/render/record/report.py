@@ -14,7 +14,7 @@ from ...judge import Verdict
 from ...judging.checks import UNDECIDED, Statement
 from ...judging.comparison import Comparison
 from ...judging.gate_files import NON_INFERIOR
-from ...judging.paired_tests import MIN_PROMPTS
+from ...judging.paired_values import MIN_PROMPTS
 from ...metrics.table import FLOW
 from ...results.saved import SavedResult
 from ..wording.next_step import advised_seeds

@@ -13,7 +13,7 @@ from ...judging.checks import UNDECIDED, word
 from ...judging.comparison import Comparison
 from ...judging.evidence import Basis, Outcome
 from ...judging.gate_files import NON_INFERIOR
-from ...judging.paired_tests import VISIBLE_SHARE
+from ...judging.paired_values import VISIBLE_SHARE
 from ...judging.scales import Ratio
 from ...metrics.table import FLOW, SUBJECT_MOTION, title
 from ...results.stored_user_metrics import user_metrics_of

@@ -74,7 +74,7 @@ def _after_failure(comparison: Comparison) -> str:
 def _diagnosis(cause: Check, comparison: Comparison) -> str:
     """Say what a loss or an artefact means, and what to try. Returns "" if nothing is known."""
     fault = cause.count.fault if cause.count else None
-    if cause.name == MISSING and comparison.results.other_format:
+    if cause.name == MISSING and comparison.results.format_mismatches:
         return _include_pairs(comparison)
     if fault and fault.advice:
         advice, may_be_from_engine = fault.advice, fault.name == DAMAGED
@@ -94,7 +94,7 @@ def _cheap_advice(comparison: Comparison) -> str:
     for check in open_checks(comparison):
         if check.count and check.count.fault.advice:  # more prompts would not decide such a count
             return _diagnosis(check, comparison)
-    if comparison.results.other_format:
+    if comparison.results.format_mismatches:
         return _include_pairs(comparison)
     if comparison.has_prompts and comparison.results.has_other_seed_count:
         return "give both models the same --seeds" + then_accept(comparison)
@@ -116,4 +116,4 @@ def _only_lost_a_frame(comparison: Comparison) -> bool:
     """Return whether some pairs differ by the single frame that a comparison ignores, but --same-seed fails."""
     base, student = comparison.results.rows
     lengths_differ = any(base[key]["frames"] != student[key]["frames"] for key in base.keys() & student.keys())
-    return lengths_differ and not comparison.results.other_length
+    return lengths_differ and not comparison.results.length_mismatches

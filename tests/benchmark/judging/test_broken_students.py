@@ -16,7 +16,7 @@ from pdmd.benchmark.judging.checks import FAILED, PASSED
 from pdmd.benchmark.judging.evidence import Outcome
 from pdmd.benchmark.judging.gate_files import default_gates, extended, read_gates
 from pdmd.benchmark.judging.gates import decide
-from pdmd.benchmark.judging.paired_tests import PairedValues
+from pdmd.benchmark.judging.paired_values import PairedValues
 from pdmd.benchmark.metrics.table import spec
 from pdmd.benchmark.results.saved import read_saved
 

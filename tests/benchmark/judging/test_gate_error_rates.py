@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 
 from pdmd.benchmark.judging.gate_files import Gate, Gates
-from pdmd.benchmark.judging.paired_tests import PairedValues
+from pdmd.benchmark.judging.paired_values import PairedValues
 from tests.scripts.gate_error_rates import error_rates, simulated
 
 

@@ -12,7 +12,7 @@ from pdmd.benchmark.judging.checks import FAILED, NOT_MEASURED, PASSED, UNDECIDE
 from pdmd.benchmark.judging.evidence import Outcome
 from pdmd.benchmark.judging.gate_files import NON_INFERIOR, NOT_WORSE, Gate, Gates, default_gates
 from pdmd.benchmark.judging.gates import decide
-from pdmd.benchmark.judging.paired_tests import PairedValues
+from pdmd.benchmark.judging.paired_values import PairedValues
 from pdmd.errors import UserError
 from tests.support import wording
 from tests.support.wording import pattern

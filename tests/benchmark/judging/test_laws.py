@@ -18,14 +18,14 @@ from rich.console import Console
 import pdmd
 from pdmd.benchmark.artefacts.faults import detectors
 from pdmd.benchmark.judging.align.comparable import check_comparable
-from pdmd.benchmark.judging.align.paired_values import pair_all
+from pdmd.benchmark.judging.align.pair_metrics import pair_all
 from pdmd.benchmark.judging.checks import FAILED, PASSED, UNDECIDED, WORST_FIRST, worst
 from pdmd.benchmark.judging.counts.count_rules import decide_artefacts
 from pdmd.benchmark.judging.counts.paired_counts import PairedCounts
 from pdmd.benchmark.judging.distributions import distance_over_prompts
 from pdmd.benchmark.judging.gate_files import NON_INFERIOR, Gates, default_gates, parse_gates
 from pdmd.benchmark.judging.gates import decide
-from pdmd.benchmark.judging.paired_tests import PairedValues
+from pdmd.benchmark.judging.paired_values import PairedValues
 from pdmd.benchmark.metrics.table import plain_title
 from pdmd.benchmark.render.comparison_reporter import ComparisonReporter
 from pdmd.benchmark.render.page.plots import forest

@@ -13,7 +13,7 @@ import pdmd
 from pdmd.benchmark.artefacts.slow_drift import moves_visibly, only_drift_slowly
 from pdmd.benchmark.judging.gate_files import NON_INFERIOR, Gate, Gates
 from pdmd.benchmark.judging.gates import decide
-from pdmd.benchmark.judging.paired_tests import PairedValues
+from pdmd.benchmark.judging.paired_values import PairedValues
 from pdmd.benchmark.metrics.quality.sharpness import frame_sharpness
 from pdmd.benchmark.metrics.table import spec
 from pdmd.benchmark.render.comparison_reporter import ComparisonReporter

@@ -16,7 +16,7 @@ from pdmd.benchmark.judging.changes import change_of
 from pdmd.benchmark.judging.checks import Statement
 from pdmd.benchmark.judging.gate_files import NON_INFERIOR, NOT_WORSE, Gate, Gates
 from pdmd.benchmark.judging.gates import decide
-from pdmd.benchmark.judging.paired_tests import PairedValues
+from pdmd.benchmark.judging.paired_values import PairedValues
 from pdmd.benchmark.metrics.common.spec import BURNT
 from pdmd.benchmark.metrics.table import spec, title
 from pdmd.benchmark.render.wording import headline, numbers, shares

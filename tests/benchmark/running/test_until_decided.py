@@ -21,7 +21,7 @@ from pdmd.benchmark.judging.counts.majority import decide_majority
 from pdmd.benchmark.judging.counts.paired_counts import PairedCounts
 from pdmd.benchmark.judging.gate_files import NON_INFERIOR, Gate, Gates
 from pdmd.benchmark.judging.gates import decide
-from pdmd.benchmark.judging.paired_tests import PairedValues
+from pdmd.benchmark.judging.paired_values import PairedValues
 from pdmd.benchmark.render.history.points import histories
 from pdmd.benchmark.results.schema import load
 from pdmd.benchmark.samples.rounds import Round, ids_in, rounds_of

@@ -18,7 +18,7 @@ import pytest
 from pdmd import media
 from pdmd.benchmark.features.dis import Dis
 from pdmd.benchmark.judging.align.comparable import check_comparable
-from pdmd.benchmark.judging.align.paired_values import pair_values
+from pdmd.benchmark.judging.align.pair_metrics import pair_values
 from pdmd.benchmark.metrics.table import spec
 from pdmd.benchmark.results import provenance, schema
 from pdmd.benchmark.results.saved import read_saved

@@ -16,7 +16,7 @@ from ...metrics.table import plain_title
 from ..corrections import Correction, Rule, Shares
 from ..evidence import Basis
 from ..gates import scales_of
-from ..paired_tests import PairedValues
+from ..paired_values import PairedValues
 
 #: The user is also shown the uncorrected figure if the corrections move it by more than this share.
 LARGE_MOVE = 0.1

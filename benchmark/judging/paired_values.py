@@ -1,8 +1,13 @@
 """Holds one metric's value for each prompt, in the base and in the student, ready for a gate.
 
-`PairedValues.losses` puts the values on the metric's scale (scales.py), from which a gate reads the loss and its
-interval. For most metrics that is all. Optical flow needs more care, because the ratio of two nearly still clips means
-nothing: very small flows are raised to a floor, and prompts that stand still in both models are left out.
+    values = PairedValues("lpips", "higher", base=np.array([0.5, 0.7]), student=np.array([0.4, 0.4]))
+    values.losses.loss  # 0.2, the mean drop; `values.losses.interval(...)` gives its confidence interval
+
+For most metrics that is all. Optical flow needs more care, because the ratio of two nearly still clips means nothing:
+very small flows are raised to a floor, and prompts that stand still in both models are left out.
+
+A large suite with several seeds is judged "over seeds" (scales.py), which needs the value of every single clip. These
+values are a second `PairedValues`, in the field `clips`, in which each pair of clips takes the place of a prompt.
 """
 
 from __future__ import annotations
@@ -28,49 +33,36 @@ MIN_PROMPTS = 4
 
 @dataclass(frozen=True)
 class PairedValues:
-    """A metric's values in the base and the student, float64 (n,), for the prompts `ids` that have a value in both.
-
-    direction            which values are better: "higher" or "lower"
-    same_files           whether both results were measured on the same files, so that there is no loss at all
-    problem              why the metric cannot be judged, such as prompts without a pair of values; None if it can
-    left_out             notes on damaged samples that were left out without causing a `problem`
-    base_against_itself  whether the base's values come from comparing each of its samples with itself
-    nearly_still         the prompts whose clips at most drift slowly, in both models (artefacts/slow_drift.py)
-    moving_visibly       the prompts whose motion is visible in at least one model, even if their flow is low
-    has_floor            for optical flow: whether very small flows are raised to a floor, as they are for every gate
-    scale_name           the scale that the results record for the metric
-    contrast_gain        for sharpness: the student's contrast over the base's (n,), if both results have it
-    user_spec            the description that the results record for a user's metric (--metric)
-    corrections          what each rule has done to the stored values, in order
-    measured_means       for a metric of motion: both sides' means before the corrections that depend on the other side
-    clips                if the metric is judged over seeds: its values for each pair of clips, in place of each prompt
-    halves               only in those `clips`: the prompt and the seed of each pair
-    """
+    """A metric's values in the base and the student, float64 (n,), for the prompts `ids` that have a value in both."""
 
     metric: str
-    direction: str
+    direction: str  # which values are better: "higher" or "lower"
     base: np.ndarray
     student: np.ndarray
     ids: tuple[str, ...] = ()
     unit: str = ""
-    same_files: bool = False
-    problem: str | None = None
-    left_out: tuple[str, ...] = ()
-    base_against_itself: bool = False
-    nearly_still: frozenset[str] = frozenset()
-    moving_visibly: frozenset[str] = frozenset()
-    has_floor: bool = True
-    scale_name: str = ""
-    contrast_gain: np.ndarray | None = None
-    user_spec: MetricSpec | None = None
-    corrections: tuple[Correction, ...] = ()
-    measured_means: tuple[float, float] | None = None
+    same_files: bool = False  # both results were measured on the same files, so there is no loss at all
+    problem: str | None = None  # why the metric cannot be judged, such as too many prompts without a value
+    left_out: tuple[str, ...] = ()  # notes on samples that were left out without causing a `problem`
+    scale_name: str = ""  # the scale that the results record for the metric, such as "ratio"
+    user_spec: MetricSpec | None = None  # the definition of a user's metric; None for a built-in metric
+    corrections: tuple[Correction, ...] = ()  # what each rule has done to the stored values, in order
+
+    # Only for some metrics
+    base_against_itself: bool = False  # `content` has compared each of the base's samples with itself
+    contrast_gain: np.ndarray | None = None  # for sharpness: the student's contrast over the base's (n,)
+    nearly_still: frozenset[str] = frozenset()  # for motion: the prompts that at most drift slowly, in both models
+    measured_means: tuple[float, float] | None = None  # for motion: both means before one side is adjusted to the other
+    moving_visibly: frozenset[str] = frozenset()  # for flow: the prompts known to move in a model, even at a low flow
+    has_floor: bool = True  # for flow: False until align/ has applied the other corrections
+
+    # Only for an interval over seeds
     clips: PairedValues | None = None
-    halves: Halves | None = None
+    halves: Halves | None = None  # set in those `clips`: the prompt and the seed of each pair
 
     @property
     def judged(self) -> PairedValues:
-        """The values from which the loss and its interval are computed."""
+        """The values from which the loss and its interval are computed: the `clips`, if there are any."""
         return self.clips or self
 
     @property
@@ -106,8 +98,9 @@ class PairedValues:
 
     @cached_property
     def scale(self) -> type[Difference]:
+        """The class that compares these values, such as `Difference` or `Ratio`."""
         scale = scale_of(self.metric, self.base, self.student, self.scale_name)
-        if scale is Share and self.halves:  # Newcombe's interval is over prompts
+        if scale is Share and self.halves:  # Share can only give an interval over prompts
             return MeanShare
         return RisingRatio if issubclass(scale, Ratio) and self.direction == "lower" else scale
 
@@ -120,7 +113,7 @@ class PairedValues:
             return self.scale(*self._with_floor(self.base, student), counted, self.halves)
         if self.direction == "higher":
             return self.scale(self.base, student, halves=self.halves)
-        return self.scale(student, self.base, halves=self.halves)
+        return self.scale(student, self.base, halves=self.halves)  # swapped, so that a rise is a loss
 
     # Only for optical flow
 
@@ -133,7 +126,7 @@ class PairedValues:
             return base, student
         floor = np.maximum(self._least_visible_flow, VISIBLE_SHARE * np.maximum(base, student))
         if self.halves:  # a clip also looks still beside its prompt's other clips
-            floor = np.maximum(floor, VISIBLE_SHARE * self.halves.of_prompt(base))
+            floor = np.maximum(floor, VISIBLE_SHARE * self.halves.prompt_means(base))
         return np.maximum(base, floor), np.maximum(student, floor)
 
     @cached_property
@@ -144,7 +137,7 @@ class PairedValues:
         weight as any other prompt.
         """
         moves = (np.maximum(self.base, self.student) > self._least_visible_flow) & ~self._is_among(self.nearly_still)
-        return self.halves.of_prompt(moves) > 0 if self.halves else moves
+        return (self.halves.prompt_means(moves) > 0) if self.halves else moves
 
     @property
     def base_moves(self) -> bool:
@@ -164,8 +157,8 @@ class PairedValues:
         """The flow above which each prompt counts as moving (n,), in pixels a frame.
 
         A clip looks still beside clips that move much faster. So the limit is VISIBLE_SHARE of the base's mean flow,
-        clipped to lie between FLOW_FLOOR and MAX_SLOW_DRIFT. The prompts in `moving_visibly` are known to move although
-        their flow may be low, so their limit is only FLOW_FLOOR.
+        but between FLOW_FLOOR (0.01) and MAX_SLOW_DRIFT (0.25). With a mean flow of 2, for example, it is 0.2. The
+        prompts in `moving_visibly` are known to move, so their limit is only FLOW_FLOOR.
         """
         mean = self.base.mean() if len(self.base) else 0.0
         usual_limit = np.clip(VISIBLE_SHARE * mean, FLOW_FLOOR, MAX_SLOW_DRIFT)

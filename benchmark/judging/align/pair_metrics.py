@@ -1,7 +1,15 @@
 """Pairs each metric's values in two results, prompt by prompt, so that a gate can judge them.
 
-A prompt's value is usually the mean of what the result has stored for its samples (`pair_values`). A few metrics are
-computed again, because their stored values would mislead if one side had more samples, or a sample of pure noise.
+A prompt's value is usually the mean of what the result has stored for its samples (`pair_values`). If the base's two
+clips of a prompt have the flows 2 and 4, and the student's have 1 and 2, that prompt's pair is (3, 1.5).
+
+Some samples would distort these means, so three rules correct them:
+
+    Rule.BLANK_FRAMES    RAFT sees motion in blank frames, so these count as still
+    Rule.UNUSABLE_PAIRS  a black image, or a base that is noise or blank, is no reference, so its pair is left out
+    Rule.PURE_NOISE      noise would look sharp and diverse, so it gets the worst value
+
+`corrected(before, after, rule, note)` returns `after`, with a record of what the rule has changed for the report.
 """
 
 from __future__ import annotations
@@ -29,11 +37,11 @@ from ...results.stored_user_metrics import user_metrics_of
 from ...results.values import corrected_for_blank, prompt_means
 from ...results.values import values as stored_values
 from ..corrections import Rule
-from ..paired_tests import PairedValues
+from ..paired_values import PairedValues
 from .aligned_results import WITH_BLACK_IMAGES, AlignedResults
+from .corrected_values import corrected
 from .embedding_values import pair_content, pair_likeness
 from .sample_statistics import contrast_gain, statistic_by_prompt
-from .uncorrected import corrected
 from .value_gaps import explain_missing_values, why_gate_fails
 
 #: The value of each metric of diversity for a prompt whose seeds all give the same image.
@@ -81,14 +89,15 @@ def pair_values(results: AlignedResults, metric: str, recomputed: Set[str] = fro
     A prompt counts if it has a value on both sides, and if its samples have the same format (size and frame rate).
     The returned object notes harmless gaps in `left_out`. Serious gaps become its `problem`, which fails the gate.
 
-    `recomputed` names the prompts whose values the caller will compute again from single samples.
+    Only `pair_over_shared_samples` passes `recomputed`. It will replace these prompts' values, so they can stay even
+    if a ruined sample went into them.
     """
     # Average each side's stored values by prompt.
     base_column, student_column = stored_values(results.base, metric), stored_values(results.student, metric)
     base_values, student_values = results.in_both(base_column.samples, student_column.samples)
     base_means, student_means = prompt_means(base_values), prompt_means(student_values)
     shared = [prompt for prompt in base_means if prompt in student_means]
-    ids = tuple(prompt for prompt in shared if prompt not in results.other_format)
+    ids = tuple(prompt for prompt in shared if prompt not in results.format_mismatches)
 
     # Decide whether the values are too incomplete to be judged.
     user_spec = user_metrics_of(results.student.result).get(metric)
@@ -112,8 +121,8 @@ def pair_values(results: AlignedResults, metric: str, recomputed: Set[str] = fro
         left_out=tuple(left_out),
         user_spec=user_spec,
     )
-    if stored.is_flow:
-        stored = replace(stored, moving_visibly=results.moving_visibly, has_floor=False)  # values.py adds it last
+    if stored.is_flow:  # the floor under tiny flows is the last correction, which values.py applies
+        stored = replace(stored, moving_visibly=results.moving_visibly, has_floor=False)
 
     # Count blank frames as still. This only changes the metrics of RAFT.
     base_values = _with_changes(base_values, corrected_for_blank(results.base, metric))
@@ -121,7 +130,8 @@ def pair_values(results: AlignedResults, metric: str, recomputed: Set[str] = fro
     without_blank = _with_means(stored, prompt_means(base_values), prompt_means(student_values))
     paired = corrected(stored, without_blank, Rule.BLANK_FRAMES, note_on_blank_frames(results))
 
-    if is_custom(results.base.result, metric):  # a user's metric is judged on all samples
+    # Leave out the unusable pairs. A user's metric is judged on all samples.
+    if is_custom(results.base.result, metric):
         return paired
     usable = _without_black_images(paired, results)
     usable = _without_ruined_base(usable, base_values, student_values, results, recomputed)
@@ -176,10 +186,10 @@ def _without_ruined_base(
         return paired
     skipped = set(results.ruined_in_base)
     whole_prompts = {(prompt, "") for prompt, _ in skipped if prompt in paired.ids and prompt not in recomputed}
-    if 2 * len(whole_prompts) <= len(paired.ids):  # otherwise too few prompts would remain
+    if len(whole_prompts) <= len(paired.ids) / 2:  # at least half of the prompts must remain
         skipped |= whole_prompts
     usable = _with_means(paired, _means_without(skipped, base), _means_without(skipped, student))
-    if recomputed or not skipped.isdisjoint(base):
+    if recomputed or not skipped.isdisjoint(base):  # only tell the user if this metric loses a value
         return replace(usable, left_out=(*usable.left_out, results.why_ruined_pairs_are_skipped))
     return usable
 
@@ -197,6 +207,7 @@ def pair_over_shared_samples(results: AlignedResults, metric: str) -> PairedValu
     The stored values would mislead if one side had more samples. Sharpness differs much between seeds. `pictures_alike`
     is an image's similarity to the most similar other image of its folder, which rises with the number of images.
     """
+    # First take the samples as they are, and then correct pure noise, so that each step gets its own record.
     base_means, student_means = statistic_by_prompt(results, metric, corrects_noise=False)
     stored = pair_values(results, metric, recomputed=base_means.keys() & student_means.keys())
     gain = contrast_gain(results, stored.ids) if metric == SHARPNESS else None
@@ -235,12 +246,12 @@ def _without_diversity_of_noise(paired: PairedValues, results: AlignedResults) -
         return paired
 
     def without_noise(diversity: np.ndarray, samples: Samples, skipped: Mapping[Key, str]) -> np.ndarray:
+        """Return one side's `diversity` (n,), corrected for its samples of pure noise that are not `skipped`."""
         noise_rows = compress(samples.rows, newly_pure_noise(samples))
         has_noise = np.isin(paired.ids, [row["id"] for row in noise_rows if key_of(row) not in skipped])
         return np.where(has_noise, NO_DIVERSITY[paired.metric], diversity)
 
-    # The base's noise needs correcting only if it went into the value. It did for a stored value such as `lpips`, but
-    # not for a metric of CONTENT, which `pair_content` has computed without the base's ruined samples.
+    # The metrics in CONTENT were computed without the base's ruined samples, so these need no correction there.
     skipped_in_base = results.ruined_in_base if paired.metric in CONTENT else {}
     base = without_noise(paired.base, results.base_samples, skipped_in_base)
     # Noise is recognised by comparing a sample with the other side's. Against a ruined sample of the base, the

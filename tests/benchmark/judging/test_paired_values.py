@@ -9,7 +9,7 @@ import pytest
 
 from pdmd.benchmark.judging.changes import BETTER, SAME, WORSE, verdict_on_loss
 from pdmd.benchmark.judging.checks import UNDECIDED
-from pdmd.benchmark.judging.paired_tests import PairedValues
+from pdmd.benchmark.judging.paired_values import PairedValues
 from pdmd.benchmark.judging.scales import FLOW_FLOOR, Difference, MeanShare, Ratio, Share, scale_of
 from pdmd.benchmark.judging.sensitivity import Sensitivity
 from pdmd.benchmark.stats import Interval
