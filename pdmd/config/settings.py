@@ -86,14 +86,14 @@ class Config:
     #: for `trajectory` and 3 for `path`.
     points: Count | None = None
     #: The number of steps that the first expert takes. For example, 1 splits four steps into one and three. By default,
-    #: `phased` splits the steps evenly. A method with one network, such as `sgts`, gets a second network for the
-    #: remaining steps.
+    #: `phased` splits the steps evenly, and five steps into three and two. A method with one network, such as `sgts`,
+    #: gets a second network for the remaining steps.
     boundary: Count | None = None
     #: The shift of the student's steps. With 1 the steps are evenly spaced, and a higher value moves them towards high
     #: noise.
     shift: Positive = 5.0
     #: The noise levels of the student's steps. Leave it unset: pdmd fills it in for a teacher whose scheduler fixes the
-    #: levels, such as Stable Diffusion.
+    #: levels, such as Stable Diffusion, and refuses a list of your own.
     grid: tuple[float, ...] = ()
     #: Whether `phased` uses SGTS within a phase, which it does by default. A rollout then stops at a random step, and
     #: jumps to the end of the phase.
@@ -160,7 +160,7 @@ class Config:
     # sample at a time, so a smaller `batch` or a higher `accumulate` saves hardly any memory there.
 
     #: The total number of student updates, including the warm start and all phases. Keep the default. If that is not
-    #: enough, you can [resume the finished run](train.md#resume) with a higher total.
+    #: enough, you can [resume the finished run](train.md#resume) with a higher total, which lengthens its last phase.
     generator_steps: Count = 400
     #: The number of updates in each phase before the last. The last phase gets the remaining updates. With 0, all
     #: phases get an equal share.
@@ -305,8 +305,8 @@ class Config:
     #: The number of updates between validations. The end of each phase is validated too, but a warm start is not, so
     #: it has no previews. 0 turns validation off.
     probe_every: CountOr0 = 30
-    #: Whether a long run saves and stops if its student hardly learns in the first 10 updates. The run then prints a
-    #: command with a higher `lr`.
+    #: Whether a long run saves and stops if its student hardly learns in the first 10 updates of a phase. The run then
+    #: prints a command with a higher `lr`.
     stop_if_stuck: bool = True
 
     def __post_init__(self) -> None:
