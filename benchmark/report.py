@@ -28,7 +28,7 @@ from .render.formats.markup import relative_url
 from .render.formats.reporter import Reporter
 from .render.page.report_page import page
 from .render.paper_table import paper_tables
-from .render.record.models import ValueToBase
+from .render.record.models import SameSeedValue
 from .render.record.report import Report, report_of
 from .render.text import report_md
 from .results.saved import SavedResult, with_rows
@@ -62,11 +62,11 @@ def joint_report(
     base's from the same seed, by that rule.
     """
     base = next(iter(results.values()))
-    to_base = {label: _values_to_base(base, results[label], same_seed) for label in verdicts} if same_seed else {}
-    return report_of(results, verdicts, command, to_base)
+    values = {label: _same_seed_values(base, results[label], same_seed) for label in verdicts} if same_seed else {}
+    return report_of(results, verdicts, command, values)
 
 
-def _values_to_base(base: SavedResult, student: SavedResult, rule: Rule) -> dict[str, ValueToBase]:
+def _same_seed_values(base: SavedResult, student: SavedResult, rule: Rule) -> dict[str, SameSeedValue]:
     """Return means such as the PSNR against the base's samples, and how many samples the `rule` counts as the same."""
     try:
         checks = check_all(pairs_of_results(base, student).pairs, rule, quiet=True)
@@ -75,13 +75,13 @@ def _values_to_base(base: SavedResult, student: SavedResult, rule: Rule) -> dict
         return {}
     pairs = SameSeedComparison(base.name, student.name, rule, checks=checks)
     cells = pairs.mean_cells()
-    to_base = {}
+    values = {}
     for name, mean in pairs.means.items():
         metric = PAIR_METRICS[name]
-        to_base[metric.title] = ValueToBase(mean.value, *cells[metric.title], metric.direction)
+        values[metric.title] = SameSeedValue(mean.value, *cells[metric.title], metric.direction)
     same_count = len(checks) - len(pairs.failed)
-    to_base["same sample"] = ValueToBase(same_count / len(checks), f"{same_count} of {len(checks)}")
-    return to_base
+    values["same sample"] = SameSeedValue(same_count / len(checks), f"{same_count} of {len(checks)}")
+    return values
 
 
 def write_joint_report(report: Report, out: Path) -> list[Path]:

@@ -8,7 +8,7 @@ direction, and the best student is bold, unless it has failed.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from itertools import chain
 from string import Template
 
@@ -27,7 +27,8 @@ from .formats.charts import figure
 from .formats.latex_text import escape
 from .record.models import Student
 from .record.paper import STAND_INS
-from .record.results import blank_note, main_metrics
+from .record.results import blank_note, main_metric_names
+from .record.tables import interval_text
 from .wording.numbers import counted
 
 BASE, STUDENT, UNDISTILLED = "base", "student", "undistilled teacher"
@@ -37,6 +38,7 @@ RAISED_BY_ARTEFACTS = {*STAND_INS, *TOPICS["factors"]}.union(*STAND_INS.values()
 LPIPS_TRUNKS = "AlexNet", "VGG-16"
 NETWORK_NAMES = {"ocr": "RapidOCR", "sprites": "sprites encoder"} | {key: SOURCES[key].name for key in SOURCES}
 SHARPNESS_KEPT = "sharpness kept"
+PERCENT_DECIMALS = 2  # of a share of videos, as in the paper
 
 ARROWS = {"higher": r" $\uparrow$", "lower": r" $\downarrow$", "": ""}
 DAGGER = r"\rlap{$^\dagger$}"  # takes no width, so that the digits of a column stay aligned
@@ -135,9 +137,8 @@ def _role(label: str, saved: SavedResult, judged: Mapping[str, Student]) -> str:
 
 def _metric_columns(results: Mapping[str, SavedResult], judged: Mapping[str, Student]) -> list[Column]:
     """Return a column for each main metric of any result, and for each network that has measured that metric."""
-    metrics = chain.from_iterable(main_metrics(saved.result) for saved in results.values())
     columns: dict[tuple[str, str], Column] = {}
-    for name in dict.fromkeys(metric.name for metric in metrics):
+    for name in main_metric_names(saved.result for saved in results.values()):
         for label, saved in results.items():
             if metric := saved.result.metric(name):
                 network, code = _network(metric, saved.result), code_in(saved, name)
@@ -165,22 +166,23 @@ def _network(metric: Metric, result: Result) -> str:
 
 
 def _metric_cell(metric: Metric, fails_on_quality: bool) -> Cell:
-    def rounded(value: float) -> str:
-        return figure(value, metric.unit, digits=2)  # a share of videos has two decimals, as in the paper
-
-    may_be_inflated = (fails_on_quality and metric.name in RAISED_BY_ARTEFACTS) or bool(blank_note(metric))
-    cell = Cell(metric.value, rounded(metric.value), n=metric.n, estimator=metric.estimator)
-    if interval := metric.interval:
-        ends = f"{rounded(interval.low)} to {rounded(interval.high)}".replace("\xa0%", "")
-        cell = replace(cell, ends=ends, low=interval.low, high=interval.high)
-    return replace(cell, may_be_inflated=may_be_inflated)
+    return Cell(
+        value=metric.value,
+        text=figure(metric.value, metric.unit, PERCENT_DECIMALS),
+        ends=interval_text(metric, PERCENT_DECIMALS),
+        low=metric.interval.low if metric.interval else None,
+        high=metric.interval.high if metric.interval else None,
+        n=metric.n,
+        estimator=metric.estimator,
+        may_be_inflated=(fails_on_quality and metric.name in RAISED_BY_ARTEFACTS) or bool(blank_note(metric)),
+    )
 
 
 def _same_seed_columns(students: Sequence[Student]) -> list[Column]:
     """Return the columns of --same-seed, such as the PSNR to the base's samples."""
     columns: dict[str, Column] = {}
     for student in students:
-        for name, entry in student.to_base.items():
+        for name, entry in student.same_seed.items():
             column = columns.setdefault(name, Column(name, "", entry.direction))
             column.cells[student.label] = Cell(entry.value, entry.text, entry.ends)
     return list(columns.values())

@@ -15,7 +15,6 @@ from .formats.findings import Findings, markdown_list, markdown_table
 from .record.models import Student
 from .record.report import Report
 from .record.tables import Table, table_of_rows
-from .wording.causes import change_of
 from .wording.losses import by_loss, loss_title
 
 WORST_PROMPTS = 5  # for each student, in Markdown
@@ -101,7 +100,7 @@ def _findings(report: Report, table: Table) -> Findings:
 
 def _worst_prompts(student: Student) -> list[tuple[str, str]]:
     """Return a section on the prompts that lost most in the metric of the headline, or none if no prompt has lost."""
-    change = (change_of(student.cause, student.comparison) if student.cause else None) or student.main_change
+    change = student.cause_change or student.main_change
     if change is None or not student.comparison.has_prompts:
         return []
     rows = []

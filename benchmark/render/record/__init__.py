@@ -9,4 +9,6 @@ worst.py      orders a model's prompts from the worst to the best
 artefacts.py  counts each model's visible artefacts
 results.py    what a result says by itself: its main metrics, what it lacks, and how it was made
 paper.py      the paper's metrics, what stands in for them, and how to get those that did not run
+
+../README.md defines the terms, such as label, topic and share.
 """

@@ -15,7 +15,7 @@ from ...artefacts.detectors import Samples
 from ...artefacts.faults import BLANK, FAULTS, STATIC, TOTAL_FAILURES, detectors, find_artefacts
 from ...judging.comparison import Comparison
 from ...results.saved import SavedResult
-from ..wording.causes import is_read_exactly
+from ..wording.causes import is_only_a_guess
 
 
 @dataclass(frozen=True)
@@ -27,7 +27,10 @@ class Artefact:
     prompts      the ids of these samples
     files        the names under which a report lists them
 
-    Only a comparison sets the other fields: the base's count among the same pairs, and the count's status.
+    Only a comparison sets the other fields:
+
+    in_base      how many of the base's samples have it, among those that were compared
+    status       the verdict on the count, such as "failed"
     """
 
     name: str
@@ -41,21 +44,23 @@ class Artefact:
 
 
 def artefacts_of(saved: SavedResult) -> list[Artefact]:
-    """Return the artefacts that a result's samples show without a partner. Those that no sample has are left out."""
+    """Return each artefact that some of a result's samples have, as far as that can be seen without a base."""
+    # The rows of items.csv whose samples could be read, and have the thumbnail ("look") that detectors need.
     rows = [row for row in saved.built_in_rows if row["frames"] != "0" and row.get("look")]
     if not rows:
         return []
-    samples = Samples(rows, rows)  # each sample is its own partner
-    is_toy_world = saved.result.metric("fidelity") is not None
+    samples = Samples(rows, rows)  # detectors take pairs, so each sample is paired with itself
+    is_toy_world = saved.result.metric("fidelity") is not None  # only pdmd's synthetic worlds have this metric
     artefacts = []
     for name, has_artefact in find_artefacts(samples, student=False).items():
         detector = detectors()[name]
-        if detector.compares_partners or detector.in_base or (detector.needs and not samples.has(detector.needs)):
+        needs_base = detector.compares_partners or detector.in_base
+        if needs_base or (detector.needs and not samples.has(detector.needs)):
             continue
         # A toy world's regular textures, such as the asphalt of `sprites`, pass for blocks.
-        is_misled = is_read_exactly(name, saved.result) or (is_toy_world and name == "blocky")
+        is_unreliable = is_only_a_guess(name, saved.result) or (is_toy_world and name == "blocky")
         affected = list(compress(rows, has_artefact))
-        if affected and not is_misled and name not in saved.inapplicable_artefacts:
+        if affected and not is_unreliable and name not in saved.inapplicable_artefacts:
             prompts, files = [row["id"] for row in affected], [row["file"] for row in affected]
             artefacts.append(Artefact(name, FAULTS[name].description, len(affected), len(saved.items), prompts, files))
     return artefacts
@@ -64,14 +69,15 @@ def artefacts_of(saved: SavedResult) -> list[Artefact]:
 def judged_artefacts(saved: SavedResult, comparison: Comparison, base_ids: Mapping[str, str]) -> list[Artefact]:
     """Return a student's artefacts as its comparison has counted them, so that they agree with the verdict.
 
-    A comparison may leave out samples that are blank or pure noise, so these keep their count if it is larger.
+    A comparison may leave out samples that are blank or pure noise, so these keep their own count if it is larger.
+    `base_ids` maps the comparison's ids of prompts to the base's own ids, where they differ.
     """
-    alone = {artefact.name: artefact for artefact in artefacts_of(saved)}
-    artefacts = dict(alone)
+    artefacts = {artefact.name: artefact for artefact in artefacts_of(saved)}
+    ruined_counts = {name: artefacts[name].affected for name in (BLANK, STATIC) if name in artefacts}
     for check, count in comparison.counts:
-        is_guess = is_read_exactly(count.name, saved.result) and not count.notable
-        ruined = alone.get(count.name) if count.name in (BLANK, STATIC) else None
-        if check.is_repeat or is_guess or not count.student or (ruined and ruined.affected > count.student):
+        is_guess = is_only_a_guess(count.name, saved.result) and not count.notable
+        misses_samples = count.student < ruined_counts.get(count.name, 0)
+        if check.is_repeat or is_guess or misses_samples or not count.student:
             continue
         prompts = [base_ids.get(prompt, prompt) for prompt in count.prompts]
         artefact = Artefact(count.name, count.description, count.student, count.total, prompts, count.prompts)
@@ -79,8 +85,11 @@ def judged_artefacts(saved: SavedResult, comparison: Comparison, base_ids: Mappi
     return list(artefacts.values())
 
 
-def suspicions(artefacts: Sequence[Artefact], saved: SavedResult) -> list[str]:
-    """Return a line for each artefact of a model without a base. Blank, noisy and frozen samples are named."""
+def lines_on_artefacts(artefacts: Sequence[Artefact], saved: SavedResult) -> list[str]:
+    """Return a line for each artefact, such as "suspected: 3 of 10 clips flicker".
+
+    Blank, noisy and frozen samples are certain, so their line names the files instead.
+    """
     lines = []
     for artefact in artefacts:
         line = f"{artefact.affected} of {artefact.total} {sample_noun(saved)} {artefact.description}"
@@ -88,12 +97,15 @@ def suspicions(artefacts: Sequence[Artefact], saved: SavedResult) -> list[str]:
     return lines
 
 
-def unjudged_ruins(artefacts: Sequence[Artefact], saved: SavedResult) -> list[str]:
-    """Return a line on the blank or noisy clips that no comparison has counted, such as the base's. A comparison has
-    its own note on black images."""
+def lines_on_ruined_clips(artefacts: Sequence[Artefact], saved: SavedResult) -> list[str]:
+    """Return lines on the blank or noisy clips that no comparison has counted, such as the base's.
+
+    Images get no line, because a comparison has its own note on black images.
+    """
     ruins = [artefact for artefact in artefacts if artefact.name in (BLANK, STATIC) and artefact.in_base is None]
-    return suspicions(ruins, saved) if sample_noun(saved) == "clips" else []
+    return lines_on_artefacts(ruins, saved) if sample_noun(saved) == "clips" else []
 
 
 def sample_noun(saved: SavedResult) -> str:
+    """Return "clips" if any sample has several frames, and "images" otherwise."""
     return "clips" if any(row["frames"] not in ("0", "1") for row in saved.items) else "images"

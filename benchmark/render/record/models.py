@@ -12,7 +12,7 @@ from ...judging.evidence import Check
 from ...metrics.table import PROMPT_FIDELITY_METRICS, title
 from ...results.saved import SavedResult
 from ...results.schema import is_undistilled
-from ..wording.causes import cause_of
+from ..wording.causes import cause_of, change_of
 from ..wording.headline import headline_of
 from ..wording.next_step import next_step
 from ..wording.remarks import remarks_of
@@ -31,10 +31,10 @@ class Model:
     """One result in a report.
 
     label         the name under which the report shows it
-    saved         the result, in which a sample that is paired with one of the base has that sample's id
+    saved         the result with its samples; a student's samples have the ids of their partners in the base
     not_measured  a line for each metric that it lacks
     problems      a line for each sample that could not be measured in full
-    facts         how it was made, by topic
+    facts         how it was made, by heading
     """
 
     label: str
@@ -46,7 +46,7 @@ class Model:
 
 
 @dataclass(frozen=True)
-class ValueToBase:
+class SameSeedValue:
     """A student's entry in a column of --same-seed, such as its mean PSNR to the base's samples.
 
     text, ends  the `value` and its interval as they are printed; `ends` may be empty
@@ -70,11 +70,12 @@ class Student(Model):
     answer       the verdict with its reason, such as "FAILED: it keeps only 48 % of the motion (39 to 62)"
     remarks      what else a reader has to know beside the verdict
     cause        the check that the answer is about; None after a pass
+    rows         its rows in the table against the base
     main_change  the change that answers the suite's question
     kept         its shares of the base, by names such as "motion" and "typical motion"
     method       how it was compared, which does not change the answer
-    base_ids     the id in the base of each prompt that the comparison has renamed
-    to_base      with --same-seed, its PSNR, SSIM and LPIPS to the base's samples, by title
+    base_ids     maps the comparison's ids to the base's own ids; usually empty (see the end of this file)
+    same_seed    with --same-seed, its PSNR, SSIM and LPIPS to the base's samples, by title
     """
 
     comparison: Comparison
@@ -88,13 +89,18 @@ class Student(Model):
     kept: Mapping[str, ShareOfBase]
     method: Sequence[str]
     base_ids: Mapping[str, str]
-    to_base: Mapping[str, ValueToBase] = field(default_factory=dict)
+    same_seed: Mapping[str, SameSeedValue] = field(default_factory=dict)
 
     @property
     def headline(self) -> str:
         """The answer as a sentence about this student, such as "dmd FAILED: it keeps only 48 % of the motion"."""
-        verb = {UNDECIDED: "is ", "": "has "}.get(self.status, "")
+        verb = {UNDECIDED: "is ", "": "has "}.get(self.status, "")  # "is undecided", "has no verdict", but "passed"
         return f"{self.label} {verb}{self.answer}"
+
+    @property
+    def cause_change(self) -> Change | None:
+        """The change of the metric that the answer is about; None after a pass, or if the cause is no metric."""
+        return change_of(self.cause, self.comparison) if self.cause else None
 
     @property
     def is_undistilled(self) -> bool:
@@ -104,14 +110,14 @@ class Student(Model):
     def has_failed(self) -> bool:
         return self.status == FAILED
 
-    def has_false_gain(self, topic: str) -> bool:
-        """Return whether the student fails on quality, and yet exceeds the base in a topic that artefacts inflate."""
-        is_higher = topic in self.kept and round(self.kept[topic].share, 2) > 1
-        return is_higher and self.comparison.fails_on_quality and topic.endswith(RAISED_BY_ARTEFACTS)
+    def has_false_gain(self, noun: str) -> bool:
+        """Return whether the share `kept[noun]` is above 100 %, but may only come from the student's artefacts."""
+        is_higher = noun in self.kept and round(self.kept[noun].share, 2) > 1
+        return is_higher and self.comparison.fails_on_quality and noun.endswith(RAISED_BY_ARTEFACTS)
 
 
 def model_of(label: str, saved: SavedResult) -> Model:
-    return Model(label, saved, artefacts_of(saved), *_about(saved))
+    return Model(label, saved, artefacts_of(saved), *_descriptions(saved))
 
 
 def student_of(
@@ -125,7 +131,7 @@ def student_of(
         label,
         saved,
         judged_artefacts(saved, comparison, base_ids),
-        *_about(saved),
+        *_descriptions(saved),
         comparison=comparison,
         status="" if refusal else comparison.verdict,
         answer=f"no verdict: {refusal}" if refusal else str(headline_of(comparison)),
@@ -140,11 +146,13 @@ def student_of(
     )
 
 
-def _about(saved: SavedResult) -> tuple[list[str], list[str], dict[str, str]]:
+def _descriptions(saved: SavedResult) -> tuple[list[str], list[str], dict[str, str]]:
+    """Return a Model's last three fields: `not_measured`, `problems` and `facts`."""
     return results.not_measured(saved.result), results.problems_of(saved.result), results.facts(saved.result)
 
 
 def shares_kept(comparison: Comparison) -> dict[str, ShareOfBase]:
+    """Return each share of the base that can be stated, by its noun, such as "motion" or "typical motion"."""
     shares = {}
     for change in changes_by_topic(comparison).values():
         for basis in sorted(figure.basis for figure in change.figures):
@@ -155,7 +163,7 @@ def shares_kept(comparison: Comparison) -> dict[str, ShareOfBase]:
 
 
 def _method(comparison: Comparison) -> list[str]:
-    """Return lines on the gates, on the corrections, and on the figures that have no gate."""
+    """Return the lines of "What was compared, and how": the gates, the figures without a gate, and both origins."""
     lines = [f"gates: {comparison.gates}, with {100 * comparison.level:g} % confidence for all of them together"]
     for metric, gate in comparison.metric_gates.items():
         if words := sensitivity_words(gate, comparison.scales.get(metric, "")):
@@ -182,14 +190,17 @@ def _method(comparison: Comparison) -> list[str]:
 
 
 def _ids_in_base(base: SavedResult, comparison: Comparison) -> dict[str, str]:
+    """Return the base's own id for each id that the comparison uses, or {} if the comparison has not renamed them."""
     compared_base = comparison.results.base
     if not compared_base.renamed:
         return {}
     id_by_file = {row["file"]: row["id"] for row in base.items}
-    return {compared_id: id_by_file[file] for compared_id, file in compared_base.first("file").items()}
+    first_file_by_id = compared_base.first("file")
+    return {compared_id: id_by_file[file] for compared_id, file in first_file_by_id.items()}
 
 
 def _with_ids_of_base(student: SavedResult, comparison: Comparison, base_ids: Mapping[str, str]) -> SavedResult:
+    """Return the student's result with each sample under its partner's id, so that a page can show them together."""
     compared = comparison.results
     if not (compared.base.renamed or compared.student.renamed):
         return student

@@ -20,11 +20,11 @@ STAND_INS = {
     "dinov3_similarity": ("sprites_similarity", "pictures_alike"),
     "lpips": ("sprites_distance", "pictures_alike"),
 }
-#: DIS may also run on purpose. By what has chosen it: what to change to get RAFT.
-CHOICES_OF_DIS = {"option": "Leave out --flow", "base": "The stored base has only DIS, so measure both models"}
+#: If DIS was chosen on purpose, by an option or to match the base, the user has to undo that choice to get RAFT.
+HOW_TO_UNDO_DIS = {"option": "Leave out --flow", "base": "The stored base has only DIS, so measure both models"}
 
 
-def not_run(result: Result) -> str:
+def note_on_lacking_metrics(result: Result) -> str:
     """Return sentences on which of the paper's metrics did not run, and how to get the weights.
 
     Return "" if all of the paper's metrics in this suite ran.
@@ -38,12 +38,12 @@ def not_run(result: Result) -> str:
 
 
 def how_to_run(result: Result) -> str:
-    """Return advice on how to get the paper's metrics that did not run, or "" if all of them ran."""
+    """Return advice such as "Add --fetch to measure with RAFT ...", or "" if all of the paper's metrics ran."""
     networks = _networks(_lacking_metrics(result))
     if not networks:
         return ""
     instruction = "Add" if can_run() else "Install torch, and add"
-    how_to_undo = CHOICES_OF_DIS.get(causes_of(result).flow_chosen_by)
+    how_to_undo = HOW_TO_UNDO_DIS.get(causes_of(result).flow_chosen_by)
     if how_to_undo and "raft" in networks:
         instruction = f"{how_to_undo}, and {instruction.lower()}"
     return f"{instruction} --fetch to measure with {' and '.join(map(with_size, networks))}."

@@ -1,6 +1,8 @@
 """Orders several students by the suite's question, and finds the neighbours that the samples cannot tell apart:
 
 Ranked by motion: phased (96 %), trajectory (94 %), sgts (42 %, FAILED). The samples cannot tell phased from trajectory.
+
+`against_undistilled` also compares each student with the undistilled teachers, which are the teacher at fewer steps.
 """
 
 from __future__ import annotations
@@ -33,30 +35,44 @@ def ranking_of(students: Sequence[Student]) -> tuple[list[Student], str]:
 
     A student whose figure is missing, or may come from artefacts, is not ranked and comes last.
     """
-    entries: list[tuple[Student, Change]] = []
-    for student in students:
-        change = student.main_change
-        if change is None or change.has_still_base or has_risen_too_far(change):
-            continue
-        if not may_be_inflated(change, student.comparison):
-            entries.append((student, change.on_basis(change.main_figure.basis)))
-    entries = [(student, change) for student, change in entries if change.metric == entries[0][1].metric]
-    entries.sort(key=lambda entry: entry[1].judged.change * (-1 if entry[1].direction == "higher" else 1))
-    ranked = [student for student, _ in entries]
-    unranked = [student for student in students if student.label not in [other.label for other in ranked]]
-    if len(entries) < 2:
+    changes = _comparable_changes(students)
+    ranked = [student for student in students if student.label in changes]
+    ranked.sort(key=lambda student: _loss(changes[student.label]))
+    unranked = [student for student in students if student.label not in changes]
+    if len(ranked) < 2:
         return ranked + unranked, ""
 
-    topic = noun_of(entries[0][1]) or plain_title(entries[0][1].metric)
-    sentences = [f"Ranked by {topic}: {', '.join(_with_figure(*entry) for entry in entries)}."]
+    best = changes[ranked[0].label]
+    entries = [_with_figure(student, changes[student.label]) for student in ranked]
+    sentences = [f"Ranked by {noun_of(best) or plain_title(best.metric)}: {', '.join(entries)}."]
     ties = [f"{one.label} from {other.label}" for one, other in pairwise(ranked) if not _can_tell_apart(one, other)]
-    if len(ties) == len(ranked) - 1 > 1:
+    if len(ranked) > 2 and len(ties) == len(ranked) - 1:
         sentences.append("The samples cannot tell any of them from the next.")
     elif ties:
         sentences.append(f"The samples cannot tell {', nor '.join(ties)}.")
     if unranked:
         sentences.append(f"Not ranked: {with_and([student.label for student in unranked])}.")
     return ranked + unranked, " ".join(sentences)
+
+
+def _comparable_changes(students: Sequence[Student]) -> dict[str, Change]:
+    """Return the change that answers the suite's question, by label, for the students that can be ranked by it.
+
+    All these changes are of the same metric as the first student's.
+    """
+    changes: dict[str, Change] = {}
+    for student in students:
+        change = student.main_change
+        if change is None or change.has_still_base or has_risen_too_far(change):
+            continue
+        is_same_metric = all(other.metric == change.metric for other in changes.values())
+        if is_same_metric and not may_be_inflated(change, student.comparison):
+            changes[student.label] = change.on_basis(change.main_figure.basis)
+    return changes
+
+
+def _loss(change: Change) -> float:
+    return -change.judged.change if change.direction == "higher" else change.judged.change
 
 
 def _with_figure(student: Student, change: Change) -> str:
@@ -86,7 +102,11 @@ def _values_by_prompt(student: Student) -> dict[str, float]:
 
 
 def against_undistilled(students: Sequence[Student]) -> list[str]:
-    """Say what training has gained: a student's speed-up over the cheapest undistilled teacher that keeps as much."""
+    """Return a line for each student that has not failed, on what its training has gained.
+
+    The gain is its speed-up over the cheapest undistilled teacher that keeps as much of the base as it does.
+    `students` includes these teachers.
+    """
     teachers = sorted(
         (model for model in students if model.is_undistilled), key=lambda model: nfe_of(model.saved.result)
     )
@@ -107,7 +127,7 @@ def against_undistilled(students: Sequence[Student]) -> list[str]:
 
 
 def _keeps_as_much(teacher: Student, student: Student) -> bool:
-    """A share of the student above 100 % counts as 100 %."""
+    """Return whether the teacher has not failed, and about reaches each share of the student, up to 100 %."""
     for topic, kept in student.kept.items():
         if topic not in teacher.kept or teacher.kept[topic].share < min(kept.share, 1) - SHARE_TOLERANCE:
             return False

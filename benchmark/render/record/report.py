@@ -18,15 +18,15 @@ from ...judging.paired_values import MIN_PROMPTS
 from ...metrics.table import FLOW
 from ...results.saved import SavedResult
 from ..wording.next_step import advised_seeds
-from ..wording.numbers import counted, with_and
+from ..wording.numbers import counted, prompt_count, with_and
 from ..wording.remarks import reservations
 from ..wording.summary import further_findings
-from .artefacts import suspicions, unjudged_ruins
-from .models import Model, Student, ValueToBase, model_of, student_of
-from .paper import not_run
+from .artefacts import lines_on_artefacts, lines_on_ruined_clips
+from .models import Model, SameSeedValue, Student, model_of, student_of
+from .paper import note_on_lacking_metrics
 from .ranking import against_undistilled, ranking_of
-from .results import blank_notes, left_out, summary
-from .rows import NO_CLEAR_LOSS, prompt_count
+from .results import blank_notes, samples_not_in_means, summary
+from .rows import NO_CLEAR_LOSS
 from .tables import Table, table_of_artefacts, tables_of
 
 EARLY_STOP = (
@@ -39,7 +39,7 @@ HOW_TO_READ = (
     "sharpness and tone are geometric means",
     "noise and artefacts also raise motion, diversity and sharpness, so more than 100 % is not always a gain",
 )
-TYPICAL = '"typical" gives each moving prompt the same weight'
+MEANING_OF_TYPICAL = '"typical" gives each moving prompt the same weight'
 NON_INFERIOR_RULE = "a non-inferior gate fails if any part of its range is worse than the allowed change"
 
 
@@ -50,12 +50,13 @@ class Report:
     models         all results, the base first
     students       those that were compared with the base
     headline       the first line: a single student's verdict, the ranking of several, or a single model's summary
-    answers        the lines below it: a single student's remarks, or each student's headline and then the reservations
+    answers        the lines below it: a single student's remarks, or each student's headline and then their remarks
     table          the whole table, whose form depends on the number of students (tables.py)
     screen_tables  its shorter forms for the screen, the widest first
     legend         one sentence on the table's intervals
     notes          what was left out or looks wrong, and what training has gained
     next_step      the one thing to do; empty if all students have passed
+    artefact_table how many of each model's samples have each visible artefact
     method         how to read the table, and how the models were compared; not for the screen
     ranked         the students from best to worst, without the undistilled teachers
     ranking        that order in words; empty unless two students can be ranked
@@ -90,19 +91,19 @@ def report_of(
     results: Mapping[str, SavedResult],
     verdicts: Mapping[str, Verdict] | None = None,
     command: str = "",
-    to_base: Mapping[str, Mapping[str, ValueToBase]] | None = None,
+    same_seed: Mapping[str, Mapping[str, SameSeedValue]] | None = None,
 ) -> Report:
     """Return the report of these results, the first of which is the base. All mappings are by label.
 
-    Each result with a verdict is a student. `command` is the benchmark that has just made the results, and `to_base`
-    has the values of --same-seed.
+    Each result with a verdict is a student. `command` is the benchmark that has just made the results, and `same_seed`
+    has each student's values from the option --same-seed, such as its PSNR to the base.
     """
     base = next(iter(results.values()))
     models: list[Model] = []
     for label, saved in results.items():
         if verdict := (verdicts or {}).get(label):
             student = student_of(label, saved, base, verdict.comparison, verdict.refusal, command)
-            models.append(replace(student, to_base=(to_base or {}).get(label, {})))
+            models.append(replace(student, same_seed=(same_seed or {}).get(label, {})))
         else:
             models.append(model_of(label, saved))
     return _report(models)
@@ -134,7 +135,7 @@ def _report(models: Sequence[Model]) -> Report:
         method=_method(students),
         ranked=ranked,
         ranking=ranking,
-        paper_note=not_run(base.saved.result),
+        paper_note=note_on_lacking_metrics(base.saved.result),
     )
 
 
@@ -149,28 +150,31 @@ def _headline(base: Model, students: Sequence[Student], ranking: str) -> str:
 
 def _answers(students: Sequence[Student]) -> list[Statement]:
     if len(students) == 1:
-        return [Statement("", "", remark) for remark in students[0].remarks]
+        return [Statement(name="", status="", text=remark) for remark in students[0].remarks]
     headlines = [Statement(student.label, student.status, student.headline) for student in students]
     remarks = {}
     for student in students:
         remarks[student.label] = reservations(student.comparison) + further_findings(student.comparison)
-    return headlines + [Statement("", "", line) for line in _each_once(remarks)]
+    return headlines + [Statement(name="", status="", text=line) for line in _each_once(remarks)]
 
 
 def _each_once(lines_by_label: Mapping[str, Sequence[str]]) -> list[str]:
-    """Return each line once, after the labels that have it. A line that all of them have needs no label."""
+    """Return each line once, after the labels that have it, as in "dmd and sgts: it has 26 % more colour".
+
+    A line that all of them have gets no label.
+    """
     labels_by_line: dict[str, list[str]] = {}
     for label, lines in lines_by_label.items():
         for line in dict.fromkeys(lines):
             labels_by_line.setdefault(line, []).append(label)
-    everybody = len(lines_by_label)
+    label_count = len(lines_by_label)
     return [
-        line if len(labels) == everybody else f"{with_and(labels)}: {line}" for line, labels in labels_by_line.items()
+        line if len(labels) == label_count else f"{with_and(labels)}: {line}" for line, labels in labels_by_line.items()
     ]
 
 
 def _legend(students: Sequence[Student]) -> str:
-    """Say which question the intervals answer: about prompts like these, or about these very prompts."""
+    """Return the sentence below the table, which says whether the intervals are over prompts or over seeds."""
     if not students:
         return ""
     comparison = max((student.comparison for student in students), key=prompt_count)
@@ -183,8 +187,10 @@ def _legend(students: Sequence[Student]) -> str:
 
 
 def _notes(base: Model, students: Sequence[Student], featured: Sequence[Student]) -> list[str]:
+    """Return the notes below the table. Only the base and the `featured` students get notes of their own."""
     if not students:
-        return suspicions(base.artefacts, base.saved) + blank_notes(base.saved.result) + left_out(base.saved.result)
+        result = base.saved.result
+        return lines_on_artefacts(base.artefacts, base.saved) + blank_notes(result) + samples_not_in_means(result)
     by_student = {}
     for student in featured:
         comparison = student.comparison
@@ -193,7 +199,7 @@ def _notes(base: Model, students: Sequence[Student], featured: Sequence[Student]
             by_student[student.label].append(comparison.speedup.problem)
     notes = _each_once(by_student)
     for model in base, *featured:
-        lines = unjudged_ruins(model.artefacts, model.saved) + blank_notes(model.saved.result)
+        lines = lines_on_ruined_clips(model.artefacts, model.saved) + blank_notes(model.saved.result)
         notes += [f"{model.label}: {line}" for line in lines]
     notes += against_undistilled(students)
     return [*notes, EARLY_STOP] if any(student.saved.result.stopped_early for student in students) else notes
@@ -205,18 +211,19 @@ def _next_step(ranked: Sequence[Student]) -> str:
     One benchmark has one --seeds for all its models, so the student that needs the most seeds comes first.
     """
     advised = [student for student in ranked if student.next_step]
-    if len(ranked) < 2 or not advised:
-        return advised[0].next_step if advised else ""
+    if not advised:
+        return ""
     first = max(advised, key=lambda student: (student.status == UNDECIDED, advised_seeds(student.comparison)))
     labels = [student.label for student in advised if student.next_step == first.next_step]
-    return f"{with_and(labels)}: {first.next_step}"
+    return f"{with_and(labels)}: {first.next_step}" if len(ranked) > 1 else first.next_step
 
 
 def _method(students: Sequence[Student]) -> list[str]:
+    """Return the lines on how to read the table, and then on how each student was compared."""
     lines = list(HOW_TO_READ) if students else []
     gates = list(chain.from_iterable(student.comparison.metric_gates.values() for student in students))
     if any(gate.require == NON_INFERIOR for gate in gates):
         lines.append(NON_INFERIOR_RULE)
     if any(gate.quantity == FLOW for gate in gates):
-        lines.append(TYPICAL)
+        lines.append(MEANING_OF_TYPICAL)
     return lines + _each_once({student.label: student.method for student in students})

@@ -1,6 +1,9 @@
-"""What a result says by itself: its main metrics, the metrics and samples that it lacks, and how it was made."""
+"""Describes one model's result without a base: its main metrics, what it lacks, and how it was made."""
 
 from __future__ import annotations
+
+from collections.abc import Iterable
+from itertools import chain
 
 from pdmd.errors import listed
 from pdmd.io.files import identity_without_path
@@ -12,7 +15,8 @@ from ..formats.charts import figure
 from ..formats.public_text import public
 from .paper import STAND_INS
 
-NO_COMMAND = "none"  # how a stored command begins if it is only advice, as in "none: correct the files"
+#: If no command can measure a missing metric, its stored command starts with this, as in "none: correct the files".
+NO_COMMAND = "none"
 
 
 def summary(result: Result) -> str:
@@ -23,23 +27,29 @@ def summary(result: Result) -> str:
 
 
 def main_metrics(result: Result) -> list[Metric]:
-    """Return the paper's metrics or their stand-ins, one metric for each further topic, and the user's own metrics.
+    """Return the few metrics that sum a result up, such as its optical flow, dynamic degree and prompt accuracy.
 
-    Sharpness is left out, because it only means something as a share of another model's. A result without prompts
-    has none of these, and gives all its metrics.
+    They are the paper's metrics or their stand-ins (paper.py), one metric for each further topic, and the user's own.
+    The built-in sharpness is not among them, because it only means something as a share of another model's.
+    A result without prompts has none of these, so all its metrics are returned.
     """
-    alternatives = [(name, *stand_ins) for name, stand_ins in STAND_INS.items()]
-    alternatives += [*TOPICS.values(), *((name,) for name in user_metrics_of(result))]
-    metrics = {}
-    for names in alternatives:
-        metric = result.first_metric(names)
-        if metric and (metric.name != SHARPNESS or metric.name in user_metrics_of(result)):
-            metrics[metric.name] = metric
-    return list(metrics.values()) or list(result.metrics)
+    user_metrics = user_metrics_of(result)
+    # Each group has metrics that measure the same thing, in order of preference.
+    groups = [(name, *stand_ins) for name, stand_ins in STAND_INS.items()]
+    groups += [*TOPICS.values(), *((name,) for name in user_metrics)]
+    by_name = {metric.name: metric for metric in map(result.first_metric, groups) if metric}
+    if SHARPNESS not in user_metrics:
+        by_name.pop(SHARPNESS, None)
+    return list(by_name.values()) or list(result.metrics)
+
+
+def main_metric_names(results: Iterable[Result]) -> list[str]:
+    """Return the name of each metric that is among the main metrics of any of these results."""
+    return list(dict.fromkeys(metric.name for metric in chain.from_iterable(map(main_metrics, results))))
 
 
 def blank_note(metric: Metric) -> str:
-    """Return a warning if a dynamic degree counts blank or noisy clips as moving, and "" otherwise."""
+    """Return a warning if the metric "dynamic degree" has counted blank or noisy clips as moving, or else ""."""
     blank, dynamic = metric.details.get("blank_dynamic_clips"), metric.details.get("dynamic_clips")
     return f"{blank} of {dynamic} dynamic clips are blank or noise" if blank else ""
 
@@ -48,24 +58,26 @@ def blank_notes(result: Result) -> list[str]:
     return list(filter(None, map(blank_note, result.metrics)))
 
 
-def left_out(result: Result) -> list[str]:
-    """Return lines on the samples that a result's means leave out."""
-    lines, reasons, other_formats = [], [], 0
+def samples_not_in_means(result: Result) -> list[str]:
+    """Return up to two lines: on the samples that could not be measured, and on those of another size or frame rate."""
+    lines, reasons, other_format_count = [], [], 0
     for sample, problems in result.problems.items():
+        is_stray_file = LEFT_OUT in problems  # it is no sample at all, and the user was told when the folder was read
         if NOT_AVERAGED in problems:
-            other_formats += 1
-        elif problems and LEFT_OUT not in problems:  # files that are no samples were named when the folder was read
+            other_format_count += 1
+        elif problems and not is_stray_file:
             reason = next(iter(problems.values()))
-            prompt_id = sample.rpartition("-")[0] or sample  # a sample is called ID-SEED
+            prompt_id = sample.rpartition("-")[0] or sample  # the sample "cat-0" is the prompt "cat" with the seed 0
             reasons.append(reason if prompt_id in reason else f"{sample}: {reason}")
     if reasons:
         lines.append(f"left out: {listed(reasons, '; ')}")
-    if other_formats:
-        lines.append(f"{other_formats} of other sizes or frame rates are not in the means, but in items.csv")
+    if other_format_count:
+        lines.append(f"{other_format_count} of other sizes or frame rates are not in the means, but in items.csv")
     return lines
 
 
 def problems_of(result: Result) -> list[str]:
+    """Return a line for each sample or file that has problems, with its name and the reasons."""
     return [f"{sample}: {'; '.join(sorted(set(reasons.values())))}" for sample, reasons in result.problems.items()]
 
 
@@ -79,30 +91,36 @@ def not_measured(result: Result) -> list[str]:
 
 
 def _how_to_measure(missing: Missing, result: Result) -> str:
-    """A published report hides the folders of absolute paths, so a command with such a path would not run from it."""
-    if missing.command.startswith(NO_COMMAND):
-        return missing.command.removeprefix(NO_COMMAND).removeprefix(": ")
-    if public(missing.command) == missing.command:
-        return f"to measure it, run: {missing.command}"
-    options = missing.command.removeprefix(str(result.measured.command))
-    return "" if options == missing.command else f"to measure it, repeat the command with{options}"
+    """Return advice such as "to measure it, run: pdmd bench --model dmd --fetch", or "" if there is none.
+
+    Reports hide the folders of absolute paths, so a command with such a path would not run as it is printed. The advice
+    then only names what to add to the result's own command: "to measure it, repeat the command with --fetch".
+    """
+    command, original_command = missing.command, str(result.measured.command)
+    if command.startswith(NO_COMMAND):
+        return command.removeprefix(NO_COMMAND).removeprefix(": ")
+    if public(command) == command:  # it has nothing to hide
+        return f"to measure it, run: {command}"
+    if original_command and command.startswith(original_command):
+        return f"to measure it, repeat the command with{command.removeprefix(original_command)}"
+    return ""
 
 
 def facts(result: Result) -> dict[str, str]:
-    """Return how a result was made, as plain text by topic, such as "seeds"."""
+    """Return how a result was made, as plain text by heading, such as {"seeds": "0, 1", ...}."""
     made, measured = result.made, result.measured
-    by_topic: dict[str, object] = {"model": identity_without_path(made.model.stored), "its network got": made.schedule}
+    entries: dict[str, object] = {"model": identity_without_path(made.model.stored), "its network got": made.schedule}
     if result.has_prompts:
-        by_topic |= {"prompts": made.prompts.stored, "first frames' sha256": made.first_frames.sha256}
-        by_topic |= {"seeds": made.suite.seeds, "media": made.media.stored}
-    by_topic["computed on"] = made.computed
-    by_topic["timed"] = result.speed and result.speed.breakdown()
-    by_topic["measured"] = f"{measured.created} by {measured.command}"
-    by_topic["code"] = f"git {_plain(measured.git)}; {_plain(measured.packages)}; {measured.platform}"
+        entries |= {"prompts": made.prompts.stored, "first frames' sha256": made.first_frames.sha256}
+        entries |= {"seeds": made.suite.seeds, "media": made.media.stored}
+    entries["computed on"] = made.computed
+    entries["timed"] = result.speed and result.speed.breakdown()
+    entries["measured"] = f"{measured.created} by {measured.command}"
+    entries["code"] = f"git {_plain(measured.git)}; {_plain(measured.packages)}; {measured.platform}"
     for metric in result.metrics:
-        about = f"{metric.unit}, {metric.direction} is {spec_in(result, metric.name).better}", metric.estimator
-        by_topic[title(metric.name)] = "; ".join([*about, *metric.details.get("quirks", [])])
-    return {topic: _plain(value) for topic, value in by_topic.items() if value}
+        meaning = f"{metric.unit}, {metric.direction} is {spec_in(result, metric.name).better}"
+        entries[title(metric.name)] = "; ".join([meaning, metric.estimator, *metric.details.get("quirks", [])])
+    return {heading: _plain(value) for heading, value in entries.items() if value}
 
 
 def _plain(value: object) -> str:

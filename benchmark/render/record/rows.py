@@ -2,6 +2,9 @@
 
 metric              base  student  change              allowed  verdict
 optical flow, mean  2.10  1.34     -36 % (-38 to -34)  -20 %    FAILED
+
+A metric has one `Change`, with a `Figure` for each basis, which is a way to measure it. Most metrics have a single
+basis. Optical flow has the mean and the typical prompt, and sharpness is also measured at equal contrast.
 """
 
 from __future__ import annotations
@@ -19,14 +22,14 @@ from ...metrics.table import FLOW, SUBJECT_MOTION, title
 from ...results.stored_user_metrics import user_metrics_of
 from ...samples.speed import rounded
 from ...stats import ROUNDING, Interval
-from ..wording.numbers import amount, counted, digits_beside, is_open_ended, number
+from ..wording.numbers import amount, counted, digits_beside, is_open_ended, number, prompt_count
 from ..wording.shares import as_quoted, main_change
 
 HEAD = "metric", "base", "student", "change", "allowed", "verdict"
 NO_CLEAR_LOSS = "no clear loss"  # the verdict of an undecided secondary gate, which does not count
 TONE_DECIMALS = 3
-#: Two means fit a relative change if their ratio is this close to it.
-FITS = 0.02
+#: Two means are only shown beside a relative change if their own relative change is this close to it.
+MEANS_TOLERANCE = 0.02
 
 
 @dataclass(frozen=True)
@@ -39,7 +42,7 @@ class Row:
     change   from the base to the student, as a number or in words
     allowed  the change at the gate's margin, such as -0.2; None without a gate
     status   such as "passed"; empty without a gate
-    is_key   whether the screen shows the row
+    is_key   whether the row is important enough for the screen; files show all rows
     """
 
     title: str
@@ -61,6 +64,7 @@ class Row:
         return [self.title, *means, change, allowed, word(self.status)]
 
     def _with_interval(self, change: float) -> str:
+        """Return a text such as "-36 % (-38 to -34)", or "+10 % (at worst -20)" if the upper end says nothing."""
         text = amount(change, self.scale, sign="+")
         if self.interval is None:
             return text
@@ -74,35 +78,29 @@ class Row:
 
 def rows_of(comparison: Comparison) -> list[Row]:
     """Return the rows of the metrics, with the camera's below those of the flow, then of the tone and the speed."""
-    main = main_change(comparison)
+    main, user_metrics = main_change(comparison), user_metrics_of(comparison.results.student.result)
     rows = []
     for metric, change in comparison.compared.items():
         gate = comparison.metric_gates.get(metric)
-        is_key = (main is not None and metric == main.metric) or (
-            gate.decides if gate else _is_users(change, comparison)
-        )
+        answers_suite = main is not None and metric == main.metric
+        is_key = answers_suite or (gate.decides if gate else metric in user_metrics)
         for figure in _figures_to_show(change):
             row = replace(_figure_row(change, figure, comparison), is_key=is_key)
             rows.append(_with_gate(row, figure, gate, change.direction) if gate else row)
         if change.quantity == FLOW:
             rows += _camera_rows(comparison)
     for tone in comparison.tone:
-        row = Row(tone.aspect, "", (tone.base, tone.student), Ratio.name, round(tone.change, TONE_DECIMALS))
-        rows.append(replace(row, interval=tone.interval))
+        means, rounded_change = (tone.base, tone.student), round(tone.change, TONE_DECIMALS)
+        rows.append(Row(tone.aspect, means=means, scale=Ratio.name, change=rounded_change, interval=tone.interval))
     return rows + _speed_rows(comparison)
 
 
-def prompt_count(comparison: Comparison) -> int:
-    return max((change.n for change in comparison.changes), default=0)
-
-
-def _is_users(change: Change, comparison: Comparison) -> bool:
-    return change.metric in user_metrics_of(comparison.results.student.result)
-
-
 def _figures_to_show(change: Change) -> list[Figure]:
-    """Optical flow shows both its figures, because each can reveal a loss that the other hides. Sharpness shows both if
-    the contrast matters for its gate."""
+    """Return the figures that get a row, the main one first. That is usually a single figure.
+
+    Optical flow shows both its figures, because each can reveal a loss that the other hides. Sharpness shows both if
+    its gate has judged them differently, or if the headline quotes the figure at equal contrast.
+    """
     quoted = as_quoted(change).judged
     statuses = {figure.status for figure in change.figures}
     if change.quantity == FLOW or len(statuses) > 1 or quoted != change.main_figure:
@@ -111,6 +109,7 @@ def _figures_to_show(change: Change) -> list[Figure]:
 
 
 def _figure_row(change: Change, figure: Figure, comparison: Comparison) -> Row:
+    """Return a row without its gate. Its title is like "optical flow, typical, 8 prompts" if only 8 prompts count."""
     name = title(change.metric)
     if figure.basis is not Basis.PLAIN:
         name += f", {figure.basis.removesuffix(' prompt')}"
@@ -119,7 +118,8 @@ def _figure_row(change: Change, figure: Figure, comparison: Comparison) -> Row:
     row = Row(name, change.metric, _means(change, figure), change.scale, figure.change, figure.interval)
     if change.has_still_base:
         return replace(row, means=change.measured_means, change="the base is still", interval=None)
-    # In a ratio of motion, a clip that stands still counts with at least VISIBLE_SHARE of its partner's motion.
+    # In a ratio of motion, a clip that stands still counts with at least VISIBLE_SHARE of its partner's motion. If all
+    # clips are at that floor, the true loss may be larger than the figure.
     has_floor = change.quantity in (FLOW, SUBJECT_MOTION) and figure.basis is not Basis.MEAN
     if has_floor and all(prompt.student <= VISIBLE_SHARE * prompt.base + ROUNDING for prompt in change.prompts):
         return replace(row, change=f"{amount(figure.change, change.scale)} or more", interval=None)
@@ -129,36 +129,37 @@ def _figure_row(change: Change, figure: Figure, comparison: Comparison) -> Row:
 def _means(change: Change, figure: Figure) -> tuple[float, float] | None:
     """Return the two means that a figure compares. For a ratio such as sharpness, they are geometric means.
 
-    Motion is corrected against the other side, so one base would show other means beside each student. Its means are
-    therefore shown as measured, and only if they fit the change.
+    The values of motion are corrected pair by pair before they are judged, so the base's corrected mean differs from
+    student to student. The row shows the `measured_means` instead, or None if they would contradict its change.
     """
     if change.measured_means is None:
         return figure.base, figure.student
     base, student = change.measured_means
-    fits = figure.basis is Basis.MEAN and base > 0 and abs(student / base - 1 - figure.change) <= FITS
+    fits = figure.basis is Basis.MEAN and base > 0 and abs(student / base - 1 - figure.change) <= MEANS_TOLERANCE
     return change.measured_means if fits else None
 
 
 def _with_gate(row: Row, figure: Figure, gate: Outcome, direction: str) -> Row:
+    """Return the row with its cells "allowed" and "verdict"."""
     status = figure.status
     if status == UNDECIDED and not gate.decides:
         status = NO_CLEAR_LOSS
-    elif status == UNDECIDED and gate.require == NON_INFERIOR:  # that is enough to fail such a gate
+    elif status == UNDECIDED and gate.require == NON_INFERIOR:  # such a gate may fail on an undecided figure
         status = gate.status
     return replace(row, allowed=as_change(gate.margin, direction), status=status)
 
 
 def _camera_rows(comparison: Comparison) -> list[Row]:
-    """The screen shows the camera if it may explain why the motion has not passed."""
+    """Return the camera's row, if it was measured. The screen shows it if it may explain a loss of motion."""
     camera = comparison.camera
     if camera is None:
         return []
-    gates = [check.outcome for check in comparison.current_checks if check.outcome and check.blocks_pass]
-    is_key = camera.matters and any(gate.quantity in (FLOW, SUBJECT_MOTION) for gate in gates)
-    row = Row(title(camera.metric), "", (camera.base, camera.student), Ratio.name, camera.change, camera.interval)
+    not_passed = [check.outcome for check in comparison.current_checks if check.outcome and check.blocks_pass]
+    is_key = camera.matters and any(gate.quantity in (FLOW, SUBJECT_MOTION) for gate in not_passed)
+    row = Row(title(camera.metric), means=(camera.base, camera.student), scale=Ratio.name, is_key=is_key)
     if camera.is_base_still:
-        row = replace(row, change="hardly any in the base", interval=None)
-    return [replace(row, is_key=is_key)]
+        return [replace(row, change="hardly any in the base")]
+    return [replace(row, change=camera.change, interval=camera.interval)]
 
 
 def _speed_rows(comparison: Comparison) -> list[Row]:

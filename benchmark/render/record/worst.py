@@ -50,14 +50,15 @@ def worst_first(student: Student) -> WorstFirst:
     if not comparison.has_prompts:
         return WorstFirst(student, list(student.saved.by_prompt))
     cause = _visible_cause(student)
-    change = cause if isinstance(cause, Change) else student.main_change or next(iter(comparison.changes), None)
+    fallback = student.main_change or next(iter(comparison.changes), None)
+    change = cause if isinstance(cause, Change) else fallback
     order = WorstFirst(student, [])
     if change:
         ids = [prompt.id for prompt in by_loss(change, comparison)]
         reason = f"greatest {'loss' if change.direction == 'higher' else 'rise'} of {loss_title(change)}"
         order = WorstFirst(student, ids, change.metric, reason, shows_cause=cause is not None)
-    if isinstance(cause, Count):
-        files = _gained_first(cause, comparison)
+    if isinstance(cause, Count):  # an artefact, whose prompts move to the front
+        files = _affected_files(cause, comparison)
         id_by_file = {row["file"]: row["id"] for row in comparison.results.student.items}
         ids = [*(id_by_file[file] for file in files if file in id_by_file), *cause.prompts, *order.ids]
         reason = f"{cause.noun} that {cause.description}"
@@ -67,7 +68,11 @@ def worst_first(student: Student) -> WorstFirst:
 
 
 def worst_first_alone(model: Model) -> WorstFirst:
-    """Return the order of a model that has no base: prompts with a ruined sample, and then by the suite's metric."""
+    """Return the order of the prompts of a model that has no base.
+
+    Prompts with a ruined sample (blank, pure noise or frozen) come first. The others are ordered by the metric that the
+    suite asks about, or else by the first metric of any topic that the result has.
+    """
     saved = model.saved
     metric = saved.result.first_metric([*TOPICS.get(saved.result.suite, ()), *chain(*TOPICS.values())])
     if metric is None or not saved.result.has_prompts:
@@ -90,7 +95,7 @@ def by_value(saved: SavedResult, metric: str) -> dict[str, float]:
 def _visible_cause(student: Student) -> Count | Change | None:
     """Return the artefact or the metric that the verdict is about, or None after a pass.
 
-    No sample can show some causes, such as a lack of speed. The next failure then takes their place.
+    Some causes cannot be seen in a sample, such as a lack of speed. The next failed check then takes their place.
     """
     if student.cause is None:
         return None
@@ -103,8 +108,8 @@ def _visible_cause(student: Student) -> Count | Change | None:
     return None
 
 
-def _gained_first(count: Count, comparison: Comparison) -> list[str]:
-    """Return the student's files that have an artefact. Those whose partners in the base have it too come last."""
+def _affected_files(count: Count, comparison: Comparison) -> list[str]:
+    """Return the student's files that have an artefact. A file comes last if the base's sample has the artefact too."""
     base, _ = comparison.results.samples
     has_artefact = find_artefacts(base, student=False).get(count.name) if count.base else None
     if has_artefact is None:

@@ -57,11 +57,11 @@ def risen_artefacts(comparison: Comparison) -> list[Check]:
 
 
 def is_proven(count: Count, comparison: Comparison) -> bool:
-    is_guess = is_read_exactly(count.name, comparison.results.student.result)
+    is_guess = is_only_a_guess(count.name, comparison.results.student.result)
     return count.student > count.base and count.p <= PROVEN and not is_guess
 
 
-def is_read_exactly(artefact: str, result: Result) -> bool:
+def is_only_a_guess(artefact: str, result: Result) -> bool:
     """Return whether an artefact is only a guess from thumbnails at what a toy world's `fidelity` reads exactly."""
     return artefact in ("twin", "stranger", "dead") and result.metric("fidelity") is not None
 
@@ -105,7 +105,7 @@ class _Rank(IntEnum):
     SHARPNESS = auto()
     UNNAMED_DAMAGE = auto()  # no detector has a better name for it
     OTHER = auto()
-    GUESS = auto()  # see `is_read_exactly`
+    GUESS = auto()  # see `is_only_a_guess`
 
 
 def ranked_failures(comparison: Comparison) -> list[Check]:
@@ -123,7 +123,7 @@ def _rank(check: Check, comparison: Comparison) -> _Rank:
         if is_main_metric(check.name, comparison.suite):
             return _Rank.MAIN_METRIC
         return _Rank.SHARPNESS if check.name == SHARPNESS else _Rank.OTHER
-    if is_read_exactly(count.name, comparison.results.student.result):
+    if is_only_a_guess(count.name, comparison.results.student.result):
         return _Rank.GUESS
     if count.fault.is_root_cause or count.name in TOTAL_FAILURES:
         return _Rank.ROOT_CAUSE

@@ -5,10 +5,11 @@ from __future__ import annotations
 import math
 from collections.abc import Sequence
 
+from ...judging.comparison import Comparison
 from ...judging.scales import Ratio, Share
 
 DIGITS, MAX_DIGITS = 2, 6  # significant digits of a change
-UNITS = {Ratio.name: " %", Share.name: " points"}  # by scale; these values are shown in hundredths
+UNITS = {Ratio.name: " %", Share.name: " points"}  # by scale; such values are multiplied by 100
 #: An interval is open-ended if it reaches beyond this gain, and this many times as far up as down.
 LARGE_GAIN, LOPSIDED = 0.5, 2
 
@@ -40,9 +41,16 @@ def digits_beside(end: float, margin: float | None) -> int:
 
 
 def is_open_ended(change: float, low: float, high: float) -> bool:
-    """Return whether the upper end of a relative change says nothing, as with a few very uneven prompts. Reports then
-    print only the lower end, which is the one that can decide a gate."""
+    """Return whether the upper end of a relative change says nothing, as in "+10 % (-20 to +300)".
+
+    That happens with a few very uneven prompts. Reports then print only the lower end, which can decide a gate.
+    """
     return low <= 0 and high > LARGE_GAIN and high - change > LOPSIDED * (change - low)
+
+
+def prompt_count(comparison: Comparison) -> int:
+    """Return the number of prompts that a report states: the most on which any metric was compared."""
+    return max((change.n for change in comparison.changes), default=0)
 
 
 def counted(count: int, units: str) -> str:
