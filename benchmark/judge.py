@@ -131,7 +131,7 @@ def _judge_by(aligned: Aligned, gates: Gates) -> Comparison:
     round = aligned.results.student.result.round
     if round:
         gates = for_round(gates, round)
-    if aligned.first is None:
+    if aligned.first is None:  # no first baseline is kept
         comparison = apply_rules(aligned, gates)
     else:
         comparison = _against_both_baselines(aligned, aligned.first, gates)
@@ -175,8 +175,8 @@ def _judged_both_ways(
     code = code_in(aligned.results.student, name)  # None for pdmd's own metrics
     if code is None or code.states_direction or not outcome.losses:
         return outcome
-    swapped = {values.metric: values.swapped for values in aligned.values}
-    swapped_outcomes = decide(gates, {name: swapped[name]}, {})
+    swapped = {values.metric: values.swapped for values in aligned.values if values.metric == name}
+    swapped_outcomes = decide(gates, swapped, unjudged={})
     status = next(other.status for other in swapped_outcomes if other.metric == name)
     if not is_worse(status, than=outcome.status):
         return outcome

@@ -35,6 +35,7 @@ def with_base_first(paths: Sequence[Path], name: str | Path | None = None) -> di
     else:
         base = _find_by_name(saved, str(name))
     others = [entry for entry in saved if entry is not base]
+    # How many seeds each of the others had when --until-decided stopped it; 0 if it was not sampled in rounds of seeds
     seeds = [entry.result.round.seeds if entry.result.round else 0 for entry in others]
     if seeds and all(seeds) and max(seeds) < len(base.result.made.suite.seeds):
         base = over_first_seeds(base, max(seeds))

@@ -38,27 +38,32 @@ GateOutcome = MeasuredGate | UnmeasuredGate
 def camera_change(aligned: Aligned, level: float) -> CameraChange | None:
     """Return how the camera's mean flow has changed, or None unless both results have measured it."""
     results = aligned.results
-    # The camera is measured together with the subjects, and BACKS_UP has the metric of the flow that belongs to them.
+    # The camera is measured together with the subjects. BACKS_UP maps their metric to the flow by the same estimator.
     flow_metric = next((flow for name, flow in BACKS_UP.items() if results.availability(name).is_subject_motion), None)
     base_by_prompt, student_by_prompt = statistic_by_prompt(results, CAMERA)
     ids = [prompt for prompt in base_by_prompt if prompt in student_by_prompt]
     if flow_metric is None or not ids:
         return None
-    cameras = RatioOfMeans(np.array([base_by_prompt[i] for i in ids]), np.array([student_by_prompt[i] for i in ids]))
+    base_values = np.array([base_by_prompt[prompt] for prompt in ids])
+    student_values = np.array([student_by_prompt[prompt] for prompt in ids])
+    cameras = RatioOfMeans(base_values, student_values)
 
     # The mean flows, in pixels a frame: `base` and `student` are the cameras' parts of the whole flows.
     base, student = cameras.averages("higher")
-    base_flow, student_flow = _mean_flows(aligned, flow_metric)
+    measured_means = {values.metric: values.measured_means for values in aligned.values}
+    base_flow, student_flow = measured_means.get(flow_metric) or (0.0, 0.0)  # 0 if the flow cannot be compared
     matters_in_base = base > max(FLOW_FLOOR, CAMERA_SHARE * base_flow)
     matters_in_student = student > max(FLOW_FLOOR, CAMERA_SHARE * student_flow)
 
+    # A camera looks still below FLOW_FLOOR, or if it has only VISIBLE_SHARE, a tenth, of the motion beside it.
     is_base_still = base <= max(FLOW_FLOOR, VISIBLE_SHARE * max(base_flow, student))
     interval = None
     if is_base_still:  # the ratio to a still camera is arbitrary, so it gets no interval, and a floor for the test
         floor = max(FLOW_FLOOR, VISIBLE_SHARE * max(base, student))
-        cameras = RatioOfMeans(np.maximum(cameras.first, floor), np.maximum(cameras.second, floor))
+        cameras = RatioOfMeans(np.maximum(base_values, floor), np.maximum(student_values, floor))
     elif len(ids) >= MIN_PROMPTS:
         loss = cameras.interval(equal_tails(level))
+        # A loss is a negative change, so the ends swap.
         interval = replace(loss, low=as_change(loss.high, "higher"), high=as_change(loss.low, "higher"))
     return CameraChange(
         n=len(ids),
@@ -89,7 +94,8 @@ def without_blame_for_camera(outcomes: Sequence[GateOutcome], camera: CameraChan
     spared = {subjects for subjects, flow in BACKS_UP.items() if {subjects, flow} <= failed}
     decided = []
     for outcome in outcomes:
-        if outcome.metric in spared and parse_name(outcome.metric).is_by_dis == parse_name(camera.metric).is_by_dis:
+        has_same_estimator = parse_name(outcome.metric).is_by_dis == parse_name(camera.metric).is_by_dis
+        if outcome.metric in spared and has_same_estimator:
             losses = tuple(replace(loss, status=UNDECIDED) for loss in outcome.losses)
             outcome = replace(outcome, status=UNDECIDED, reason=NOT_BLAMED, losses=losses)
         decided.append(outcome)
@@ -97,20 +103,14 @@ def without_blame_for_camera(outcomes: Sequence[GateOutcome], camera: CameraChan
 
 
 def _role_in_loss(base_camera: float, student_camera: float, base_flow: float, student_flow: float) -> CameraRole:
+    """Return the camera's part in the lost flow: the main cause if it has lost over half of that amount, and a possible
+    cause if it has lost at least as large a share of itself as the flow has."""
     flow_loss, camera_loss = base_flow - student_flow, base_camera - student_camera
     if flow_loss <= 0:
         return CameraRole.NONE
     if camera_loss > flow_loss / 2:
         return CameraRole.MAIN_CAUSE
     return CameraRole.POSSIBLE_CAUSE if camera_loss / base_camera >= flow_loss / base_flow else CameraRole.NONE
-
-
-def _mean_flows(aligned: Aligned, metric: str) -> tuple[float, float]:
-    """Return the mean flow of the base and of the student, as measured. Both are 0 if it cannot be compared."""
-    for values in aligned.values:
-        if values.metric == metric and values.measured_means:
-            return values.measured_means
-    return 0.0, 0.0
 
 
 def differs_clearly(ratio: Difference, level: float) -> bool:

@@ -64,8 +64,7 @@ def _skipped_gates(results: AlignedResults, skipped: Sequence[Gate]) -> Iterator
     """Yield caveats for the gates that were not measured. Gates with the same cause share one caveat."""
     metrics_by_cause: dict[str, list[str]] = {}
     for gate in skipped:
-        cause = _why_skipped(gate, results)
-        if cause:
+        if cause := _why_skipped(gate, results):
             metrics_by_cause.setdefault(cause, []).append(gate.metric)
     for cause, metrics in metrics_by_cause.items():
         titles = ", ".join(map(title, metrics))
@@ -87,16 +86,15 @@ def _why_skipped(gate: Gate, results: AlignedResults) -> str:
         return ""
     if cause := availability.why_one_sided() or availability.error or availability.why_unpaired:
         return cause
-    if gate.optional or spec(gate.metric).world:  # `world` marks a metric that only the built-in test worlds have
-        return ""
-    return "measured on neither side"
+    is_only_for_toys = spec(gate.metric).world  # only the built-in test worlds have the metric
+    return "" if gate.optional or is_only_for_toys else "measured on neither side"
 
 
 def _lenient_lpips(results: AlignedResults, outcomes: Sequence[Outcome]) -> Iterator[Caveat]:
     """Yield a caveat if LPIPS has not failed a student, but was measured with VGG-16 instead of AlexNet."""
     has_not_failed = any(outcome.metric == "lpips" and outcome.status in (PASSED, UNDECIDED) for outcome in outcomes)
-    trunk = networks_behind(results.student).get(spec("lpips").network or "", {})
-    if has_not_failed and alternative_in(trunk) and not results.same_files:
+    uses_vgg = alternative_in(networks_behind(results.student).get(spec("lpips").network or "", {}))
+    if has_not_failed and uses_vgg and not results.same_files:
         cause = "it shows smaller losses of diversity than AlexNet, for which the default margin was chosen"
         yield Caveat("LPIPS used the more lenient VGG-16", cause)
 
@@ -104,11 +102,7 @@ def _lenient_lpips(results: AlignedResults, outcomes: Sequence[Outcome]) -> Iter
 def _prompts_without_base(results: AlignedResults) -> Iterator[Caveat]:
     """Yield a caveat for the student's prompts that have no readable sample in the base."""
     base, student = results.base.by_prompt, results.student.by_prompt
-    unpaired = []
-    for prompt in student:
-        has_readable_sample = any(row["frames"] != "0" for row in base.get(prompt, ()))
-        if not has_readable_sample:
-            unpaired.append(prompt)
+    unpaired = [prompt for prompt in student if all(row["frames"] == "0" for row in base.get(prompt, ()))]
     if unpaired:
         units = results.base.result.units
         yield Caveat(f"{len(unpaired)} of {len(student)} {units} were not judged", "the base lacks them")
@@ -134,7 +128,7 @@ def _prompts_without_values(aligned: Aligned, judged: Sequence[str]) -> Iterator
         titles.append(title(values.metric))
         if values.left_out:
             causes += values.left_out
-        else:
+        else:  # the prompts may have been left out for their noise
             causes += [correction.note for correction in values.corrections if correction.rule == Rule.EQUAL_NOISE]
     if skipped:
         cause = causes[0] if causes else "they have too few samples"
@@ -156,7 +150,8 @@ def turned_off_gates(comparison: Comparison, gates: Gates) -> Iterator[Caveat]:
         yield Caveat(f"there is no gate on {metric} to turn off", advice)
     for secondary, main in BACKS_UP.items():  # a secondary gate goes off with its main gate
         is_built_in = secondary in comparison.scales and not is_custom(results.base.result, secondary)
-        if is_built_in and gates.includes_defaults and gates.is_off(main) and not gates.mentions(secondary):
+        follows_main_gate = gates.includes_defaults and not gates.mentions(secondary)
+        if is_built_in and follows_main_gate and gates.is_off(main):
             titles.append(plain_title(secondary))
     if titles:
         claim = "the gate on {} was turned off" if len(titles) == 1 else "the gates on {} were turned off"

@@ -119,7 +119,7 @@ def _overall_figure(values: PairedValues, losses: Sequence[Loss], level: float) 
 
 def _rough_interval(values: PairedValues, level: float) -> Interval | None:
     """Return a plain t interval of the loss, to show when there are too few prompts for a gate; None for one prompt."""
-    scale = values.losses
+    scale = values.losses  # its `drops` are the prompts' losses, as differences or as log ratios
     # Prompts that stand still in both models are not `counted`, but have to serve if fewer than two others remain.
     drops = scale.drops[scale.counted] if scale.n > 1 else scale.drops
     bounds = t_interval(drops, level)
@@ -140,7 +140,8 @@ def _share_of_base(values: PairedValues, losses: Sequence[Loss], level: float) -
     if values.direction != "higher" or len(values.base) < 2 or values.base.mean() <= nothing_to_lose:
         return None
     share = float(values.student.mean() / values.base.mean())
-    lost = next((loss.interval for loss in losses if loss.basis is Basis.MEAN), None)  # the flow's gate has judged this
+    # The interval of the share that is lost. The flow's gate has one already, and any other metric gets it here.
+    lost = next((loss.interval for loss in losses if loss.basis is Basis.MEAN), None)
     if lost is None:
         judged = values.judged
         lost = RatioOfMeans(judged.base, judged.student, halves=judged.halves).interval(equal_tails(level))

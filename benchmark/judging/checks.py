@@ -20,10 +20,7 @@ WORST_FIRST = FAILED, UNDECIDED, PASSED
 def worst(statuses: Iterable[str]) -> str:
     """Return the worst of these statuses. NOT_MEASURED is ignored, and if nothing was measured, return UNDECIDED."""
     present = set(statuses)
-    for status in WORST_FIRST:
-        if status in present:
-            return status
-    return UNDECIDED
+    return next((status for status in WORST_FIRST if status in present), UNDECIDED)
 
 
 def is_worse(status: str, than: str) -> bool:

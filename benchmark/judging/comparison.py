@@ -129,7 +129,11 @@ class Comparison(CheckedResult[Check]):
 
     @property
     def is_unfinished(self) -> bool:
-        """Whether the student needs another round. It only gets more seeds if these could settle every doubt."""
+        """Whether an undecided student needs another round of --until-decided.
+
+        An early round is followed by more prompts, if these could decide any open check. Once all prompts are there,
+        a round adds seeds, but only if these could decide every open check.
+        """
         if self.round is None or self.round.is_last or self.verdict != UNDECIDED:
             return False
         doubts = [check for check in self.checks if check.blocks_pass]
@@ -197,14 +201,12 @@ class Comparison(CheckedResult[Check]):
         like failing, it counts instead. A gate looks like failing if its estimated loss exceeds the margin, and its
         interval shows some loss.
         """
-        to_fail, to_pass = [], []
-        for outcome in self.undecided:
-            if not outcome.needed:
-                continue
-            shows_some_loss = outcome.bound is not None and outcome.bound > 0  # the interval's end that the gate tests
+        to_pass = [outcome for outcome in self.undecided if outcome.needed]
+        to_fail = []
+        for outcome in to_pass:
+            shows_some_loss = outcome.bound is not None and outcome.bound > 0  # `bound` is the interval's lower end
             if outcome.losses[0].loss > outcome.margin and shows_some_loss:
                 to_fail.append(outcome)
-            to_pass.append(outcome)
         needed = attrgetter("needed")
         return min(to_fail, key=needed) if to_fail else max(to_pass, key=needed, default=None)
 

@@ -47,14 +47,11 @@ def distance_over_prompts(prompts: np.ndarray, base: np.ndarray, student: np.nda
     interval then only describes those prompts.
     """
     _, prompt_indices = np.unique(prompts, return_inverse=True)
-    groups = prompt_indices % GROUPS
+    groups = prompt_indices % GROUPS  # the group of each pair
     if groups.max() + 1 < MIN_CONTENT_PROMPTS:
         groups = np.arange(len(prompts)) % GROUPS
     distance = paired_kernel_distance(base, student)
-    replicates = []
-    for group in np.unique(groups):
-        is_kept = groups != group
-        replicates.append(paired_kernel_distance(base[is_kept], student[is_kept]))
+    replicates = [paired_kernel_distance(base[groups != out], student[groups != out]) for out in np.unique(groups)]
     interval = t_interval(pseudo_values(distance, np.array(replicates)))
     assert interval is not None
     return Estimate(distance, interval.low, interval.high)

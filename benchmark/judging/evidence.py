@@ -96,10 +96,11 @@ class Loss:
 class Outcome:
     """What a gate of any kind has decided. Only a MeasuredGate has losses and the numbers about the worst of them.
 
-    require     "not-worse", "non-inferior" or "min_speedup"
+    require     the kind of gate. "not-worse" fails if the loss is shown to exceed the margin, and "non-inferior" fails
+                unless it is shown to stay within it. "min_speedup" is the gate on speed
     bound       the end of the interval that can fail the gate: lower for not-worse, upper for non-inferior
     level       the one-sided confidence of that end
-    adjusted    the p-value of the gate's test
+    adjusted    the p-value of the gate's test, adjusted for the number of gates
     detectable  the smallest true loss that would fail a not-worse gate with the probability POWER
     power       the probability that a loss of twice the margin fails a not-worse gate
     unchanged   the probability that a model without any loss passes a non-inferior gate

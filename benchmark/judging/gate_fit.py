@@ -55,8 +55,9 @@ def check_gates(gates: Gates, results: AlignedResults) -> None:
     nothing to compare."""
     base, student = results.base.result, results.student.result
     available = {metric.name for metric in (*base.metrics, *student.metrics)}
-    available |= {name for name in MISSING_REASON_FROM if results.availability(name).in_base}  # from embeddings
-    asked_for = gates.asked_for  # without the default gates that most models cannot be measured for
+    # The metrics in MISSING_REASON_FROM are not stored, but computed from the two results' embeddings.
+    available |= {name for name in MISSING_REASON_FROM if results.availability(name).in_base}
+    asked_for = gates.asked_for  # all gates but the default ones on fidelity to the prompt, which most models lack
 
     for gate in gates.gates:
         if not gate.optional and available.isdisjoint(for_each_estimator(gate.metric)):
@@ -98,14 +99,18 @@ def unjudged_gates(gates: Gates, aligned: Aligned) -> dict[str, str]:
 
 
 def _why_unjudged(gate: Gate, gates: Gates, aligned: Aligned) -> str | None:
-    """Return why a gate fails without being judged, or None if it can be judged or may be skipped."""
+    """Return why a gate fails without being judged, or None if it can be judged or may be skipped.
+
+    It fails if the two sides' values must not be compared, if the student has dropped the base's metric, or if the gate
+    is required and has no values.
+    """
     availability = aligned.results.availability(gate.metric)
     has_values = any(values.metric == gate.metric for values in aligned.values)
     is_named = gates.mentions(gate.metric) and not gates.settings_for(gate.metric).get("optional")
-    # A named metric of the flow has two optional gates, one for each estimator. The user means the base's estimator.
+    # A file's gate on the flow becomes two optional gates, for RAFT and for DIS. That of the base's estimator is meant.
     is_required = not gate.optional or (is_named and availability.in_base)
 
-    if is_required and availability.is_subject_motion and not has_values:
+    if is_required and availability.is_subject_motion and not has_values:  # the base's clips have no subject
         return availability.why_unpaired
     if availability.why_incomparable:
         return availability.why_incomparable

@@ -51,6 +51,7 @@ def decide(
             outcomes.append(UnmeasuredGate(gate.metric, gate.margin, gate.require, NOT_MEASURED, reason))
         else:
             outcome = decide_gate(gate, paired[gate.metric], tails, gates.is_last)
+            # A secondary gate can only be ignored beside a main gate, and if no later round is likely to fail it.
             may_be_ignored = has_primary and (gates.is_last or not may_fail_later(outcome))
             if may_be_ignored and is_secondary_without_loss(outcome, paired[gate.metric]):
                 outcome = replace(outcome, decides=False, needed=None)
@@ -107,7 +108,7 @@ def status_of(interval: Interval | None, margin: float) -> str:
 
 
 def scales_of(paired: PairedValues) -> dict[Basis, Difference]:
-    """Return a metric's values on each basis on which its loss is measured."""
+    """Return a metric's values on each basis, in the form that computes the `loss` and its `interval` (scales.py)."""
     if paired.is_flow and paired.base_moves:
         mean = RatioOfMeans(paired.base, paired.student, paired.is_visible, paired.halves)
         return {Basis.MEAN: mean, Basis.TYPICAL: paired.losses}
@@ -152,7 +153,8 @@ def with_sensitivity(outcome: MeasuredGate, paired: PairedValues, tails: tuple[f
 
 
 def may_fail_later(outcome: Outcome) -> bool:
-    """Return whether a gate that a round leaves undecided has a real chance to fail with more samples."""
+    """Return whether an undecided gate has a real chance to fail with more samples: it is non-inferior, or its
+    estimated loss is more than half the margin."""
     return outcome.require == NON_INFERIOR or any(loss.loss > outcome.margin / 2 for loss in outcome.losses)
 
 

@@ -21,7 +21,7 @@ from .change_records import Change
 from .checks import UNDECIDED
 from .evidence import Check, InflatedValues, count_check
 
-#: A student may restore the motion that its base had lost. So up to the factor MAX_RESTORED_FACTOR, more flow is only
+#: A student may restore the motion that its base had lost. So up to MAX_RESTORED_FACTOR times the flow is only
 #: suspicious if the metric "steadiness" has fallen too, as it does in boiling clips. It may fall by
 #: MAX_STEADINESS_LOSS, which is also the default limit for a student to pass.
 MAX_RESTORED_FACTOR, MAX_STEADINESS_LOSS = 4.0, 0.05

@@ -24,8 +24,9 @@ def check_networks(results: AlignedResults, gates: Gates) -> list[Check]:
     if results.same_files:  # no network could tell the two sides apart
         return []
     base, student = causes_of(results.base.result), causes_of(results.student.result)
-    lacking = {*base.unavailable, *networks_behind(results.base).keys() & student.unavailable}
-    lacking &= {spec(gate.metric).network for gate in gates.gates}
+    # `unavailable` names the networks that a benchmark wanted but could not get. The student only needs the base's.
+    lacking = set(base.unavailable) | (networks_behind(results.base).keys() & student.unavailable)
+    lacking &= {spec(gate.metric).network for gate in gates.gates}  # only those that a gate needs
     lacking -= results.waived_networks | student.waived_networks
     names = [name for name in SOURCES if name in lacking]
     if not names:

@@ -56,7 +56,7 @@ def _stale_results(results: AlignedResults) -> Iterator[Check]:
 
 def _other_versions(results: AlignedResults, gates: Gates) -> Iterator[Check]:
     """Yield a check if a gate or the counts of artefacts need a measurement whose version differs between the sides."""
-    needed = {STATISTICS, *(gate.metric for gate in gates.gates)}
+    needed = {STATISTICS, *(gate.metric for gate in gates.gates)}  # artefacts are counted from the STATISTICS
     names = [name for name in results.other_versions if name in needed]
     if not names or results.same_files:
         return
@@ -103,7 +103,7 @@ def _diversity_without_seeds(results: AlignedResults, gates: Gates, outcomes: Se
         return
     if any(compares_seeds(outcome.metric) and outcome.losses for outcome in outcomes):
         return
-    was_asked_for = student.result.made.suite.named or not student.is_from_another_tool
+    was_asked_for = student.result.made.suite.named or not student.is_from_another_tool  # `named`: by --suite
     if was_asked_for and not any(map(gates.is_off, TOPICS[DIVERSITY.name])):
         advice = "sample several seeds for each prompt, or show with --names which files share a prompt"
         yield Check(BETWEEN_SEEDS, UNDECIDED, "no prompt has two samples to show diversity", evidence=NotJudged(advice))
@@ -113,6 +113,7 @@ def _unjudged_main_metric(results: AlignedResults, gates: Gates, outcomes: Seque
     """Yield a check if no gate has judged what the suite is about, such as the flow for `motion`, and the user has not
     waived it. thumbnails.py does the same for diversity."""
     suite = results.base.result.suite
+    # TOPICS has each suite's main metrics. The suite for image-to-video, FIRST_FRAMES, is about motion too.
     metrics = TOPICS.get(MOTION.name if suite == FIRST_FRAMES else suite)
     if not metrics or suite == DIVERSITY.name:
         return

@@ -1,6 +1,8 @@
 """The power analysis of a gate: what it could have shown with its prompts, and how many prompts would decide it.
 
-It gives advice such as "about 80 prompts would decide", and decides nothing itself.
+It gives advice such as "about 80 prompts would decide", and decides nothing itself. The usual gate, "not-worse", fails
+if the interval's lower end is above the margin, and passes if its upper end is below it. So each answer here takes the
+standard error behind one of these ends, and applies the textbook formula for a one-sided z-test.
 """
 
 from __future__ import annotations
@@ -89,6 +91,7 @@ class Sensitivity:
         else:
             least_distance, power = self._on_normal_scale(self.margin) / 2, ADVISED_POWER
         distance = max(abs(self._loss_minus_margin), least_distance)
+        # The standard error falls with the square root of the number of prompts, which has to grow by this factor.
         growth = (standard_error * (normal_quantile(power) + _critical_z(tail)) / distance) ** 2
         return math.ceil(prompt_count * max(2.0, growth))
 

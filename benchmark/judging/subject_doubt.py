@@ -21,10 +21,10 @@ from .camera import CLEAR_FACTOR, differs_clearly
 from .change_records import CameraChange, SubjectDoubt
 from .checks import Caveat
 from .evidence import Outcome
-from .paired_values import VISIBLE_SHARE, PairedValues
+from .paired_values import VISIBLE_SHARE
 from .scales import SmallRatio
 
-#: Subjects that keep less than this would have to be half as wide to be as fast, so their size is no excuse.
+#: Smaller subjects only explain a loss if this share of the motion is kept. A subject of half the width keeps 1/4.
 LEAST_SHARE_BY_SIZE = 0.25
 
 UNSURE = "the figure for its subjects' motion is unsure"
@@ -35,7 +35,8 @@ LARGER = "what moves covers {percent:.0f} % more of the frame, so larger subject
 
 def doubt_about_subjects(aligned: Aligned, camera: CameraChange | None, level: float) -> SubjectDoubt | None:
     """Return why the subjects' figure is unsure, or None if there is no such figure or no such reason."""
-    subjects = _subjects(aligned)
+    availability = aligned.results.availability
+    subjects = next((values for values in aligned.values if availability(values.metric).is_subject_motion), None)
     if subjects is None or subjects.problem or subjects.same_files or camera is None:
         return None
     if camera.matters and camera.differs:
@@ -47,6 +48,7 @@ def doubt_about_subjects(aligned: Aligned, camera: CameraChange | None, level: f
     areas = SmallRatio(np.maximum(base_area, floor)[is_known], np.maximum(student_area, floor)[is_known])
     if not differs_clearly(areas, level):
         return None
+    # The student's values as shares of the base's. Motion over area is then the ratio of the speeds.
     motion_kept, area_kept = 1 - subjects.losses.loss, 1 - areas.loss
     if area_kept < 1 and motion_kept >= LEAST_SHARE_BY_SIZE:
         return SubjectDoubt(subjects.metric, SMALLER.format(percent=100 * (1 - area_kept)))
@@ -60,10 +62,3 @@ def caveats_on_subjects(doubt: SubjectDoubt | None, outcomes: Sequence[Outcome])
     """Yield the doubt as a caveat, if the gate on the subjects counts for the verdict."""
     if doubt and any(outcome.metric == doubt.metric and outcome.losses and outcome.decides for outcome in outcomes):
         yield Caveat(UNSURE, doubt.cause)
-
-
-def _subjects(aligned: Aligned) -> PairedValues | None:
-    for values in aligned.values:
-        if aligned.results.availability(values.metric).is_subject_motion:
-            return values
-    return None

@@ -48,7 +48,7 @@ def is_teacher_of(teacher: Result, student: Result) -> bool:
 
     A teacher that was sampled with as few network calls as the student is its rival, and does not count.
     """
-    slow, fast = maker_of(teacher), maker_of(student)
+    slow, fast = maker_of(teacher), maker_of(student)  # each result's record of the model that made its samples
     if slow.get("kind") != "teacher" or slow.get("untrained"):
         return False
     knows_both_nfe = bool(nfe_of(teacher) and nfe_of(student))
@@ -67,9 +67,7 @@ def _may_be_teacher(result: Result, recorded: Mapping[str, Any] | None) -> bool:
 
     A teacher of the same name matches as well. If the student has recorded none, any teacher will do.
     """
-    if not is_teacher(result):
-        return False
-    return recorded is None or _has_recorded_weights(result, recorded)
+    return is_teacher(result) and (recorded is None or _has_recorded_weights(result, recorded))
 
 
 def _has_recorded_weights(result: Result, recorded: Mapping[str, Any]) -> bool:
@@ -80,6 +78,7 @@ def _has_recorded_weights(result: Result, recorded: Mapping[str, Any]) -> bool:
 
 
 def _added_lora(result: Result) -> object:
+    """Return the record of the LoRA that was added for the benchmark, or None if there was none."""
     return maker_of(result).get("added_lora")
 
 

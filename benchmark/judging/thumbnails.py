@@ -31,7 +31,7 @@ ADVICE = (
 BETWEEN_SEEDS = "diversity between seeds"  # the name of the check
 NEEDS_NETWORK = Check(BETWEEN_SEEDS, UNDECIDED, "thumbnails cannot rule out a collapse", evidence=NotJudged(ADVICE))
 #: A sample nearly equals its partner if their distance is at most NEAR_SHARE of the distance from the partner to its
-#: nearest other seed, or if no cell differs by more than ROUNDING_LEVELS.
+#: nearest other seed. So it does if their signatures differ nowhere by more than ROUNDING_LEVELS, of 255.
 NEAR_SHARE, ROUNDING_LEVELS = 0.2, 2
 MAX_UNLIKE_SHARE = 0.05  # of the pairs, since a good engine draws another scene now and then
 
@@ -67,13 +67,13 @@ def _repeats_the_base(results: AlignedResults) -> bool:
     """Return whether nearly all of the student's samples nearly equal their partners, as after a conversion to another
     engine or format. The student is then as diverse as the base."""
     pairs = [(base_row, row) for base_row, row in results.paired_rows if key_of(row) not in results.skipped_pairs]
-    misses = 0
+    unlike_pairs = 0
     with results.signature_readers() as (read_base, read_student):
         for prompt_pairs in grouped(pairs, lambda pair: pair[0]["id"]).values():
             in_base = [read_base(base_row.get("sha256", "")) for base_row, _ in prompt_pairs]
             in_student = [read_student(row.get("sha256", "")) for _, row in prompt_pairs]
-            misses += _count_unlike_pairs(in_base, in_student)
-            if misses > MAX_UNLIKE_SHARE * len(pairs):
+            unlike_pairs += _count_unlike_pairs(in_base, in_student)
+            if unlike_pairs > MAX_UNLIKE_SHARE * len(pairs):
                 return False
     return bool(pairs)
 

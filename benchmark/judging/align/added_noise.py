@@ -22,8 +22,8 @@ from ...metrics.table import FLOW, SUBJECT_MOTION, spec
 from ...scoring import cache
 from ...scoring.single_metric import mean_flow, subject_motion
 
-#: The most noise that may remain in the frames once DIS has downscaled them. At 8 to 10, DIS misses up to four fifths
-#: of the motion.
+#: The most noise, in grey levels (SD), that may remain in the frames once DIS has `halved` their size. At 8 to 10, DIS
+#: misses up to four fifths of the motion.
 MAX_NOISE_LEVELS = 5
 #: This many noise images are used in rotation, so that consecutive frames never share their noise.
 NOISE_IMAGES = 3
@@ -36,6 +36,7 @@ def measure_with_noise(metric: str, path: Path, size: Size, noise: float, estima
     Raises OSError or UserError if the flow cannot be measured.
     """
     measure = MEASURES[metric]
+    # The cache's key has all that the value depends on. Its one column is called "flow" for both metrics.
     versions = {} if metric == FLOW else {metric: spec(metric).version}
     scores = cache.ScoreCache({"flow": estimator.provenance(), "noise": noise}, versions)
     cache_file = scores.named([digest(path), size], {path: file_state(path)})

@@ -60,6 +60,7 @@ def availability_of(
     recorded_name = MISSING_REASON_FROM.get(metric, metric)
     lost_file = _lost_file(metric, base, student)
     why_no_content = "too few samples" if in_both and metric in CONTENT else ""
+    is_always_expected = is_custom(base.result, metric) or metric in CONTENT
     return Availability(
         in_base=in_base,
         in_student=in_student,
@@ -74,9 +75,7 @@ def availability_of(
         why_lacking=_why_lacking(metric, base, student if in_base else base) if in_base != in_student else "",
         error=_error_in_measuring(recorded_name, base.result, student.result),
         why_student_failed=_why_student_failed(recorded_name, student.result, is_user_metric),
-        student_could_have_it=is_custom(base.result, metric)
-        or metric in CONTENT
-        or _was_wanted(student, recorded_name),
+        student_could_have_it=is_always_expected or _was_wanted(student, recorded_name),
     )
 
 
@@ -96,9 +95,9 @@ class Availability:
     why_incomparable: str
     #: Whether the two sides were measured with different code, which is one such reason.
     has_other_code: bool
-    #: Whether their code differs in any part, even in a part that the metric does not seem to reach.
+    #: Whether their code differs anywhere in its file, even in a function that the metric does not seem to call.
     may_have_other_code: bool
-    #: Why the pairing may still leave no values, such as NO_SUBJECT.
+    #: The reason to give if the metric ends up without any paired values, such as NO_SUBJECT.
     why_unpaired: str
 
     # If a side lacks the metric:
@@ -143,12 +142,14 @@ def _why_incomparable(metric: str, base: SavedResult, student: SavedResult) -> s
 
 
 def _lacks_network(metric: str, in_base: bool, student: SavedResult, waived: Set[str]) -> bool:
+    """Return whether a metric is missing only because of its network. SOURCES lists the downloadable networks."""
     network, causes = spec(metric).network, causes_of(student.result)
     # DIS takes the place of RAFT, so a metric of the flow never lacks its network.
     if network not in SOURCES or spec(metric).of_flow or metric in user_metrics_of(student.result):
         return False
-    if MISSING_REASON_FROM.get(metric, metric) in causes.unusable_files:
+    if MISSING_REASON_FROM.get(metric, metric) in causes.unusable_files:  # the student's samples are to blame
         return False
+    # A base without the metric was measured without its network. The student has to record that reason.
     return not in_base or network in {*waived, *causes.waived_networks, *causes.unavailable}
 
 
@@ -175,7 +176,7 @@ def _why_student_failed(metric: str, student: Result, is_user_metric: bool) -> s
 
 def _lost_file(metric: str, base: SavedResult, student: SavedResult) -> str:
     for side, saved in ("base", base), ("student", student):
-        if metric in CONTENT:
+        if metric in CONTENT:  # a toy model has `fidelity` instead, and saves no embeddings
             was_saved = CONTENT[0] in saved.result.provenance and saved.result.metric("fidelity") is None
         else:
             was_saved = metric == LIKENESS and saved.result.metric(SIMILARITY) is not None

@@ -67,8 +67,7 @@ def with_same_ids(base: SavedResult, student: SavedResult) -> AlignedResults:
     """
     table = paired_before(base.samples, student.samples)
     if table:
-        stored_notes = student.result.made.model.paired
-        table = replace(table, readings=[str(note) for note in stored_notes])
+        table = replace(table, readings=[str(note) for note in student.result.made.model.paired])
     else:
         table = joint_table(base.samples, student.samples)
     base_samples, student_samples = table.sides
@@ -85,6 +84,7 @@ def check_planned(base: SavedResult, generation: Mapping[str, Any], folder: Path
         raise UserError(_stopped_early_message(base))
     made = GenerationRecord.read(generation)
     suite, name, prompts = str(made.suite.name), str(made.model.name), made.prompts.n
+    # `check_settings` only reads how samples are made, so a result without any values can stand in for the student's.
     unmeasured = Result(SCHEMA_VERSION, suite, name, generation, {}, prompts, (), (), {})
     planned = SavedResult(folder, unmeasured, items=(), prompts=())
     check_settings(base, planned, same_noise=True)
@@ -101,7 +101,7 @@ def _limit_to_round(results: AlignedResults) -> AlignedResults:
     round = student.result.round
     if round is None:
         return results
-    if round.is_early:
+    if round.is_early:  # the student has only some of the prompts so far
         base = base.with_prompts(student.by_prompt.keys())
     if round.seeds and not base.is_from_another_tool:
         base = base.with_first_seeds(round.seeds)

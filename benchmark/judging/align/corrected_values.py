@@ -35,7 +35,8 @@ def corrected(before: PairedValues, after: PairedValues, rule: Rule, note: str) 
 
 
 def shares_of(values: PairedValues) -> Shares:
-    """Return the student's average as a share of the base's, on each basis."""
+    """Return the student's average as a share of the base's, on each basis. A basis is a way to average, such as the
+    arithmetic mean or the typical prompt. A base without motion gives no shares."""
     if values.is_flow and not values.base_moves:
         return {}
     shares = {}
@@ -48,7 +49,7 @@ def shares_of(values: PairedValues) -> Shares:
 
 def _touched_prompts(before: PairedValues, after: PairedValues) -> frozenset[str]:
     """Return the prompts that `after` lacks, or whose values on the metric's scale have changed."""
-    old, new = before.losses, after.losses
+    old, new = before.losses, after.losses  # their `first` and `second` are the two models' values, with any floor
     index_after = {prompt: index for index, prompt in enumerate(after.ids)}
     touched = set()
     for prompt, first, second in zip(before.ids, old.first, old.second, strict=True):
@@ -58,8 +59,8 @@ def _touched_prompts(before: PairedValues, after: PairedValues) -> frozenset[str
     return frozenset(touched)
 
 
-def _differ(first: float, second: float) -> bool:
-    return not math.isclose(first, second, rel_tol=ROUNDING)
+def _differ(old: float, new: float) -> bool:
+    return not math.isclose(old, new, rel_tol=ROUNDING)
 
 
 def notes_on_moved_figures(all_values: Sequence[PairedValues]) -> dict[str, str]:
@@ -80,10 +81,10 @@ def notes_on_moved_figures(all_values: Sequence[PairedValues]) -> dict[str, str]
             figure += f" instead of {_percent(judged[basis])}"
         cause = max(values.corrections, key=lambda correction: _move(correction, basis))
         figures_by_note.setdefault(cause.note, []).append(figure)
-    lines = {}
-    for note, figures in figures_by_note.items():
-        lines[note] = f"{note}; without that, it would have {', and '.join(figures)}"
-    return lines
+    return {
+        note: f"{note}; without that, it would have {', and '.join(figures)}"
+        for note, figures in figures_by_note.items()
+    }
 
 
 def _is_large_move(uncorrected: float, judged: float | None) -> bool:

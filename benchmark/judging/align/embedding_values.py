@@ -44,8 +44,9 @@ def pair_content(results: AlignedResults) -> list[PairedValues]:
     usable = _content_metrics(*content_embeddings(results))
     if not results.skipped_pairs:
         return usable
-    # Record how far it has moved each metric that black images and the base's ruined samples were skipped.
-    unfiltered = {values.metric: values for values in _content_metrics(*content_embeddings(results, frozenset()))}
+    # Black images and the base's ruined samples were skipped. Compute the metrics with them too, to record the effect.
+    all_embeddings = content_embeddings(results, skipped=frozenset())
+    unfiltered = {values.metric: values for values in _content_metrics(*all_embeddings)}
     note = results.note_on_skipped_pairs
     return [corrected(unfiltered[values.metric], values, Rule.UNUSABLE_PAIRS, note) for values in usable]
 

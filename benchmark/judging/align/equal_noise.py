@@ -53,7 +53,7 @@ def under_equal_noise(paired: PairedValues, results: AlignedResults) -> tuple[Pa
     # 1. A clip of pure noise has no motion.
     for clip in clips:
         if clip.is_pure_noise:
-            flows.change_one_clip(clip.side, clip.prompt, -_compared_flow(clip.row, paired.metric))
+            flows.change_one_clip(clip.side, clip.prompt, -_compared_flow(clip.row, paired.metric))  # to 0
     paired = corrected(paired, flows.applied_to(paired), Rule.PURE_NOISE, ON_PURE_NOISE)
 
     # 2. The partner of each noisier clip is measured again. If that is impossible, and if noise may explain why the
@@ -88,8 +88,8 @@ def subjects_under_equal_noise(paired: PairedValues, results: AlignedResults) ->
     for clip, partner_with_noise in _measure_partners(noisier_and_slower, SUBJECT_MOTION, results):
         if partner_with_noise is not None:
             hidden_share = max(0.0, 1 - partner_with_noise / clip.partner_value)
-            motion = before[clip.partner_side][paired.ids.index(clip.prompt)]
-            motions.change_one_clip(clip.partner_side, clip.prompt, -hidden_share * motion)
+            prompt_mean = before[clip.partner_side][paired.ids.index(clip.prompt)]
+            motions.change_one_clip(clip.partner_side, clip.prompt, -hidden_share * prompt_mean)
     equalised = motions.applied_to(paired, at_least=np.minimum(paired.base, paired.student))
     note = "noise hides a subject's motion, so noise was made equal before that motion was compared"
     return corrected(paired, equalised, Rule.EQUAL_NOISE, note)
@@ -128,7 +128,8 @@ class _PromptMeans:
         self.means[side][self.ids.index(prompt)] += change / self.clip_counts[side, prompt]
 
     def applied_to(self, paired: PairedValues, at_least: float | np.ndarray = 0.0) -> PairedValues:
-        # A mean can have become negative, since it excludes blank frames, whereas a change is that of the whole clip.
+        """Return `paired` with the corrected means. These can have become negative, since a mean excludes blank frames,
+        whereas a change is that of the whole clip."""
         base, student = np.maximum(self.means, at_least)
         return replace(paired, base=base, student=student)
 
@@ -206,8 +207,8 @@ def _measure_partners(
 
     The value is None if RAFT has measured the results, if the partner's file is gone, or if the noise hides the motion.
     """
-    estimator = DIS_BY_VERSION.get(results.base.result.measured.flow_name)  # only DIS can be run here
-    if not (estimator and clips):
+    dis_class = DIS_BY_VERSION.get(results.base.result.measured.flow_name)  # None for RAFT, which needs its network
+    if not (dis_class and clips):
         return [(clip, None) for clip in clips]
 
     def measure(clip: PairedClip, progress: TaskProgress) -> float | None:
@@ -215,7 +216,7 @@ def _measure_partners(
         saved = results.base if clip.partner_side == BASE else results.student
         try:
             path = saved.file_of(clip.partner)
-            return measure_with_noise(metric, path, size_of(clip.partner), clip.extra_noise, estimator())
+            return measure_with_noise(metric, path, size_of(clip.partner), clip.extra_noise, dis_class())
         except (OSError, UserError):
             return None
 

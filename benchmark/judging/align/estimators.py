@@ -50,32 +50,28 @@ def weights_of(record: Mapping[str, Any]) -> str | None:
     This is usually the file's sha256. Some weights are published in several files, and are identified by their training
     instead, so that all those files count as the same.
     """
-    if record.get("training") == "C_T_V1":  # torchvision's name for one of RAFT's checkpoints
+    if record.get("training") == "C_T_V1":  # torchvision's name for the checkpoint of RAFT that pdmd downloads
         return "C_T_V1"
-    if _is_published_vgg(record):
+    if alternative_in(record):
         return "ImageNet (VGG-16)"
     # RELEASED has the checksums of DINOv3's published weights, which were trained on LVD-1689M.
     dinov3_size = RELEASED.get(str(record.get("sha256"))[:8])
     return f"LVD-1689M ({dinov3_size})" if dinov3_size else record.get("sha256")
 
 
-def _is_published_vgg(record: Mapping[str, Any]) -> bool:
-    return RELEASED_TRUNKS.get(str(record.get("sha256"))[:8]) == "vgg"
-
-
 def alternative_in(record: Mapping[str, Any]) -> WeightsSource | None:
     """Return where to get the record's weights if they are a published alternative to the default; otherwise None.
 
-    The only such case is LPIPS on VGG-16 instead of AlexNet.
+    The only such case is LPIPS with the "trunk" VGG-16 instead of AlexNet. A trunk is known by its checksum's start.
     """
-    return VGG if _is_published_vgg(record) else None
+    return VGG if RELEASED_TRUNKS.get(str(record.get("sha256"))[:8]) == "vgg" else None
 
 
 def is_default(network: str, record: Mapping[str, Any]) -> bool:
     """Return whether pdmd downloads weights that are comparable with those in this network's record.
 
-    The weights of the paper's networks have several variants. DINOv2 and MUSIQ have only one. Qwen-VL counts as the
-    user's own, because most devices load it only if --weights names it.
+    RAFT, DINOv3 and LPIPS have several published variants, of which pdmd downloads one. DINOv2 and MUSIQ have only
+    one. Qwen-VL counts as the user's own, because most devices load it only if --weights names it.
     """
     checksum = str(record.get("sha256"))[:8]
     is_default_by_network = {
@@ -103,9 +99,8 @@ def networks_to_match(base: SavedResult, gates: Gates | None) -> set[str]:
     which judge the metrics of every network.
     """
     metrics = [gate.metric for gate in gates.gates] if gates and not gates.extends_default else list(METRICS)
-    if gates:
-        metrics = [metric for metric in metrics if not gates.is_off(metric)]
-    gated = {spec(metric).network for metric in metrics if can_compare(base, metric)}
+    enabled = [metric for metric in metrics if not (gates and gates.is_off(metric))]
+    gated = {spec(metric).network for metric in enabled if can_compare(base, metric)}
     return networks_behind(base).keys() & {"raft", *gated}
 
 

@@ -32,7 +32,8 @@ def notes_on(results: AlignedResults, all_values: Sequence[PairedValues]) -> lis
 
 
 def background_of(results: AlignedResults, all_values: Sequence[PairedValues]) -> Iterator[str]:
-    for values in all_values:
+    """Yield the lines that only say how the comparison was made."""
+    for values in all_values:  # the prompts whose subjects were too fast to be measured
         yield from (correction.note for correction in values.corrections if correction.rule is Rule.TOO_FAST)
     if _has_no_prompts(results):
         how = "" if any(IN_ORDER in reading for reading in results.pairs.readings) else " with the same name"
@@ -43,7 +44,7 @@ def background_of(results: AlignedResults, all_values: Sequence[PairedValues]) -
     if results.pairing_advice:
         yield results.pairing_advice
     yield from results.pairs.readings  # what was assumed about the files' names to pair them
-    if not _has_unpaired_prompts(results):
+    if not _has_unpaired_prompts(results):  # with unpaired prompts, this line is a note instead
         yield from _notes_on_prompts(results)
 
 
@@ -96,11 +97,9 @@ def _unpaired_seeds(results: AlignedResults) -> list[str]:
 
 def _notes_on_odd_files(results: AlignedResults) -> Iterator[str]:
     for side, saved in ("base", results.base), ("student", results.student):
-        left_out = list(saved.not_samples)
-        if left_out:
+        if left_out := list(saved.not_samples):
             yield f"{len(left_out)} of the {side}'s files are left out as grids or copies: {listed(left_out)}"
-        black = [row["file"] for row in saved.items if is_black_image(row)]
-        if black:
+        if black := [row["file"] for row in saved.items if is_black_image(row)]:
             yield f"{len(black)} of the {side}'s images {'is' if len(black) == 1 else 'are'} black: {listed(black)}"
 
 

@@ -86,8 +86,7 @@ def check_formats(pairs: FormatPairs, folders: Sequence[Path]) -> str:
 
 def formats_of(saved: SavedResult) -> Formats:
     """Return a function that looks up a sample's format by its file's name, and gives None for an unreadable file."""
-    format_by_file = {row["file"]: format_of(row) for row in saved.items}
-    return format_by_file.get
+    return {row["file"]: format_of(row) for row in saved.items}.get
 
 
 def format_pairs(pairs: JointTable, formats: Sequence[Formats], step: int = 1) -> FormatPairs:

@@ -231,10 +231,9 @@ def pair_entropy(results: AlignedResults, metric: str) -> PairedValues:
     An entropy grows with the number of seeds, so no prompt is paired if the two results differ in that number.
     """
     paired = pair_values(results, metric)
-    if not results.has_other_seed_count:
-        return paired
-    reason = "the two results have other numbers of seeds"
-    return replace(paired, ids=(), base=np.zeros(0), student=np.zeros(0), left_out=(reason,))
+    if results.has_other_seed_count:
+        return replace(paired.of_prompts(()), left_out=("the two results have other numbers of seeds",))
+    return paired
 
 
 def _without_diversity_of_noise(paired: PairedValues, results: AlignedResults) -> PairedValues:

@@ -52,6 +52,7 @@ def check_metrics(base: SavedResult, student: SavedResult) -> None:
 def check_estimators(base: SavedResult, student: SavedResult) -> None:
     """Raise UserError if the results record different things about a network or an algorithm that measured both."""
     skipped = other_versions(base.result, student.result)
+    # Each estimator has a record such as {"name": "raft_large", "sha256": "...", "device": "cuda"}.
     for name, in_base in base.result.measured.estimators.items():
         in_student = student.result.provenance.get(name)
         if not isinstance(in_student, Mapping) or name in skipped:

@@ -84,8 +84,8 @@ def check_prompt_texts(base: SavedResult, student: SavedResult) -> None:
 def check_averaged_formats(results: AlignedResults, by_prompt: bool) -> None:
     """Check that the two results' means are over samples of the same sizes and frame rates.
 
-    A comparison `by_prompt` checks each pair's format anyway. So it may mix formats if a mean has left out an odd
-    sample, or if other tools made the samples of both results.
+    A comparison `by_prompt` checks each pair's format anyway. So it skips this check where mixed formats are expected:
+    if a result has left an odd sample out of its means, or if other tools made the samples of both results.
     """
     base, student = results.base, results.student
     has_odd_samples = not all(map(base.averaged, base.items)) or not all(map(student.averaged, student.items))
@@ -105,4 +105,4 @@ def _in_words(formats: set[FrameFormat]) -> str:
 def _averaged_formats(saved: SavedResult) -> set[FrameFormat]:
     """Return the formats of the readable samples that are part of a result's means."""
     formats = [format_of(row) for row in saved.items if saved.averaged(row)]
-    return {sample_format for sample_format in formats if sample_format}
+    return set(filter(None, formats))

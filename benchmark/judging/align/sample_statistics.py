@@ -28,7 +28,8 @@ def statistic_by_prompt(
 ) -> tuple[dict[str, float], dict[str, float]]:
     """Return each prompt's mean of a column, first for the base and then for the student.
 
-    With `corrects_noise`, a sample of pure noise gets the worst value of sharpness and of `pictures_alike`.
+    The pairs with a black image or a ruined base are skipped. With `corrects_noise`, a sample of pure noise gets the
+    worst value of sharpness and of `pictures_alike`.
     """
     means = []
     for samples in results.samples:

@@ -127,7 +127,6 @@ def _across_the_camera(paired: PairedValues, results: AlignedResults) -> PairedV
 
 def column_by_prompt(paired: PairedValues, results: AlignedResults, column: str) -> np.ndarray:
     """Return a column of items.csv for the base and the student (2, n), with NaN for a prompt that lacks it."""
-    rows = []
-    for means in statistic_by_prompt(results, column):
-        rows.append([means.get(prompt, np.nan) for prompt in paired.ids])
-    return np.array(rows)
+    base, student = statistic_by_prompt(results, column)
+    in_base = [base.get(prompt, np.nan) for prompt in paired.ids]
+    return np.array([in_base, [student.get(prompt, np.nan) for prompt in paired.ids]])

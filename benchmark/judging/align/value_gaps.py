@@ -24,7 +24,8 @@ def explain_missing_values(
 ) -> tuple[list[str], list[str]]:
     """Return two lists of lines about a metric's missing or invalid values: the problems, and the harmless notes.
 
-    `base` and `student` are the metric's stored columns. `user_spec` is None for a built-in metric.
+    `base` and `student` are the metric's stored columns. A column's `missing` has the reason for each absent value, and
+    its `problems` describe the invalid values. `user_spec` is None for a built-in metric.
     """
     problems: list[str] = []
     notes: list[str] = []
@@ -62,13 +63,13 @@ def _lacks_too_many(results: AlignedResults, saved: SavedResult, missing: Set[Ke
     The share of the samples that may lack their value is:
 
     a built-in metric, samples by pdmd          none
-    a built-in metric, samples by another tool  MAX_DAMAGED_SHARE
+    a built-in metric, samples by another tool  MAX_DAMAGED_SHARE, 5 %
     a user's metric, in the student             MAX_DAMAGED_SHARE
     a user's metric, in the base                any, since that is not the student's fault
     """
-    lost = sum(_lost_samples(results, saved, key) for key in missing)
     if is_user_metric and saved is results.base:
         return False
+    lost = sum(_lost_samples(results, saved, key) for key in missing)
     allowed_share = MAX_DAMAGED_SHARE if saved.is_from_another_tool or is_user_metric else 0
     return lost > allowed_share * len(saved.items)
 
@@ -105,6 +106,6 @@ def why_gate_fails(results: AlignedResults, gaps: list[str], shared: Sequence[st
     problems = gaps + other_formats if both_made_by_pdmd else gaps  # other tools' samples may differ in format
     if problems:
         return listed(problems, "; ")
-    if len(other_formats) == len(shared):
+    if len(other_formats) == len(shared):  # no prompt remains
         return "no prompt has it on both sides"
     return None

@@ -93,8 +93,9 @@ def align_saved(
 def values_by_clip(results: AlignedResults, metrics: Sequence[str]) -> dict[str, PairedValues]:
     """Return the paired values of single clips, with their `halves`, for those `metrics` that have a value for each.
 
-    An interval over seeds compares two halves of each prompt's seeds. It needs single clips, because the logarithm of a
-    prompt's mean depends on how many seeds went into it. Each pair of clips is corrected as if it were a prompt.
+    For a whole large suite, the interval is "over seeds": it compares two halves of each prompt's seeds. It needs
+    single clips, because the logarithm of a prompt's mean depends on how many seeds went into it. Each pair of clips
+    is corrected as if it were a prompt.
     """
     clips, base = results.by_clip, results.base
     # A metric such as diversity has no value for a single clip: its rows are those of prompts.csv.
@@ -114,7 +115,12 @@ def values_by_clip(results: AlignedResults, metrics: Sequence[str]) -> dict[str,
 
 
 def _corrected_values(stored: Sequence[PairedValues], results: AlignedResults) -> tuple[list[PairedValues], list[str]]:
-    """Return the `stored` values with the metrics of motion corrected, and the notes on equal noise."""
+    """Return the `stored` values with the metrics of motion corrected, and the notes on equal noise.
+
+    optical flow    slow drift is ignored, the two sides' grain is made equal, and tiny flows get a floor
+    steadiness      slow drift is ignored
+    subject_motion  see subjects.py; the metric is dropped if only the camera moves
+    """
     is_toy_world = results.base.result.metric("fidelity") is not None  # only the built-in toys have that metric
     all_values, noise_notes = [], list[str]()
     for values in stored:
@@ -128,9 +134,7 @@ def _corrected_values(stored: Sequence[PairedValues], results: AlignedResults) -
             all_values.append(_without_slow_drift(values, results))
         elif not results.availability(values.metric).is_subject_motion:
             all_values.append(values)
-        elif subjects := compared_subject_motion(
-            _with_measured_means(values), results
-        ):  # None if only the camera moves
+        elif subjects := compared_subject_motion(_with_measured_means(values), results):
             all_values.append(subjects)
     return all_values, noise_notes
 
@@ -159,6 +163,6 @@ def first_of(baseline: Path) -> Path | None:
 
 
 def _without_slow_drift(values: PairedValues, results: AlignedResults) -> PairedValues:
-    """Return a metric of motion that knows in which prompts the clips of both sides hardly move."""
+    """Return the values with the prompts marked in which both sides hardly move. These count as no loss or gain."""
     note = f"in {len(results.nearly_still)} of the prompts, both sides drift too slowly for anybody to see"
     return corrected(values, replace(values, nearly_still=results.nearly_still), Rule.SLOW_DRIFT, note)

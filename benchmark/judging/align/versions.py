@@ -13,7 +13,8 @@ from ...results.values import GUARD_KEY, WITHOUT_BLANK
 from ...scoring.blank_frames import GUARD_VERSION
 from ...scoring.cache import STATISTICS_VERSION
 
-#: The metrics that also depend on which frames count as blank for RAFT.
+#: RAFT sees motion in blank frames, so a rule, the "guard", counts such frames as still. That rule has a version of its
+#: own, which is a part of these metrics' versions, as in "2, guard 1".
 GUARDED = *WITHOUT_BLANK, SUBJECT_MOTION
 
 

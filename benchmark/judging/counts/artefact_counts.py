@@ -34,7 +34,7 @@ def check_artefacts(results: AlignedResults, gates: Gates) -> list[Check]:
     """Return a check for each artefact that is worth showing."""
     if not has_decay_curves(results):  # as for images
         return [count_check(count) for count in count_artefacts(results, gates)]
-    decay = decaying(results.student_samples)
+    decay = decaying(results.student_samples)  # None if no clip decays; otherwise `excess` is above 0 for those that do
     is_decaying = decay.excess > 0 if decay else np.zeros(len(results.student_samples.rows), bool)
     counts = count_artefacts(results, gates, is_decaying)
     return with_decay(counts, check_decay(decay, results, gates) if decay else None)
@@ -45,6 +45,7 @@ def count_artefacts(
 ) -> list[ArtefactCount]:
     """Return the counts that are worth showing. `is_decaying`, bool (n,), marks the student's clips that decay."""
     detected = _detect(results, is_decaying)
+    # Several artefacts that are too rare to fail alone can fail together. They then share a joint count.
     statuses, counted_together = decide_with_groups(gates, detected)
     joint_count = None
     if len(counted_together) > 1:
@@ -70,13 +71,12 @@ def count_artefacts(
 def _detect(results: AlignedResults, is_decaying: np.ndarray | None) -> dict[str, PairedCounts]:
     """Return which samples have each artefact, by its name. An artefact that no sample has is left out."""
     base, student = results.samples
-    has_thumbnails = base.has("look") and student.has("look")
-    if not has_thumbnails:
+    if not (base.has("look") and student.has("look")):  # the column with the thumbnails, which the detectors need
         return {}
     in_base, in_student = find_artefacts(base, student=False), find_artefacts(student)
     if is_decaying is not None:
-        # Light changes in good clips too. So a growing colour cast only counts in a clip that decays, or in a clip
-        # whose partner has a cast as well, where the two counts cancel.
+        # DRIFTING is a colour cast that grows during a clip. Light changes in good clips too, so the student's cast
+        # only counts if its clip decays, or if its partner has a cast as well, so that the two counts cancel.
         partner_has_cast = detectors()[DRIFTING].find(Samples(student.partners, student.rows))
         in_student[DRIFTING] &= is_decaying | partner_has_cast
 
@@ -88,7 +88,7 @@ def _detect(results: AlignedResults, is_decaying: np.ndarray | None) -> dict[str
             detected[name] = PairedCounts(
                 in_base[name], in_student[name], base.prompt_numbers, student.prompt_numbers, detector.in_twos
             )
-    # If the base is the brighter side, the artefact `dim` counts that.
+    # "Too bright" is relative to the partner. If the base is more often the brighter side, `dim` counts that instead.
     if BRIGHT in detected and detected[BRIGHT].worse_prompt_count <= detected[BRIGHT].better_prompt_count:
         del detected[BRIGHT]
     return detected
@@ -97,8 +97,8 @@ def _detect(results: AlignedResults, is_decaying: np.ndarray | None) -> dict[str
 def with_decay(counts: Sequence[ArtefactCount], decay: Check | None) -> list[Check]:
     """Return the checks of the `counts`, with the check of `decay` in place of the count of growing colour casts.
 
-    These two are nearly the same fault, and share the name DRIFTING. The casts only stay if they fail and the decay
-    does not. That can happen because decay needs a majority of the clips to fail, and casts do not.
+    A clip that decays and a clip with a growing colour cast have nearly the same fault. Both counts have the name
+    DRIFTING, and only one is shown. That is the decay, unless only the casts fail, which need no majority to do so.
     """
     casts = next((count for count in counts if count.name == DRIFTING), None)
     if decay is None or (casts and casts.status == FAILED and decay.status != FAILED):

@@ -4,8 +4,8 @@ A count's `rise` is the student's share of such samples minus the base's share. 
 than is allowed, and a sign test over the prompts proves the rise. For example, if the base has no flicker, flicker in
 10 of 20 clips fails, and flicker in 2 passes. A large rise without proof, as in 3 of 4 clips, is undecided.
 
-Some artefacts are "paired": their detector compares a sample with its partner, as for blur. They often come by chance,
-and so need more proof.
+Some artefacts are "relative": their detector compares a sample with its partner, as for blur. They often come by
+chance, and so need more proof. Everywhere, `names` are the artefacts of one count: usually one, or else a group.
 """
 
 from __future__ import annotations
@@ -24,11 +24,11 @@ from .paired_counts import PairedCounts
 #: that is more, because what a base often shows is a part of its style. For example, a share of 0 may become 0.05, and
 #: a share of 0.4 may become 0.6.
 ALLOWED_RISE, ALLOWED_GROWTH = 0.05, 0.5
-#: A rise by DOUBTFUL_RISE, in more than one prompt, rules out a pass even without proof, unless the artefact is paired.
-#: A rise above OBVIOUS_RISE always does.
+#: Even without proof, two kinds of rise rule out a pass: any rise above OBVIOUS_RISE, and a rise by DOUBTFUL_RISE in
+#: several prompts of an artefact that is not relative.
 DOUBTFUL_RISE, OBVIOUS_RISE = 0.25, 0.5
-#: The paired artefacts get this share of the false-alarm rate, and the other artefacts get the rest.
-PAIRED_ALPHA_SHARE = 0.2
+#: The relative artefacts get this share of the false-alarm rate, and the other artefacts get the rest.
+RELATIVE_ALPHA_SHARE = 0.2
 #: An artefact comes and goes by chance if the base alone has it in this many prompts.
 CHANCE_PROMPTS = 3
 
@@ -60,14 +60,19 @@ def decide_with_groups(gates: Gates, counts: Mapping[str, PairedCounts]) -> tupl
 
 
 def _status(names: Sequence[str], count: PairedCounts, all_counts: Mapping[str, PairedCounts], gates: Gates) -> str:
-    """Return the status of the `count` of the samples that have any of the artefacts `names`."""
+    """Return the status of the `count` of the samples that have any of the artefacts `names`.
+
+    the rise is          the status is
+    too large, proven    FAILED; in an early round only if it is also proven to be more than is allowed
+    too large, unproven  UNDECIDED if it is doubtful or if another round follows, and otherwise PASSED
+    allowed              PASSED; in an early round only if more prompts are unlikely to change that
+    """
     allowed_rise = max(ALLOWED_RISE, ALLOWED_GROWTH * count.base.mean())
     if count.rise > allowed_rise - ROUNDING:
         alpha = _false_alarm_rate(names, count, all_counts, gates)
         if _is_proven(names, count, alpha):
             return UNDECIDED if gates.is_early and _p_of_allowed_rise(count) > alpha else FAILED
-        may_be_proven_later = not gates.is_last
-        if may_be_proven_later or _is_doubtful(names, count):
+        if not gates.is_last or _is_doubtful(names, count):
             return UNDECIDED
     if gates.is_early and _may_rise_too_far(names, count, allowed_rise, 1 - gates.level):
         return UNDECIDED
@@ -85,10 +90,10 @@ def _is_proven(names: Sequence[str], count: PairedCounts, alpha: float) -> bool:
 def _is_doubtful(names: Sequence[str], count: PairedCounts) -> bool:
     """Return whether a rise is too large for a pass, although it is not proven."""
     is_frequent = count.rise > DOUBTFUL_RISE - ROUNDING and count.worse_prompt_count > 1
-    return count.rise > OBVIOUS_RISE or (is_frequent and not _is_paired(names))
+    return count.rise > OBVIOUS_RISE or (is_frequent and not _is_relative(names))
 
 
-def _is_paired(names: Sequence[str]) -> bool:
+def _is_relative(names: Sequence[str]) -> bool:
     return any(detectors()[name].compares_partners for name in names)
 
 
@@ -98,7 +103,7 @@ def _false_alarm_rate(
     """Return the p-value at or below which the rise of a count is proven.
 
     Each artefact is another chance of a false alarm, so the counts share the comparison's rate (Bonferroni). The rate
-    is split between the paired and the other artefacts, and then among those that come and go by chance. For example,
+    is split between the relative and the other artefacts, and then among those that come and go by chance. For example,
     of a rate of 0.05, flicker gets 0.04. If scene cuts come and go by chance, flicker gets 0.02.
 
     Artefacts that only the student has take no share, so more damage never makes another rise harder to prove.
@@ -106,12 +111,12 @@ def _false_alarm_rate(
     alpha = gates.alpha_share * (1 - gates.level)
     if count.rise > OBVIOUS_RISE:  # too rare by chance to need a correction
         return alpha
-    is_paired = _is_paired(names)
-    same_kind = [other for other in all_counts if other not in names and _is_paired([other]) == is_paired]
+    is_relative = _is_relative(names)
+    same_kind = [other for other in all_counts if other not in names and _is_relative([other]) == is_relative]
     by_chance = {other for other in same_kind if all_counts[other].better_prompt_count >= CHANCE_PROMPTS}
     if gates.allows(STILL_START):  # this count is opt-in, so it must not affect the gates that have not opted in
         by_chance.discard(STILL_START)
-    share_of_kind = PAIRED_ALPHA_SHARE if is_paired else 1 - PAIRED_ALPHA_SHARE
+    share_of_kind = RELATIVE_ALPHA_SHARE if is_relative else 1 - RELATIVE_ALPHA_SHARE
     return alpha * (share_of_kind / (1 + len(by_chance)))
 
 
@@ -122,6 +127,7 @@ def _p_of_allowed_rise(count: PairedCounts) -> float:
     """Return the p-value of "the count has risen by no more than is allowed", which an early failure has to reject.
 
     ALLOWED_RISE and ALLOWED_GROWTH each get a binomial test. Both tests must reject, so the larger p-value counts.
+    `at_most(k, n, p)` is the probability of at most k hits in n tries, if each has the chance p.
     """
     in_base, in_student = int(count.base.sum()), int(count.student.sum())
     n_base, n_student = len(count.base), len(count.student)
@@ -135,10 +141,10 @@ def _p_of_allowed_rise(count: PairedCounts) -> float:
 def _may_rise_too_far(names: Sequence[str], count: PairedCounts, allowed_rise: float, alpha: float) -> bool:
     """Return whether a count that would pass an early round has a real chance to fail with more prompts.
 
-    It has unless its rise is proven to be less than twice the `allowed_rise`. Any new ruined sample is a reason too.
+    It has that chance unless its rise is proven to be less than twice the `allowed_rise`. A new ruined sample
+    always gives it that chance.
     """
-    has_new_total_failure = count.worse_prompt_count > 0 and set(names) <= set(TOTAL_FAILURES)
-    if has_new_total_failure:
+    if set(names) <= set(TOTAL_FAILURES) and count.worse_prompt_count > 0:  # a new ruined sample
         return True
     # A binomial test: if the true share were `too_frequent`, could so few of the student's samples have the artefact?
     too_frequent = count.base.mean() + 2 * allowed_rise

@@ -1,8 +1,8 @@
 """Grades how badly samples are damaged against their references, and turns that into a check.
 
 A sample's `severity` is its largest difference from the reference, as a multiple of the limits in
-artefacts/same_sample.py. Those limits only allow for another GPU kernel. The median pair of a good cache reaches 1.2,
-whereas swapped colours or a flash reach 4. So there are three grades:
+artefacts/same_sample.py. Those limits only allow for another GPU kernel. A good model that caches features between
+steps typically reaches 1.2, whereas swapped colours or a flash reach 4. So there are three grades:
 
     severity      grade      the check
     up to 1.7     no damage
@@ -61,10 +61,13 @@ class DamageFindings:
 
 
 def damage_above_tolerance(reference: Signature, new: Signature, ignored_causes: Collection[str]) -> list[Damage]:
-    """Return a sample's mild and gross damage, the most telling first."""
+    """Return a sample's mild and gross damage, the most telling first. The tolerance is MILD_SEVERITY.
+
+    A `Damage` is the outcome of one test, such as that for blur, and only counts if it `fails`.
+    """
     damages = []
     for damage in damage_of(differences_of_signatures(reference, new), MILD_SEVERITY):
-        is_mild_jump = damage.cause == "jump" and not is_gross([damage])  # good caches jerk between their chunks
+        is_mild_jump = damage.cause == "jump" and not is_gross([damage])  # good models jerk between chunks of frames
         if damage.fails and damage.cause not in ignored_causes and not is_mild_jump:
             damages.append(damage)
     return damages
@@ -92,7 +95,8 @@ def count_damage(
 ) -> tuple[Check, ...]:
     """Return one check that counts the student's samples with any damage, or no check if there are none.
 
-    The check names the most frequent of the `main_damages`, as in "8 of 10 clips are damaged (too dark)".
+    `main_damages` has the most telling damage of each damaged sample. The check names the most frequent of them, as
+    in "8 of 10 clips are damaged (too dark)".
     """
     if not any(damage_by_sample):
         return ()
@@ -107,6 +111,7 @@ def count_damage(
 
 
 def _status(damage_by_sample: Sequence[Sequence[Damage]], severities: np.ndarray, gates: Gates) -> str:
+    """Return the status by the table at the top of this file."""
     status_of_gross = decide_majority(severities > GROSS_SEVERITY, gates)
     if status_of_gross == FAILED:
         return FAILED

@@ -39,11 +39,11 @@ from .wrong_starts import check_first_frames
 #: Samples with a shorter side, in pixels, are not compared with their partners. The limits were made for real samples,
 #: and in a toy model's sample a redrawn object looks like a damaged region.
 MIN_SIDE_PIXELS = 96
-#: All pairs are only read if MIN_SAME_SCENE_SHARE of the SURVEYED_PAIRS show the same scene.
-SURVEYED_PAIRS, MIN_SAME_SCENE_SHARE = 9, 2 / 9
-CLOSE_SIMILARITY = (
-    0.75  # the median similarity of caches and quantised models exceeds this, and that of trained students does not
-)
+SURVEYED_PAIRS = 9
+#: The other pairs are only read if this share of the surveyed pairs show the same scene.
+MIN_SAME_SCENE_SHARE = 2 / 9
+#: The frames of cached and quantised models are typically more similar to the base's than this, unlike a student's.
+CLOSE_SIMILARITY = 0.75
 
 
 def check_damage(results: AlignedResults, gates: Gates) -> DamageFindings:
@@ -58,7 +58,7 @@ def check_damage(results: AlignedResults, gates: Gates) -> DamageFindings:
     with results.signature_readers() as (read_base, read_student):
         stored = StoredSignatures(results, read_base, read_student)
         findings = _check_partners(stored, gates) if is_large else DamageFindings()
-        if results.base.result.suite != FIRST_FRAMES:
+        if results.base.result.suite != FIRST_FRAMES:  # the suite for image-to-video
             return findings
         starts = check_first_frames(stored, gates)
     return replace(findings, checks=starts.checks + findings.checks, caveats=starts.caveats or findings.caveats)
@@ -88,13 +88,13 @@ def _shows_same_scene(pair: Pair, may_reframe: bool) -> bool:
     base, student = _middle_lumas(pair)
     if 1 - similarity(base, student) < MAX_REDRAWN:  # the usual case, which saves the slow alignment
         return True
+    # `redrawn` is the share of the scene that still differs once the frames are aligned.
     return redrawn([align(base, student)]) < MAX_REDRAWN or (may_reframe and shared_parts(*pair) is not None)
 
 
 def _with_closeness(findings: DamageFindings, surveyed: Sequence[Pair]) -> DamageFindings:
-    """Return the findings with a note for the report on how closely the student follows the base."""
-    most_lengths_differ = np.mean([len(base) != len(student) for base, student in surveyed]) > 1 / 2
-    if most_lengths_differ:
+    """Return the findings with a flag for the report if the student's frames, or its first frames, are the base's."""
+    if np.mean([len(base) != len(student) for base, student in surveyed]) > 1 / 2:  # their middles are other moments
         return findings
     in_the_middle = np.median([similarity(*_middle_lumas(pair)) for pair in surveyed])
     if in_the_middle > CLOSE_SIMILARITY:
@@ -134,11 +134,11 @@ def _count_damaged(judged: Sequence[JudgedPair], results: AlignedResults, gates:
     damaged pairs, 2 sound pairs and 4 other scenes, the count is 8 of 10.
     """
     same_scene = [pair for pair in judged if pair.kind is not PairKind.OTHER_SCENE]
-    if 2 * len(same_scene) < len(judged):
+    if len(same_scene) < len(judged) / 2:
         return DamageFindings()
     damaged = [pair for pair in judged if pair.kind is PairKind.DAMAGED]
     counted_kinds = {PairKind.DAMAGED}
-    if 2 * len(damaged) > len(same_scene):
+    if len(damaged) > len(same_scene) / 2:
         counted_kinds.add(PairKind.OTHER_SCENE)
 
     damage_by_pair = [pair.damages if pair.kind in counted_kinds else () for pair in judged]
@@ -149,10 +149,8 @@ def _count_damaged(judged: Sequence[JudgedPair], results: AlignedResults, gates:
 
 def _main_cause(damages: Sequence[Damage]) -> str:
     """Return the cause of more than half of the damages, or else an empty string."""
-    for cause, count in Counter(damage.cause for damage in damages).items():
-        if 2 * count > len(damages):
-            return cause
-    return ""
+    counts = Counter(damage.cause for damage in damages)
+    return next((cause for cause, count in counts.items() if count > len(damages) / 2), "")
 
 
 def _notes(judged: Sequence[JudgedPair], results: AlignedResults) -> tuple[str, ...]:

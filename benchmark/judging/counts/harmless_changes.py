@@ -44,7 +44,7 @@ def with_tone_of(base: Signature, student: Signature) -> Signature:
     colour_gain = _gain(abs(base_cells[..., CHROMA] - NEUTRAL).mean(), abs(cells[..., CHROMA] - NEUTRAL).mean())
     cells[..., LUMA] = base_cells[..., LUMA].mean() + (cells[..., LUMA] - cells[..., LUMA].mean()) / contrast_gain
     cells[..., CHROMA] = NEUTRAL + (cells[..., CHROMA] - NEUTRAL) / colour_gain
-    # Detail grows with the contrast. It is stored as a logarithm, so it is made linear for the correction.
+    # Detail grows with the contrast. It is stored as DOUBLING * log2(1 + detail), so it is made linear first.
     detail = np.exp2(cells[..., DETAIL:] / DOUBLING) - 1
     cells[..., DETAIL:] = DOUBLING * np.log2(1 + detail / contrast_gain)
     return Signature(cells.round().clip(0, 255).astype(np.uint8), student.timeline)
@@ -72,7 +72,8 @@ def with_things_in_place(base: Signature, student: Signature, stuck: StuckCells)
     if not (share_a_background and _has_moved_thing(base_cells[changes], student_cells[changes])):
         return student
     cells = student.cells.copy()
-    for frame, is_changed in enumerate(changes & ~stuck.get(base.cells.shape[1:], np.False_)):
+    is_stuck = stuck.get(base.cells.shape[1:], np.False_)
+    for frame, is_changed in enumerate(changes & ~is_stuck):
         rows, columns = np.nonzero(is_changed)
         new_cells = student_cells[frame, rows, columns]
         count_in_base = np.max([_count_similar(new_cells, base_frame) for base_frame in base_cells], axis=0)
@@ -115,12 +116,11 @@ def _stuck_place(changed: Sequence[np.ndarray]) -> np.ndarray:
     The place is marked only if nearly all changes lie in it. A good student redraws the middle of most pictures, so
     most of its pairs differ in the middle too. But they also differ elsewhere, and then no cell is marked.
     """
+    # The place is where most pairs differ in all their key frames, plus a border of one cell.
     share_of_pairs = np.mean([cells.all(axis=0) for cells in changed], axis=0)
     place = cv2.dilate((share_of_pairs > 0.5).astype(np.uint8), np.ones((3, 3), np.uint8)).astype(bool)
     changes = np.sum([cells.mean(axis=0) for cells in changed], axis=0)
-    if changes[place].sum() >= MIN_STUCK_SHARE * changes.sum():
-        return place
-    return np.zeros_like(place)
+    return place if changes[place].sum() >= MIN_STUCK_SHARE * changes.sum() else np.zeros_like(place)
 
 
 def _appearances(signature: Signature) -> np.ndarray:

@@ -16,7 +16,8 @@ from .paired_counts import PairedCounts
 
 
 def groups_of(names: Sequence[str], total_failures: list[str], counts: Mapping[str, PairedCounts]) -> list[list[str]]:
-    """Return the groups to count among the artefacts `names`, of which `total_failures` are the student's fault."""
+    """Return the groups to count among the artefacts `names`. `total_failures` are those that the student has caused,
+    as `discount_hidden_artefacts` returns them."""
     groups = _nested_groups(names)
     if total_failures:
         groups.append(total_failures)

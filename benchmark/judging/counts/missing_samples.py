@@ -41,9 +41,10 @@ class Gap:
 def check_missing(results: AlignedResults) -> tuple[Check, ...]:
     """Return one check that counts what the student lacks, or no check if it lacks little or nothing.
 
-    A student fails if it lacks a whole prompt, or has unreadable samples. It is undecided if it only lacks seeds or
-    frames, or has samples of another size. Up to MAX_DAMAGED_SHARE of the base's material may be lacking in these ways,
-    and as many of another tool's files may be unreadable.
+    failed     if the student lacks a whole prompt, or has an unreadable sample
+    undecided  if it lacks more than MAX_DAMAGED_SHARE (5 %) of the base's material: seeds, frames, or the right size
+
+    Another tool's files may be odd, so the same share of them may be unreadable.
     """
     student = results.student
     gaps: list[Gap] = []

@@ -60,6 +60,7 @@ class PairJudge:
 
     def judge(self, pair: Pair, base_row: ItemRow) -> JudgedPair:
         ignored = [*self.allowed_causes, "speed"]  # the gates on motion judge the speed
+        # The column "still_lead" says for how much of its start a clip stands still.
         base_starts_late = float(base_row.get("still_lead") or 0) > STOPS_EARLY
         if base_starts_late:
             ignored.append("jump")  # against such a base, any motion at the start looks like a jump
@@ -83,10 +84,10 @@ class PairJudge:
         base, student = pair
         damages = remaining = damage_above_tolerance(base, student, ignored)
         causes = {damage.cause for damage in damages}
-        if "region" in causes and SCENE not in causes:
+        if "region" in causes and SCENE not in causes:  # a part of the same scene differs, so a thing may have moved
             student = with_things_in_place(base, student, self.stuck)
             remaining = damage_above_tolerance(base, student, ignored)
-        if remaining and not is_gross(remaining) and len(base) == len(student):
+        if remaining and not is_gross(remaining) and len(base) == len(student):  # the tone only excuses mild damage
             remaining = damage_above_tolerance(base, with_tone_of(base, student), ignored)
         return damages if remaining else []
 

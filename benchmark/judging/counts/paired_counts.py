@@ -55,9 +55,8 @@ class PairedCounts:
     def together(counts: Sequence[PairedCounts]) -> PairedCounts:
         """Return the joint count of several artefacts, in which a sample counts if it has any of them.
 
-        An artefact is ignored for a prompt in which both models show it equally often. For example, a prompt may make
-        all samples of both models flicker. These samples would all count already, so a further artefact in the
-        student's samples would not raise the count.
+        An artefact is ignored for a prompt in which both models show it equally often. Otherwise, if a prompt made all
+        samples of both models flicker, they would all count already, and the student's new blur would go unnoticed.
         """
         in_base, in_student = [], []
         for paired in counts:
@@ -70,8 +69,8 @@ class PairedCounts:
     def without_gains_from(self, ruined: PairedCounts) -> PairedCounts:
         """Return these counts without the improvements that only come from ruined samples.
 
-        In each prompt where this artefact has become rarer and `ruined` samples more frequent, this artefact is counted
-        in neither model.
+        For example, the base's clip flickers, and the student's is blank, and so cannot flicker. That prompt's flicker
+        is then counted in neither model.
         """
         is_hidden = (self._rise_by_prompt < 0) & (ruined._rise_by_prompt > 0)
         base = self.base & ~is_hidden[self.base_prompt_indices]

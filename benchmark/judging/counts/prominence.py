@@ -19,8 +19,8 @@ from ..checks import PASSED
 from .count_rules import ALLOWED_GROWTH, ALLOWED_RISE
 from .paired_counts import PairedCounts
 
-#: An artefact that the base lacks is in the headline from this many prompts, and this share of the samples
-#: (reports/artefacts).
+#: An artefact that the base lacks is in the headline if at least HEADLINE_PROMPTS prompts have it, and at least the
+#: share HEADLINE_RISE of the samples (reports/artefacts).
 HEADLINE_PROMPTS, HEADLINE_RISE = 4, 0.25
 #: The same for an artefact that is rare in good samples.
 HEADLINE_PROMPTS_IF_RARE, HEADLINE_RISE_IF_RARE = 2, ALLOWED_RISE

@@ -27,7 +27,7 @@ def check_first_frames(stored: StoredSignatures, gates: Gates) -> DamageFindings
         base_input, student_input = stored.of_input_images(base_row, student_row)
         if student_clip and (student_input or base_clip):
             can_check_a_clip = True
-        if is_black(base_row) or _first_frame_damage(base_input or student_input, base_clip):
+        if is_black(base_row) or _first_frame_damage(base_input or student_input, base_clip):  # the clip is excused
             damage_by_clip.append([])
         elif student_input:
             damage_by_clip.append(_first_frame_damage(student_input, student_clip))
