@@ -137,7 +137,10 @@ def test_commands_and_their_options_exist():
 
 
 def test_modules_that_are_run_exist():
-    named = {name for path in PAGES for name in re.findall(r"-m (pdmd\.[\w.]+)", path.read_text(encoding="utf-8"))}
+    named = set()
+    for path in PAGES:
+        if path.name != "CHANGELOG.md":  # it names what has been removed
+            named.update(re.findall(r"-m (pdmd\.[\w.]+)", path.read_text(encoding="utf-8")))
     assert named
     assert [name for name in sorted(named) if importlib.util.find_spec(name) is None] == []
 

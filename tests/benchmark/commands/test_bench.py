@@ -181,7 +181,7 @@ def test_a_teacher_that_has_changed_is_refused(run, refused) -> None:
 @pytest.mark.long
 def test_time_is_a_gate_only_if_a_gates_file_asks(run, cli, capfd) -> None:
     home = run.parent
-    assert cli("bench", "--model", "run", "--with-teacher", "--report-only", "--steps=2", "--limit=2", "--quiet") == 0
+    assert cli("bench", "--model", "run", "--with-teacher", "--report-only", "--steps=2", "--limit=4", "--quiet") == 0
 
     def verdict(student: Speed | None, gates: str) -> tuple[int, dict]:
         for name, speed in ("base", TEACHER), ("run", student):
@@ -189,19 +189,8 @@ def test_time_is_a_gate_only_if_a_gates_file_asks(run, cli, capfd) -> None:
             content = json.loads(path.read_text())
             content["provenance"]["speed"] = speed and asdict(speed)
             path.write_text(json.dumps(content))
-        (home / "gates.toml").write_text(f"{gates}\n[gate.fidelity]\nmargin = 0.9\noptional = true\n")
-        files = (
-            "--gates",
-            "gates.toml",
-            "--json",
-            "c.json",
-            "--junit",
-            "c.xml",
-            "--html",
-            "c.html",
-            "--markdown",
-            "c.md",
-        )
+        (home / "gates.toml").write_text(f'extends = "none"\n{gates}\n[gate.sharpness]\nmargin = 0.9\n')
+        files = "--gates=gates.toml", "--json=c.json", "--junit=c.xml", "--html=c.html", "--markdown=c.md"
         code = cli("compare", "bench/motion/base", "bench/motion/run", *files)
         return code, json.loads((home / "c.json").read_text())
 

@@ -129,7 +129,8 @@ def test_against_a_baseline_a_student_takes_only_the_seeds_that_it_needs(folder,
 
     # The same clips do not pass if the user has left out the other seeds.
     assert cli(*bench(folder, "copy", "--seeds", 1, "--base", baseline, "--out", out)) == 1
-    assert pdmd.compare(baseline, out / "pans-copy").failed == ["missing"]
+    fewer_seeds = pdmd.compare(baseline, out / "pans-copy")
+    assert [check.name for check in fewer_seeds.checks if check.status == UNDECIDED] == ["missing"]
 
     # A sampled base keeps its seeds, since other students' results may need them.
     assert cli(*bench(folder, "teacher", "copy", "--out", out)) == 0
