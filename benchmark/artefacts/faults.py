@@ -135,7 +135,7 @@ _ROWS = (
     Fault("unsteady", "shake or boil", UNSTABLE, Detector(find.unsteady, compares_partners=True)),
     Fault(
         DRIFTING,
-        "change their colours on the way",
+        "decay in colour over time",
         DECAYS,
         Detector(above("drift", 0.7), needs="drift"),
         is_from_training=True,

@@ -30,8 +30,10 @@ def measured(
     speed: Callable[[str, int], int] = lambda prompt, seed: 2,
     prompts: Sequence[str] = PROMPTS,
     text: str = "a {}",
+    black: str = "",
 ) -> Path:
-    """Write a sample for each prompt and seed, and their result. `speed` gives a clip's pixels a frame."""
+    """Write a sample for each prompt and seed, and their result. `speed` gives a clip's pixels a frame, and
+    `black` names an image that is black."""
     lines = []
     for number, prompt in enumerate(prompts):
         for seed in map(int, seeds):
@@ -39,7 +41,7 @@ def measured(
             picture = cv2.resize(picture, (128, 64), interpolation=cv2.INTER_CUBIC)
             file = f"{prompt}-{seed}.{'png' if frames == 1 else 'mp4'}"
             if frames == 1:
-                write_png(folder / file, picture)
+                write_png(folder / file, np.zeros_like(picture) if file == black else picture)
             else:
                 clip = [picture[:, speed(prompt, seed) * time :][:, :96] for time in range(frames)]
                 write_video(folder / file, np.stack(clip), 8)
@@ -56,4 +58,4 @@ def make_clips_heavy(patch: pytest.MonkeyPatch) -> None:
     make_tile = tiles.TileMaker.tile
     patch.setattr(tiles, "LIGHT_BYTES", 0)
     patch.setattr(tiles, "USUAL_PIXELS", 6 * 64 * 96)
-    patch.setattr(tiles.TileMaker, "tile", lambda self, saved, row, _, scale: make_tile(self, saved, row, 0, scale))
+    patch.setattr(tiles.TileMaker, "tile", lambda self, saved, row, _, preview: make_tile(self, saved, row, 0, preview))

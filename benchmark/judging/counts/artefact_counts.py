@@ -106,7 +106,7 @@ def with_decay(counts: Sequence[ArtefactCount], decay: Check | None) -> list[Che
     checks = [decay]
     for count in counts:
         if count is not casts:
-            # "9 clips show colour casts or blur" would only repeat a failed decay with another number.
+            # "9 clips show decay over time or blur" would only repeat a failed decay with another number.
             is_counted_with_casts = bool(casts and casts.joint and count.joint)
             checks.append(replace(count_check(count), is_repeat=is_counted_with_casts and decay.status == FAILED))
     return checks
@@ -120,7 +120,7 @@ def _joint_count(
     in_base = np.any([part.base for part in parts], axis=0)
     in_student = np.any([part.student for part in parts], axis=0)
     with_any = replace(parts[0], base=in_base, student=in_student)
-    titles = ["colour casts" if name == DRIFTING else TITLES.get(name, name) for name in names[:MAX_TITLES]]
+    titles = [TITLES.get(name, name) for name in names[:MAX_TITLES]]
     if len(names) > MAX_TITLES:
         titles.append("other artefacts")
     count = _as_evidence(names[0], f"show {', '.join(titles[:-1])} or {titles[-1]}", with_any, status, results)

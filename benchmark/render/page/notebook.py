@@ -32,13 +32,13 @@ def notebook_cell(comparison: Comparison) -> str:
 
 
 def _worst_pair(comparison: Comparison) -> Markup:
-    """Return the HTML of the worst pair. It is empty if the prompts have no order, or if the samples are gone."""
+    """Return a few frames of the worst pair as HTML, or nothing if no metric ranks the prompts or a file is gone."""
     report = report_of_comparison(comparison)
     order = worst_first(report.students[0])
-    columns = columns_of(report.models, order.ids[0]) if order.reason else []
+    columns = columns_of(report.models, order.ids[0]) if order.reason else []  # for each seed, both models' samples
     if not columns:
         return Markup("")
-    column = columns[worst_column(report.base, order, columns)]
+    column = columns[worst_column(report.base, order, columns)]  # the samples' rows of items.csv, by model
     prompt = next(iter(column.values()))["prompt"] or order.ids[0]
     html = Markup("<p>The worst prompt ({}): {}</p>").format(visible(order.reason), visible(prompt))
     for model in report.models:

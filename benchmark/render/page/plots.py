@@ -14,11 +14,13 @@ from ...judging.scales import Ratio
 from ..formats.charts import TimePlot, time_plot
 from ..record.rows import Row
 
-MIN_REACH = 0.2  # an axis without a gate has room for this relative change, so that small changes look small
+MIN_REACH = 0.2  # without a gate, the axis still reaches 20 % of the base's value, so that small changes look small
 
 
 def forest(row: Row) -> dict[str, float] | None:
     """Lay out one row of the forest plot, which draws each change with its interval. Returns None without an interval.
+
+    A row is one metric's change from the base to the student. Its "gate", if it has one, allows a loss up to a margin.
 
     All positions are in percent of an axis that has "no change" at 50:
 
@@ -33,8 +35,8 @@ def forest(row: Row) -> dict[str, float] | None:
     # which are those with the sign of `allowed`. So with -0.2 allowed and an interval from -0.3 to +5, it holds -0.3,
     # and +5 is cut off. Without a gate, it holds both ends.
     bad_ends = [end for end in (row.interval.low, row.interval.high) if end * allowed >= 0]
-    unit = row.means[0] if row.means and row.scale != Ratio.name else 1.0  # a ratio is relative already
-    must_show = *bad_ends, allowed or MIN_REACH * unit, row.change
+    base_value = row.means[0] if row.means and row.scale != Ratio.name else 1.0  # a ratio's change is relative already
+    must_show = *bad_ends, allowed or MIN_REACH * base_value, row.change
     reach = 1.1 * max(abs(value) for value in must_show) or 1.0
 
     def position(change: float) -> float:
@@ -59,7 +61,10 @@ class DecayPlot:
 
 
 def decay_plot(comparison: Comparison, base_label: str, student_label: str) -> DecayPlot | None:
-    """Return the plot of both models' median decay, or None if the comparison reports no decay."""
+    """Return the plot of both models' median decay, or None if the comparison reports no decay.
+
+    A clip decays if it changes its colours or loses its detail as it goes on. That artefact's name is DRIFTING.
+    """
     results = comparison.results
     reports_decay = any(count.name == DRIFTING and count.notable for count in comparison.faults)
     if not reports_decay or not has_decay_curves(results):
@@ -76,10 +81,10 @@ def decay_plot(comparison: Comparison, base_label: str, student_label: str) -> D
     ]
     curves = {}
     for label, clips in sides:
-        length, time_unit = duration_of(clips[worst])
+        length, time_unit = duration_of(clips[worst])  # the two models' clips may differ in length
         clip_curves = [decay.kind.curve(clip) for clip in clips]
         median = np.median([curve for curve in clip_curves if curve is not None], axis=0)
-        curves[label] = (length * TIMES).tolist(), median.tolist()  # TIMES run from 0 to 1
+        curves[label] = (length * TIMES).tolist(), median.tolist()  # TIMES are shares of a clip's length
     # The y axis reaches at least twice the allowed decay, and a vertical line marks where the decay typically sets in.
     # `length` and `time_unit` come from the loop's last pass, so they are those of the student's worst clip.
     plot = time_plot(curves, 2 * decay.kind.limit, mark=decay.onset * length)

@@ -1,5 +1,5 @@
-"""The table of all prompts, for one student or for a model without a base. It has a row for each prompt, worst first,
-and a column for each metric."""
+"""The table of all prompts on a report's HTML page. It has a row for each prompt, worst first, and a column for each
+metric. A student's cells have its changes against the base. For a model without a base, the cells have its values."""
 
 from __future__ import annotations
 
@@ -23,8 +23,9 @@ from ..wording.losses import by_loss, loss_basis, loss_title
 class Cell:
     """A prompt's value of a metric, or its change.
 
-    rank    its place in the column, from 0 for the worst
-    detail  the base's and the student's value
+    rank    its place in the column, from 0 for the worst. The page's script sorts by it
+    text    such as "-53 %"
+    detail  the base's and the student's value, such as "4.00 → 1.88"; empty without a base
     """
 
     rank: int
@@ -34,33 +35,52 @@ class Cell:
 
 @dataclass(frozen=True)
 class PromptTable:
-    """`columns` has the cells by the metric's title and the prompt's id. `artefacts` are by their titles."""
+    """One model's table.
+
+    order      the model, its prompts from the worst to the best, and the metric or the artefact that orders them
+    caption    what "worst" means here, such as "greatest loss of sharpness, in per cent"
+    columns    the cells, by the metric's title and then by the prompt's id
+    artefacts  the model's artefacts by their titles, with which the rows are tagged
+    """
 
     order: WorstFirst
+    caption: str
     columns: Mapping[str, Mapping[str, Cell]]
     artefacts: Mapping[str, Artefact]
 
 
 def prompt_table(order: WorstFirst) -> PromptTable:
-    """Return the table of the model that `order` is about. The metric of the order has the first column."""
+    """Return the table of `order.model`. The metric that orders the prompts has the first column."""
     model = order.model
     if not model.saved.result.has_prompts:  # its rows are groups of samples, whose values mean nothing alone
-        return PromptTable(order, {}, {})
+        return PromptTable(order, order.reason, {}, {})
     columns = _changes(model, order.metric) if isinstance(model, Student) else _values(model, order.metric)
     artefacts = {TITLES.get(artefact.name, artefact.name): artefact for artefact in _artefacts_with_files(model)}
-    return PromptTable(order, {head: cells for head, cells in columns.items() if cells}, artefacts)
+    return PromptTable(order, _caption(order), {head: cells for head, cells in columns.items() if cells}, artefacts)
+
+
+def _caption(order: WorstFirst) -> str:
+    """Add the unit of the loss to the order's reason, since one student's may be absolute and another's relative."""
+    if isinstance(order.model, Student) and not order.artefact:
+        for change in order.model.comparison.changes:
+            if change.metric == order.metric and change.scale == Ratio.name:
+                return f"{order.reason}, in {change.unit if loss_basis(change) is Basis.MEAN else 'per cent'}"
+    return order.reason
 
 
 def _artefacts_with_files(model: Model) -> list[Artefact]:
-    """Return a model's artefacts, in which `files` are the affected samples, also if a comparison has counted them."""
+    """Return a model's artefacts, with the affected samples in their `files`, so that a tag can open the right seed.
+
+    A student's artefacts have only the ids of prompts there, so the files are taken from its comparison's counts.
+    """
     counts = model.comparison.faults if isinstance(model, Student) else ()
     files = {count.name: count.affected_files for count in counts}
     return [replace(artefact, files=files.get(artefact.name) or artefact.files) for artefact in model.artefacts]
 
 
-def _values(model: Model, first: str) -> dict[str, dict[str, Cell]]:
+def _values(model: Model, first_metric: str) -> dict[str, dict[str, Cell]]:
     columns = {}
-    for metric in sorted(model.saved.result.metrics, key=lambda metric: metric.name != first):
+    for metric in sorted(model.saved.result.metrics, key=lambda metric: metric.name != first_metric):
         cells = {}
         for rank, (prompt_id, value) in enumerate(by_value(model.saved, metric.name).items()):
             cells[prompt_id] = Cell(rank, prompt_figure(value, metric.unit))
@@ -68,23 +88,30 @@ def _values(model: Model, first: str) -> dict[str, dict[str, Cell]]:
     return columns
 
 
-def _changes(student: Student, first: str) -> dict[str, dict[str, Cell]]:
+def _changes(student: Student, first_metric: str) -> dict[str, dict[str, Cell]]:
     columns = {}
-    for change in sorted(student.comparison.changes, key=lambda change: change.metric != first):
+    for change in sorted(student.comparison.changes, key=lambda change: change.metric != first_metric):
         cells = {}
         for rank, prompt in enumerate(by_loss(change, student.comparison)):
             values = f"{prompt_figure(prompt.base, change.unit)} → {prompt_figure(prompt.student, change.unit)}"
+            # The table knows each prompt by its id in the base, which the comparison may have renamed.
             cells[student.base_ids.get(prompt.id, prompt.id)] = Cell(rank, _change_text(prompt, change), values)
         columns[loss_title(change)] = cells
     return columns
 
 
 def _change_text(prompt: PromptChange, change: Change) -> str:
-    """Return a prompt's change in the terms by which its column is sorted, such as "-53 %" or "-12.40"."""
+    """Return a prompt's change in the terms by which its column is sorted, such as "-53 %" or "-12.40".
+
+    A metric that is compared by ratios gets a relative change. The exception is Basis.MEAN, where the verdict rests on
+    the mean optical flow, and thus on absolute losses. Shares get percentage points, and the rest a plain difference.
+    """
     basis = loss_basis(change)
-    if prompt.loss == 0:  # also if both clips move too slowly for anybody to see a difference
+    if prompt.loss == 0:  # the values are equal, or both clips move too slowly for anybody to see a difference
         return "same"
     if basis is Basis.AT_EQUAL_CONTRAST:
+        # This sharpness is corrected for contrast, which only `loss` reflects. It is log(base / student), so
+        # exp(-loss) - 1 is the relative change: a loss of 0.69 is -50 %.
         return f"{100 * math.expm1(-prompt.loss):+.0f}\xa0%"
     if change.scale == Ratio.name and basis is not Basis.MEAN and prompt.base > 0:
         return f"{100 * (prompt.student / prompt.base - 1):+.0f}\xa0%"

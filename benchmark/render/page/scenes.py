@@ -1,4 +1,9 @@
-"""Chooses the samples of a scene, which shows one prompt in all models.
+"""Chooses the samples of a "scene", the part of a report's HTML page that shows one prompt in all models.
+
+The scene at the top of the page, right below the verdict, is the "opening". Each row of the table of all prompts opens
+further scenes. A scene consists of "tiles", one for each sample. A tile embeds its sample's file in the page, or only
+links to it. A linked sample may get an embedded "preview", a smaller copy. `TileMaker` keeps the page's budgets of
+bytes and of time for this. In a list of `models`, the base comes first.
 
 A scene has one of two layouts. Clips of the motion suites stand side by side, one seed at a time. Images, and the clips
 of the diversity suite, form a grid with a row for each model and a column for each seed, in which a collapse shows.
@@ -11,6 +16,8 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from itertools import chain
 
+from pdmd.errors import listed
+
 from ...artefacts.faults import DRIFTING
 from ...metrics.table import SUBJECT_MOTION, parse_name
 from ...results.saved import seed_of
@@ -20,12 +27,12 @@ from ..formats.embedded_media import MEDIA_BYTES
 from ..record.models import Model
 from ..record.worst import WorstFirst
 from . import strips
-from .tiles import MIN_EFFORT, Row, Tile, TileMaker, effort_of, is_tiny
+from .tiles import MIN_SECONDS, PreviewSize, Row, Tile, TileMaker, is_tiny, preview_seconds
 
-MAX_SEEDS = 16
-OPENING_SEEDS, OPENING_SEEDS_IF_TINY = 4, 8
+MAX_SEEDS = 16  # of a prompt
+OPENING_SEEDS, OPENING_SEEDS_IF_TINY = 4, 8  # the columns of a grid in the opening; toy models have tiny samples
 OPENING_BYTES = MEDIA_BYTES // 3  # of the opening's files together
-MAX_EFFORT_IF_LARGE = 1.5  # a longer or larger clip only gets a small preview in the opening
+MAX_SECONDS_IF_LARGE = 0.75  # a clip whose preview takes longer to encode only gets a small one in the opening
 
 #: The samples of one seed, by their model's label.
 Column = Mapping[str, Row]
@@ -33,7 +40,7 @@ Column = Mapping[str, Row]
 
 @dataclass(frozen=True)
 class Scene:
-    """The `tiles` of each model by its label, with None where it lacks a sample. Several tiles each make a grid."""
+    """`tiles` has each model's tiles by the model's label: one for each seed, and None where it lacks that seed."""
 
     tiles: Mapping[str, Sequence[Tile | None]]
 
@@ -48,18 +55,26 @@ class Scene:
 
 @dataclass(frozen=True)
 class Opening:
-    """The scene at the top of the page, the `reason` for it, its `prompt`, and the `legend` of its strips."""
+    """The scene at the top of the page.
+
+    reason  why this prompt is shown, such as "clips that stand still" or "near the median"
+    prompt  the prompt's text, or else its name
+    seeds   such as "4 of 5 seeds" if a grid does not show all seeds; otherwise empty
+    legend  explains the frames that are drawn below the clips; may be empty
+    """
 
     scene: Scene
     reason: str
     prompt: str
+    seeds: str
     legend: str
 
 
 def opening(models: Sequence[Model], order: WorstFirst, maker: TileMaker) -> Opening | None:
     """Return the worst prompt's scene if it shows the cause of a verdict, and otherwise the scene of a median prompt.
 
-    A model whose samples are gone, as those of a baseline are, is left out. Without any samples, return None.
+    `order` has one model's prompts, worst first. A model whose samples are gone, as those of a stored baseline are, is
+    left out. Without any samples, return None.
     """
     if not order.ids:
         return None
@@ -69,6 +84,8 @@ def opening(models: Sequence[Model], order: WorstFirst, maker: TileMaker) -> Ope
         return None
     first_row = next(iter(columns[0].values()))
 
+    # Two causes are hard to see in a playing clip, so each clip gets a strip of its frames: decay over time
+    # (DRIFTING), and a loss in the motion of the subjects.
     draw_strip, legend = None, ""
     if order.artefact == DRIFTING:
         draw_strip = strips.over_time
@@ -76,22 +93,36 @@ def opening(models: Sequence[Model], order: WorstFirst, maker: TileMaker) -> Ope
         draw_strip, legend = strips.with_tinted_subjects, strips.ABOUT_THE_TINT
 
     bytes_each = OPENING_BYTES // (len(models) * len(columns))
-    is_large = len(columns) == 1 and effort_of(first_row) <= MAX_EFFORT_IF_LARGE
+    is_large = len(columns) == 1 and preview_seconds(first_row) <= MAX_SECONDS_IF_LARGE
     tiles: dict[str, list[Tile | None]] = {}
     for model in models:
         for row in (column[model.label] for column in columns if model.label in column):
-            tile = maker.opening_tile(model.saved, row, bytes_each, scale=2 if is_large else 1)
+            tile = maker.opening_tile(model.saved, row, bytes_each, preview="large" if is_large else "small")
             if not tile.problem:
                 strip = draw_strip(model.saved, row) if draw_strip and tile.is_clip else ""
                 tiles.setdefault(model.label, []).append(replace(tile, strip=strip))
     reason = order.reason
     if not order.shows_cause:
         reason = "near the median" if order.metric else "example"
-    return Opening(Scene(tiles), reason, first_row["prompt"] or prompt_id, legend) if tiles else None
+    seed_count = max(len(model.saved.by_prompt.get(prompt_id, ())) for model in models)
+    seeds = f"{len(columns)} of {seed_count} seeds" if is_grid(models, columns) and len(columns) < seed_count else ""
+    prompt = first_row["prompt"] or name_of(order.model, prompt_id)
+    return Opening(Scene(tiles), reason, prompt, seeds, legend) if tiles else None
+
+
+def name_of(model: Model, prompt_id: str) -> str:
+    """Return the name of a prompt whose text is unknown. That is usually its id.
+
+    In a folder without prompts, a single file has its own name as its id ("fox-0.mp4"), whereas several seeds have the
+    name that they share ("cat"). If a model has ids of both kinds, all its prompts are named by their files.
+    """
+    has_files_as_ids = any(row["id"] == row["file"] for row in model.saved.items)
+    files = [row["file"] for row in model.saved.by_prompt.get(prompt_id, ()) if row["file"]]
+    return listed(files) if has_files_as_ids and files else prompt_id
 
 
 def _opening_columns(models: Sequence[Model], order: WorstFirst, columns: Sequence[Column]) -> list[Column]:
-    """Return the worst seed's column, or for a grid the first few columns."""
+    """Return the worst seed's column, or for a grid the first few columns, which include the worst seed's."""
     if not columns:
         return []
     worst = columns[worst_column(models[0], order, columns) if order.shows_cause else 0]
@@ -104,29 +135,36 @@ def _opening_columns(models: Sequence[Model], order: WorstFirst, columns: Sequen
 
 
 def first_scene_of(models: Sequence[Model], columns: Sequence[Column], maker: TileMaker, worst_left: int) -> Scene:
-    """Return the scene that a row opens first. It gets previews of all its heavy samples, or of none.
+    """Return the scene that a row of the table opens first. It gets previews of all its heavy samples, or of none.
 
-    `worst_left` counts this and the following scenes of the few worst prompts, which share the bytes that are left. A
-    file that fits its share is embedded whole, which takes no time. Other prompts, with 0, only get previews of images
-    and of tiny clips.
+    The few worst prompts share what is left of the budgets, and `worst_left` says how many of them still need a scene,
+    including this one. A file that fits its share of the bytes is embedded whole, which takes no time. If there is no
+    time for previews, this scene may take all the bytes.
+
+    For all other prompts, `worst_left` is 0. They only get previews that are quick to make, of images and tiny clips.
     """
     rows = list(chain(*(column.values() for column in columns)))
-    is_quick = all(effort_of(row) == MIN_EFFORT for row in rows)
+    is_quick = all(preview_seconds(row) == MIN_SECONDS for row in rows)
     has_previews = (worst_left > 0 or is_quick) and maker.has_time_for(rows)
     max_bytes = 0
     if worst_left and rows:
         shares = len(rows) * (worst_left if has_previews else 1)
         max_bytes = maker.bytes_left * 3 // 4 // shares  # a data URL is a third larger than its file
-    return scene_of(models, columns, maker, max_bytes, scale=int(has_previews))
+    return scene_of(models, columns, maker, max_bytes, preview="small" if has_previews else None)
 
 
 def scene_of(
-    models: Sequence[Model], columns: Sequence[Column], maker: TileMaker, max_bytes: int = 0, scale: int = 0
+    models: Sequence[Model],
+    columns: Sequence[Column],
+    maker: TileMaker,
+    max_bytes: int = 0,
+    preview: PreviewSize | None = None,
 ) -> Scene:
+    """Return the scene of these columns. By default, light files are embedded, and heavy files are only linked."""
     tiles = {}
     for model in models:
         samples = [column.get(model.label) for column in columns]
-        tiles[model.label] = [maker.tile(model.saved, row, max_bytes, scale) if row else None for row in samples]
+        tiles[model.label] = [maker.tile(model.saved, row, max_bytes, preview) if row else None for row in samples]
     return Scene(tiles)
 
 
@@ -139,7 +177,7 @@ def columns_of(models: Sequence[Model], prompt_id: str) -> Sequence[Column]:
     for model in models:
         rows = sorted((row for row in model.saved.by_prompt.get(prompt_id, []) if row["file"]), key=seed_of)
         seeds = [row["seed"] for row in rows]
-        if by_seed.keys().isdisjoint(seeds):
+        if by_seed.keys().isdisjoint(seeds):  # fill the columns that exist, and only then begin new ones
             seeds = [*by_seed, *seeds[len(by_seed) :]]
         for seed, row in zip(seeds, rows, strict=False):
             by_seed.setdefault(seed, {})[model.label] = row
@@ -147,14 +185,16 @@ def columns_of(models: Sequence[Model], prompt_id: str) -> Sequence[Column]:
 
 
 def is_grid(models: Sequence[Model], columns: Sequence[Column]) -> bool:
-    are_images = all(row["frames"] in ("0", "1") for column in columns for row in column.values())
+    are_images = all(row["frames"] in ("0", "1") for column in columns for row in column.values())  # 0: unreadable
     return are_images or models[0].saved.result.suite == DIVERSITY.name
 
 
 def worst_column(base: Model, order: WorstFirst, columns: Sequence[Column]) -> int:
-    """Return the number of the column with the worst of a prompt's samples, for the model that `order` is about.
+    """Return the index of the column in which `order.model` has its worst sample of a prompt.
 
-    That is a sample with the artefact of the verdict, or else the sample with the greatest loss in the order's metric.
+    If the verdict is about an artefact, `order.files` are the samples that have it, and the first of them is the worst.
+    Otherwise it is the sample that has lost the most in `order.metric`. For the base, it is the sample with the worst
+    value.
     """
     model = order.model
     files = [column[model.label]["file"] if model.label in column else "" for column in columns]

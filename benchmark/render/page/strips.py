@@ -1,10 +1,11 @@
 """Draws a strip of a clip's frames, for a cause that is hard to see while the clip plays.
 
 - A clip that decays is shown from its start to its end.
-- For a loss of the subjects' motion, whatever counts as a subject is tinted. A tinted road or forest floor shows at a
-  glance that the metric has measured parallax.
+- For a loss of the subjects' motion, whatever counts as a subject is tinted. The metric takes everything that moves
+  differently from the camera for a subject, so a tinted road shows at a glance that it has measured parallax instead.
 
-Both functions return a data URL, or "" if the clip cannot be read.
+`over_time` and `with_tinted_subjects` take a result and a sample's row of items.csv. They return a data URL, or "" if
+the clip cannot be read.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ from .tiles import Row
 
 FRAMES_OVER_TIME = 4
 MOMENTS = 0.2, 0.5, 0.8  # where the tinted frames are, as shares of the clip's length
-SIDE = 160  # pixels: their largest short side
+SIDE = 160  # pixels: a tinted frame is shrunk to this short side
 TINT, OPACITY = (255, 0, 255), 0.55  # magenta, which few scenes have
 ABOUT_THE_TINT = "Magenta marks what counts as a subject. If that is scenery, the figure is not about the subjects."
 
@@ -46,19 +47,22 @@ def over_time(saved: SavedResult, row: Row) -> str:
 
 
 def with_tinted_subjects(saved: SavedResult, row: Row) -> str:
-    """RAFT is too slow for a page, so a result that it has measured gets the version of DIS that suits its domain."""
+    # The subjects are found in the optical flow. If a version of the fast estimator DIS has measured the result, use
+    # that version. The network RAFT is too slow for a page, so it is replaced by the DIS for this kind of video.
     name = saved.result.measured.flow_name
     estimator = dis_version(name if name in VERSIONS else domain_of(saved.result.made.model.domain).flow)
     try:
         frames = read_through(saved.file_of(row), partial(tinted_frames, estimator), moving=True, size=size_of(row))
-    except (UserError, ValueError):  # the result has noted the same problem
+    except (UserError, ValueError):  # the page already lists this problem, from the measuring
         return ""
     return picture_uri(np.hstack(frames))
 
 
 def tinted_frames(estimator: FlowEstimator, clip: Clip) -> list[np.ndarray]:
     """Return a few small frames of a clip, uint8 (h, w, 3), with their subjects tinted."""
-    length = min(STEPS + 1, len(clip))  # of the run of frames that the metric needs to judge one step
+    # A step leads from one frame to the next. The metric judges the middle one of STEPS steps, so each tinted frame
+    # needs a short run of frames.
+    length = min(STEPS + 1, len(clip))
     starts = sorted({round(moment * (len(clip) - length)) for moment in MOMENTS})
     indices = sorted({start + offset for start in starts for offset in range(length)})
     frames = dict(zip(indices, clip.pick(indices), strict=True))
@@ -66,6 +70,7 @@ def tinted_frames(estimator: FlowEstimator, clip: Clip) -> list[np.ndarray]:
 
 
 def _tinted(frames: Sequence[np.ndarray], estimator: FlowEstimator) -> np.ndarray:
+    """Return one frame of a run, in which the points that the metric has counted as subjects are tinted."""
     height, width = frames[0].shape[:2]
     meter = SubjectMotion(ClipView(len(frames), height, width, fps=None))
     for pair in flow_pairs(frames, estimator, interval=1):

@@ -1,7 +1,11 @@
-"""Prepares single samples for the page, within the page's budgets of bytes and of time.
+"""Turns a sample into a "tile", the clip or image that a report's HTML page shows.
 
-A file that fits is embedded as it is. A heavy file is linked, and gets a small embedded preview while the budgets last.
-So the caller asks for the worst samples first. The page plays the linked file if it finds it, and else the preview.
+A light file is embedded in the page as it is. A heavy file is linked, and may also get an embedded "preview", a smaller
+copy that the page plays if the link is broken. A page has two budgets: the bytes that it embeds, and the seconds that
+it spends on encoding previews. They are spent in the order of the calls, so callers ask for the worst samples first.
+
+The "opening" is the group of samples at the top of the page, right below the verdict. The same samples appear again in
+the table of all prompts further down, and are embedded only once.
 """
 
 from __future__ import annotations
@@ -11,6 +15,7 @@ import os
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
+from typing import Literal
 
 from pdmd.errors import UserError
 from pdmd.media import path_inside
@@ -22,27 +27,30 @@ from ..formats.embedded_media import MEDIA_BYTES, clip_preview, image_preview, p
 from ..formats.markup import data_uri, relative_url
 
 LIGHT_BYTES = 200_000  # about the size of a preview, so that a preview of a lighter file would save nothing
-CLIP_SIDE, IMAGE_SIDE = 240, 512  # pixels: a preview's short side
-USUAL_PIXELS = 81 * 480 * 832  # of a usual clip, whose preview takes half a second
-MIN_EFFORT = 0.05  # however small a sample is, its preview takes this share of that time
+PREVIEW_SIDES = {"small": (240, 512), "large": (480, 1024)}  # pixels on the short side, of a clip and of an image
+USUAL_PIXELS, USUAL_SECONDS = 81 * 480 * 832, 0.5  # a usual clip's size, and the time to encode its preview
+MIN_SECONDS = 0.025  # even the preview of a tiny sample takes this long
 #: The media types of the image formats that browsers show, by the first bytes of a file.
 IMAGE_TYPES = {b"\x89PNG": "image/png", b"\xff\xd8\xff": "image/jpeg", b"RIFF": "image/webp"}
 
-Row = Mapping[str, str]  # a sample's row of items.csv
+Row = Mapping[str, str]  # a sample's row of items.csv; "frames" is "1" for an image, and "0" if it is unreadable
+PreviewSize = Literal["small", "large"]
 
 
 @dataclass(frozen=True)
 class Tile:
     """What the page has of one sample.
 
-    embedded    a data URL with the file or its preview; empty beyond the budgets
-    is_preview  whether `embedded` is a smaller copy
-    link        the file's URL; empty if the file is embedded, or if the URL would show a path of this machine
-    path, size  the file with the name of its model's folder, and its bytes. By these, the page finds the file in a
-                folder that the reader chooses
-    in_opening  the sample's number in the opening, from 1, whose tile has the `embedded` data; 0 for other samples
-    strip       a data URL with some frames, from strips.py
-    problem     the reason, if there is nothing to show
+    embedded        a data URL with the file or its preview; empty if the sample is only linked
+    is_preview      whether `embedded` is a preview
+    link            the file's relative URL; empty if the file is embedded whole, or if the URL would reveal a path
+    path, size      such as "dmd/fox-0.mp4", and the file's bytes. If the link is broken, the reader can choose a
+                    folder, in which the page looks for a file with this path and size
+    opening_number  the sample's number in the opening, from 1; None if it is not there. The table's tile of the same
+                    sample has the same number, by which the page's script finds the opening's `embedded` data
+    strip           a data URL with a few of the clip's frames side by side, which the page shows below the clip
+    is_left_out     whether the metrics have skipped the sample, because it is a black image
+    problem         why there is nothing to show; usually empty
     """
 
     row: Row
@@ -51,8 +59,9 @@ class Tile:
     link: str = ""
     path: str = ""
     size: int = 0
-    in_opening: int = 0
+    opening_number: int | None = None
     strip: str = ""
+    is_left_out: bool = False
     problem: str = ""
 
     @property
@@ -62,38 +71,49 @@ class Tile:
 
 @dataclass
 class TileMaker:
-    """Makes the tiles of a page in `folder`, and keeps count of the bytes and the previews that are left."""
+    """Makes the tiles of one page, and keeps track of its two budgets.
 
-    folder: Path
-    previews_left: float
+    `opening_tiles` has the tiles with which the table will repeat the opening's samples, by their files.
+    """
+
+    page_folder: Path
+    seconds_left: float
     bytes_left: int = MEDIA_BYTES
     opening_tiles: dict[Path, Tile] = field(default_factory=dict)
 
     def has_time_for(self, rows: Iterable[Row]) -> bool:
-        return sum(map(effort_of, rows)) <= self.previews_left
+        return sum(map(preview_seconds, rows)) <= self.seconds_left
 
-    def opening_tile(self, saved: SavedResult, row: Row, max_bytes: int, scale: int) -> Tile:
-        """Return a tile of the opening. The row of the same prompt will use what this tile has embedded."""
-        tile = replace(self.tile(saved, row, max_bytes, scale), in_opening=len(self.opening_tiles) + 1)
+    def opening_tile(self, saved: SavedResult, row: Row, max_bytes: int, preview: PreviewSize) -> Tile:
+        """Return a sample's tile for the opening, and remember it, so that the table does not embed it again."""
+        tile = replace(self.tile(saved, row, max_bytes, preview), opening_number=len(self.opening_tiles) + 1)
         self.opening_tiles[saved.home / row["file"]] = replace(tile, embedded="")
         return tile
 
-    def tile(self, saved: SavedResult, row: Row, max_bytes: int = 0, scale: int = 0) -> Tile:
-        """Return a sample's tile. A file that is light, or has at most `max_bytes`, is embedded as it is. Any other
-        file gets a preview of `scale` times the usual size, and so none by default."""
-        if in_opening := self.opening_tiles.get(saved.home / row["file"]):
-            return in_opening
+    def tile(self, saved: SavedResult, row: Row, max_bytes: int = 0, preview: PreviewSize | None = None) -> Tile:
+        """Return the tile of a sample of the result `saved`, whose folder is `saved.home`.
+
+        A file of up to LIGHT_BYTES, or of up to `max_bytes`, is embedded whole if browsers can show it. Any other file
+        is linked, and also gets a preview if `preview` names a size. Nothing is embedded beyond the budget of bytes.
+        """
+        if repeated := self.opening_tiles.get(saved.home / row["file"]):
+            return repeated
         try:
             path = path_inside(saved.home, row["file"])
             check_file(path)
             if row["frames"] == "0":
                 return Tile(row, problem=f"{row['file']} cannot be read")
-            name = f"{saved.home.resolve().name}/{row['file']}"
-            tile = Tile(row, link=self._link(path, saved.home), path=name, size=path.stat().st_size)
+            tile = Tile(
+                row,
+                link=self._link(path, saved.home),
+                path=f"{saved.home.resolve().name}/{row['file']}",
+                size=path.stat().st_size,
+                is_left_out=row in saved.black_images,
+            )
             may_be_whole = tile.size <= max(LIGHT_BYTES, max_bytes)
-            if self.bytes_left < LIGHT_BYTES or not (may_be_whole or scale):
+            if self.bytes_left < LIGHT_BYTES or not (may_be_whole or preview):
                 return tile
-            with_content = self._with_content(tile, saved.file_of(row), may_be_whole, scale)
+            with_content = self._with_content(tile, saved.file_of(row), may_be_whole, preview)
         except (UserError, OSError, ValueError) as error:
             return Tile(row, problem=str(error).replace(f"{saved.home}{os.sep}", ""))
         if len(with_content.embedded) > self.bytes_left:
@@ -101,35 +121,39 @@ class TileMaker:
         self.bytes_left -= len(with_content.embedded)
         return with_content
 
-    def _with_content(self, tile: Tile, path: Path, may_be_whole: bool, scale: int) -> Tile:
+    def _with_content(self, tile: Tile, path: Path, may_be_whole: bool, preview: PreviewSize | None) -> Tile:
+        """Return the tile with the whole file embedded if possible, or else with the preview that was asked for."""
         if may_be_whole and (media_type := playable(path) if tile.is_clip else _image_type(path)):
             return replace(tile, embedded=data_uri(path.read_bytes(), media_type), link="")
-        if not scale:
+        if preview is None:
             return tile
-        self.previews_left -= effort_of(tile.row)
-        preview = clip_preview(path, scale * CLIP_SIDE) if tile.is_clip else image_preview(path, scale * IMAGE_SIDE)
-        return replace(tile, embedded=preview, is_preview=True)
+        self.seconds_left -= preview_seconds(tile.row)
+        clip_side, image_side = PREVIEW_SIDES[preview]
+        embedded = clip_preview(path, clip_side) if tile.is_clip else image_preview(path, image_side)
+        return replace(tile, embedded=embedded, is_preview=True)
 
-    def _link(self, path: Path, home: Path) -> str:
-        """Return the URL of a sample in the folder `home`, or "" if it would name folders that a page must not show.
+    def _link(self, path: Path, result_folder: Path) -> str:
+        """Return the relative URL from the page to a sample, or "" if it would reveal this machine's folders.
 
-        A URL names the folders on the way down to the sample. These must lie in the page's folder, in the working
-        folder or in the user's home, like the paths that public_text.py lets through.
+        People share pages, and a URL such as ../../data/alice/secret-project/fox.mp4 gives a path away. So the page and
+        the result must both lie within one of the `safe_folders`, and the file system's root does not count.
         """
-        page_folder, home, path = self.folder.resolve(), home.resolve(), home.resolve() / path.relative_to(home)
-        for top in page_folder, home, home.parent, Path.cwd().resolve(), Path(os.path.expanduser("~")).resolve():
-            if top != top.parent and page_folder.is_relative_to(top) and home.is_relative_to(top):
-                return relative_url(path, page_folder)
+        page, result = self.page_folder.resolve(), result_folder.resolve()
+        safe_folders = page, result, result.parent, Path.cwd().resolve(), Path(os.path.expanduser("~")).resolve()
+        for folder in safe_folders:
+            if folder != folder.parent and page.is_relative_to(folder) and result.is_relative_to(folder):
+                return relative_url(result / path.relative_to(result_folder), page)
         return ""
 
 
-def effort_of(row: Row) -> float:
-    """Return the time that a sample's preview takes, where 1 is that of a usual clip."""
+def preview_seconds(row: Row) -> float:
+    """Estimate from a sample's size how long it takes to encode its preview."""
     pixels = math.prod(_number(row[column]) for column in ("frames", "height", "width"))
-    return max(MIN_EFFORT, pixels / USUAL_PIXELS)
+    return max(MIN_SECONDS, USUAL_SECONDS * pixels / USUAL_PIXELS)
 
 
 def is_tiny(row: Row) -> bool:
+    """Return whether a sample is as small as a toy model's, which the page enlarges without smoothing."""
     return 0 < _number(row["height"]) <= SMALL
 
 

@@ -107,6 +107,13 @@ class Student(Model):
         return is_undistilled(self.saved.result)
 
     @property
+    def has_uncompared_samples(self) -> bool:
+        """Whether the comparison has left out any sample, which the mean of that sample's own result still counts."""
+        results = self.comparison.results
+        compared = len(results.paired_rows) - len(results.skipped_pairs)
+        return compared < max(len(results.base.items), len(results.student.items))
+
+    @property
     def has_failed(self) -> bool:
         return self.status == FAILED
 

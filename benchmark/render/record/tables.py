@@ -233,14 +233,21 @@ def _columns_of_same_seed(students: Sequence[Student]) -> list[_Column]:
 
 
 def table_of_artefacts(models: Sequence[Model]) -> Table:
-    """Return a row for each artefact that any model has, with cells such as "9 of 59 (base: 1): FAILED"."""
+    """Return a row for each artefact that any model has, with cells such as "9 of 59: FAILED".
+
+    Some artefacts only show beside a partner, so the base's cell comes from the first comparison that has counted them.
+    If a student's comparison has another count for the base, its cell says so: "9 of 59 (base: 1): FAILED".
+    """
     rows: dict[str, list[str]] = {}
     for column, model in enumerate(models, start=1):  # the first column has the descriptions
         for artefact in model.artefacts:
-            cell = f"{artefact.affected} of {artefact.total}"
-            cell += f" (base: {artefact.in_base})" if artefact.in_base else ""
-            cell += f": {word(FAILED)}" if artefact.status == FAILED else ""
             row = rows.setdefault(artefact.name, [artefact.description] + [ABSENT] * len(models))
-            row[column] = cell
+            row[column] = f"{artefact.affected} of {artefact.total}"
+            base_cell = f"{artefact.in_base} of {artefact.total}"
+            if artefact.in_base and row[1] == ABSENT:
+                row[1] = base_cell
+            elif artefact.in_base and row[1] != base_cell:
+                row[column] += f" (base: {artefact.in_base})"
+            row[column] += f": {word(FAILED)}" if artefact.status == FAILED else ""
     head = [f"{sample_noun(models[0].saved)} that", *(model.label for model in models)]
     return Table(head, [rows[name] for name in FAULTS if name in rows])

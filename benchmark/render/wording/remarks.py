@@ -66,7 +66,9 @@ def reservations(comparison: Comparison) -> list[str]:
 def _with_examples(check: Check, is_in_headline: bool) -> str:
     """Return a count with its first prompts. If the headline has its numbers already, its title replaces them."""
     assert check.count
-    examples = listed(check.count.as_judged.prompts)
+    prompts, files = check.count.as_judged.prompts, check.count.as_judged.affected_files
+    # In a folder without prompts, some ids are the names of files. Do not mix them with other ids.
+    examples = listed(prompts if set(prompts).isdisjoint(files) else files)
     if is_in_headline:
         return f"{check.title}: {examples}"
     return f"{'also failed: ' if check.status == FAILED else ''}{check.count.brief}{since(check)}: {examples}"

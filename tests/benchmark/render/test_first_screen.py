@@ -83,7 +83,7 @@ def test_both_pages_open_with_base_and_student_side_by_side(results, tmp_path) -
 
 def test_an_artefact_that_the_base_has_as_often_stands_only_in_the_folded_table(results, tmp_path) -> None:
     page, markdown, terminal = reports(tmp_path, results / "teacher", results / "sound")
-    assert f"| {STILL} | 1 of 8 | 1 of 8 (base: 1) |" in markdown
+    assert f"| {STILL} | 1 of 8 | 1 of 8 |" in markdown
     for text in page, markdown:
         assert STILL in text
         assert STILL not in re.sub("<details>.*?</details>", "", text, flags=re.DOTALL)
@@ -96,7 +96,7 @@ def test_an_artefact_that_the_base_has_as_often_stands_only_in_the_folded_table(
 def test_only_the_count_that_fails_is_red_and_it_agrees_with_the_headline(results, tmp_path) -> None:
     _, markdown, terminal = reports(tmp_path, results / "teacher", results / "sound", results / "frozen")
     assert says(terminal, wording.COUNT_WITH_BASE, count=count_of("still", 8, 8, "clips"), base=1)
-    assert f"| {STILL} | 1 of 8 | 1 of 8 (base: 1) | 8 of 8 (base: 1): FAILED |" in markdown
+    assert f"| {STILL} | 1 of 8 | 1 of 8 | 8 of 8: FAILED |" in markdown
     assert all("frozen" in line for line in terminal.splitlines() if RED.search(line))
 
 

@@ -106,6 +106,19 @@ def test_a_reader_finds_the_worst_prompts_and_watches_them(project, browser, wid
     assert reader.see("document.title") != "ran"
 
 
+def test_on_a_phone_a_verdict_is_beside_its_name_and_an_opened_row_keeps_its_button(project, browser) -> None:
+    reader = browser(project / "report/report.html", 390)
+    reader.see("box = element => element.getBoundingClientRect(); card = document.querySelector('.status').parentNode")
+    name, figure, *_, verdict = reader.see("[...card.cells].map(cell => box(cell).top)")
+    assert name == verdict < figure
+
+    reader.ask("Emulation.setDeviceMetricsOverride", width=390, height=400, deviceScaleFactor=1, mobile=False)
+    click(reader, ".prompt-row button")
+    assert "base → slow" in reader.see("document.querySelector('.opened').previousElementSibling.innerText")
+    assert reader.see("box(document.querySelector('.opened')).bottom > innerHeight")
+    assert reader.see("box(document.querySelector('.opened .play')).bottom <= innerHeight")
+
+
 @pytest.mark.parametrize("width", [1280, 390])
 def test_with_reduced_motion_the_clips_wait_for_the_button(project, browser, width) -> None:
     reader = browser(project / "report/report.html", width)

@@ -4,18 +4,24 @@ from __future__ import annotations
 
 import base64
 import re
+import shutil
+from dataclasses import replace
 from pathlib import Path
 
 import numpy as np
 import pytest
 
 from pdmd import compare
+from pdmd.benchmark.artefacts.faults import DRIFTING, FAULTS, TITLES
+from pdmd.benchmark.commands.report import report_on
 from pdmd.benchmark.render.formats.embedded_media import playable
 from pdmd.benchmark.render.page import report_page, scenes, tiles
 from pdmd.benchmark.render.page.prompt_table import prompt_table
 from pdmd.benchmark.render.page.report_page import page
 from pdmd.benchmark.render.page.tiles import TileMaker
+from pdmd.benchmark.render.record.artefacts import Artefact
 from pdmd.benchmark.render.record.report import report_of, report_of_comparison
+from pdmd.benchmark.render.record.tables import table_of_artefacts
 from pdmd.benchmark.render.record.worst import worst_first
 from pdmd.benchmark.results.saved import SavedResult, read_saved
 from pdmd.media import LOSSLESS, read_video, write_png, write_video
@@ -73,6 +79,58 @@ def test_the_opening_prompt_leads_the_table_and_its_metrics_column(tmp_path) -> 
     assert table.order.ids[0] == "m019"
     assert [column[prompt_id].rank for prompt_id in table.order.ids] == list(range(20))
     assert (column["m019"].text, column["m019"].detail) == ("-20.00", "40.00 → 20.00")
+    assert table.caption == f"greatest loss of optical flow (DIS), in {read_saved(base).result.metrics[0].unit}"
+
+
+def test_the_caption_says_when_the_losses_are_relative(tmp_path) -> None:
+    """After a pass, the prompts are not in the order of a failed mean flow."""
+    flows = np.linspace(2, 40, 20)
+    base = write(tmp_path / "base", {"optical_flow_dis": flows})
+    table = table_of(base, write(tmp_path / "student", {"optical_flow_dis": flows * np.linspace(0.95, 1, 20)}))
+    assert (table.order.ids[0], table.caption) == ("m000", "greatest loss of optical flow (DIS), in per cent")
+
+
+def test_the_first_screen_counts_the_prompts_and_the_seeds_that_it_shows(motion, tmp_path) -> None:
+    assert "motion · 5 prompts" in page_of(motion / "base", motion / "frozen", motion).partition("<h1>")[0]
+    base, student = measured(tmp_path / "base", "diversity", "012", 1), measured(tmp_path / "a", "diversity", "01", 1)
+    assert "(2 of 3 seeds)" in opening_of(page_of(base, student, tmp_path))
+    assert "seeds)" not in opening_of(page_of(base, base, tmp_path))
+
+
+def test_a_page_says_that_a_black_image_was_left_out(tmp_path) -> None:
+    """Its partner is left out too, so a student's compared means differ from its own."""
+    base = measured(tmp_path / "base", "diversity", "012", 1, black="fox-2.png")
+    students = [measured(tmp_path / name, "diversity", "012", 1) for name in ("a", "b")]
+    report_on([base, *students], tmp_path / "black")
+    html = (tmp_path / "black/report.html").read_text(encoding="utf-8")
+    assert set(re.findall(r'alt="([^"]*)"[^>]*>\s*<small>black, so left out', html)) == {"base, seed 2"}
+    assert html.count("only count the samples that were compared") == 2
+    assert not report_of_comparison(compare(*students)).students[0].has_uncompared_samples
+
+
+def test_ids_of_prompts_are_not_mixed_with_names_of_files(tmp_path) -> None:
+    """In a folder without prompts, only the prompts with several seeds get the name that their files share."""
+    for name, speed in ("base", 2), ("frozen", 0):
+        folder = measured(tmp_path / "measured" / name, seeds="01", speed=lambda prompt, seed, speed=speed: speed)
+        (folder / "cat-1.mp4").unlink()
+        shutil.copytree(folder, tmp_path / name, ignore=lambda _, files: [f for f in files if ".mp4" not in f])
+    report = report_of_comparison(compare(tmp_path / "base", tmp_path / "frozen"))
+    assert {"cat-0.mp4", "dog"} <= report.base.saved.by_prompt.keys()
+    assert "cat-0.mp4, dog-0.mp4, dog-1.mp4" in " ".join(answer.text for answer in report.answers)
+    names = re.findall(r'aria-expanded="false"><span><bdi>(.*?)<', page(report, tmp_path))
+    assert sorted(names)[:2] == ["cat-0.mp4", "dog-0.mp4, dog-1.mp4"]
+
+
+def test_the_base_has_its_count_of_an_artefact_that_needs_a_partner(motion) -> None:
+    base, student = report_of_comparison(compare(motion / "base", motion / "frozen")).models
+    burnt = Artefact("garish", "are burnt", 9, 59, (), (), in_base=1)
+    students = [replace(student, artefacts=[artefact]) for artefact in (burnt, replace(burnt, in_base=2))]
+    table = table_of_artefacts([replace(base, artefacts=[]), *students])
+    assert table.rows == [["are burnt", "1 of 59", "9 of 59", "9 of 59 (base: 2)"]]
+
+
+def test_the_text_calls_decay_what_its_tag_calls_it() -> None:
+    assert set(TITLES[DRIFTING].split()) <= set(FAULTS[DRIFTING].description.split())
 
 
 def test_a_column_keeps_the_prompts_that_lead_another_column(tmp_path) -> None:
@@ -125,7 +183,7 @@ def test_the_worst_clips_are_embedded_whole_if_they_fit(motion, monkeypatch) -> 
 
 def test_the_samples_stay_within_the_budget(motion) -> None:
     saved = read_saved(motion / "base")
-    maker = TileMaker(motion, previews_left=0, bytes_left=tiles.LIGHT_BYTES + 30_000)
+    maker = TileMaker(motion, seconds_left=0, bytes_left=tiles.LIGHT_BYTES + 30_000)
     made = [maker.tile(saved, row) for row in saved.items]
     assert made[0].embedded
     assert not made[-1].embedded
@@ -145,7 +203,7 @@ def test_a_link_never_names_the_folders_outside_the_project(motion, tmp_path, mo
 
 def tile_of(saved: SavedResult, file: str, frames: int, max_bytes: int = 0) -> tiles.Tile:
     row = {"file": file, "seed": "0", "frames": str(frames), "height": "600", "width": "900"}
-    return TileMaker(saved.home, previews_left=1).tile(saved, row, max_bytes, scale=1)
+    return TileMaker(saved.home, seconds_left=1).tile(saved, row, max_bytes, preview="small")
 
 
 @pytest.fixture
