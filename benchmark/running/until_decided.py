@@ -86,6 +86,20 @@ def planned_rounds(request: Request) -> list[Round]:
     return rounds_of(prompt_count) if request.until_decided else []
 
 
+def with_seeds_of_base(request: Request) -> Request:
+    """Return the request with as many seeds as its stored base has, since a student that lacks seeds cannot pass.
+
+    The request stays as it is if --seeds has fixed the number, or if its rounds add the seeds as they are needed.
+    """
+    base = request.read_stored_base()
+    if base is None or not request.models or request.suite.has_chosen_seeds:
+        return request
+    seeds = len(base.result.made.suite.seeds)
+    if seeds <= len(largest_suite(request).seeds):
+        return request
+    return replace(request, suite=request.suite.with_seeds(seeds))
+
+
 def largest_suite(request: Request) -> Suite:
     """Return the request's suite with the seeds of its last round."""
     rounds = planned_rounds(request)

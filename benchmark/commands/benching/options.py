@@ -167,7 +167,7 @@ class Options:
         typer.Option(
             metavar="N",
             help="A fixed number of samples for each prompt.  [8 for diversity, 2 for text, or else 1; for motion, "
-            "up to 4 while a verdict is undecided]",
+            "up to 4 while a verdict is undecided; up to a stored base's]",
         ),
     ] = None
     dynamic_degree: Annotated[

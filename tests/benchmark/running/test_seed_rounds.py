@@ -99,6 +99,21 @@ def folder(tmp_path) -> Path:
     return tmp_path
 
 
+@pytest.mark.integration
+@pytest.mark.parametrize("rounds", [(), ("--until-decided",)])
+def test_a_small_suite_takes_the_seeds_of_its_stored_base(rounds, folder, cli, capsys) -> None:
+    """With one seed, an unchanged model was undecided, because it lacked the base's other seeds."""
+    out, baseline = folder / "out", folder / "baseline"
+    assert cli(*bench(folder, "teacher", "--limit", 8, "--seeds", 3, "--out", out)) == 0
+    accept(baseline, out / "pans-teacher", "the teacher")
+    command = bench(folder, "teacher", "--limit", 8, "--base", baseline, "--out", folder / "job", *rounds)
+    capsys.readouterr()
+    assert cli(*command, "--dry-run") == 0
+    assert "24" in capsys.readouterr().out.split()
+    assert cli(*command) == 0
+    assert seed_count(folder / "job/pans-teacher") == 3
+
+
 @pytest.mark.long
 def test_models_whose_speeds_differ_by_prompt_get_their_verdicts_within_four_seeds(folder, cli, capsys) -> None:
     """Over prompts, both students stay undecided with any number of seeds."""
