@@ -30,7 +30,8 @@ NOT_RECORDED = (
     *("wording", "joint", "aspect", "measured_means", "is_base_still", "matters", "differs", "role"),
     "affected_files",
 )
-#: The attributes that have another key in the JSON. Each such key is a property too, which supplies the value.
+#: The attributes that have another key in the JSON, by attribute. The record has a property with each such key, from
+#: which the value is read: `change.old` returns `change.base`.
 JSON_KEYS = {
     "base": "old",
     "student": "new",
@@ -68,14 +69,15 @@ class ComparisonReporter(Reporter[Comparison]):
         return _junit_cases(self.comparison)
 
     def cases_since_first(self) -> list[Statement]:
+        """`comparison.first` is the comparison with the project's first baseline, if that is not the base."""
         return [] if self.comparison.first is None else _junit_cases(self.comparison.first)
 
     def record(self) -> dict[str, Any]:
         """Return the content of the JSON. Scripts split `failures` at the first colon to get each gate's name."""
         comparison, headline = self.comparison, headline_of(self.comparison)
-        lines = statements(comparison, with_repeats=True) + statements_since_first(comparison, with_repeats=True)
+        findings = statements(comparison, with_repeats=True) + statements_since_first(comparison, with_repeats=True)
         record: dict[str, Any] = {
-            "failures": [line.line(line.name) for line in lines if line.status == FAILED],
+            "failures": [finding.line(heading=finding.name) for finding in findings if finding.status == FAILED],
             "next_step": next_step(comparison),
             "titles": {name: title(name) for name in (*comparison.scales, *comparison.statuses)},
             "answer": headline.finding or str(headline),
@@ -91,8 +93,10 @@ def _junit_cases(comparison: Comparison) -> list[Statement]:
     changes = {change.metric: change for change in comparison.changes}
     cases = []
     for check in comparison.current_checks:
-        message, details = check.text, ["it would fail, but the gates switch it off"] if check.would_fail else []
-        if gate := comparison.metric_gates.get(check.name) if check.outcome else None:
+        message = check.text
+        details = ["it would fail, but the gates switch it off"] if check.would_fail else []
+        if check.outcome and check.name in comparison.metric_gates:
+            gate = comparison.metric_gates[check.name]
             message = metric_words(changes.get(gate.metric), gate)
             details.append(sensitivity_words(gate, comparison.scales.get(gate.metric, "")))
         if check.blocks_pass:

@@ -1,8 +1,10 @@
 """Draws the picture in a result's report.md: a contact sheet with a row for each of a few prompts.
 
-For a motion suite, a row shows some frames of one clip. For any other suite, a row shows one prompt's samples from all
-seeds. The rows are spread evenly from one end of a metric to the other, and a numbered list below the picture says what
-each row shows.
+If the result compares the seeds of each prompt, as for diversity, a row shows one prompt's samples from all seeds.
+Otherwise, as for motion, a row shows some frames of one clip.
+
+The rows are spread evenly from one end of a metric to the other, and a numbered list below the picture says what each
+row shows. An `item` is a sample's line in items.csv, whose values are strings.
 """
 
 from __future__ import annotations
@@ -21,7 +23,6 @@ from ..results.saved import SavedResult
 from ..samples.preview import evenly, preview_of
 from .formats.markdown_text import escape
 
-FLOW_METRICS = TOPICS["motion"]  # the first that a result has sorts its clips
 MAX_ROWS = 8  # clips or prompts in the picture
 SIDE, GAP = 128, 4  # pixels: the height of a row, and the space between two images
 
@@ -32,8 +33,8 @@ def write_picture(saved: SavedResult, out: Path) -> list[str]:
     """Write the picture into the folder `out`. Return the lines of Markdown that show it, or [] if there is none."""
     if not saved.result.has_prompts:
         return []  # a benchmark of unconditional models has a separate report, which shows all models side by side
-    is_motion_suite = not saved.prompts  # the motion suites write no prompts.csv
-    file_name, caption, rows = _sheet_of_clips(saved) if is_motion_suite else _sheet_of_images(saved)
+    # `saved.prompts` has the lines of prompts.csv, which only exists for values that compare a prompt's seeds.
+    file_name, caption, rows = _sheet_of_seeds(saved) if saved.prompts else _sheet_of_clips(saved)
     if not rows:
         return []
     write_png(out / file_name, _draw(rows))
@@ -43,7 +44,7 @@ def write_picture(saved: SavedResult, out: Path) -> list[str]:
 
 def _sheet_of_clips(saved: SavedResult) -> tuple[str, str, list[Row]]:
     """Return the picture's file name, its caption, and the rows of up to MAX_ROWS clips from least to most flow."""
-    flow_metric = _first_measured(FLOW_METRICS, saved.items)
+    flow_metric = _first_measured(TOPICS["motion"], saved.items)
     clips = [item for item in saved.items if item.get(flow_metric)]
     clips.sort(key=lambda item: float(item[flow_metric]))
     rows: list[Row] = []
@@ -57,12 +58,12 @@ def _sheet_of_clips(saved: SavedResult) -> tuple[str, str, list[Row]]:
     return "clips.png", "Clips from least to most flow, first to last frame", rows
 
 
-def _sheet_of_images(saved: SavedResult) -> tuple[str, str, list[Row]]:
+def _sheet_of_seeds(saved: SavedResult) -> tuple[str, str, list[Row]]:
     """Return the picture's file name, its caption, and the rows of up to MAX_ROWS prompts with all their images.
 
     A clip is shown by its middle frame.
     """
-    # Pictures can be sorted by the metrics that have `ends`, which are words for their first and last prompt.
+    # A metric can order the rows if it has `ends`, which are words for its worst and its best prompts.
     sorting_metrics = [name for name, metric_spec in METRICS.items() if metric_spec.ends]
     sort_metric = _first_measured(sorting_metrics, saved.prompts)
     rows: list[Row] = []

@@ -16,7 +16,6 @@ from pdmd.errors import visible
 from pdmd.io.markers import marked_csv, marked_latex
 
 from ..features.weights_sources import SOURCES
-from ..judging.checks import FAILED
 from ..judging.teacher_results import nfe_of
 from ..metrics.table import PICTURES_ALIKE, TOPICS, plain_title, title
 from ..results.reports import TABLE_CSV, TABLE_TEX
@@ -32,7 +31,7 @@ from .record.tables import interval_text
 from .wording.numbers import counted
 
 BASE, STUDENT, UNDISTILLED = "base", "student", "undistilled teacher"
-#: Noise and artefacts look like motion and diversity to these metrics.
+#: Noise and artefacts look like motion and diversity to these metrics: the paper's, their stand-ins, and the factors'.
 RAISED_BY_ARTEFACTS = {*STAND_INS, *TOPICS["factors"]}.union(*STAND_INS.values())
 #: The networks that LPIPS can run on, as the stored name of its estimator spells them.
 LPIPS_TRUNKS = "AlexNet", "VGG-16"
@@ -91,7 +90,7 @@ class Row:
 
     @property
     def has_failed(self) -> bool:
-        return self.judged is not None and self.judged.status == FAILED
+        return self.judged is not None and self.judged.has_failed
 
 
 @dataclass(frozen=True)
@@ -130,6 +129,7 @@ class Column:
 
 
 def _role(label: str, saved: SavedResult, judged: Mapping[str, Student]) -> str:
+    """Return BASE, STUDENT or UNDISTILLED, or "" if no models were compared."""
     if label not in judged:
         return BASE if judged else ""
     return UNDISTILLED if is_undistilled(saved.result) else STUDENT
@@ -142,6 +142,7 @@ def _metric_columns(results: Mapping[str, SavedResult], judged: Mapping[str, Stu
         for label, saved in results.items():
             if metric := saved.result.metric(name):
                 network, code = _network(metric, saved.result), code_in(saved, name)
+                # A user's metric, which has `code`, only ranks the models if it says which values are better.
                 direction = "" if code and not code.states_direction else metric.direction
                 column = Column(plain_title(name) if network else title(name), network, direction)
                 fails_on_quality = label in judged and judged[label].comparison.fails_on_quality
@@ -217,7 +218,7 @@ def _csv(rows: Sequence[Row], columns: Sequence[Column]) -> list[Sequence[object
                 if cell.low is not None:
                     record |= {f"{column.full_title} low": cell.low, f"{column.full_title} high": cell.high}
         records.append(record)
-    header = list(dict.fromkeys(chain(first_titles, *records)))
+    header = list(dict.fromkeys(chain(first_titles, *records)))  # then the other keys, as they first appear
     return [header, *(list(map(record.get, header)) for record in records)]
 
 
@@ -228,8 +229,8 @@ def _latex(rows: Sequence[Row], columns: Sequence[Column]) -> str:
     networks = [f"({column.network})" if column.network else "" for column in columns]
     body = []
     for row in rows:
-        remark = " (base)" if row.role == BASE else " (failed)" if row.has_failed else ""
-        body.append(_line(escape(row.label) + remark, [_value(column, row.label, rows) for column in columns]))
+        name = escape(row.label) + (" (base)" if row.role == BASE else "") + (" (failed)" if row.has_failed else "")
+        body.append(_line(name, [_value(column, row.label, rows) for column in columns]))
         intervals = [_interval(column.cells.get(row.label)) for column in columns]
         if any(intervals):
             body.append(_line("", intervals))
@@ -254,6 +255,7 @@ def _line(first: str, others: Sequence[str]) -> str:
 
 
 def _number(text: str) -> str:
+    """Return a number as LaTeX, with a true minus sign."""
     return escape(text).replace("-", "$-$")
 
 
@@ -262,6 +264,7 @@ def _interval(cell: Cell | None) -> str:
 
 
 def _value(column: Column, label: str, rows: Sequence[Row]) -> str:
+    """Return a model's value as LaTeX: bold if it is the best, and with a dagger if it may be inflated."""
     cell = column.cells.get(label)
     if cell is None:
         return "--"

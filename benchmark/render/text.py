@@ -1,4 +1,7 @@
-"""Lays a `Report` out as text: for the screen, and as Markdown."""
+"""Lays a `Report` out as text: for the screen, and as Markdown.
+
+Both go through `Findings`, the plain sentences and table that formats/findings.py knows how to print.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +17,8 @@ from .formats import findings
 from .formats.findings import Findings, markdown_list, markdown_table
 from .record.models import Student
 from .record.report import Report
-from .record.tables import Table, table_of_rows
+from .record.rows import HEAD
+from .record.tables import Table
 from .wording.losses import by_loss, loss_title
 
 WORST_PROMPTS = 5  # for each student, in Markdown
@@ -32,7 +36,10 @@ def show(report: Report, quiet: bool = False, console: Console | None = None) ->
 
 
 def on_screen(report: Report) -> Findings:
-    """Return the findings with the widest table for the screen. Each narrower table replaces it if it does not fit."""
+    """Return the findings with the widest table for the screen.
+
+    Their `narrow` has the same findings with the next narrower table, and so on, in case a table does not fit.
+    """
     *wider_tables, narrowest = report.screen_tables
     screen = _findings(report, narrowest)
     for table in reversed(wider_tables):
@@ -45,9 +52,7 @@ def in_markdown(report: Report) -> Findings:
     sections = []
     for student in report.students:
         if len(report.students) > 1:
-            own = replace(_findings(report, table_of_rows(student.rows)), headline="", legend="", notes=())
-            own = replace(own, answers=[student.headline, *student.remarks], next_step=student.next_step)
-            sections.append((f"{student.label} against {report.base.label}", findings.markdown(own)))
+            sections.append((f"{student.label} against {report.base.label}", _markdown_of_student(student)))
         sections += _worst_prompts(student)
     if report.artefact_table.rows:
         sections.append(("Visible artefacts", markdown_table(report.artefact_table.head, report.artefact_table.rows)))
@@ -64,7 +69,7 @@ def report_md(report: Report, further_lines: Sequence[str] = ()) -> str:
         label = f"{model.label}: " if len(report.models) > 1 else ""
         sections["Not measured"] += [label + line for line in model.not_measured]
         sections["Problems"] += [label + line for line in model.problems]
-        sections["How it was made"] += [f"{label}{topic}: {text}" for topic, text in model.facts.items()]
+        sections["How it was made"] += [f"{label}{subject}: {text}" for subject, text in model.facts.items()]
     sections["Not measured"] += filter(None, [report.paper_note])
     for heading, items in sections.items():
         if items:
@@ -91,15 +96,21 @@ def _findings(report: Report, table: Table) -> Findings:
         head=table.head,
         rows=table.rows,
         failed_rows=[index for index, status in enumerate(table.statuses) if status == FAILED],
-        wrapping_columns=(),
+        titles_wrap=False,
         legend=report.legend,
         notes=report.notes,
         next_step=report.next_step,
     )
 
 
+def _markdown_of_student(student: Student) -> str:
+    """Return the section on one of several students: its headline, its remarks, its next step and its table."""
+    answers, rows = [student.headline, *student.remarks], [row.cells for row in student.rows]
+    return findings.markdown(Findings("", answers, HEAD, rows, legend="", notes=(), next_step=student.next_step))
+
+
 def _worst_prompts(student: Student) -> list[tuple[str, str]]:
-    """Return a section on the prompts that lost most in the metric of the headline, or none if no prompt has lost."""
+    """Return [(heading, Markdown table)] of the prompts that lost most in the headline's metric, or [] if none lost."""
     change = student.cause_change or student.main_change
     if change is None or not student.comparison.has_prompts:
         return []

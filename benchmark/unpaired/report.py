@@ -62,7 +62,7 @@ class SetsReporter(Reporter[SetComparison]):
             rows=rows,
             legend=f"{LEGEND} Ranges are 95 % confidence intervals.",
             notes=comparison.notes,
-            wrapping_columns=(),
+            titles_wrap=False,
         )
         left_out = "The intervals do not fit here; the page and the JSON have them."
         return replace(full, narrow=replace(full, rows=narrow_rows, legend=LEGEND, left_out=left_out))

@@ -32,12 +32,7 @@ def axis(low: float, high: float) -> Axis:
     For example, the range from 0.13 to 0.87 gets the ticks 0, 0.2, 0.4, 0.6, 0.8 and 1.
     """
     if math.isclose(low, high, rel_tol=TOLERANCE):  # the range is a single value, so extend it to zero
-        if high > 0:
-            low = 0
-        elif high < 0:
-            high = 0
-        else:
-            high = 1
+        low, high = (min(low, 0), max(high, 0)) if high else (0, 1)
     min_step = (high - low) / AXIS_STEPS
     power = 10.0 ** math.floor(math.log10(min_step))
     step = next(size * power for size in ROUND_STEPS if size * power >= min_step * (1 - TOLERANCE))
@@ -50,7 +45,7 @@ def axis(low: float, high: float) -> Axis:
 # A line plot over the time of a clip, such as how far each frame is from its reference. Positions are in percent of the
 # plot, from its top left.
 
-MAX_TIME_TICKS = 6
+MAX_PLOT_STEPS = 6
 
 
 @dataclass(frozen=True)
@@ -68,13 +63,13 @@ class TimePlot:
     mark: float
 
 
-def time_plot(curves: Mapping[str, tuple[Sequence[float], Sequence[float]]], least_top: float, mark: float) -> TimePlot:
+def time_plot(curves: Mapping[str, tuple[Sequence[float], Sequence[float]]], min_top: float, mark: float) -> TimePlot:
     """Return the plot of these `curves`, each given as (times, values) by its label.
 
-    The y axis includes 0 and reaches up to `least_top` at least. `mark` is the time at which the vertical line stands.
+    The y axis includes 0 and reaches up to `min_top` at least. `mark` is the time at which the vertical line stands.
     """
     end = max(times[-1] for times, _ in curves.values())
-    top = max(least_top, *(max(values) for _, values in curves.values()))
+    top = max(min_top, *(max(values) for _, values in curves.values()))
     bottom = min(0, *(min(values) for _, values in curves.values()))
 
     def x(time: float) -> float:
@@ -86,15 +81,15 @@ def time_plot(curves: Mapping[str, tuple[Sequence[float], Sequence[float]]], lea
     points = {}
     for label, (times, values) in curves.items():
         points[label] = " ".join(f"{x(time)},{y(value)}" for time, value in zip(times, values, strict=True))
-    x_ticks = [(x(tick), f"{tick:g}") for tick in _time_ticks(end)]
-    y_ticks = [(y(tick), f"{tick:g}") for tick in _time_ticks(top)]
+    x_ticks = [(x(tick), f"{tick:g}") for tick in _ticks_up_to(end)]
+    y_ticks = [(y(tick), f"{tick:g}") for tick in _ticks_up_to(top)]
     return TimePlot(points, x_ticks, y_ticks, x(mark))
 
 
-def _time_ticks(end: float) -> list[float]:
-    """Return round numbers from 0 up to `end`, in at most MAX_TIME_TICKS steps. So 4.5 gives 0, 1, 2, 3 and 4."""
-    power = 10.0 ** math.floor(math.log10(end / MAX_TIME_TICKS))
-    step = next(factor * power for factor in (1, 2, 5, 10) if end / (factor * power) <= MAX_TIME_TICKS)
+def _ticks_up_to(end: float) -> list[float]:
+    """Return round numbers from 0 up to `end`, in at most MAX_PLOT_STEPS steps. So 4.5 gives 0, 1, 2, 3 and 4."""
+    power = 10.0 ** math.floor(math.log10(end / MAX_PLOT_STEPS))
+    step = next(factor * power for factor in (1, 2, 5, 10) if end / (factor * power) <= MAX_PLOT_STEPS)
     return [step * i for i in range(int(end / step) + 1)]
 
 

@@ -41,7 +41,7 @@ class Findings:
 
     failed_answers    the indices of the answers that are red
     failed_rows       the indices of the rows that are red
-    wrapping_columns  the indices of the columns whose text may wrap
+    titles_wrap       whether a long title in the table's first column wraps; otherwise it is shortened
     left_out          a line that says what is not shown, and where to find it
     narrow            the same findings with a narrower table, which replace these if the table does not fit
     """
@@ -56,7 +56,7 @@ class Findings:
     folded: Sequence[tuple[str, str]] = ()
     failed_answers: Collection[int] = ()
     failed_rows: Collection[int] = ()
-    wrapping_columns: Collection[int] = (0,)
+    titles_wrap: bool = True
     left_out: str = ""
     narrow: Findings | None = None
 
@@ -104,21 +104,21 @@ def _table_width(column_widths: Sequence[int], gap: int) -> int:
 def _terminal_table(findings: Findings, width: int) -> Table:
     """Return the table of metrics for a terminal. Its first column has the rows' titles.
 
-    A table that is too wide usually wraps in its `wrapping_columns`. If it has none, the gaps get narrower, and then
-    the titles are shortened. If that would leave the titles no more than MIN_TITLE_WIDTH, the other columns wrap too.
+    A table that is too wide usually wraps its titles. Without `titles_wrap`, the gaps get narrower, and then the titles
+    are shortened. If the titles would have no more than MIN_TITLE_WIDTH, the other columns wrap too.
     """
     widths = _column_widths(findings)
-    may_wrap = bool(findings.wrapping_columns)
-    gap = 2 if may_wrap or _table_width(widths, gap=2) <= width else 1
-    room_for_titles = max(MIN_TITLE_WIDTH, width - _table_width([0, *widths[1:]], gap))
-    all_columns_wrap = room_for_titles == MIN_TITLE_WIDTH
+    gap = 2 if findings.titles_wrap or _table_width(widths, gap=2) <= width else 1
+    width_without_titles = _table_width(widths, gap) - widths[0]
+    room_for_titles = max(MIN_TITLE_WIDTH, width - width_without_titles)
+    other_columns_wrap = room_for_titles == MIN_TITLE_WIDTH
 
     table = Table(box=box.SIMPLE, padding=(0, gap - 1, 0, 0), show_edge=False, pad_edge=False)
     for index, name in enumerate(findings.head):
-        wraps = index in findings.wrapping_columns or (all_columns_wrap and index > 0)
+        wraps = findings.titles_wrap if index == 0 else other_columns_wrap
         table.add_column(name, overflow="fold", no_wrap=not wraps)
     for index, (title, *cells) in enumerate(findings.rows):
-        shown_title = visible(title) if may_wrap else shortened(visible(title), room_for_titles)
+        shown_title = visible(title) if findings.titles_wrap else shortened(visible(title), room_for_titles)
         table.add_row(Text(shown_title), *map(_plain, cells), style="red" if index in findings.failed_rows else "")
     return table
 
@@ -182,18 +182,16 @@ def _unwrapped(command: str) -> Text:
 
 def markdown(findings: Findings, alert: str = "") -> str:
     """Lay out the findings as Markdown. An `alert`, if there is one, stands in bold below the headline."""
-    paragraphs = [findings.headline and f"## {escape(findings.headline)}"]
-    if alert:
-        paragraphs.append(f"**{alert}**")
-    paragraphs.append(markdown_list(findings.answers))
-    if findings.next_step:
-        paragraphs.append(f"**What to do:** {with_code(findings.next_step)}")
-    if findings.rows:
-        paragraphs.append(markdown_table(findings.head, findings.rows))
-    paragraphs.append(escape(findings.legend))
-    paragraphs.append(markdown_list(findings.notes))
-    for heading, body in findings.folded:
-        paragraphs.append(folded(heading, body))
+    paragraphs = [
+        f"## {escape(findings.headline)}" if findings.headline else "",
+        f"**{alert}**" if alert else "",
+        markdown_list(findings.answers),
+        f"**What to do:** {with_code(findings.next_step)}" if findings.next_step else "",
+        markdown_table(findings.head, findings.rows) if findings.rows else "",
+        escape(findings.legend),
+        markdown_list(findings.notes),
+        *(folded(heading, body) for heading, body in findings.folded),
+    ]
     return "\n\n".join(paragraph for paragraph in paragraphs if paragraph) + "\n"
 
 

@@ -30,8 +30,8 @@ if TYPE_CHECKING:
 
 #: A value in a command, as `shlex.quote` writes it: 'it'"'"'s' stands for it's. An apostrophe inside a word opens none.
 QUOTED = r"""(?<=[ =])'(?:[^']|'"'"')*'|(?<=[ =])"[^"]*\""""
-#: A command that a sentence suggests after a colon. It ends at the next semicolon outside of QUOTED values, unless it
-#: is a shell loop of the form "(to=...; done)".
+#: A command that a sentence suggests after a colon, as in "run: pdmd doctor; then retry". It ends at the next semicolon
+#: outside of QUOTED values, unless it is a shell loop of the form "(to=...; done)".
 COMMAND = re.compile(rf": ((?:pdmd|python -m pdmd|hf) (?:{QUOTED}|[^;])+|\(to=.+; done\))(?:; )?")
 
 
@@ -95,7 +95,7 @@ def split_commands(text: str) -> tuple[list[tuple[str, str]], str]:
 
     For example, "to check, run: pdmd doctor; then retry" gives [("to check, run", "pdmd doctor")] and "then retry".
     """
-    *parts, rest = COMMAND.split(text)
+    *parts, rest = COMMAND.split(text)  # words and commands in turn
     return list(zip(parts[::2], parts[1::2], strict=True)), rest
 
 

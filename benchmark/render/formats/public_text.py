@@ -15,6 +15,7 @@ from ...results.provenance import without_credentials
 
 #: A path begins a word. So there is none in "runs/a", "24/1" or "https://example.org".
 WORD_START = r"(?<![\w.:/\\~-])"
+#: The start of an absolute path: "/" or "C:\".
 ROOT = re.compile(rf"{WORD_START}(?:/|[A-Za-z]:[\\/])")
 SEPARATOR = re.compile(r"[\\/]")
 #: Further folders of a path, which may have been deleted.
@@ -30,15 +31,15 @@ def public(value: object) -> str:
     text = without_credentials(str(value))
     if not ROOT.search(text):
         return visible(text)
-    known = {os.path.expanduser("~"): "~", os.getcwd(): "."}
-    for folder in sorted(known, key=len, reverse=True):  # either may lie in the other
-        text = _with_short_name(text, folder, known[folder])
+    short_names = {os.path.expanduser("~"): "~", os.getcwd(): "."}
+    for folder in sorted(short_names, key=len, reverse=True):  # either may lie in the other
+        text = _with_short_name(text, folder, short_names[folder])
     return visible(_without_folders(text))
 
 
 def _with_short_name(text: str, folder: str, name: str) -> str:
     """Return a text with `name` in place of a folder. The name "." is left out before a separator."""
-    if folder == os.path.dirname(folder):  # every path is in the root
+    if folder == os.path.dirname(folder):  # it is the root, which holds every path
         return text
     start = WORD_START + re.escape(folder)
     if name == ".":
@@ -47,17 +48,22 @@ def _with_short_name(text: str, folder: str, name: str) -> str:
 
 
 def _without_folders(text: str) -> str:
-    """Return a text with each absolute path cut to its last name."""
+    """Return a text with each absolute path cut to its last name, so that "/data/runs/a.mp4" becomes "a.mp4".
+
+    Text counts as a path if at least its first folder exists on this machine.
+    """
     pieces, position = [], 0
     while root := ROOT.search(text, position):
-        end = root.end()
+        end = root.end()  # moves past each folder that exists
         for separator in SEPARATOR.finditer(text, root.end()):  # a folder's name may have spaces
             if not os.path.isdir(text[root.start() : separator.end()]):
                 break
             end = separator.end()
-        is_path = end > root.end()
-        pieces.append(text[position : root.start() if is_path else end])
-        position = end
-        if is_path and (further := FOLDERS.match(text, end)):
-            position = further.end()
+        if end == root.end():  # no path, so the text stays
+            pieces.append(text[position:end])
+            position = end
+        else:
+            pieces.append(text[position : root.start()])
+            deleted_folders = FOLDERS.match(text, end)
+            position = deleted_folders.end() if deleted_folders else end
     return "".join(pieces) + text[position:]

@@ -131,14 +131,14 @@ def _junit_suite(name: str, classname: str, checks: Sequence[Statement]) -> ET.E
     """
     statuses = [check.status for check in checks]
     failed, passed = statuses.count(FAILED), statuses.count(PASSED)
-    attributes = {
-        "name": _xml(name),
-        "tests": str(len(checks)),
-        "failures": str(failed),
-        "errors": "0",
-        "skipped": str(len(checks) - failed - passed),
-    }
-    element = ET.Element("testsuite", attributes)
+    element = ET.Element(
+        "testsuite",
+        name=_xml(name),
+        tests=str(len(checks)),
+        failures=str(failed),
+        errors="0",
+        skipped=str(len(checks) - failed - passed),
+    )
     for check in checks:
         case = ET.SubElement(element, "testcase", {"classname": _xml(classname), "name": _xml(check.name)})
         if check.status == PASSED:

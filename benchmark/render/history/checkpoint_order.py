@@ -29,11 +29,12 @@ def checkpoints_among(names: Sequence[str]) -> dict[str, Checkpoint]:
     A single checkpoint is no run, and a checkpoint that was measured twice suggests a nightly job. Both cases give {}.
     """
     checkpoints = _pdmd_checkpoints(names) or _other_checkpoints(names)
-    result_count = sum(name in checkpoints for name in names)
-    return checkpoints if result_count == len(checkpoints) > 1 else {}
+    has_repeats = any(names.count(name) > 1 for name in checkpoints)
+    return checkpoints if len(checkpoints) > 1 and not has_repeats else {}
 
 
 def names_finished_student(name: str, checkpoints: Iterable[Checkpoint]) -> bool:
+    """Return whether this is the name of a run's final student, such as "wan" or "wan-final" for the run "wan"."""
     return bool(FINISHED.search(name)) or any(name == checkpoint.run for checkpoint in checkpoints)
 
 

@@ -56,7 +56,11 @@ def write(by_suite: Mapping[str, Sequence[Point]], out: Path, prompt: str | None
 
 @dataclass(frozen=True)
 class Dot:
-    """One point's value on a curve. `place` is the point's index, and a line leads here from the dot `before`."""
+    """One point's value on a curve. A point is one result or baseline (points.py).
+
+    place   the point's index, which is its position on the x axis
+    before  the earlier dot from which a line leads here, if any
+    """
 
     point: Point
     place: int
@@ -84,6 +88,7 @@ def curves(points: Sequence[Point]) -> list[Curve]:
 
 
 def _curve(points: Sequence[Point], name: str) -> Curve:
+    """Return the curve of one metric. It joins comparable points of the same `line`, such as a run's checkpoints."""
     dots = []
     last_of_line: dict[str, Dot] = {}
     for place, point in enumerate(points):
@@ -110,8 +115,11 @@ def labels(points: Sequence[Point]) -> dict[int, str]:
     """
     names = [f"back to {point.model}" if point.is_rollback else point.model for point in points]
     by_place = {}
-    for place in range(len(points) - 1, -1, -math.ceil(len(points) / MAX_LABELS)):
-        name = f"{names[place]} {points[place].when[5:10]}" if names.count(names[place]) > 1 else names[place]
+    stride = math.ceil(len(points) / MAX_LABELS)
+    for place in range(len(points) - 1, -1, -stride):
+        name = names[place]
+        if names.count(name) > 1:
+            name += f" {points[place].when[5:10]}"  # "03-14" of "2026-03-14T09:00"
         by_place[place] = name if len(name) <= MAX_LABEL_LENGTH else f"…{name[1 - MAX_LABEL_LENGTH :]}"
     return by_place
 

@@ -1,6 +1,7 @@
 """Reads results and baselines into the points of a history, from left to right. Each suite has its own history.
 
-A baseline gives a point for each acceptance, in the order of acceptance. Checkpoints are ordered by their steps, and
+A baseline is a result that the user has accepted with --accept. Its file also remembers the baselines that it has
+replaced, so it gives a point for each of them, in the order of acceptance. Checkpoints are ordered by their steps, and
 all other results by the time at which they were measured.
 """
 
@@ -81,8 +82,8 @@ def histories(paths: Iterable[Path]) -> dict[str, list[Point]]:
 def _history(results: Sequence[tuple[Path, Result]]) -> list[Point]:
     """Return the points of one suite's results, each of which comes with its file."""
     # Copies of a result, or of a baseline, have the same keys and so count once.
-    measured: dict[tuple[str, str], Point] = {}
-    accepted: dict[tuple[int, str, str], Point] = {}
+    measured: dict[tuple[str, str], Point] = {}  # by model and time of measurement
+    accepted: dict[tuple[int, str, str], Point] = {}  # by number in the series of baselines, model and time
     for file, result in results:
         point = replace(_point(result.model, result.provenance, result.metrics), path=file)
         if acceptances := [entry for entry in result.measured.accepted if isinstance(entry, Mapping)]:
@@ -127,6 +128,7 @@ def _baselines(current: Point, acceptances: Sequence[Mapping[str, Any]]) -> list
     baselines = []
     earlier_values: list[dict[str, float]] = []
     for point in points:
+        # For example, the third of the baselines A, B, A is a rollback, but the second of A, A is not.
         is_rollback = bool(point.values) and point.values in earlier_values and point.values != earlier_values[-1]
         baselines.append(replace(point, line=str(current.path), is_baseline=True, is_rollback=is_rollback))
         earlier_values.append(point.values)

@@ -42,7 +42,8 @@ def samples_by_suite(by_suite: Mapping[str, Sequence[Point]], prompt_id: str | N
         shown = evenly([(point, saved) for point, saved in with_files if chosen in saved.by_prompt], MAX_RESULTS)
         if shown:
             rows = [(point, _previews(saved, chosen)) for point, saved in shown]
-            samples[suite] = PromptSamples(chosen, shown[0][1].first("prompt")[chosen], rows)
+            _, earliest = shown[0]
+            samples[suite] = PromptSamples(id=chosen, text=earliest.first("prompt")[chosen], rows=rows)
     if prompt_id and prompt_id not in known_ids:
         raise UserError(f"--prompt {prompt_id}: no result has it; {suggest(prompt_id, sorted(known_ids))}")
     if prompt_id and not samples:

@@ -33,15 +33,12 @@ def note_on_lacking_metrics(result: Result) -> str:
     if not lacking:
         return ""
     by_raft = " by RAFT" if "raft" in _networks(lacking) else ""
-    sentence = f"The paper's {' and '.join(map(title, lacking))}{by_raft} did not run"
-    return f"{sentence}. {how_to_run(result)}"
+    return f"The paper's {' and '.join(map(title, lacking))}{by_raft} did not run. {how_to_run(result)}"
 
 
 def how_to_run(result: Result) -> str:
-    """Return advice such as "Add --fetch to measure with RAFT ...", or "" if all of the paper's metrics ran."""
+    """Return advice for a result that lacks such metrics, such as "Add --fetch to measure with RAFT-large (21 MB)"."""
     networks = _networks(_lacking_metrics(result))
-    if not networks:
-        return ""
     instruction = "Add" if can_run() else "Install torch, and add"
     how_to_undo = HOW_TO_UNDO_DIS.get(causes_of(result).flow_chosen_by)
     if how_to_undo and "raft" in networks:

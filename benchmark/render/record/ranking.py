@@ -37,7 +37,8 @@ def ranking_of(students: Sequence[Student]) -> tuple[list[Student], str]:
     """
     changes = _comparable_changes(students)
     ranked = [student for student in students if student.label in changes]
-    ranked.sort(key=lambda student: _loss(changes[student.label]))
+    higher_is_better = all(change.direction == "higher" for change in changes.values())
+    ranked.sort(key=lambda student: changes[student.label].judged.change, reverse=higher_is_better)
     unranked = [student for student in students if student.label not in changes]
     if len(ranked) < 2:
         return ranked + unranked, ""
@@ -69,10 +70,6 @@ def _comparable_changes(students: Sequence[Student]) -> dict[str, Change]:
         if is_same_metric and not may_be_inflated(change, student.comparison):
             changes[student.label] = change.on_basis(change.main_figure.basis)
     return changes
-
-
-def _loss(change: Change) -> float:
-    return -change.judged.change if change.direction == "higher" else change.judged.change
 
 
 def _with_figure(student: Student, change: Change) -> str:

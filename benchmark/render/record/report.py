@@ -167,9 +167,9 @@ def _each_once(lines_by_label: Mapping[str, Sequence[str]]) -> list[str]:
     for label, lines in lines_by_label.items():
         for line in dict.fromkeys(lines):
             labels_by_line.setdefault(line, []).append(label)
-    label_count = len(lines_by_label)
     return [
-        line if len(labels) == label_count else f"{with_and(labels)}: {line}" for line, labels in labels_by_line.items()
+        line if len(labels) == len(lines_by_label) else f"{with_and(labels)}: {line}"
+        for line, labels in labels_by_line.items()
     ]
 
 

@@ -109,14 +109,21 @@ def _how_to_measure(missing: Missing, result: Result) -> str:
 def facts(result: Result) -> dict[str, str]:
     """Return how a result was made, as plain text by heading, such as {"seeds": "0, 1", ...}."""
     made, measured = result.made, result.measured
-    entries: dict[str, object] = {"model": identity_without_path(made.model.stored), "its network got": made.schedule}
-    if result.has_prompts:
-        entries |= {"prompts": made.prompts.stored, "first frames' sha256": made.first_frames.sha256}
-        entries |= {"seeds": made.suite.seeds, "media": made.media.stored}
-    entries["computed on"] = made.computed
-    entries["timed"] = result.speed and result.speed.breakdown()
-    entries["measured"] = f"{measured.created} by {measured.command}"
-    entries["code"] = f"git {_plain(measured.git)}; {_plain(measured.packages)}; {measured.platform}"
+    about_prompts = {
+        "prompts": made.prompts.stored,
+        "first frames' sha256": made.first_frames.sha256,
+        "seeds": made.suite.seeds,
+        "media": made.media.stored,
+    }
+    entries = {
+        "model": identity_without_path(made.model.stored),
+        "its network got": made.schedule,
+        **(about_prompts if result.has_prompts else {}),
+        "computed on": made.computed,
+        "timed": result.speed and result.speed.breakdown(),
+        "measured": f"{measured.created} by {measured.command}",
+        "code": f"git {_plain(measured.git)}; {_plain(measured.packages)}; {measured.platform}",
+    }
     for metric in result.metrics:
         meaning = f"{metric.unit}, {metric.direction} is {spec_in(result, metric.name).better}"
         entries[title(metric.name)] = "; ".join([meaning, metric.estimator, *metric.details.get("quirks", [])])

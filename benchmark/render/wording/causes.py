@@ -1,4 +1,9 @@
-"""Chooses the check that a comparison is about. The headline, the advice and the top of the page all follow it."""
+"""Chooses the check that a comparison is about. The headline, the advice and the top of the page all follow it.
+
+A check is either a gate on a metric (`check.outcome`), or a count of the samples with one fault (`check.count`), or it
+says that something was not judged. For example, if a student fails on sharpness and most of its clips are blank, the
+blank clips are the cause.
+"""
 
 from __future__ import annotations
 
@@ -10,28 +15,31 @@ from ...artefacts.faults import TOTAL_FAILURES
 from ...judging.change_records import Change
 from ...judging.checks import FAILED, UNDECIDED
 from ...judging.comparison import Comparison
-from ...judging.evidence import Check, Count
+from ...judging.evidence import Check
 from ...metrics.table import FLOW, SHARPNESS, SUBJECT_MOTION, TOPICS, compares_seeds, parse_name, plain_title
 from ...results.schema import Result
 from ...suites import DIVERSITY, FIRST_FRAMES, MOTION
 from .shares import SIMILARITIES, as_quoted, doubt_words
 
 #: A rise of an artefact is proven if its p-value is at most this. It may still be too small to fail the student.
-PROVEN = 0.05
-SINCE_FIRST = " since the first baseline"
+MAX_P_VALUE = 0.05
 
 
 def cause_of(comparison: Comparison) -> Check | None:
     """Return the main reason why the student has not passed, or None if it has passed.
 
-    For an undecided verdict, that is the first of these: a count that blocks the pass, something that was not judged
-    unless a large loss is likely, a notable artefact, and the most worrying gate.
+    For an undecided verdict, that is the first of these:
+
+    1. a count that blocks the pass;
+    2. something that was not judged, unless a gate estimates a loss beyond its margin;
+    3. an artefact that is notable, although it does not block the pass;
+    4. the most worrying undecided gate.
     """
     if comparison.verdict == FAILED:
         return ranked_failures(comparison)[0]
     if comparison.verdict != UNDECIDED:
         return None
-    blocking, estimates = open_checks(comparison), ranked_estimates(comparison)
+    blocking, estimates = blocking_checks(comparison), ranked_estimates(comparison)
     candidates = [check for check in blocking if check.count]
     if not any(estimate.is_beyond_margin for estimate in estimates):
         candidates += comparison.not_judged
@@ -40,29 +48,32 @@ def cause_of(comparison: Comparison) -> Check | None:
     return next(iter(candidates), None)
 
 
-def open_checks(comparison: Comparison) -> list[Check]:
+def blocking_checks(comparison: Comparison) -> list[Check]:
     """Return the failed and undecided checks that keep the student from passing."""
     return _without_repeats(check for check in comparison.checks if check.blocks_pass)
 
 
 def risen_artefacts(comparison: Comparison) -> list[Check]:
-    """Return the counts that do not block the pass but are worth a remark, the largest first: those that are notable or
-    have provably risen, and blank, noisy or frozen samples of which the base has none."""
+    """Return the counts that do not block the pass but are worth a remark, the largest first."""
     risen = []
-    for check, count in sorted(comparison.counts, key=lambda pair: -pair[1].student):
-        is_ruin = count.name in TOTAL_FAILURES and count.stands_out
-        if not check.blocks_pass and (count.notable or is_ruin or is_proven(count, comparison)):
+    for check, count in comparison.counts:
+        has_new_ruins = count.name in TOTAL_FAILURES and count.stands_out  # blank, noisy or frozen samples
+        is_guess = is_only_a_guess(count.name, comparison.results.student.result)
+        is_proven = count.student > count.base and count.p <= MAX_P_VALUE and not is_guess
+        if not check.blocks_pass and (count.notable or has_new_ruins or is_proven):
             risen.append(check)
-    return _without_repeats(risen)
+    return _without_repeats(sorted(risen, key=_affected_samples, reverse=True))
 
 
-def is_proven(count: Count, comparison: Comparison) -> bool:
-    is_guess = is_only_a_guess(count.name, comparison.results.student.result)
-    return count.student > count.base and count.p <= PROVEN and not is_guess
+def _affected_samples(check: Check) -> int:
+    return check.count.student if check.count else 0
 
 
 def is_only_a_guess(artefact: str, result: Result) -> bool:
-    """Return whether an artefact is only a guess from thumbnails at what a toy world's `fidelity` reads exactly."""
+    """Return whether an artefact's detector only guesses from thumbnails at something that the result knows exactly.
+
+    That is so in pdmd's synthetic worlds, whose metric `fidelity` reads from the pixels what each sample shows.
+    """
     return artefact in ("twin", "stranger", "dead") and result.metric("fidelity") is not None
 
 
@@ -78,17 +89,19 @@ def _without_repeats(checks: Iterable[Check]) -> list[Check]:
 
 def check_title(check: Check) -> str:
     """Return a check's name for a sentence, such as "optical flow" or "flicker since the first baseline"."""
-    return (plain_title(check.name) if check.outcome else check.title) + since(check)
+    return (plain_title(check.name) if check.outcome else check.title) + baseline_suffix(check)
 
 
-def since(check: Check) -> str:
-    return SINCE_FIRST if check.since_first else ""
+def baseline_suffix(check: Check) -> str:
+    """Return the words to append if the check is against the project's first baseline, and not against the base."""
+    return " since the first baseline" if check.since_first else ""
 
 
 def change_of(check: Check, comparison: Comparison) -> Change | None:
     """Return the change that a gate has judged, or None if the check is no gate or has no comparable values."""
-    source = comparison.first if check.since_first and comparison.first is not None else comparison
-    change = source.compared.get(check.name)
+    if check.since_first and comparison.first is not None:
+        comparison = comparison.first
+    change = comparison.compared.get(check.name)
     return as_quoted(change) if change and check.outcome and check.outcome.losses else None
 
 
@@ -105,14 +118,14 @@ class _Rank(IntEnum):
     SHARPNESS = auto()
     UNNAMED_DAMAGE = auto()  # no detector has a better name for it
     OTHER = auto()
-    GUESS = auto()  # see `is_only_a_guess`
+    GUESS = auto()  # an artefact for which `is_only_a_guess` holds
 
 
 def ranked_failures(comparison: Comparison) -> list[Check]:
     """Return the failed checks, the most important first. Those against the first baseline come last."""
 
     def order(check: Check) -> tuple[bool, _Rank, int]:
-        return check.since_first, _rank(check, comparison), -check.count.student if check.count else 0
+        return check.since_first, _rank(check, comparison), -_affected_samples(check)
 
     return sorted(_without_repeats(comparison.failed_checks), key=order)
 
@@ -129,7 +142,7 @@ def _rank(check: Check, comparison: Comparison) -> _Rank:
         return _Rank.ROOT_CAUSE
     if count.fault.is_catch_all:
         return _Rank.UNNAMED_DAMAGE
-    is_in_most_samples = not count.joint and 2 * (count.student - count.base) > count.total
+    is_in_most_samples = not count.joint and count.student - count.base > count.total / 2
     return _Rank.IN_MOST_SAMPLES if is_in_most_samples else _Rank.ARTEFACT
 
 
@@ -147,7 +160,7 @@ def is_main_metric(metric: str, suite: str) -> bool:
 
 @dataclass(frozen=True)
 class Estimate:
-    """What the gate of a `check` suggests. `loss` and `margin` are in the gate's unit."""
+    """The loss that a gate estimates, such as 0.3 against a `margin` of 0.2. It prints as "it may have lost ..."."""
 
     check: Check
     change: Change
@@ -159,10 +172,11 @@ class Estimate:
         return self.loss > self.margin
 
     def __str__(self) -> str:
-        return doubt_words(self.change, self.is_beyond_margin) + since(self.check)
+        return doubt_words(self.change, self.is_beyond_margin) + baseline_suffix(self.check)
 
 
 def estimate_of(check: Check, comparison: Comparison) -> Estimate | None:
+    """Return the estimate of a check, or None if it is no gate or has no comparable values."""
     change, gate = change_of(check, comparison), check.outcome
     if change is None or gate is None:
         return None
@@ -178,5 +192,5 @@ def ranked_estimates(comparison: Comparison) -> list[Estimate]:
         is_main = is_main_metric(estimate.change.metric, comparison.suite)
         return is_probable, estimate.is_beyond_margin, estimate.loss > estimate.margin / 2, is_main
 
-    estimates = [estimate_of(check, comparison) for check in open_checks(comparison) if check.status == UNDECIDED]
+    estimates = [estimate_of(check, comparison) for check in blocking_checks(comparison) if check.status == UNDECIDED]
     return sorted(filter(None, estimates), key=concern, reverse=True)

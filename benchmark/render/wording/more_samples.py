@@ -27,7 +27,7 @@ from ...suites import FIRST_FRAMES, MOTION, SUITES, UNCONDITIONAL, load_prompts
 
 MAX_ADVISED_SEEDS = 16  # for each prompt
 MAX_ADVISED_SAMPLES = 220 * MAX_ADVISED_SEEDS  # the largest suite has 220 prompts
-#: Nobody is asked for more prompts than the suite has, unless they are at most this many, or twice the present number.
+#: The advice may always ask for this many prompts, even if the suite has fewer and the user has to write the others.
 MAX_OWN_PROMPTS = 50
 BY_EYE = "so judge the samples by eye"
 BENCH_COMMAND = re.compile(r"(python -m )?pdmd(\.exe)? bench\b")
@@ -45,14 +45,15 @@ def advice_on_samples(comparison: Comparison, command: str = "") -> str:
     if not comparison.has_prompts:
         return f"{more_prompts(comparison)} (a larger --limit in the benchmark of both models)"
 
-    shipped = _shipped_prompts(comparison)
-    realistic = max(shipped.count, MAX_OWN_PROMPTS, 2 * _prompt_count(comparison))
+    shipped = _shipped_prompts(comparison)  # the suite's own prompts, which come with pdmd
+    max_prompts = max(shipped.count, MAX_OWN_PROMPTS, 2 * _prompt_count(comparison))
     advice = f"for a verdict, {more_prompts(comparison, shipped.count)}"
     if _was_limited(comparison):
         return f"{advice}: leave out --limit{then_accept(comparison)}"
-    if comparison.prompts_needed > realistic:
-        return f"a verdict would probably take more than {realistic} prompts, {BY_EYE}"
-    if not shipped.count or (shipped.was_used and _prompt_count(comparison) >= shipped.count):
+    if comparison.prompts_needed > max_prompts:
+        return f"a verdict would probably take more than {max_prompts} prompts, {BY_EYE}"
+    has_used_all = shipped.was_used and _prompt_count(comparison) >= shipped.count
+    if has_used_all or not shipped.count:
         return f"{advice}, from a longer file of your own with --prompts"
     source = "starting with" if comparison.prompts_needed > shipped.count else "which you can pick from"
     return f"{advice}, {source} the suite's {shipped.count}: {shipped.command}"
@@ -68,7 +69,10 @@ def then_accept(comparison: Comparison) -> str:
 
 
 def seeds_to_add(comparison: Comparison) -> int:
-    """Return the number for `pdmd bench --seeds`. It is 0 unless pdmd can sample both models, and few enough decide."""
+    """Return the number of seeds to advise for `pdmd bench --seeds`, or 0 if more seeds are not the advice.
+
+    They are only advised if pdmd can sample both models itself, and if at most MAX_ADVISED_SEEDS would decide.
+    """
     results = comparison.results
     if results.base.is_from_another_tool or results.student.is_from_another_tool or _was_limited(comparison):
         return 0
@@ -85,10 +89,10 @@ def seeds_needed(comparison: Comparison) -> int:
     gate, results = comparison.deciding_gate, comparison.results
     if gate is None or not comparison.has_prompts:
         return 0
-    if not results.has_halves:
+    if not results.has_halves:  # one seed, or too many samples are absent
         return SEED_ROUNDS[-1] if results.is_whole_large_suite else 0
-    # For example, suppose that half of the variance has to go, and 3/4 of it is between seeds. That takes 3 times the
-    # seeds, which leave 1/4 + 3/4 / 3.
+    # Both figures are shares of the present variance. For example, twice the prompts would remove 1/2 of it. If 3/4 of
+    # it is between seeds, then 3 times the seeds do the same, since they leave 1/4 + (3/4) / 3 = 1/2.
     to_remove = 1 - _prompt_count(comparison) / comparison.prompts_needed
     between_seeds = _share_between_seeds(gate, comparison)
     if between_seeds <= to_remove:
@@ -99,13 +103,14 @@ def seeds_needed(comparison: Comparison) -> int:
 def _share_between_seeds(gate: Outcome, comparison: Comparison) -> float:
     """Return the share of the variance of a gate's worst loss that is between seeds, or 0 if it cannot be measured."""
     clips = values_by_clip(comparison.results, [gate.metric]).get(gate.metric)
-    scale = scales_of(clips).get(gate.losses[0].basis) if clips else None
+    scale = scales_of(clips).get(gate.losses[0].basis) if clips else None  # the worst loss is the first
     if scale is None or not scale.n:
         return 0.0
     return 1.0 if comparison.results.is_over_seeds else scale.share_between_seeds
 
 
 def how_to_add_seeds(seeds: int, command: str, time: str = "") -> str:
+    """Return the advice to sample `seeds` seeds. It quotes the `command` if that is a `pdmd bench`."""
     cost = f" ({time})" if time else ""
     if BENCH_COMMAND.match(command):
         return f"sample more seeds{cost}: {SEEDS_OPTION.sub('', command)} --seeds {seeds}"
@@ -122,7 +127,10 @@ def _sampling_time(comparison: Comparison, seeds: int) -> str:
 
 
 def _command_for_both(comparison: Comparison, running: str) -> str:
-    """Return the one command that has made both results, or "" if there is none that works from this folder."""
+    """Return the one command that has made both results, or "" if there is none that works from this folder.
+
+    The command that is `running` now, if any, is preferred to the one that the results have recorded.
+    """
     base, student = comparison.results.base, comparison.results.student
     recorded = str(student.result.measured.command or "")
     if base.result.measured.command != recorded or base.result.model == student.result.model:
@@ -140,14 +148,18 @@ def _is_found_here(saved: SavedResult) -> bool:
 # More prompts
 
 
-def more_prompts(comparison: Comparison, in_suite: int = 0) -> str:
-    """Return advice such as "compare more prompts (roughly 200)". The estimate is rough, so 137 is rounded up to 200,
-    but not beyond the `in_suite` prompts of the suite if these are enough."""
-    count = _number_needed(comparison)
+def more_prompts(comparison: Comparison, suite_size: int = 0) -> str:
+    """Return advice such as "compare more prompts (roughly 200)".
+
+    The estimate is rough, so 137 is rounded up to 200. But if the suite has 150 prompts, which are enough, it says 150.
+    """
+    needed = _number_needed(comparison)
     advice = f"compare more {'prompts' if comparison.has_prompts else 'samples'}"
-    step = 10 ** max(1, len(str(count)) - 1)
-    rounded = math.ceil(count / step) * step
-    return f"{advice} (roughly {min(rounded, in_suite) if count <= in_suite else rounded})" if count else advice
+    step = 10 ** max(1, len(str(needed)) - 1)  # 10 for numbers below 100, 100 for those below 1000, and so on
+    rounded = math.ceil(needed / step) * step
+    if needed <= suite_size:
+        rounded = min(rounded, suite_size)
+    return f"{advice} (roughly {rounded})" if needed else advice
 
 
 def _number_needed(comparison: Comparison) -> int:
@@ -158,6 +170,7 @@ def _number_needed(comparison: Comparison) -> int:
 
 
 def _is_out_of_reach(comparison: Comparison) -> bool:
+    """Return whether a verdict needs too many samples. Without prompts, only an unconditional model can draw more."""
     if comparison.has_prompts:
         return comparison.prompts_needed * _seed_count(comparison) > MAX_ADVISED_SAMPLES
     return comparison.suite != UNCONDITIONAL or _number_needed(comparison) > MAX_IMAGES
@@ -165,7 +178,10 @@ def _is_out_of_reach(comparison: Comparison) -> bool:
 
 @dataclass(frozen=True)
 class _ShippedPrompts:
-    """The `count` prompts that pdmd ships for a comparison's suite and domain, and the `command` that lists them."""
+    """The `count` prompts that pdmd ships for a comparison's suite and domain, and the `command` that lists them.
+
+    `was_used` says whether the student was sampled with them.
+    """
 
     count: int = 0
     command: str = ""
@@ -177,7 +193,7 @@ def _shipped_prompts(comparison: Comparison) -> _ShippedPrompts:
     # For another tool's clips, the suite "motion" is only a guess. Equal first frames show image-to-video.
     was_guessed = comparison.suite == MOTION.name and student.is_from_another_tool
     suite = SUITES.get(FIRST_FRAMES if was_guessed and comparison.shares_first_frames else comparison.suite)
-    if suite is None or "open" not in suite.prompt_files:
+    if suite is None or "open" not in suite.prompt_files:  # "open" is the default domain, that of real models
         return _ShippedPrompts()
     used = student.result.made.prompts
     domain = str(used.domain) if used.domain in suite.prompt_files else "open"
@@ -187,8 +203,10 @@ def _shipped_prompts(comparison: Comparison) -> _ShippedPrompts:
 
 
 def _was_limited(comparison: Comparison) -> bool:
-    """Return whether the benchmark used only the first of its prompts. A result does not record the length of a user's
-    file, so such a file counts as longer if it has filled the --limit."""
+    """Return whether --limit has left out some of the benchmark's prompts.
+
+    A result does not record how long a user's file of prompts is. If it has exactly --limit prompts, we assume more.
+    """
     student, shipped = comparison.results.student.result, _shipped_prompts(comparison)
     if shipped.was_used:
         return 0 < student.made.prompts.n < shipped.count

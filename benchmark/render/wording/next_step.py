@@ -13,7 +13,7 @@ from ...judging.checks import FAILED, UNDECIDED
 from ...judging.comparison import Comparison
 from ...judging.evidence import Check, NotJudged
 from ...results.schema import is_undistilled
-from .causes import change_of, check_title, open_checks, ranked_failures
+from .causes import blocking_checks, change_of, check_title, ranked_failures
 from .losses import by_loss
 from .more_samples import advice_on_samples, more_prompts, seeds_to_add, then_accept
 from .remedies import remedy
@@ -21,6 +21,7 @@ from .remedies import remedy
 
 def next_step(comparison: Comparison, command: str = "") -> str:
     """Return one thing to do, or "" after a pass. `command` is the benchmark that has just made the results, if any."""
+    # An unfinished benchmark is one that samples in rounds, and whose next round might decide the verdict.
     if comparison.is_unfinished and comparison.results.student.result.stopped_early:
         return "continue its benchmark with --until-decided, against this base and with these gates"
     if comparison.is_unfinished:
@@ -32,6 +33,7 @@ def next_step(comparison: Comparison, command: str = "") -> str:
     if advice := _cheap_advice(comparison):
         return advice
     advice = advice_on_samples(comparison, command)
+    # A student that draws nearly the base's own frames is better judged frame by frame, with --same-seed.
     if comparison.has_prompts and comparison.follows_its_base and _may_be_accelerated_base(comparison):
         options = "--same-seed --tolerance 2" + (" --allow length" if _only_lost_a_frame(comparison) else "")
         return f"if it is only the base with a cache or a lower precision, add {options}; otherwise, {advice}"
@@ -47,6 +49,7 @@ def advised_seeds(comparison: Comparison) -> int:
 def _after_failure(comparison: Comparison) -> str:
     """Return the advice for the most important failure. Wrong pairs and root causes come first, because they make other
     checks fail too, and the speed comes last."""
+    # These two checks fail if a sample shows another scene than its partner, as when the files were paired wrongly.
     shows_other_prompts = "content" in comparison.failed or "stranger" in comparison.failed
     if shows_other_prompts and comparison.results.pairing_advice:
         return comparison.results.pairing_advice
@@ -67,12 +70,16 @@ def _after_failure(comparison: Comparison) -> str:
         return more_prompts(comparison)
     worst = listed([prompt.id for prompt in by_loss(change, comparison) if prompt.loss > 0])
     look = f"look at the samples whose {check_title(cause)} changed most for the worse: {worst}"
-    is_unsure = comparison.subject_doubt and comparison.subject_doubt.metric == cause.name
-    return look if is_unsure else _diagnosis(cause, comparison) or look
+    if comparison.subject_doubt and comparison.subject_doubt.metric == cause.name:  # the metric itself may be misled
+        return look
+    return _diagnosis(cause, comparison) or look
 
 
 def _diagnosis(cause: Check, comparison: Comparison) -> str:
-    """Say what a loss or an artefact means, and what to try. Returns "" if nothing is known."""
+    """Return what a loss or an artefact means and what to try, or "" if nothing is known.
+
+    If a faster engine (a cache, another kernel or quantisation) can cause it too, the advice also covers that case.
+    """
     fault = cause.count.fault if cause.count else None
     if cause.name == MISSING and comparison.results.format_mismatches:
         return _include_pairs(comparison)
@@ -91,7 +98,7 @@ def _cheap_advice(comparison: Comparison) -> str:
     for check in comparison.checks:
         if isinstance(check.evidence, NotJudged):
             return check.evidence.advice
-    for check in open_checks(comparison):
+    for check in blocking_checks(comparison):
         if check.count and check.count.fault.advice:  # more prompts would not decide such a count
             return _diagnosis(check, comparison)
     if comparison.results.format_mismatches:
@@ -113,7 +120,10 @@ def _may_be_accelerated_base(comparison: Comparison) -> bool:
 
 
 def _only_lost_a_frame(comparison: Comparison) -> bool:
-    """Return whether some pairs differ by the single frame that a comparison ignores, but --same-seed fails."""
+    """Return whether the clips of some pairs differ in length, but only by one frame.
+
+    This comparison ignores that, but --same-seed would fail on it without --allow length.
+    """
     base, student = comparison.results.rows
     lengths_differ = any(base[key]["frames"] != student[key]["frames"] for key in base.keys() & student.keys())
     return lengths_differ and not comparison.results.length_mismatches

@@ -3,6 +3,8 @@
 - it also fails on sharpness
 - 9 of 59 clips have burnt, garish colours (base: 1): cat.mp4, dog.mp4, fox.mp4 and 6 more
 - it has 26 % more colour
+
+The `cause` is the check that the headline is about. A check's `count` is a record such as "9 of 59 clips flicker".
 """
 
 from __future__ import annotations
@@ -13,13 +15,21 @@ from ...judging.checks import FAILED, UNDECIDED
 from ...judging.comparison import Comparison
 from ...judging.evidence import Check, NotJudged, UnmeasuredGate
 from ...judging.scales import Ratio
-from .causes import cause_of, check_title, open_checks, ranked_estimates, ranked_failures, risen_artefacts, since
+from .causes import (
+    baseline_suffix,
+    blocking_checks,
+    cause_of,
+    check_title,
+    ranked_estimates,
+    ranked_failures,
+    risen_artefacts,
+)
 from .headline import SAME_FILES, UNCHANGED, allowed_failures, headline_of
 from .numbers import amount, with_and
 from .shares import main_change
 
-NAMED_COUNTS = 3  # so many counts that block a pass get a remark each
-LARGE_CHANGE = 1.2  # the factor from which a change of tone is worth a remark
+MAX_COUNT_REMARKS = 3  # of the counts of faulty samples that block a pass, at most this many get a remark each
+LARGE_CHANGE = 1.2  # contrast, colour or brightness gets a remark if it rises or falls by this factor
 
 
 def remarks_of(comparison: Comparison) -> list[str]:
@@ -29,13 +39,14 @@ def remarks_of(comparison: Comparison) -> list[str]:
 def _further_reasons(comparison: Comparison) -> list[str]:
     """Return lines on the other failures, or on the other likely losses of an undecided student."""
     cause, main = cause_of(comparison), main_change(comparison)
-    checks = ranked_failures(comparison) if comparison.verdict == FAILED else open_checks(comparison)
-    counts = [check for check in checks if check.count][:NAMED_COUNTS]
+    checks = ranked_failures(comparison) if comparison.verdict == FAILED else blocking_checks(comparison)
+    counts = [check for check in checks if check.count][:MAX_COUNT_REMARKS]
     lines = [_with_examples(check, is_in_headline=check is cause) for check in counts]
     if comparison.verdict == FAILED:
         others = [check_title(check) for check in checks if check is not cause and check not in counts]
         return [f"it also fails on {with_and(others)}", *lines] if others else lines
     for estimate in ranked_estimates(comparison):
+        # The headline has the estimate of the suite's main metric already.
         answers_suite = main is not None and estimate.check.name == main.metric and not estimate.check.since_first
         if estimate.is_beyond_margin and estimate.check is not cause and not answers_suite:
             lines.append(str(estimate))
@@ -47,14 +58,15 @@ def reservations(comparison: Comparison) -> list[str]:
     cause, doubt = cause_of(comparison), headline_of(comparison).doubt
     lines = []
     for check in risen_artefacts(comparison):
-        assert check.count
-        lines.append(_with_examples(check, is_in_headline=check is cause or check.count.brief == doubt))
-    for check in open_checks(comparison):
+        is_doubt = check.count is not None and check.count.brief == doubt  # it follows the headline's "but"
+        lines.append(_with_examples(check, is_in_headline=check is cause or is_doubt))
+    for check in blocking_checks(comparison):
         if isinstance(check.evidence, UnmeasuredGate):
             lines.append(f"{check_title(check)} cannot be judged: {check.text}")
         elif check is comparison.speed_gate:
             lines.append(f"speed: {check.text}")
         elif isinstance(check.evidence, NotJudged) and check is not cause:
+            # The line "What to do" of an undecided student has the advice for the first such check already.
             is_next_step = comparison.verdict == UNDECIDED and check is comparison.not_judged[0]
             lines.append(check.text if is_next_step else f"{check.text}; {check.evidence.advice}")
     if comparison.same_files and not comparison.passed:
@@ -64,14 +76,17 @@ def reservations(comparison: Comparison) -> list[str]:
 
 
 def _with_examples(check: Check, is_in_headline: bool) -> str:
-    """Return a count with its first prompts. If the headline has its numbers already, its title replaces them."""
+    """Return a line such as "3 of 10 clips flicker: cat, dog, fox".
+
+    If the headline has the numbers already, the line is only "flicker: cat, dog, fox".
+    """
     assert check.count
     prompts, files = check.count.as_judged.prompts, check.count.as_judged.affected_files
     # In a folder without prompts, some ids are the names of files. Do not mix them with other ids.
     examples = listed(prompts if set(prompts).isdisjoint(files) else files)
     if is_in_headline:
         return f"{check.title}: {examples}"
-    return f"{'also failed: ' if check.status == FAILED else ''}{check.count.brief}{since(check)}: {examples}"
+    return f"{'also failed: ' if check.status == FAILED else ''}{check.count.brief}{baseline_suffix(check)}: {examples}"
 
 
 def _changes_of_tone(comparison: Comparison) -> list[str]:

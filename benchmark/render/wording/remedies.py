@@ -2,8 +2,9 @@
 
     the student moves too little: use --method phased in place of dmd (docs/symptoms.md)
 
-Each metric and artefact has a diagnosis, and each diagnosis has a function here. Only a student whose training run is
-at hand is told about pdmd's settings. docs/symptoms.md has further remedies, and the evidence for each.
+Each metric and artefact has a diagnosis, which is a sentence such as STILL, "the student moves too little". If the
+student's training run is at hand, the function in REMEDIES advises on pdmd's settings. Otherwise the advice is from
+GENERAL_REMEDIES. docs/symptoms.md has further remedies, and the evidence for each.
 """
 
 from __future__ import annotations
@@ -50,13 +51,15 @@ def remedy(name: str, result: Result) -> str:
     diagnosis = user_spec.diagnosis if user_spec else diagnosis_of(name)
     if diagnosis and is_undistilled(result):
         return f"{diagnosis}: it is an undistilled teacher, so give it more steps, or distil it"
-    if diagnosis not in (*GENERAL_REMEDIES, FAR):  # none, or a user's own
+    if diagnosis not in (*GENERAL_REMEDIES, *REMEDIES):  # there is none, or it is the user's own text
         return diagnosis
     training = _training_of(result)
     if training and diagnosis in REMEDIES:
         advice = REMEDIES[diagnosis](training)
+    elif diagnosis == ALIKE and not result.has_prompts:  # a model without prompts has no guidance to lower
+        advice = ""
     else:
-        advice = "" if diagnosis == ALIKE and not result.has_prompts else GENERAL_REMEDIES.get(diagnosis, "")
+        advice = GENERAL_REMEDIES.get(diagnosis, "")
     if not advice:
         return f"{diagnosis} (docs/symptoms.md)"
     return f"{diagnosis}: {advice} ({'untested; ' if diagnosis in UNTESTED else ''}docs/symptoms.md)"
@@ -83,6 +86,7 @@ class Training:
 
     @property
     def lower_guidance(self) -> str:
+        """Advice to lower the guidance; empty if it was trained without."""
         return f"train with a lower guidance than {self.guidance:g}" if self.guidance > 1 else ""
 
 
@@ -109,7 +113,8 @@ def _for_alike_samples(training: Training) -> str:
         return "train with --set weight=normalised"
     if config.method == "sgts" and training.has_clips:  # reports/paper/diversity.md
         return "use --method phased, since sgts tends to lose the fast clips"
-    return training.lower_guidance or ("give it several steps, with --method phased" if training.has_one_step else "")
+    more_steps = "give it several steps, with --method phased" if training.has_one_step else ""
+    return training.lower_guidance or more_steps
 
 
 def _for_unfinished_look(training: Training) -> str:
@@ -150,7 +155,9 @@ def _training_of(result: Result) -> Training | None:
     take_earlier = "take an earlier checkpoint" if _has_earlier_checkpoint(run, last_phase_start) else ""
     if folder.name == STUDENT and (better := best_students(run)):  # the validation prefers these to the final student
         take_earlier = f"take the earlier student {better[0]}"
-    return Training(config, highest, take_earlier, result.made.media.frames != 1, result.sampling.steps == 1)
+    return Training(
+        config, highest, take_earlier, has_clips=result.made.media.frames != 1, has_one_step=result.sampling.steps == 1
+    )
 
 
 def _has_earlier_checkpoint(run: Path, last_phase_start: int) -> bool:

@@ -3,6 +3,9 @@
 A topic, such as motion, is measured by one of several metrics (metrics/table.py). `main_change` finds the change in the
 topic that the suite asks about, and `share_kept` turns a change into a share of the base. A metric without such a
 share, such as a similarity, is described by its difference.
+
+A `Change` may have several figures, such as the mean flow and the typical prompt's flow. The functions here describe
+the figure `change.judged`, and `as_quoted` chooses it.
 """
 
 from __future__ import annotations
@@ -27,7 +30,7 @@ ASKED_TOPICS = {FIRST_FRAMES: (MOTION.name,), DIVERSITY.name: ("diversity", "fac
 SIMILARITIES = SIMILARITY, PICTURES_ALIKE, "seeds_alike", "prompts_alike"
 #: The metrics take these artefacts for motion or diversity.
 MIMICKING_ARTEFACTS = BLANK, STATIC, NOISY, "flicker", "unsteady", "cut"
-GAIN = 1.1  # a larger share reads as a gain
+MIN_GAIN = 1.1  # a share above 110 % reads as a gain
 STILL_BASE = "the base has no visible motion to lose"
 BASIS_PREFIXES = {Basis.TYPICAL: "typical ", Basis.AT_EQUAL_CONTRAST: "equal-contrast "}
 
@@ -35,14 +38,15 @@ BASIS_PREFIXES = {Basis.TYPICAL: "typical ", Basis.AT_EQUAL_CONTRAST: "equal-con
 def main_change(comparison: Comparison) -> Change | None:
     """Return the change that answers the suite's question, or None if it was not measured. A gated one is preferred."""
     by_topic = changes_by_topic(comparison)
-    changes = [by_topic[topic] for topic in ASKED_TOPICS.get(comparison.suite, [comparison.suite]) if topic in by_topic]
+    topics = ASKED_TOPICS.get(comparison.suite, [comparison.suite])
+    changes = [by_topic[topic] for topic in topics if topic in by_topic]
     if not comparison.results.has_seeds:  # a similarity then compares different prompts
         changes = [change for change in changes if change.metric not in SIMILARITIES]
-    return min(changes, key=lambda change: not change.judged.status, default=None)
+    return min(changes, key=lambda change: not change.judged.status, default=None)  # only a gate gives a status
 
 
 def changes_by_topic(comparison: Comparison) -> dict[str, Change]:
-    """Return the change of each topic's first metric that could be compared, `as_quoted`."""
+    """Return a change for each topic: that of the topic's first metric that could be compared, as reports quote it."""
     changes = {}
     for topic in TABLE_NOUNS:
         compared = [comparison.compared[name] for name in TOPICS[topic] if name in comparison.compared]
@@ -54,10 +58,12 @@ def changes_by_topic(comparison: Comparison) -> dict[str, Change]:
 def as_quoted(change: Change) -> Change:
     """Return the change with `judged` set to the figure that reports quote.
 
-    That is the main figure, such as the mean flow, unless only the other figure explains what the gate has decided.
+    That is usually the main figure, such as the mean flow. The gate's worst figure stays if it is undecided, or if its
+    status differs from the main figure's, as when the mean flow passes and the typical prompt's flow fails.
     """
     worst, main = change.judged, change.main_figure
-    return change if worst.status == UNDECIDED or worst.status != main.status else replace(change, judged=main)
+    main_explains_gate = worst.status != UNDECIDED and worst.status == main.status
+    return replace(change, judged=main) if main_explains_gate else change
 
 
 def noun_of(change: Change) -> str:
@@ -89,10 +95,11 @@ def share_kept(change: Change) -> ShareOfBase | None:
     divisor = 1.0 if is_ratio else change.base
     changes = figure.change, figure.interval.low, figure.interval.high
     share, low, high = (max(0.0, 1 + value / divisor) for value in changes)
-    # A metric that is not compared by ratio, such as an accuracy, cannot exceed 1.
-    is_impossible = not is_ratio and high > max(1.0, share) and high * change.base > 1
-    kind = AtLeast if is_impossible or is_open_ended(share - 1, low - 1, high - 1) else ShareOfBase
-    return kind(share, low, high)
+    # A metric that is not compared by ratio, such as an accuracy, cannot exceed 1. So if the base has 0.9, an upper end
+    # of 120 % is impossible.
+    is_high_impossible = not is_ratio and high > max(1.0, share) and high * change.base > 1
+    hides_high = is_high_impossible or is_open_ended(share - 1, low - 1, high - 1)
+    return AtLeast(share, low, high) if hides_high else ShareOfBase(share, low, high)
 
 
 @dataclass(frozen=True)
@@ -105,6 +112,7 @@ class AtLeast(ShareOfBase):
 
 
 def has_risen_too_far(change: Change) -> bool:
+    """Return whether a metric has risen further than in any good model, so that its value cannot be believed."""
     return exceeds_sound_rises(gate_spec(change.metric), 1 + max(change.judged.change, change.main_figure.change))
 
 
@@ -112,14 +120,14 @@ def may_be_inflated(change: Change, comparison: Comparison) -> bool:
     """Return whether artefacts may have raised a metric of motion or diversity, as flicker raises the optical flow."""
     if change.metric not in (*TOPICS["motion"], *TOPICS["diversity"], *TOPICS["factors"]):
         return False
-    open_counts = {count.name for check, count in comparison.counts if check.blocks_pass}
-    if not open_counts.isdisjoint(MIMICKING_ARTEFACTS):
+    blocking_faults = {count.name for check, count in comparison.counts if check.blocks_pass}
+    if not blocking_faults.isdisjoint(MIMICKING_ARTEFACTS):
         return True
     if noun_of(change):
-        has_risen = any((estimated_share(change.on_basis(figure.basis)) or 0) > GAIN for figure in change.figures)
+        has_risen = any((estimated_share(change.on_basis(figure.basis)) or 0) > MIN_GAIN for figure in change.figures)
     else:
-        has_risen = max(change.losses) < 0
-    return has_risen and (comparison.fails_on_quality or INFLATED in open_counts)
+        has_risen = max(change.losses) < 0  # the whole interval is a gain
+    return has_risen and (comparison.fails_on_quality or INFLATED in blocking_faults)
 
 
 # In words
@@ -134,9 +142,8 @@ def kept_words(change: Change) -> str:
         return f"its {_topic(change)} shows no large loss ({_difference(change)})"
     if has_risen_too_far(change):
         return f"it has far more {noun} than the base"
-    percent = f"{100 * (estimated_share(change) or 0):.0f} %"
     about = "about " if change.judged.status == UNDECIDED else ""
-    return f"it keeps {about}{percent} of the {noun}"
+    return f"it keeps {about}{100 * (estimated_share(change) or 0):.0f} % of the {noun}"
 
 
 def loss_words(change: Change) -> str:
@@ -167,7 +174,10 @@ def doubt_words(change: Change, is_beyond_margin: bool) -> str:
 
 
 def loss_range(change: Change, margin: float | None = None) -> str:
-    """Return both ends of an interval that excludes 0, without their signs, such as "34 to 38"."""
+    """Return both ends of an interval that excludes 0, without their signs, such as "34 to 38".
+
+    An end that is close to the gate's `margin` gets more digits.
+    """
     if math.isclose(*change.losses, rel_tol=1e-4):
         return "all prompts alike"
     near, far = (number(abs(end), change.scale, digits_beside(end, margin)) for end in sorted(change.losses, key=abs))

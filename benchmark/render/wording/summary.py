@@ -28,6 +28,7 @@ def with_summary(comparison: Comparison) -> Comparison:
     if gates := list(dict.fromkeys(check.name for check in comparison.failed_checks if check.outcome)):
         line += f"; failed {'gates' if len(gates) > 1 else 'gate'} {', '.join(gates)}"  # scripts look for these names
     lines = line, *remarks_of(comparison), *map(str, statements(comparison)), *further_findings(comparison)
+    # `first` is the comparison with the project's first baseline, which gets its own summary.
     first = None if comparison.first is None else with_summary(comparison.first)
     return replace(comparison, first=first, summary=lines)
 
@@ -35,7 +36,7 @@ def with_summary(comparison: Comparison) -> Comparison:
 def statements(comparison: Comparison, with_repeats: bool = False) -> list[Statement]:
     """Return a statement on each metric, each count that blocks the pass, and the speed. Failures come first.
 
-    People read of a fault once, whereas programs get every count that has found it (`with_repeats`).
+    Several counts may find the same fault. People get only one of them, and programs get all (`with_repeats`).
     """
     changes = {change.metric: change for change in comparison.changes}
     lines = []
@@ -61,7 +62,7 @@ def statements_since_first(comparison: Comparison, with_repeats: bool = False) -
 def further_findings(comparison: Comparison) -> list[str]:
     """Return lines on the losses since the first baseline, on people's votes, and on differences in sampling."""
     lines = [str(line) for line in statements_since_first(comparison)]
-    lines += [str(Statement(preference.name, "", str(preference))) for preference in comparison.people]
+    lines += [str(Statement(preference.name, status="", text=str(preference))) for preference in comparison.people]
     student = comparison.results.student.result
     if not is_undistilled(student):  # its name has its solver already
         lines += other_sampling(comparison.results.base.result, student)
@@ -82,16 +83,19 @@ def other_sampling(base: Result, student: Result) -> list[str]:
 
 
 def metric_words(change: Change | None, gate: Outcome | None) -> str:
-    """Describe a metric's change, and how it compares with its gate's margin. A gate without values has no `change`."""
+    """Describe a metric's change and its gate, as in "36 % less motion (34 to 38), more than the 20 % allowed".
+
+    A metric may have no `gate`, and a gate without values has no `change`.
+    """
     if change is None or (gate and not gate.losses):
         return f"cannot be judged: {gate.reason if gate else ''}"
     if not change.is_compared:
         return f"unclear: {change.problem}" if change.problem else "no pair can be compared"
     change = as_quoted(change)
     words = change_words(change, gate.margin if gate else None)
-    if gate and gate.bound is None:
+    if gate and gate.bound is None:  # it has no confidence interval
         return f"{words} in {counted(change.judged.n, 'prompts')}, too few to judge"
-    if gate is None or max(change.losses) <= 0:
+    if gate is None or max(change.losses) <= 0:  # without any possible loss, the margin does not matter
         return words
     relation = {PASSED: "within", FAILED: "more than"}.get(change.judged.status, "perhaps more than")
     return f"{words}, {relation} the {amount(gate.margin, change.scale, digits=3)} allowed"
@@ -99,13 +103,13 @@ def metric_words(change: Change | None, gate: Outcome | None) -> str:
 
 def change_words(change: Change, margin: float | None = None) -> str:
     """Describe the judged figure in the metric's words, such as "36 % less motion (34 to 38)"."""
-    better, worse = change.wording
+    if change.has_still_base:
+        return STILL_BASE
+    better, worse = change.wording  # such as "more motion" and "less motion"
     figure = change.judged
     least_loss, most_loss = change.losses
     is_gain = (figure.change > 0) == (change.direction == "higher")
     words = f"{amount(abs(figure.change), change.scale)} {better if is_gain else worse}"
-    if change.has_still_base:
-        return STILL_BASE
     if not (figure.change or least_loss or most_loss):
         words = "no change"
     elif figure.interval and least_loss <= 0 <= most_loss:
