@@ -1,7 +1,7 @@
 """Draws the picture in a result's report.md: a contact sheet with a row for each of a few prompts.
 
-If the result compares the seeds of each prompt, as for diversity, a row shows one prompt's samples from all seeds.
-Otherwise, as for motion, a row shows some frames of one clip.
+For a suite that scores each prompt as a whole, such as diversity, a row shows one prompt's samples from all seeds. For
+a motion suite, which scores single clips, a row shows some frames of one clip.
 
 The rows are spread evenly from one end of a metric to the other, and a numbered list below the picture says what each
 row shows. An `item` is a sample's line in items.csv, whose values are strings.
@@ -33,7 +33,7 @@ def write_picture(saved: SavedResult, out: Path) -> list[str]:
     """Write the picture into the folder `out`. Return the lines of Markdown that show it, or [] if there is none."""
     if not saved.result.has_prompts:
         return []  # a benchmark of unconditional models has a separate report, which shows all models side by side
-    # `saved.prompts` has the lines of prompts.csv, which only exists for values that compare a prompt's seeds.
+    # `saved.prompts` has the lines of prompts.csv, which only the suites that score whole prompts write.
     file_name, caption, rows = _sheet_of_seeds(saved) if saved.prompts else _sheet_of_clips(saved)
     if not rows:
         return []

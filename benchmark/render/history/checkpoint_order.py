@@ -39,9 +39,8 @@ def names_finished_student(name: str, checkpoints: Iterable[Checkpoint]) -> bool
 
 
 def _pdmd_checkpoints(names: Sequence[str]) -> dict[str, Checkpoint]:
-    checkpoints = {}
-    for match in filter(None, map(CHECKPOINT.fullmatch, names)):
-        checkpoints[match.string] = Checkpoint(match["run"], int(match["step"]))
+    matches = filter(None, map(CHECKPOINT.fullmatch, names))
+    checkpoints = {match.string: Checkpoint(match["run"], int(match["step"])) for match in matches}
     # A name such as best-000500 does not say which run it is from, so it can only be placed if there is a single run.
     runs = list({checkpoint.run for checkpoint in checkpoints.values()})
     if len(runs) == 1:
