@@ -140,7 +140,7 @@ def test_modules_that_are_run_exist():
     named = set()
     for path in PAGES:
         if path.name != "CHANGELOG.md":  # it names what has been removed
-            named.update(re.findall(r"-m (pdmd\.[\w.]+)", path.read_text(encoding="utf-8")))
+            named.update(re.findall(r"-m ((?:pdmd|tests)\.[\w.]*\w)", path.read_text(encoding="utf-8")))
     assert named
     assert [name for name in sorted(named) if importlib.util.find_spec(name) is None] == []
 
