@@ -139,7 +139,7 @@ def test_commands_and_their_options_exist():
 def test_modules_that_are_run_exist():
     named = set()
     for path in PAGES:
-        if path.name != "CHANGELOG.md":  # it names what has been removed
+        if path.name != "CHANGELOG.md" and ROOT / "reports" not in path.parents:  # these name removed programs too
             named.update(re.findall(r"-m ((?:pdmd|tests)\.[\w.]*\w)", path.read_text(encoding="utf-8")))
     assert named
     assert [name for name in sorted(named) if importlib.util.find_spec(name) is None] == []
