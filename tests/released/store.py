@@ -2,19 +2,14 @@
 
 from __future__ import annotations
 
-import json
 import shutil
 from contextlib import chdir
-from dataclasses import asdict
 from pathlib import Path
 from unittest.mock import patch
 
 from pdmd import FlowModel, distill
 from pdmd.__main__ import main
-from pdmd.config import make_config
 from pdmd.media import write_png
-from pdmd.teachers import EMBEDDED
-from pdmd.version import __version__
 
 PROMPTS = "a red circle", "a blue square moving left", "a green triangle"
 RECIPE = """# a LoRA run of a few seconds
@@ -164,8 +159,6 @@ def store() -> None:
     write_teacher(Path("teacher"))
     Path("prompts.txt").write_text("\n".join(PROMPTS) + "\n")
     Path("recipe.toml").write_text(RECIPE)
-    defaults = {teacher: asdict(make_config(teacher=teacher)) for teacher in ("teacher", *EMBEDDED)}
-    Path("defaults.json").write_text(json.dumps({f"version {__version__}": defaults}))
     Path("gates.toml").write_text(GATES)
     assert pdmd("train", "--teacher", "teacher", "--recipe", "recipe.toml", "--out", "run") == 0
     assert pdmd("export", "run", "lora", "--format", "lora") == 0

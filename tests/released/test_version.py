@@ -12,12 +12,8 @@ from tests.released import record
 
 ADVICE = f"""pdmd stores something else than version {__version__} did. Raise the version in pdmd/version.py,
 and end it in .dev0 until it is released (CONTRIBUTING.md)."""
-#: What the last release stored, and a step in pdmd/upgrade/ replaces.
-MIGRATED = (
-    "run/config.json: .version = 1",
-    "run/config.json: .made_of.rules",
-    "run/config.json: .made_of.with_configuration",
-)
+#: The endings of the lines of the last release's record that a step in pdmd/upgrade/ has replaced since.
+MIGRATED: tuple[str, ...] = ()
 
 
 def differences(then: set[str], now: set[str], added_metrics: set[str]) -> list[str]:
