@@ -80,7 +80,8 @@ def judged_artefacts(saved: SavedResult, comparison: Comparison, base_ids: Mappi
         if check.is_repeat or is_guess or misses_samples or not count.student:
             continue
         prompts = [base_ids.get(prompt, prompt) for prompt in count.prompts]
-        artefact = Artefact(count.name, count.description, count.student, count.total, prompts, count.prompts)
+        listed_names = count.prompts  # a count lists its samples by prompt, and not by file
+        artefact = Artefact(count.name, count.description, count.student, count.total, prompts, listed_names)
         artefacts[count.name] = replace(artefact, in_base=count.base, status=check.status)
     return list(artefacts.values())
 

@@ -116,7 +116,8 @@ def pipeline(name: str, size: float) -> float:
         move_to(teacher.pipeline, GPU, name)
         requested = RequestedSettings({"steps": STEPS}, pipeline_class=type(teacher.pipeline))
         settings = requested.completed(**teacher.settings.stated | requested.values, sampler="its own")
-        generate_one_batch(PipelineModel(teacher.pipeline, find_planned(name), name, settings, COMPUTE, {}))
+        with mock.patch("pdmd.sample.foreign.pipeline_model.check_schedule"):  # simulated timesteps have no values
+            generate_one_batch(PipelineModel(teacher.pipeline, find_planned(name), name, settings, COMPUTE, {}))
     return meter.peak
 
 
