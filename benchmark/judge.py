@@ -26,7 +26,7 @@ from .judging.counts.artefact_counts import check_artefacts
 from .judging.counts.damaged_pairs import check_damage, with_repeats_marked
 from .judging.counts.missing_samples import check_missing
 from .judging.distributions import coverage_of, distance_to_base
-from .judging.evidence import Check, MeasuredGate, TooEarly, UnmeasuredGate, gate_check
+from .judging.evidence import Check, MeasuredGate, NotJudged, TooEarly, UnmeasuredGate, gate_check
 from .judging.first_baseline import gates_for_first_baseline, with_checks_against_first, without_first
 from .judging.gate_files import Gates, for_small_frames, gates_in
 from .judging.gate_fit import (
@@ -137,9 +137,13 @@ def _judge_by(aligned: Aligned, gates: Gates) -> Comparison:
         comparison = _against_both_baselines(aligned, aligned.first, gates)
     if round:  # report the confidence that the user asked for, and not the round's stricter one
         comparison = replace(comparison, level=overall_level)
+    # What was not judged comes last, so that it ends no round early. It does not count against the first baseline.
+    gaps = check_not_judged(aligned.results, gates, comparison.outcomes)
+    gaps += [check for check in comparison.not_judged if not check.since_first]
+    judged = tuple(check for check in comparison.checks if not isinstance(check.evidence, NotJudged))
+    comparison = replace(comparison, checks=judged)
     if round and comparison.passed and not round.may_pass:  # too few prompts so far, so the pass becomes undecided
         comparison = replace(comparison, checks=(*comparison.checks, TOO_EARLY))
-    gaps = check_not_judged(aligned.results, gates, comparison.outcomes)
     return replace(comparison, checks=(*comparison.checks, *gaps))
 
 

@@ -42,6 +42,7 @@ from ..results.saved import (
     SETS_FILE,
     SavedResult,
     check_has_samples,
+    has_own_items,
     is_result,
     locate,
     read_saved,
@@ -138,6 +139,10 @@ def accept(
                 raise UserError(f"{outcome}; to accept the result without a verdict, add --report-only")
             if comparison is not None and exit_code([comparison.verdict], allow_undecided, report_only):
                 raise NotPassedError(comparison)
+        elif has_own_items(target.parent) or _first_file(target).is_file():
+            outcome = f"the baseline {target.parent} lacks its {target.name}"
+            if not report_only:
+                raise UserError(f"{outcome}; restore it, or add --report-only to accept the result without a verdict")
 
         now = datetime.now(UTC).isoformat(timespec="seconds")
         entry = {"when": now, "reason": reason.strip(), "replaced": replaced, "comparison": without_folders(outcome)}
@@ -289,8 +294,8 @@ class _FirstPlan:
 def _plan_for_first(baseline: Path, new: SavedResult, comparison: Comparison | None, same_noise: bool) -> _FirstPlan:
     """Decide which result is the first baseline from now on. `comparison` is that of the old and the new baseline."""
     first = _first_file(baseline)
-    if not baseline.exists():
-        return _FirstPlan(is_cleared=first.is_file())
+    if not (baseline.exists() or first.is_file()):
+        return _FirstPlan()
     if comparison is None and _can_compare(first, new.path, same_noise):  # only the old baseline is unusable
         return _FirstPlan()
     if comparison is None:

@@ -37,7 +37,9 @@ ACCEPT = "--accept --allow-undecided --reason upgrade"
 def check_not_judged(results: AlignedResults, gates: Gates, outcomes: Sequence[Outcome]) -> list[Check]:
     """Return a check for each gap that rules out a pass. `outcomes` are what the `gates` have decided."""
     checks = [*_stale_results(results), *check_networks(results, gates), *_other_versions(results, gates)]
-    checks += _samples_without_partner(results, gates)
+    if not gates.allows(MISSING):
+        checks += _unreadable_in_base(results)
+        checks += _samples_without_partner(results)
     if gates.includes_defaults:  # with extends = "none", the user has chosen what is judged
         checks += _diversity_without_seeds(results, gates, outcomes)
         checks += _unjudged_main_metric(results, gates, outcomes)
@@ -79,14 +81,28 @@ def _command_to_repeat(saved: SavedResult) -> str:
     return bench_command(saved.result) or f"pdmd bench --suite {shlex.quote(saved.result.suite)} {source}"
 
 
-def _samples_without_partner(results: AlignedResults, gates: Gates) -> Iterator[Check]:
-    """Yield a check if the base lacks more than a few of the files that another tool has made for the student. They may
-    be the student's only bad samples, or its newest."""
-    if not results.student.is_from_another_tool or gates.allows(MISSING):
+def _unreadable_in_base(results: AlignedResults) -> Iterator[Check]:
+    """Yield a check if the base has unreadable samples, whose partners could not be judged. Another tool's files may be
+    odd, so a few of them are tolerated, and so are those that are unreadable on both sides."""
+    base, student = results.rows
+    unreadable = [key for key, row in base.items() if row["frames"] == "0"]
+    tolerated = 0.0
+    if results.base.is_from_another_tool:
+        unreadable = [key for key in unreadable if key not in student or student[key]["frames"] != "0"]
+        tolerated = MAX_DAMAGED_SHARE * len(base) + ROUNDING
+    if len(unreadable) > tolerated:
+        text = f"{len(unreadable)} of the base's {len(base)} {results.sample_noun} cannot be read"
+        advice = f"replace the base's {listed([base[key]['file'] for key in unreadable])}, and measure the base again"
+        yield Check("unreadable samples of the base", UNDECIDED, text, evidence=NotJudged(advice))
+
+
+def _samples_without_partner(results: AlignedResults) -> Iterator[Check]:
+    """Yield a check if the base lacks the prompts of more than a few files that another tool has made for the student.
+    They may be the student's only bad samples, or its newest. Further seeds of the base's prompts do not count."""
+    if not results.student.is_from_another_tool:
         return
     _, student = results.rows
-    _, paired = results.in_both(*results.rows)
-    unpaired = [row["file"] for key, row in student.items() if key not in paired]
+    unpaired = [row["file"] for row in student.values() if row["id"] not in results.base.by_prompt]
     if len(unpaired) > MAX_DAMAGED_SHARE * len(student) + ROUNDING:
         text = f"{len(unpaired)} of its {len(student)} {results.sample_noun} have no partner in the base"
         advice = f"give the base its partners for {listed(unpaired)}, or take these files out of the student's folder"

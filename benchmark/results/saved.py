@@ -127,6 +127,11 @@ class SavedResult:
     def name(self) -> str:
         return self.result.model
 
+    @property
+    def had_signatures(self) -> bool:
+        """Whether the result was written with signatures, even if their file is gone."""
+        return versions.wrote_signatures(self.result.provenance)
+
     @cached_property
     def home(self) -> Path:
         """The folder of the samples: the result's own folder, or the folder that was measured with --media."""

@@ -31,6 +31,11 @@ def upgraded(provenance: Mapping[str, Any], metrics: Sequence[Any], items: Rows,
     return stored.provenance
 
 
+def wrote_signatures(provenance: Mapping[str, Any]) -> bool:
+    """Return whether a result's release wrote signatures.npz. Up to 0.8.0, there was no such file."""
+    return not Stored(provenance, {}, (), ()).is_before("0.9.0")
+
+
 def _is_intact(provenance: Mapping[str, Any]) -> bool:
     """Return whether the entries that the steps read are JSON objects. Their own readers report any damage."""
     entries = [provenance.get(key) or {} for key in ("judging", "user_metrics", "flow", "packages")]

@@ -81,8 +81,8 @@ def _lost_samples(results: AlignedResults, saved: SavedResult, key: Key) -> int:
     8 seeds. But the value may be missing only because samples are absent or unreadable:
 
     - If the prompt has fewer seeds here than on the other side, no sample counts.
-    - If the student has unreadable samples, none counts, since the count of missing samples has them.
-    - If the base has unreadable samples, only these count.
+    - If one of them is unreadable, none counts. The count of missing samples has the student's unreadable samples, and
+      not_judged.py has the base's.
     """
     prompt, seed = key
     other = results.student if saved is results.base else results.base
@@ -90,10 +90,8 @@ def _lost_samples(results: AlignedResults, saved: SavedResult, key: Key) -> int:
     if len(prompt_rows) < len(other.by_prompt.get(prompt, ())):
         return 0
     rows = [row for row in prompt_rows if seed in ("", row["seed"])]
-    unreadable = sum(row["frames"] == "0" for row in rows)  # an unreadable file is recorded with 0 frames
-    if not unreadable:
-        return len(rows)
-    return 0 if saved is results.student else unreadable
+    has_unreadable = any(row["frames"] == "0" for row in rows)  # an unreadable file is recorded with 0 frames
+    return 0 if has_unreadable else len(rows)
 
 
 def why_gate_fails(results: AlignedResults, gaps: list[str], shared: Sequence[str]) -> str | None:

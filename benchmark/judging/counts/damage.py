@@ -31,7 +31,7 @@ from ...results import signatures
 from ...stats import ROUNDING
 from ..align.aligned_results import AlignedResults, ReadSignature
 from ..checks import FAILED, PASSED, UNDECIDED, Caveat
-from ..evidence import Check, count_check
+from ..evidence import Check, NotJudged, count_check
 from ..gate_files import Gates
 from .count_rules import ALLOWED_RISE
 from .majority import count_against_reference, decide_majority
@@ -137,13 +137,32 @@ class StoredSignatures:
         base_key, student_key = (signatures.INPUT + row.get("sha256", "") for row in (base_row, student_row))
         return self.read_base(base_key), self.read_student(student_key)
 
+    @property
+    def are_expected(self) -> bool:
+        """Whether both results should have their signatures. That is not so if one never had any, or if both were
+        archived without them, as the results in reports/real are. A baseline always has to keep its own."""
+        sides = self.results.base, self.results.student
+        if not all(saved.had_signatures for saved in sides):
+            return False
+        has_a_file = any(saved.path.with_name(signatures.FILE).is_file() for saved in sides)
+        return has_a_file or self.results.base.result.is_baseline
+
     def report_missing(self, fault_name: str, gates: Gates, consequence: str) -> DamageFindings:
-        """Return only a caveat on the side that lacks its signatures, unless the gates allow the fault."""
+        """Name the side that lacks its signatures, unless the gates allow the fault. If they `are_expected`, that is a
+        check that rules out a pass, and otherwise a caveat."""
         in_base, in_student = self.of_samples(*self.results.paired_rows[0])
         if gates.allows(fault_name) or (in_base and in_student):
             return DamageFindings()
         side, saved = ("student", self.results.student) if in_base else ("base", self.results.base)
-        cause = f"the {side} lacks {signatures.FILE}; measure it again"
-        if is_pointer(saved.path.with_name(signatures.FILE)):
-            cause = f"the {side}'s {signatures.FILE} is only a Git LFS pointer; run git lfs pull"
-        return DamageFindings(caveats=(Caveat(consequence, cause),))
+        cause = f"the {side} lacks {signatures.FILE}"
+        if not self.are_expected:
+            return DamageFindings(caveats=(Caveat(consequence, f"{cause}; measure it again"),))
+        file = saved.path.with_name(signatures.FILE)
+        remedy = f"commit {signatures.FILE} with the {side}'s other files, or measure the {side} again"
+        if is_pointer(file):
+            cause, remedy = f"the {side}'s {signatures.FILE} is only a Git LFS pointer", "run git lfs pull"
+        elif file.is_file():
+            cause = f"the {side}'s {signatures.FILE} is of other samples"
+        advice = f'{remedy}; to do without this check, write allow = ["{fault_name}"] in a gates file'
+        check = Check(fault_name, UNDECIDED, f"{consequence}, since {cause}", evidence=NotJudged(advice))
+        return DamageFindings((check,))

@@ -68,8 +68,8 @@ def _check_partners(stored: StoredSignatures, gates: Gates) -> DamageFindings:
     results = stored.results
     surveyed = list(comparable_pairs(stored, evenly(results.paired_rows, SURVEYED_PAIRS)))
     if not surveyed:
-        # Missing signatures only matter if both models draw the same scenes, which their thumbnails (`look`) show.
-        if results.student_samples.has("look") and not results.most_pairs_look_unrelated:
+        # The thumbnails (`look`) of upside-down samples look unrelated too, so they do not excuse a lost file.
+        if results.student_samples.has("look") and (stored.are_expected or not results.most_pairs_look_unrelated):
             return stored.report_missing(DAMAGED, gates, "the check for damaged samples did not run")
         return DamageFindings()
 

@@ -19,7 +19,7 @@ HARMLESS_CAUSES = "blur", "noise"
 
 
 def check_first_frames(stored: StoredSignatures, gates: Gates) -> DamageFindings:
-    """Return the count of the student's wrong first frames, or a caveat if no clip can be checked."""
+    """Return the count of the student's wrong first frames, or else why no clip can be checked."""
     damage_by_clip: list[list[Damage]] = []
     can_check_a_clip = False
     for base_row, student_row in stored.results.paired_rows:

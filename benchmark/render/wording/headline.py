@@ -14,7 +14,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import Enum
 
-from ...artefacts.faults import BLANK
+from pdmd.errors import listed
+
+from ...artefacts.faults import BLANK, MISSING
 from ...judging.change_records import CameraRole, Change
 from ...judging.checks import FAILED, PASSED, UNDECIDED, word
 from ...judging.comparison import Comparison
@@ -132,7 +134,8 @@ def _passed(quoted: Change | None, comparison: Comparison) -> str:
 
 
 def _doubt_about_pass(quoted: Change | None, comparison: Comparison) -> str:
-    """Return the most important thing that speaks against a student that has passed, or "" if nothing does."""
+    """Return the most important thing that speaks against a student that has passed, or "" if nothing does. Its
+    unreadable files are always named too."""
     loss = _largest_proven_loss(comparison, quoted)
     doubts = [
         SAME_FILES if comparison.same_files and not comparison.results.is_unchanged else "",
@@ -141,7 +144,17 @@ def _doubt_about_pass(quoted: Change | None, comparison: Comparison) -> str:
         *(check.count.brief for check in risen_artefacts(comparison) if check.count),
         *comparison.short_caveats,
     ]
-    return next(filter(None, doubts), "")
+    main_doubt = next(filter(None, doubts), "")
+    return ", and ".join(filter(None, [_unreadable_files(comparison), main_doubt]))
+
+
+def _unreadable_files(comparison: Comparison) -> str:
+    """Return a clause on the student's unreadable files, if they are too few for the count of missing samples."""
+    rows = comparison.results.student.items
+    files = [row["file"] for row in rows if row["frames"] == "0"]
+    if not files or MISSING in comparison.statuses:
+        return ""
+    return f"{len(files)} of {len(rows)} {comparison.results.sample_noun} cannot be read ({listed(files)})"
 
 
 def _quoted_in_pass(comparison: Comparison) -> Change | None:

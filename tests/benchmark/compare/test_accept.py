@@ -99,6 +99,19 @@ def test_replacing_a_damaged_baseline_keeps_the_first() -> None:
     assert pdmd.compare(BASELINE, moving("april", 0.75)).verdict == "failed"
 
 
+def test_a_baseline_without_its_result_file_is_not_taken_for_no_baseline() -> None:
+    accept(BASELINE, moving("january", 1), "first")
+    accept(BASELINE, moving("february", 0.9), "second")
+    (BASELINE / "result.json").unlink()
+    before = files_in(BASELINE)
+    with pytest.raises(UserError, match=r"lacks its result\.json"):
+        accept(BASELINE, moving("march", 0.88), "third")
+    assert files_in(BASELINE) == before
+    accept(BASELINE, Path("march"), "third", report_only=True)
+    assert read_saved(BASELINE / "first").name == "january"
+    assert before["items.csv"] in files_in(BASELINE / "earlier").values()
+
+
 @pytest.mark.integration
 def test_a_folder_of_clips_is_measured_like_the_baseline(cli) -> None:
     for name, speed in ("good", 4), ("same", 4), ("slow", 1):

@@ -130,12 +130,32 @@ def test_a_missing_network_asks_for_no_further_round() -> None:
         assert replace(comparison, checks=(*comparison.checks, TOO_EARLY)).is_unfinished
 
 
-@pytest.mark.parametrize(("prompts", "seeds", "unpaired"), [(4, 3, 6), (6, 1, 12)])
-def test_files_that_the_base_lacks_rule_out_a_pass_unless_they_are_allowed(prompts, seeds, unpaired: int) -> None:
-    images("base", prompts=prompts, seeds=seeds)
+def test_further_seeds_of_the_student_are_no_reason_to_doubt() -> None:
+    images("base", seeds=1)
+    assert compare().passed
+
+
+def test_a_pass_names_the_students_unreadable_files_in_its_headline() -> None:
+    images("base", seeds=4)
+    images("student", 0.99, seeds=4)
+    Path("student", "cat_seed3.png").write_bytes(b"")
+    comparison = compare()
+    assert comparison.passed
+    assert "1 of 24 images cannot be read (cat_seed3.png)" in comparison.summary[0]
+
+
+def test_an_unreadable_file_of_the_base_is_not_the_students_fault() -> None:
+    Path("base", "cat_seed2.png").write_bytes(b"")
     comparison = compare()
     assert comparison.verdict == "undecided"
-    assert f"{unpaired} of its 18 images have no partner" in comparison.summary[0]
+    assert "the base's cat_seed2.png" in next_step(comparison)
+
+
+def test_prompts_that_the_base_lacks_rule_out_a_pass_unless_they_are_allowed() -> None:
+    images("base", prompts=4)
+    comparison = compare()
+    assert comparison.verdict == "undecided"
+    assert "6 of its 18 images have no partner" in comparison.summary[0]
     Path("gates.toml").write_text('allow = ["missing"]')
     assert compare(*RESULTS, gates="gates.toml").passed
 

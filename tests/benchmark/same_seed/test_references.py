@@ -300,12 +300,25 @@ def test_a_change_of_tone_is_damage_only_if_it_is_gross(contrast: float, status:
     assert compared(pictures("base", lambda x, _: x), student).statuses.get("damaged", "passed") == status
 
 
-def test_a_baseline_without_git_lfs_only_gets_a_caveat() -> None:
-    compared(folder("base", images=True), folder("student", unchanged, images=True))
-    Path("results/base/signatures.npz").write_text(
-        "version https://git-lfs.github.com/spec/v1\noid sha256:00\nsize 9\n"
-    )
-    assert "signatures.npz is only a Git LFS pointer" in str(compared("results/base", "results/student"))
+def test_a_base_that_has_lost_its_signatures_passes_no_student() -> None:
+    """Upside down, the thumbnails look like those of other scenes."""
+    compared(folder("base", images=True), folder("student", lambda x: x[:, ::-1], images=True))
+    sides, file = ("results/base", "results/student"), Path("results/base/signatures.npz")
+    file.write_text("version https://git-lfs.github.com/spec/v1\noid sha256:00\nsize 9\n")
+    assert "signatures.npz is only a Git LFS pointer" in compared(*sides).summary[0]
+
+    file.unlink()
+    comparison = compared(*sides)
+    assert comparison.statuses["damaged"] == "undecided"
+    assert "commit signatures.npz" in next_step(comparison)
+    assert "signatures.npz" in ComparisonReporter(comparison).junit()
+    Path("gates.toml").write_text('allow = ["damaged"]')
+    assert "damaged" not in compared(*sides, gates="gates.toml").statuses
+
+    content = json.loads(file.with_name("result.json").read_text())
+    content["provenance"]["packages"]["pdmd"] = "0.8.0"  # which wrote no signatures
+    file.with_name("result.json").write_text(json.dumps(content))
+    assert "damaged" not in compared(*sides).statuses
 
 
 def test_clips_with_a_rounded_frame_rate_are_counted_but_are_not_the_same_sample() -> None:
