@@ -13,7 +13,7 @@ import pdmd
 CORE = "trainer plan step rollout loss flow".split()
 CORE += "draw experts trainees protocol regression".split()
 CORE += "guards.__init__ guards.overrides guards.trainer_checks".split()
-CORE += "errors spelling wrapping".split()
+CORE += "errors.__init__ errors.spelling errors.wrapping".split()
 LIBRARIES = {"numpy", "torch", *sys.stdlib_module_names}
 
 
@@ -29,7 +29,7 @@ def imports(source: str) -> Iterator[str]:
 
 
 def outside_the_core(source: str) -> list[str]:
-    core = {f"pdmd.{name}" for name in CORE}
+    core = {f"pdmd.{name}".removesuffix(".__init__") for name in CORE}
     return [name for name in imports(source) if name not in core and name.partition(".")[0] not in LIBRARIES]
 
 

@@ -255,7 +255,7 @@ def test_a_missing_client_or_an_unknown_name_is_refused_at_once(refused, monkeyp
 
 def test_a_client_that_cannot_start_is_named_before_the_teacher_loads(cli, monkeypatch, capfd):
     monkeypatch.setitem(sys.modules, "mlflow", None)  # importing it now fails
-    monkeypatch.setattr("pdmd.commands.job._load", lambda *_: sys.exit(7))
+    monkeypatch.setattr("pdmd.commands.job._load", lambda *_, **__: sys.exit(7))
     assert cli(*TRAIN, MLFLOW) == 7
     (warning,) = warnings_in(capfd)
     assert "--report-to mlflow" in warning
@@ -444,7 +444,7 @@ def test_an_old_wandb_is_accepted_with_one_warning(cli, monkeypatch, capfd, vers
     for module in installed, differences:
         monkeypatch.setattr(module, "version_of", lambda name: version if name == "wandb" else version_of(name))
     monkeypatch.setitem(tracker_clients.CLIENTS, "wandb", object)
-    monkeypatch.setattr("pdmd.commands.job._load", lambda *_: sys.exit(0))
+    monkeypatch.setattr("pdmd.commands.job._load", lambda *_, **__: sys.exit(0))
     monkeypatch.setattr("pdmd.commands.train._dry_run_of_a_new_run", lambda *_: None)
     assert cli(*TRAIN, WANDB, WANDB, *options) == 0
     warnings = [line for line in capfd.readouterr().err.splitlines() if "wandb" in line]

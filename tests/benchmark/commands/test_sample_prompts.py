@@ -53,10 +53,12 @@ def test_an_interrupted_folder_is_continued_and_other_files_stay(cli) -> None:
     command = "sample", "my.py:picture", "--prompts=prompts.txt", "--out=out"
     Path("stop").touch()
     assert cli(*command) == 130
+    finished = max(Path("out/media").glob("*.png"))
+    written = finished.stat().st_mtime_ns
     Path("stop").unlink()
     assert cli(*command) == 0
     assert listed("out") == [(text, number) for number, text in enumerate(TEXTS)]
-    assert Path("calls").read_text().count("an owl") == 1  # the first three are drawn again, to check the function
+    assert finished.stat().st_mtime_ns == written
     assert own_file.exists()
 
 
@@ -130,7 +132,7 @@ def test_an_edited_list_keeps_its_samples_and_equals_a_fresh_folder(cli, edit: s
     Path("prompts.txt").write_text("\n".join(EDITS[edit]))
     Path("calls").unlink()
     assert cli(*command, "--out=out") == 0
-    assert len(Path("calls").read_text().splitlines()) <= 6  # a warm-up, three checks and one new line
+    assert len(Path("calls").read_text().splitlines()) <= 9  # a warm-up, six checks and one new line
     assert cli(*command, "--out=fresh") == 0
     assert Path("out/manifest.jsonl").read_text() == Path("fresh/manifest.jsonl").read_text()
     files = [{path.name: path.read_bytes() for path in Path(out, "media").glob("*.png")} for out in ("out", "fresh")]
