@@ -33,7 +33,7 @@ from ..gate_files import Gates
 from .damage import DamageFindings, StoredSignatures, count_damage
 from .framing import shared_parts
 from .harmless_changes import stuck_cells
-from .pair_damage import JudgedPair, Pair, PairJudge, PairKind, comparable_pair, comparable_pairs
+from .pair_damage import JudgedPair, Pair, PairJudge, PairKind, comparable_pair, comparable_pairs, runs_backward
 from .wrong_starts import check_first_frames
 
 #: Samples with a shorter side, in pixels, are not compared with their partners. The limits were made for real samples,
@@ -84,9 +84,12 @@ def _check_partners(stored: StoredSignatures, gates: Gates) -> DamageFindings:
 
 
 def _shows_same_scene(pair: Pair, may_reframe: bool) -> bool:
-    """Return whether a pair's middle frames are similar: as they are, once aligned, or in another framing."""
+    """Return whether a pair's middle frames are similar: as they are, once aligned, or in another framing. A clip that
+    runs backward shows the same scene too."""
     base, student = _middle_lumas(pair)
     if 1 - similarity(base, student) < MAX_REDRAWN:  # the usual case, which saves the slow alignment
+        return True
+    if runs_backward(pair):
         return True
     # `redrawn` is the share of the scene that still differs once the frames are aligned.
     return redrawn([align(base, student)]) < MAX_REDRAWN or (may_reframe and shared_parts(*pair) is not None)

@@ -1,9 +1,10 @@
-"""Undoes two harmless changes that a good student may make to the base's scene, so that they do not count as damage.
+"""Undoes harmless changes that a good student may make to the base's scene, so that they do not count as damage.
 
 with_tone_of          another brightness, contrast or amount of colour
+with_sharpness_of     a sharper picture
 with_things_in_place  things in other places, such as a ball on the left of the same lawn instead of on the right
 
-Both work on the cells of signatures, uint8 (key frames, rows, columns, channels). A cell's "appearance" is four of its
+All work on the cells of signatures, uint8 (key frames, rows, columns, channels). A cell's "appearance" is four of its
 channels: its luma, its two chroma values and its detail.
 """
 
@@ -19,6 +20,7 @@ from ...artefacts.cells import CHROMA, DETAIL, DOUBLING, LUMA
 from ...artefacts.signature import Signature
 
 MAX_GAIN = 1.5  # the largest factor of contrast or colour that is undone
+FLAT_AND_DETAILED = 0.1, 0.9  # the quantiles of detail that stand for a flat cell and for a detailed cell
 NEUTRAL = 128  # the chroma of grey
 #: Two cells look the same up to this distance of their appearances.
 MAX_APPEARANCE_DISTANCE = 20.0
@@ -44,10 +46,36 @@ def with_tone_of(base: Signature, student: Signature) -> Signature:
     colour_gain = _gain(abs(base_cells[..., CHROMA] - NEUTRAL).mean(), abs(cells[..., CHROMA] - NEUTRAL).mean())
     cells[..., LUMA] = base_cells[..., LUMA].mean() + (cells[..., LUMA] - cells[..., LUMA].mean()) / contrast_gain
     cells[..., CHROMA] = NEUTRAL + (cells[..., CHROMA] - NEUTRAL) / colour_gain
-    # Detail grows with the contrast. It is stored as DOUBLING * log2(1 + detail), so it is made linear first.
-    detail = np.exp2(cells[..., DETAIL:] / DOUBLING) - 1
-    cells[..., DETAIL:] = DOUBLING * np.log2(1 + detail / contrast_gain)
+    cells[..., DETAIL:] = _stored_detail(_linear_detail(student) / contrast_gain)  # detail grows with the contrast
     return Signature(cells.round().clip(0, 255).astype(np.uint8), student.timeline)
+
+
+def with_sharpness_of(base: Signature, student: Signature) -> Signature:
+    """Return the student's signature with no more sharpness than the base's. Added noise remains.
+
+    Sharpness multiplies the detail, and so widens the gap between flat and detailed cells. Noise fills the flat cells,
+    and does not widen that gap. So the student's detail is divided by the factor by which the gap has grown.
+    """
+    base_detail, detail = _linear_detail(base), _linear_detail(student)
+    gains = np.maximum(1, (_detail_gap(detail) + 1) / (_detail_gap(base_detail) + 1))
+    cells = student.cells.copy()
+    cells[..., DETAIL:] = _stored_detail(detail / gains).round()
+    return Signature(cells, student.timeline)
+
+
+def _detail_gap(detail: np.ndarray) -> np.ndarray:
+    """Return how much more detail and fine detail (2,) a detailed cell has than a flat cell."""
+    flat, detailed = np.quantile(detail, FLAT_AND_DETAILED, axis=(0, 1, 2))
+    return detailed - flat
+
+
+def _linear_detail(signature: Signature) -> np.ndarray:
+    """Return each cell's detail and fine detail in grey levels, float32 (key frames, rows, columns, 2)."""
+    return np.exp2(signature.cells[..., DETAIL:].astype(np.float32) / DOUBLING) - 1
+
+
+def _stored_detail(detail: np.ndarray) -> np.ndarray:
+    return DOUBLING * np.log2(1 + detail)
 
 
 def _gain(in_base: np.floating, in_student: np.floating) -> float:

@@ -4,7 +4,7 @@ Usually a pair has no difference above the tolerance (damage.py), and is sound. 
 Each excuse undoes a harmless change in the student's sample, and the pair is sound if no damage remains:
 
 1. Things have moved, such as a ball that lies on the left of the same lawn instead of on the right.
-2. The tone differs mildly, such as a little more contrast.
+2. The tone differs mildly, such as a little more contrast, or the picture is mildly sharper.
 3. The framing differs, such as a zoom by 20 %. The part that both samples show then gets the first two excuses again.
 """
 
@@ -17,14 +17,16 @@ from typing import NamedTuple
 
 import numpy as np
 
+from ...artefacts.alignment import MIN_FLIPPED_SIMILARITY, similarity
+from ...artefacts.cells import LUMA
 from ...artefacts.detectors import STOPS_EARLY, ItemRow
-from ...artefacts.faults import MIRRORED, SCENE
-from ...artefacts.same_sample import Damage
+from ...artefacts.faults import FAULTS, MIRRORED, SCENE
+from ...artefacts.same_sample import MAX_MISPLACED, Damage
 from ...artefacts.signature import Signature
 from ...samples.black import is_black
 from .damage import StoredSignatures, damage_above_tolerance, have_same_grid, is_gross
 from .framing import shared_parts
-from .harmless_changes import StuckCells, with_things_in_place, with_tone_of
+from .harmless_changes import StuckCells, with_sharpness_of, with_things_in_place, with_tone_of
 
 
 class Pair(NamedTuple):
@@ -66,6 +68,9 @@ class PairJudge:
             ignored.append("jump")  # against such a base, any motion at the start looks like a jump
 
         damages = self._unexcused_damage(pair, ignored)
+        if runs_backward(pair):
+            backward = Damage(FAULTS["order"], "the frames run backward", excess=1.0)
+            return JudgedPair(PairKind.DAMAGED, _as_mildly_flipped(backward, damages))
         if not damages:
             return JudgedPair(PairKind.SOUND)
         parts = shared_parts(*pair) if self.may_reframe else None
@@ -77,7 +82,9 @@ class PairJudge:
         main_fault = damages[0].fault.name
         if main_fault == SCENE:
             return JudgedPair(PairKind.OTHER_SCENE, damages)
-        return JudgedPair(PairKind.DAMAGED, _as_mildly_mirrored(damages) if main_fault == MIRRORED else damages)
+        if main_fault == MIRRORED:
+            damages = _as_mildly_flipped(damages[0], damages)
+        return JudgedPair(PairKind.DAMAGED, damages)
 
     def _unexcused_damage(self, pair: Pair, ignored: Collection[str]) -> list[Damage]:
         """Return all of a pair's damage, or an empty list if the first two excuses together explain it."""
@@ -88,18 +95,35 @@ class PairJudge:
             student = with_things_in_place(base, student, self.stuck)
             remaining = damage_above_tolerance(base, student, ignored)
         if remaining and not is_gross(remaining) and len(base) == len(student):  # the tone only excuses mild damage
-            remaining = damage_above_tolerance(base, with_tone_of(base, student), ignored)
+            student = with_tone_of(base, student)
+            remaining = damage_above_tolerance(base, student, ignored)
+            if any(damage.cause == "noise" for damage in remaining):  # any gain of detail is called noise
+                remaining = damage_above_tolerance(base, with_sharpness_of(base, student), ignored)
         return damages if remaining else []
 
 
-def _as_mildly_mirrored(damages: Sequence[Damage]) -> list[Damage]:
-    """Return the damage of a mirrored sample: only that it is mirrored, and its wrong colours if it has any.
+def runs_backward(pair: Pair) -> bool:
+    """Return whether the student's clip begins with the base's last frame, and ends with the base's first frame.
 
-    A mirrored sample differs from its partner nearly everywhere, yet it is a good picture. It should keep the model
-    from passing, but not fail it.
+    Both frames must fit much better there than at their own time, which rules out a still clip and a loop.
     """
-    mirrored = replace(damages[0], excess=1.0)  # just at the tolerance, and so mild
-    return [mirrored, *(damage for damage in damages if damage.cause == "colour")]
+    base, student = (signature.cells[..., LUMA] for signature in pair)
+    for end, other_end in (0, -1), (-1, 0):
+        # One grey level is added to each distance, for clips that hardly move.
+        in_order, backward = 1 + abs(base[[end, other_end]].astype(np.float32) - student[end]).mean(axis=(1, 2))
+        if in_order <= MAX_MISPLACED * backward or similarity(base[other_end], student[end]) <= MIN_FLIPPED_SIMILARITY:
+            return False
+    return True
+
+
+def _as_mildly_flipped(flip: Damage, damages: Sequence[Damage]) -> list[Damage]:
+    """Return the damage of a sample that is mirrored or runs backward: only that `flip`, and any wrong colours.
+
+    Such a sample differs from its partner nearly everywhere, yet it is a good picture. It should keep the model from
+    passing, but not fail it.
+    """
+    mild_flip = replace(flip, excess=1.0)  # just at the tolerance, and so mild
+    return [mild_flip, *(damage for damage in damages if damage.cause == "colour")]
 
 
 # Reading the pairs

@@ -254,6 +254,13 @@ def test_mirrored_samples_neither_pass_nor_fail() -> None:
     assert compared(*sides).statuses["damaged"] == "undecided"
 
 
+def test_clips_that_run_backward_neither_pass_nor_fail() -> None:
+    """They have the base's motion, sharpness and middle frame."""
+    comparison = compared(folder("base"), folder("student", lambda frames: frames[::-1]))
+    assert comparison.statuses["damaged"] == "undecided"
+    assert "the frames run backward" in comparison.summary[0]
+
+
 def pictures(name: str, draw) -> str:
     """A folder with an image for each of six films: draw(its first frame as floats, a generator of its own)."""
     for number, file in enumerate(FILMS[:6]):
@@ -319,6 +326,22 @@ def test_a_base_that_has_lost_its_signatures_passes_no_student() -> None:
     content["provenance"]["packages"]["pdmd"] = "0.8.0"  # which wrote no signatures
     file.with_name("result.json").write_text(json.dumps(content))
     assert "damaged" not in compared(*sides).statuses
+
+
+def test_a_mildly_sharper_student_is_not_damaged_but_noise_and_halos_count() -> None:
+    def soft(picture: np.ndarray, _: object) -> np.ndarray:
+        return cv2.GaussianBlur(picture, (0, 0), 0.65)
+
+    def noisy(picture: np.ndarray, rng: np.random.Generator) -> np.ndarray:
+        return soft(picture, rng) + rng.normal(0, 3, picture.shape[:2])[..., None]
+
+    def with_halos(picture: np.ndarray, _: object) -> np.ndarray:
+        return picture + 1.5 * (picture - cv2.GaussianBlur(picture, (0, 0), 1.5))
+
+    base, sharp = pictures("base", soft), pictures("sharp", lambda x, _: x)
+    assert compared(base, sharp).statuses.get("damaged", "passed") == "passed"
+    assert compared(base, pictures("noisy", noisy)).statuses["damaged"] != "passed"
+    assert "damaged" in compared(sharp, pictures("halos", with_halos)).failed
 
 
 def test_clips_with_a_rounded_frame_rate_are_counted_but_are_not_the_same_sample() -> None:
