@@ -10,6 +10,7 @@ import pytest
 
 from pdmd.config import make_config
 from pdmd.domains.pans_world import teacher
+from pdmd.io.markers import REPORT, add_marker
 from pdmd.reproduce.on_pans import fast_motion, pans_protocol
 from pdmd.reproduce.on_pans.pans_protocol import JudgedStudents, MotionAndBlur
 from pdmd.reproduce.on_pans.pans_trials import RAFT, Teacher, Trial, saved_line, true_motion
@@ -44,6 +45,7 @@ def test_a_user_s_files_move_aside_and_the_table_s_own_files_are_replaced(cli, t
     (out / "results").mkdir(parents=True)
     for name in "results/fast-motion.jsonl.gz", "fast-motion.webp", "fast-motion-blur.png":
         shutil.copy(PAPER / name, out / name)
+    add_marker(out / "fast-motion-blur.png", REPORT)
     notes = "# My notes\n\n| motion |\n| --- |\n\n`pdmd reproduce fast-motion`, commit 1234abc.\n"
     for name in "fast-motion.md", "fast-motion-speed.png":
         (out / name).write_text(notes)
