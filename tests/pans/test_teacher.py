@@ -53,7 +53,7 @@ def test_a_run_is_resumed_sampled_measured_and_compared_by_its_folder_alone(cli,
     )
     result = json.loads((tmp_path / "b/motion/pans/result.json").read_text())
     assert result["generation"]["prompts"]["file"] == "pans/motion.jsonl"
-    assert cli("compare", "b/motion/pans", "b/motion/pans-sgts") == 0
+    assert cli("compare", "b/motion/pans", "b/motion/pans-sgts") == 1
     assert "motion: pans-sgts against pans: undecided" in capfd.readouterr().out
     assert len(pdmd.load_student(tmp_path / "runs/pans-phased").experts) == 2
 

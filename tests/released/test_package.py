@@ -60,9 +60,9 @@ def test_the_links_of_the_installed_manual_lead_to_files(wheel: Path, tmp_path: 
         paths = re.findall(r"""(?:\]\(|src=")(?!https?:)([^)#\s"]+)""", page.read_text(encoding="utf-8"))
         links += [page.parent / path for path in paths]
     assert [link for link in links if not link.exists()] == []
-    assert {tmp_path / "pdmd/flow.py", tmp_path / "pdmd/docs/more/reports/cifar/README.md"} <= {
-        *map(Path.resolve, links)
-    }
+    targets = {link.resolve() for link in links}
+    assert tmp_path / "pdmd/benchmark/metrics/optical_flow.py" in targets
+    assert tmp_path / "pdmd/docs/more/reports/cifar/README.md" in targets
 
 
 def test_wheel_stands_before_the_checkout(installed: Path, tmp_path: Path) -> None:

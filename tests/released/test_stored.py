@@ -97,12 +97,14 @@ def test_a_student_draws_the_same_picture(stored, cli, model):
 
 
 def test_a_recipe_means_the_same(stored, monkeypatch):
-    """These recipes replaced the teacher's recipe, so they need the settings that the changelog says to copy."""
+    """Up to 0.17.0, these recipes replaced the teacher's, so they need the settings that the changelog says to copy."""
     page = (HERE.parents[1] / "CHANGELOG.md").read_text(encoding="utf-8")
     (step,) = re.findall(r"^- A recipe file always builds on .*(?:\n  .*)*", page, re.MULTILINE)
     monkeypatch.chdir(stored)
-    then = content(Path("run/config.json"))["config"]
-    copied = [f"{key}={then[key]}".lower() for key in re.findall(r"`(\w+)`", step) if key in then]
+    record = content(Path("run/config.json"))
+    then, copied = record["config"], []
+    if record.get("version", 1) == 1:
+        copied = [f"{key}={then[key]}".lower() for key in re.findall(r"`(\w+)`", step) if key in then]
     config = as_stored(make_config(teacher="teacher", recipe=Path("recipe.toml"), overrides=copied))
     assert {key: config[key] for key in then} == then
 

@@ -104,16 +104,15 @@ def test_a_function_that_imports_none_of_the_users_modules_has_no_configuration(
 
 
 @pytest.mark.integration
-def test_it_shares_a_table_with_its_base(cli, tmp_path, capfd):
+def test_it_shares_a_table_with_its_base(cli, tmp_path):
     code = "from pdmd.sample import load_model\nmodel = load_model('sprites', steps=1)\n"
     (tmp_path / "mine.py").write_text(
         code + "make = lambda prompt, seed: model.generate([prompt], [seed])\nmake.fps = 8"
     )
     base = write_settings(tmp_path / "base", base="sprites", steps=2)
     assert cli("bench", "--model", base, "--model=mine.py:make", "--limit=2", "--report-only", "--out=out") == 0
-    rows = [line.split() for line in capfd.readouterr().out.splitlines()]
-    assert next(row for row in rows if row[:2] == ["base", "4"])[-1] == "base"
-    assert ["mine-make", "–"] in [row[:2] for row in rows]  # a function has no NFE
+    rows = [line.split(",")[:4] for line in (tmp_path / "out/table.csv").read_text().splitlines()]
+    assert rows[1:] == [["base", "base", "2", "4"], ["mine-make", "student", "2", ""]]  # a function has no NFE
     # The table leaves out the times of a busy machine, so only the result shows reliably that the function was timed.
     assert load_result(tmp_path / "out/mine-make/result.json").speed is not None
 
