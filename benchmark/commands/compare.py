@@ -26,7 +26,7 @@ from pdmd.io.outputs import check_output, json_output, write_output
 
 from ..suites import SUITES
 from .compare_pages import Pages, remove_answers
-from .verdict_options import AllowUndecided, ReportOnly, exit_unless_passed
+from .verdict_options import FailIfUndecided, ReportOnly, exit_unless_passed
 
 if TYPE_CHECKING:
     from ..judging.comparison import Comparison
@@ -188,7 +188,7 @@ def compare(
         bool,
         typer.Option("--allow-swapped", help="Take a teacher or an accepted baseline as STUDENT, which is refused."),
     ] = False,
-    allow_undecided: AllowUndecided = False,
+    fail_if_undecided: FailIfUndecided = True,
     report_only: ReportOnly = False,
     accept: Annotated[
         bool,
@@ -228,6 +228,7 @@ def compare(
     from ..same_seed.result import SameSeedComparison
 
     sides = baseline, new
+    allow_undecided = not fail_if_undecided
     is_same_seed_check = same_seed or any(map(is_sample, sides))
     pages = Pages(sides, html, out, suite, is_same_seed_check=is_same_seed_check, accept=accept)
 

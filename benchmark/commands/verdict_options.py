@@ -8,13 +8,13 @@ from typing import Annotated
 
 import typer
 
+UNDECIDED_HELP = "Exit with code {} for an undecided verdict, or with {}.  [--fail-if-undecided]"
+#: `pdmd compare` lists the option under the name by which CI jobs know it.
+FailIfUndecided = Annotated[
+    bool, typer.Option("--fail-if-undecided/--allow-undecided", help=UNDECIDED_HELP.format(1, 0), show_default=False)
+]
 AllowUndecided = Annotated[
-    bool,
-    typer.Option(
-        "--allow-undecided/--fail-if-undecided",
-        help="Exit with code 0 for an undecided verdict, or with 1.  [--fail-if-undecided]",
-        show_default=False,
-    ),
+    bool, typer.Option("--allow-undecided/--fail-if-undecided", help=UNDECIDED_HELP.format(0, 1), show_default=False)
 ]
 ReportOnly = Annotated[
     bool, typer.Option("--report-only", help="Exit with code 0 whatever the verdict, as for a paper's table.")

@@ -109,7 +109,7 @@ LAYOUTS = {
         },
         "--suite --device --html --accept --reason",
         {
-            "Judging": "--gates --allow-undecided --report-only",
+            "Judging": "--gates --fail-if-undecided --report-only",
             "Output": "--out --markdown --junit --json --quiet",
             "Checking samples from the same seed": "--same-seed --tolerance --allow",
             "Pairing the samples": "--names --prompts --clips --images --as --other-noise --downscale --allow-swapped",

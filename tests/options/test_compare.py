@@ -268,7 +268,7 @@ def one_pair() -> tuple[str, str]:
 
 
 @pytest.mark.parametrize("sides", ["one_pair", "two_sets"])
-def test_allow_undecided(sides: str, cli, request) -> None:
+def test_fail_if_undecided(sides: str, cli, request) -> None:
     """The files for CI agree with the exit code, in each kind of comparison that can be undecided."""
     words = *request.getfixturevalue(sides), "--json=answer.json", "--junit=answer.xml", "--markdown=answer.md"
     for options, code in ([], 1), (["--fail-if-undecided"], 1), (["--allow-undecided"], 0):
