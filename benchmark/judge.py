@@ -7,6 +7,7 @@ defines their terms.
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
@@ -15,12 +16,9 @@ from pdmd.errors import UserError, warn_once
 from .judging.align.measure_again import NO_OPTIONS, NetworkOptions
 from .judging.align.values import Aligned, align_saved, with_first_baseline
 from .judging.camera import camera_change, without_blame_for_camera
-from .judging.caveats import (
-    caveats_of,
-    turned_off_gates,
-)
+from .judging.caveats import caveats_of, turned_off_gates
 from .judging.changes import changes_of
-from .judging.checks import FAILED, UNDECIDED, is_worse
+from .judging.checks import FAILED, UNDECIDED, Caveat, is_worse
 from .judging.comparison import SCHEMA_VERSION, Comparison, origin_of
 from .judging.counts.artefact_counts import check_artefacts
 from .judging.counts.damaged_pairs import check_damage, with_repeats_marked
@@ -28,7 +26,7 @@ from .judging.counts.missing_samples import check_missing
 from .judging.distributions import coverage_of, distance_to_base
 from .judging.evidence import Check, MeasuredGate, NotJudged, TooEarly, UnmeasuredGate, gate_check
 from .judging.first_baseline import gates_for_first_baseline, with_checks_against_first, without_first
-from .judging.gate_files import Gates, for_small_frames, gates_in
+from .judging.gate_files import Gates, default_gates, for_small_frames, gates_in
 from .judging.gate_fit import (
     check_gates,
     gates_for,
@@ -72,6 +70,23 @@ def judge(aligned: Aligned, gates: Gates | None = None, ballots: Ballots | None 
         people, left_out = count_votes(ballots, aligned.results)
         comparison = replace(comparison, people=people, notes=(*comparison.notes, *left_out))
     return comparison
+
+
+def judge_strictly(aligned: Aligned, gates: Gates | None = None, ballots: Ballots | None = None) -> Comparison:
+    """Judge as `judge` does, but without `gates`, the student must pass both its benchmark's and the default gates.
+
+    So a gates file that a result has recorded can make a later command fail, but only pass if that command names it.
+    """
+    comparison = judge(aligned, gates, ballots)
+    recorded = recorded_gates(aligned.results.student.result)
+    if gates is not None or recorded is None:
+        return comparison
+    by_default = judge(aligned, default_gates(comparison.suite), ballots)
+    if not is_worse(by_default.verdict, than=comparison.verdict):
+        return comparison
+    file, _ = recorded
+    remedy = f"to judge by those, add --gates {shlex.quote(file)}"
+    return by_default.with_caveats(Caveat("its benchmark had other gates", remedy))
 
 
 def apply_rules(aligned: Aligned, gates: Gates) -> Comparison:

@@ -24,7 +24,7 @@ from pdmd.io.checksums import sha256
 from pdmd.io.outputs import EARLIER, free_place
 
 from ..features.weights_sources import SOURCES
-from ..judge import judge
+from ..judge import judge_strictly
 from ..judging.align.estimators import alternative_in, is_default, networks_behind
 from ..judging.align.values import align, first_of
 from ..judging.checks import exit_code
@@ -265,7 +265,7 @@ def _compare(old: Path, new: Path, same_noise: bool, gates: Gates | None) -> tup
         aligned = align(old, new, same_noise)
     except UserError as error:
         return None, str(error)
-    comparison = with_summary(judge(aligned, gates))
+    comparison = with_summary(judge_strictly(aligned, gates))
     outcome = f"gates {comparison.verdict}"
     if comparison.failed:
         outcome += f": {', '.join(comparison.failed)}"

@@ -21,7 +21,7 @@ from pdmd.io.prompt_files.prompt_file import read_rows
 
 from ..features.dis import VERSIONS
 from ..features.without import networks_waived_by
-from ..judge import judge
+from ..judge import judge_strictly
 from ..judging.align.estimators import flow_of
 from ..judging.align.measure_again import NetworkOptions
 from ..judging.align.values import align
@@ -76,7 +76,7 @@ def compare_sides(
     aligned = align(base_result, student_result, same_noise, options)
     if not allow_swapped:  # a folder of samples shows only now which model has made it
         _refuse_swapped(aligned.results.base, aligned.results.student)
-    comparison = judge(aligned, gates, ballots)
+    comparison = judge_strictly(aligned, gates, ballots)
 
     measured = {parse_name(name).quantity for name in user_metrics_of(aligned.results.student.result)}
     for metric in user_metrics:

@@ -126,12 +126,33 @@ def test_a_pass_by_vgg_is_called_lenient(trunk: str) -> None:
     assert bool(caveats_with(comparison, "VGG-16")) == (trunk == "vgg")
 
 
-@pytest.mark.integration
-def test_a_comparison_takes_the_gates_of_the_benchmark_unless_it_is_given_others(cli) -> None:
-    for side, speed in ("base", 4), ("my student", 3):
+def write_pans(student_speed: int) -> None:
+    for side, speed in ("base", 4), ("my student", student_speed):
         for seed, name in enumerate(("cat", "dog", "cow", "hen", "pig", "ant")):
             frames = [np.roll(picture(seed), speed * frame, axis=1) for frame in range(4)]
             write_video(Path(side, f"{name}.mp4"), np.stack(frames), 8)
+
+
+@pytest.mark.integration
+def test_lax_gates_of_a_benchmark_pass_a_later_comparison_only_if_it_names_them(cli) -> None:
+    write_pans(student_speed=2)
+    gates = Path("my gates.toml")
+    gates.write_text(NONE + "[gate.optical_flow]\nmargin = 0.8")
+    assert cli("bench", "--suite", "motion", "--media", "base", "--media", "my student", "--gates", gates) == 0
+    base, student = "bench/motion/base", "bench/motion/my student"
+    comparison = pdmd.compare(base, student)
+    assert "optical_flow_dis" in comparison.failed
+    assert caveats_with(comparison, "other gates", "--gates 'my gates.toml'")
+    assert cli("compare", base, student, "--gates", gates) == 0
+
+    assert cli("compare", "baseline", base, "--accept", "--reason", "first") == 0
+    assert cli("compare", "baseline", student, "--accept", "--reason", "slow") != 0
+    assert cli("compare", "baseline", student, "--accept", "--reason", "slow", "--gates", gates) == 0
+
+
+@pytest.mark.integration
+def test_a_comparison_takes_the_stricter_gates_of_the_benchmark_unless_it_is_given_others(cli) -> None:
+    write_pans(student_speed=3)
     gates = Path("my gates.toml")
     gates.write_text(EXTENDS + "[gate.optical_flow]\nmargin = 0.1")
     assert cli("bench", "--suite", "motion", "--media", "base", "--media", "my student", "--gates", gates) == 1
