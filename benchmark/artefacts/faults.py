@@ -30,6 +30,7 @@ from .detectors import Detector, Samples, above, below
 
 #: Faults that other code refers to by name, because a rule in judging/ takes part in counting them.
 MISSING, DAMAGED, WRONG_START, DRIFTING, INFLATED = "missing", "damaged", "wrong_start", "drifting", "inflated"
+SWAPPED_COLOURS = "swapped_colours"
 #: Artefacts that other code refers to by name. STATIC is pure noise, like the static of a television.
 BLANK, STATIC, SOFT, NOISY, BRIGHT, STILL_START = "blank", "static", "soft", "noisy", "bright", "still_start"
 #: A sample with one of these artefacts is ruined. A blank picture or pure noise hides all other artefacts, and a
@@ -210,13 +211,19 @@ _ROWS = (
         is_root_cause=True,
     ),
     Fault(
+        SWAPPED_COLOURS,
+        "have swapped or inverted colours",
+        advice="check how the frames are written, since OpenCV expects BGR where most libraries expect RGB",
+        is_root_cause=True,
+    ),
+    Fault(
         DAMAGED, "are damaged", advice="add --same-seed to see how each pair differs", opt_in=True, is_catch_all=True
     ),
     Fault(
         INFLATED,
         "have suspiciously high values",
         advice="look at the page, since blotches multiply the sharpness and boiling multiplies the flow; if the "
-        f'samples look good, use gates with extends = "default" and allow = ["{INFLATED}"] (docs/gates.md)',
+        f'samples look good, write allow = ["{INFLATED}"] in a gates file (docs/gates.md)',
         opt_in=True,
         is_suspicion=True,
     ),
@@ -312,6 +319,7 @@ TITLES = {
     "tinted": "colour tint",
     "pale": "faded colours",
     WRONG_START: "wrong first frames",
+    SWAPPED_COLOURS: "swapped colours",
     DAMAGED: "damaged samples",
     INFLATED: "suspicious gains",
     MISSING: "missing samples",

@@ -1,7 +1,7 @@
 """Counts the student's samples that are damaged versions of their partners, as in "8 of 10 clips are damaged (blur)".
 
 A quantised or cached model draws the same scenes as its base, so any large difference within a pair is damage. A
-trained student usually draws other scenes, and is then not checked. The steps are:
+trained student usually draws other scenes, and is then only checked for swapped colours. The steps are:
 
 1. Survey a few pairs, and stop if the two models draw different scenes.
 2. Judge each pair (pair_damage.py).
@@ -34,6 +34,7 @@ from .damage import DamageFindings, StoredSignatures, count_damage
 from .framing import shared_parts
 from .harmless_changes import stuck_cells
 from .pair_damage import JudgedPair, Pair, PairJudge, PairKind, comparable_pair, comparable_pairs, runs_backward
+from .swapped_colours import check_colours
 from .wrong_starts import check_first_frames
 
 #: Samples with a shorter side, in pixels, are not compared with their partners. The limits were made for real samples,
@@ -77,6 +78,8 @@ def _check_partners(stored: StoredSignatures, gates: Gates) -> DamageFindings:
     findings = DamageFindings()
     if np.mean([_shows_same_scene(pair, may_reframe) for pair in surveyed]) >= MIN_SAME_SCENE_SHARE:
         findings = _count_damaged(_judge_all_pairs(stored, gates, may_reframe), results, gates)
+    if not any(check.blocks_pass for check in findings.checks):
+        findings = replace(findings, checks=findings.checks + check_colours(stored, gates))
     return _with_closeness(findings, surveyed)
 
 
