@@ -79,6 +79,17 @@ class Scatter:
                 deviations.append((clips - means[-1]) * np.sqrt(len(clips) / (len(clips) - 1)))
         return Scatter(np.array(means), np.concatenate(deviations))
 
+    def without_seed_noise(self, seed_counts: np.ndarray) -> Scatter:
+        """Return the scatter with the variance that the prompts' means would have with endless seeds.
+
+        A mean of one or a few clips includes their deviations, which `suite` would add a second time. So each side's
+        means are pulled towards their centre. `seed_counts` (prompts,) says how many clips each mean has.
+        """
+        seed_variance = self.deviations.var(axis=0) * np.mean(1 / seed_counts)
+        factors = np.sqrt(1 - seed_variance / self.means.var(axis=0))
+        centre = self.means.mean(axis=0)
+        return replace(self, means=centre + factors * (self.means - centre))
+
     def suite(self, rng: np.random.Generator) -> np.ndarray:
         """Draw the prompts of a suite, and return every clip that each of them can have (PROMPTS, clips, 2)."""
         return rng.choice(self.means, PROMPTS)[:, None] + self.deviations
@@ -113,9 +124,10 @@ def read_published(name: str) -> Published:
         sides = np.stack([values.base, values.student], axis=1)
         if values.is_flow:  # differences between invisible flows would turn into large ones in fast prompts
             sides = np.maximum(sides, MAX_SLOW_DRIFT)
-        scatters[values.quantity] = Scatter.of(
-            np.log(sides) if _is_ratio(values.metric) else sides, values.halves.prompts
-        )
+        scatter = Scatter.of(np.log(sides) if _is_ratio(values.metric) else sides, values.halves.prompts)
+        if values.is_flow:
+            scatter = scatter.without_seed_noise(np.bincount(values.halves.prompts))
+        scatters[values.quantity] = scatter
     sharpness = by_clip[SHARPNESS]
     assert sharpness.contrast_gain is not None
     assert sharpness.halves
@@ -154,7 +166,9 @@ def with_loss(flows: np.ndarray, row: str, loss: float) -> np.ndarray:
         flows = flows if row == MEAN else flows[..., ::-1]
         shift = optimize.brentq(lambda shift: true_losses(flows + shift * STUDENT).max() - loss, -3, 3, xtol=1e-4)
         return flows + shift * STUDENT
-    flows = mirrored(flows)
+    # Mirroring turns the published typical loss into a loss in half of the prompts and a gain in the others. That would
+    # add scatter which the real table does not have, so that loss is removed first.
+    flows = mirrored(flows - np.diff(flows).mean() * STUDENT)
     speeds = np.exp(flows).mean(axis=(1, 2))
     is_fast = speeds > speeds.mean()
 

@@ -129,3 +129,13 @@ def test_the_simulation_of_a_published_student_gets_its_verdicts() -> None:
         results = motion_verdicts.simulate(motion_verdicts.read_published("MoGAN"), list(right_verdicts), runs=10)
     for case, verdict in right_verdicts.items():
         assert {run[0] for run in results[case]} == {verdict}
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize(("student", "real_variance"), [("MoGAN", 1.29), ("DMD", 1.57), ("VSD", 1.01)])
+@pytest.mark.parametrize("row", motion_verdicts.ROWS)
+def test_the_simulated_clips_scatter_like_the_published_ones(student, real_variance, row) -> None:
+    """The variance is that of the log ratio of the flows in a pair of clips. Less would flatter the error rates."""
+    flow, rng = motion_verdicts.read_published(student).flow, np.random.default_rng(0)
+    suites = [motion_verdicts.with_loss(flow.suite(rng), row, 0.1) for _ in range(4)]
+    assert 0.95 < np.diff(suites).var() / real_variance < 1.3
