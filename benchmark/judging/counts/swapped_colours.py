@@ -17,7 +17,7 @@ from ...artefacts.detectors import ItemRow
 from ...artefacts.faults import FAULTS, SWAPPED_COLOURS
 from ...artefacts.signature import Signature
 from ...samples.preview import evenly
-from ...stats import sign_test
+from ...stats import sign_flip
 from ..checks import FAILED, PASSED, UNDECIDED
 from ..evidence import Check, count_check
 from ..gate_files import Gates
@@ -54,10 +54,16 @@ def check_colours(stored: StoredSignatures, gates: Gates) -> tuple[Check, ...]:
 
 
 def _status(gains: np.ndarray, gates: Gates) -> str:
-    """Judge a repair's `gains` in each prompt by a sign test. All repairs share the rate of false alarms."""
-    helped, harmed = int((gains > MIN_VISIBLE_GAIN).sum()), int((gains < -MIN_VISIBLE_GAIN).sum())
-    p = sign_test(helped, harmed)
-    if helped < MIN_ODDS * harmed or p > DOUBTFUL_P:
+    """Judge a repair's `gains` in each prompt. All repairs share the rate of false alarms.
+
+    The test weighs each prompt by its gain, since a true repair helps much where it helps, and harms only a little.
+    """
+    visible = gains[abs(gains) > MIN_VISIBLE_GAIN]
+    helped, harmed = (visible > 0).sum(), (visible < 0).sum()
+    if visible.sum() <= 0 or helped < MIN_ODDS * harmed:
+        return PASSED
+    p = sign_flip(visible).p
+    if p > DOUBTFUL_P:
         return PASSED
     return FAILED if p <= gates.alpha_share * (1 - gates.level) / len(REPAIRS) else UNDECIDED
 

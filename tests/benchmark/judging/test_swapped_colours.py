@@ -10,6 +10,8 @@ import pytest
 
 import pdmd
 from pdmd.benchmark.judging.comparison import Comparison
+from pdmd.benchmark.judging.counts.swapped_colours import _status
+from pdmd.benchmark.judging.gate_files import default_gates
 from pdmd.benchmark.render.wording.next_step import next_step
 from pdmd.media import write_png
 from tests.support.film_clips import FILMS, Change, film, unchanged
@@ -59,6 +61,13 @@ def test_the_report_names_the_bug_and_a_gates_file_can_allow_it() -> None:
 
 def test_a_likely_bug_in_too_few_prompts_is_undecided() -> None:
     assert compared(bgr, prompts=8).statuses[COUNT] == "undecided"
+
+
+def test_large_gains_outweigh_a_few_small_losses() -> None:
+    """These are the gains in 16 prompts of MoGAN's published clips as BGR. Their signs alone prove nothing."""
+    gains = np.array([-7.7, -6.3, -6, -1.5, -0.1, -0.1, 0.6, 12.4, 17.2, 17.5, 19.5, 19.7, 26.1, 29.8, 40.5, 49.6])
+    assert _status(gains, default_gates("motion")) != "passed"
+    assert _status(-gains, default_gates("motion")) == "passed"
 
 
 @pytest.mark.parametrize(
