@@ -27,7 +27,7 @@ from pdmd.train.reporter import Reporter
 from tests.support import tiny_pipelines
 from tests.support.random_students import write_fine_tune
 
-SHORT = ("batch=2", "fits=1", "pool=2", "prompt_count=4", "probe_every=0", "lr=1e-2", "generator_steps=2")
+SHORT = ("batch=2", "fits=1", "pool=2", "prompt_count=4", "probe_every=0", "lr=1e-3", "generator_steps=2")
 SMALL = ("student=lora", "fake=lora", "student_rank=2", "fake_rank=2")
 PROMPTS = ["a red circle", "a cross"]
 

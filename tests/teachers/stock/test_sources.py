@@ -92,7 +92,8 @@ def test_a_folder_with_only_settings_stands_for_its_base(stock, tmp_path):
     model = load_model(str(student))
     assert model.generate(PROMPTS[:1], [0]).shape == (1, 1, 32, 64, 3)
     assert difference(model, run_card(student, stock("sd15"), StableDiffusionPipeline)) < 1e-4
-    pdmd("bench", "--suite=diversity", "--model", student, "--with-teacher", "--limit=1", "--out", tmp_path / "bench")
+    options = "--with-teacher", "--limit=1", "--report-only", "--out", tmp_path / "bench"
+    pdmd("bench", "--suite=diversity", "--model", student, *options)
     teacher = json.loads((tmp_path / "bench" / "sd15" / "generation.json").read_text())["model"]
     assert (teacher["guidance"], teacher["settings"]["call"]) == (2.0, {"guidance_rescale": 0.5})
 
