@@ -14,7 +14,7 @@ the list `Gates.gates` stays empty until `extended` merges the file into the sui
 
 Optical flow is measured by one of two estimators, RAFT or DIS, so each metric of the flow has two names, such as
 optical_flow and optical_flow_dis. `for_each_estimator` gives both. A table for one name holds for both, unless each has
-its own.
+its own. Even then, a narrower margin replaces a default one.
 """
 
 from __future__ import annotations
@@ -257,6 +257,8 @@ def extended(gates: Gates, suite: str, measured: Collection[str], user_metrics: 
         for metric in for_each_estimator(name):
             by_metric[metric] = _users_gate(metric, by_metric.get(metric), gates, measured)
     enabled = {metric: gate for metric, gate in by_metric.items() if not gates.is_off(metric)}
+    if suite in _suites_with_gates():
+        enabled |= _narrowed_for_both_estimators(enabled, default_gates(suite))
 
     # 3. If the file relaxes or turns off a main gate, such as the flow's, its secondary gate follows unless named too.
     for secondary, main in BACKS_UP.items():
@@ -287,6 +289,20 @@ def _users_gate(metric: str, default: Gate | None, gates: Gates, measured: Colle
     if len(names) > 1 and not stays_required:
         keys["optional"] = True
     return replace(default, **keys) if default else Gate(metric, **keys)
+
+
+def _narrowed_for_both_estimators(enabled: Mapping[str, Gate], default: Gates) -> dict[str, Gate]:
+    """Return the gates that have the `default` margin, each with the other estimator's margin if that is narrower.
+
+    A copy of a default file has a table for RAFT and one for DIS. An edit that narrows one must hold on every machine.
+    """
+    narrowed = {}
+    for usual in default.gates:
+        gate = enabled.get(usual.metric)
+        if gate and gate.margin == usual.margin:
+            margins = [enabled[name].margin for name in for_each_estimator(gate.metric) if name in enabled]
+            narrowed[gate.metric] = replace(gate, margin=min(margins))
+    return narrowed
 
 
 def _no_stricter(secondary: Gate, main: Gate) -> Gate:

@@ -11,7 +11,14 @@ from pdmd.benchmark.compare.accept import accept
 from pdmd.benchmark.judge import judge
 from pdmd.benchmark.judging.align.values import align
 from pdmd.benchmark.judging.comparison import Comparison
-from pdmd.benchmark.judging.gate_files import Gates, default_gates, extended, parse_gates, required_metrics
+from pdmd.benchmark.judging.gate_files import (
+    DEFAULT_FILES,
+    Gates,
+    default_gates,
+    extended,
+    parse_gates,
+    required_metrics,
+)
 from pdmd.benchmark.metrics.table import BACKS_UP, BUILT_IN, DIS, spec
 from pdmd.benchmark.suites import MIXTURE, SUITES, UNCONDITIONAL
 from pdmd.errors import UserError
@@ -44,6 +51,19 @@ def test_a_file_that_names_nothing_has_the_default_gates(suite: str) -> None:
 def test_a_margin_holds_for_either_estimator_and_the_other_gates_stay(tmp_path, named: str, measured: str) -> None:
     comparison = judged(tmp_path, f"{EXTENDS}[gate.{named}]\nmargin = 0.1", sharpness=0.5, **{measured: 0.86})
     assert set(comparison.failed) == {measured, "sharpness"}
+
+
+@pytest.mark.parametrize("edited", ["optical_flow", "optical_flow_dis"])
+@pytest.mark.parametrize("measured", ["optical_flow", "optical_flow_dis"])
+def test_a_margin_narrowed_in_a_copy_of_the_default_file_holds_for_either_estimator(tmp_path, edited, measured) -> None:
+    copy = DEFAULT_FILES.joinpath("motion.toml").read_text()
+    text = copy.replace(f"[gate.{edited}]\nmargin = 0.2", f"[gate.{edited}]\nmargin = 0.1")
+    assert judged(tmp_path, text, sharpness=1.0, **{measured: 0.86}).failed == [measured]
+
+
+def test_two_margins_of_the_user_for_the_two_estimators_both_hold() -> None:
+    text = "[gate.optical_flow]\nmargin = 0.1\n[gate.optical_flow_dis]\nmargin = 0.15"
+    assert [gate.margin for gate in for_suite(text).gates if "flow" in gate.metric] == [0.1, 0.15]
 
 
 def test_a_new_gate_holds_for_either_estimator_but_needs_one(tmp_path) -> None:
