@@ -17,7 +17,7 @@ from typing import Annotated
 import typer
 
 from pdmd.commands import shared_options as shared
-from pdmd.errors import check_known, first_line, visible, warn
+from pdmd.errors import check_known, first_line, note, visible
 from pdmd.io.libraries.installed import OPENCV, is_before, version_of
 from pdmd.io.libraries.requirements import FEATURES, FLOORS, LibraryError, advice_on, problem_of, require, unmet
 
@@ -62,7 +62,7 @@ def doctor(
             print(visible(path))
         return
     if without:
-        warn("--without has no effect, since nothing is downloaded; add --fetch NAME, or leave it out")
+        note("--without has no effect, since nothing is downloaded; add --fetch NAME, or leave it out")
     passed = check()
     if weights.can_run():  # torch is installed, which both the networks and the commands that fetch them need
         print("\nWeights for metrics. A benchmark downloads those that it needs, and so does the command below each:")

@@ -447,7 +447,7 @@ def test_an_old_wandb_is_accepted_with_one_warning(cli, monkeypatch, capfd, vers
     monkeypatch.setattr("pdmd.commands.job._load", lambda *_, **__: sys.exit(0))
     monkeypatch.setattr("pdmd.commands.train._dry_run_of_a_new_run", lambda *_: None)
     assert cli(*TRAIN, WANDB, WANDB, *options) == 0
-    warnings = [line for line in capfd.readouterr().err.splitlines() if "wandb" in line]
+    warnings = [line for line in capfd.readouterr().err.splitlines() if line.startswith("warning: with wandb")]
     assert [version in line and "pip install 'wandb>=0.28.2'" in line for line in warnings] == [True] * warns
 
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from pdmd.commands.training.request import Job
 from pdmd.errors import UserError, check_known
-from pdmd.io.console.once import log_once_per_command
+from pdmd.io.console.once import log_once_per_command, warn_once_per_command
 from pdmd.io.libraries.differences import old_wandb_warning
 from pdmd.io.libraries.requirements import problem_of, require
 from pdmd.train.tracker_clients import CLIENTS, NO_STEP, Client
@@ -34,7 +34,7 @@ def checked_trackers(names: Sequence[str], dry_run: bool) -> tuple[str, ...]:
         elif problem := problem_of(name):
             log_once_per_command(f"--report-to {name} {problem}")
         else:
-            _mention_old_client(name)
+            _warn_of_old_client(name)
     return names
 
 
@@ -45,13 +45,13 @@ def clients_on_rank_0(job: Job) -> dict[str, Client]:
     if processes.rank() != 0:
         return {}
     for name in job.report_to:
-        _mention_old_client(name)
+        _warn_of_old_client(name)
     return load_clients(job.report_to)
 
 
-def _mention_old_client(name: str) -> None:
+def _warn_of_old_client(name: str) -> None:
     if name == "wandb" and (faults := old_wandb_warning()):
-        log_once_per_command(faults)
+        warn_once_per_command(faults)
 
 
 def announce_resumed_trackers(job: Job, old: Config, new: Config, checkpoint_step: int) -> None:
