@@ -35,6 +35,7 @@ def test_every_option_of_bench_is_in_its_table() -> None:
 
 def test_every_option_of_compare_is_in_its_table() -> None:
     as_setting = {"as_": "as_sets", "names": "name_patterns", "metric": "metrics", "votes": "ballots"}
+    as_setting["fail_if_undecided"] = "allow_undecided"
     options = {as_setting.get(name, name) for name in inspect.signature(compare).parameters} - {"baseline", "new"}
     options |= {"same_noise", *api.FOLDER_SETTINGS, *api.COMPARISON_SETTINGS}
     options |= {field.name for field in fields(Request)} - set(api.INTERNAL_SETTINGS)
