@@ -37,8 +37,8 @@ from .pair_damage import JudgedPair, Pair, PairJudge, PairKind, comparable_pair,
 from .swapped_colours import check_colours
 from .wrong_starts import check_first_frames
 
-#: Samples with a shorter side, in pixels, are not compared with their partners. The limits were made for real samples,
-#: and in a toy model's sample a redrawn object looks like a damaged region.
+#: Samples with a shorter side, in pixels, are only checked for swapped colours. The limits of damage were made for real
+#: samples, and in a toy model's sample a redrawn object looks like a damaged region.
 MIN_SIDE_PIXELS = 96
 SURVEYED_PAIRS = 9
 #: The other pairs are only read if this share of the surveyed pairs show the same scene.
@@ -58,7 +58,7 @@ def check_damage(results: AlignedResults, gates: Gates) -> DamageFindings:
     is_large = np.median(np.minimum(student.column("height"), student.column("width"))) >= MIN_SIDE_PIXELS
     with results.signature_readers() as (read_base, read_student):
         stored = StoredSignatures(results, read_base, read_student)
-        findings = _check_partners(stored, gates) if is_large else DamageFindings()
+        findings = _check_partners(stored, gates) if is_large else DamageFindings(check_colours(stored, gates))
         if results.base.result.suite != FIRST_FRAMES:  # the suite for image-to-video
             return findings
         starts = check_first_frames(stored, gates)

@@ -51,6 +51,14 @@ def test_a_bug_in_the_colours_of_other_scenes_fails(bug: Change) -> None:
     assert COUNT in compared(bug).failed
 
 
+def test_small_pictures_are_checked_too() -> None:
+    def small(picture: np.ndarray) -> np.ndarray:
+        return picture[::2, ::2]
+
+    assert COUNT in compared(lambda picture: bgr(small(picture)), of_base=small).failed
+    assert COUNT not in compared(small, of_base=small).statuses
+
+
 def test_the_report_names_the_bug_and_a_gates_file_can_allow_it() -> None:
     comparison = compared(bgr)
     assert "swapped or inverted colours" in comparison.summary[0]
