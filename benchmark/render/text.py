@@ -96,7 +96,7 @@ def _findings(report: Report, table: Table) -> Findings:
         head=table.head,
         rows=table.rows,
         failed_rows=[index for index, status in enumerate(table.statuses) if status == FAILED],
-        titles_wrap=False,
+        titles_wrap=len(report.students) == 1,  # its titles are then metrics, and not the names of models
         legend=report.legend,
         notes=report.notes,
         next_step=report.next_step,

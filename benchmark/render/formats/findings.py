@@ -104,11 +104,11 @@ def _table_width(column_widths: Sequence[int], gap: int) -> int:
 def _terminal_table(findings: Findings, width: int) -> Table:
     """Return the table of metrics for a terminal. Its first column has the rows' titles.
 
-    A table that is too wide usually wraps its titles. Without `titles_wrap`, the gaps get narrower, and then the titles
-    are shortened. If the titles would have no more than MIN_TITLE_WIDTH, the other columns wrap too.
+    In a table that is too wide, the gaps get narrower, and then the titles wrap or are shortened. If the titles would
+    have no more than MIN_TITLE_WIDTH, the other columns wrap too.
     """
     widths = _column_widths(findings)
-    gap = 2 if findings.titles_wrap or _table_width(widths, gap=2) <= width else 1
+    gap = 2 if _table_width(widths, gap=2) <= width else 1
     width_without_titles = _table_width(widths, gap) - widths[0]
     room_for_titles = max(MIN_TITLE_WIDTH, width - width_without_titles)
     other_columns_wrap = room_for_titles == MIN_TITLE_WIDTH

@@ -135,6 +135,7 @@ def test_piped_tables_fit_columns_and_sentences_stay_whole(tmp_path, monkeypatch
     rows = [line for line in lines if line.endswith(("passed", "FAILED"))]
     assert len(rows) == 6
     assert max(map(cell_len, rows)) <= columns
+    assert not any("…" in row for row in rows)  # a metric's title wraps
 
 
 def test_a_shortened_name_keeps_both_ends() -> None:
