@@ -52,11 +52,9 @@ def test_only_a_model_that_equals_its_own_baseline_is_unchanged(base, is_accepte
     assert [text for text in (UNCHANGED, SAME_FILES) if text in page.text] == [remark]
 
 
-def test_the_default_students_result_is_unchanged_since_the_first_release(cli, capsys) -> None:
-    """If a better student becomes the baseline, keep the result that it replaces as this test's second sample."""
-    assert (
-        cli("compare", FIRST_RELEASE, ROOT / "reports/baselines/motion", "--gates", FIRST_RELEASE / "gates.toml") == 0
-    )
+def test_the_default_students_first_baseline_is_unchanged_since_the_first_release(cli, capsys) -> None:
+    first_baseline = ROOT / "reports/baselines/motion/first"
+    assert cli("compare", FIRST_RELEASE, first_baseline, "--gates", FIRST_RELEASE / "gates.toml") == 0
     printed = capsys.readouterr().out
     assert ": passed" in printed.splitlines()[0]
     assert UNCHANGED in printed
