@@ -25,9 +25,9 @@ from pdmd.io.files import write_text
 from pdmd.media import write_png
 from pdmd.teachers import UNCONDITIONAL
 from pdmd.teachers.input_images import only_image
+from pdmd.teachers.sources.headers import has_trigger, stated_triggers
 from pdmd.teachers.sources.lora_files import local_lora_file
 from pdmd.train.data.prompt_images import ImageFiles
-from pdmd.train.preparing.teacher_loras import has_trigger, stated_triggers
 from pdmd.train.task import Task
 
 #: If the suggested benchmark uses the training prompts, it takes at most this many of them.

@@ -36,13 +36,28 @@ def open_tensors(file: Path) -> Any:
     return safe_open(file, "numpy")
 
 
-def trigger_phrase(file: Path) -> str:
+def _trigger_phrase(file: Path) -> str:
     """Return the words that a prompt needs for a LoRA to take effect, or "" if the file's header states none.
 
     The key is that of Stability AI's model specification.
     """
     with open_tensors(file) as opened:
         return str((opened.metadata() or {}).get("modelspec.trigger_phrase", "")).strip()
+
+
+def stated_triggers(files: Iterable[Path]) -> dict[str, Path]:
+    """Return the trigger phrases that the headers of LoRA files state, each with a file that has it."""
+    file_by_phrase: dict[str, Path] = {}
+    for file in files:
+        if phrase := _trigger_phrase(file):
+            file_by_phrase.setdefault(" ".join(phrase.split()), file)
+    return file_by_phrase
+
+
+def has_trigger(text: str, phrase: str) -> bool:
+    """Return whether a text has one of the triggers in a phrase, which commas or semicolons separate."""
+    triggers = [trigger.strip().casefold() for trigger in re.split("[,;]", phrase)]
+    return any(trigger in text.casefold() for trigger in triggers if trigger)
 
 
 def tensor_files(files: Iterable[Path]) -> dict[str, Path]:

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-import re
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
 
@@ -15,7 +14,7 @@ from pdmd.io.console.once import log_once_per_command
 from pdmd.io.prompt_files.prompt_file import read_rows
 from pdmd.teachers.adapters.adapter_report import is_all_zero
 from pdmd.teachers.adapters.student_header import distilled_with, read_header
-from pdmd.teachers.sources.headers import trigger_phrase
+from pdmd.teachers.sources.headers import has_trigger, stated_triggers
 from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.train.data.long_lists import training_subset
 
@@ -80,18 +79,3 @@ def _check_triggers(files: Sequence[Path], config: Config) -> None:
                 f"{problem} {phrase[:80]!r}, the trigger of {file}; give prompts that have it with --set prompts=FILE, "
                 "or to train without it, state the LoRA's strength with --set teacher_lora_strength=1"
             )
-
-
-def stated_triggers(files: Iterable[Path]) -> dict[str, Path]:
-    """Return the trigger phrases that the headers of LoRA files state, each with a file that has it."""
-    file_by_phrase: dict[str, Path] = {}
-    for file in files:
-        if phrase := trigger_phrase(file):
-            file_by_phrase.setdefault(" ".join(phrase.split()), file)
-    return file_by_phrase
-
-
-def has_trigger(text: str, phrase: str) -> bool:
-    """Return whether a text has one of the triggers in a phrase, which commas or semicolons separate."""
-    triggers = [trigger.strip().casefold() for trigger in re.split("[,;]", phrase)]
-    return any(trigger in text.casefold() for trigger in triggers if trigger)
