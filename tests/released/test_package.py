@@ -134,16 +134,20 @@ for words in commands:
 """
 
 
-def test_a_comparison_imports_only_what_compare_only_asks_for(tmp_path: Path) -> None:
-    """All other packages are hidden, as if they were not installed."""
-    wanted, needed = compare_only(), {"pdmd"}
+def modules_not_installed_with(*packages: str) -> list[str]:
+    """The modules that an environment with only these packages and their requirements would lack."""
+    wanted, needed = list(packages), {"pdmd"}
     while wanted:
         if (name := canonicalize_name(wanted.pop())) not in needed:
             needed.add(name)
             asked = map(Requirement, metadata.requires(name) or [])
             wanted += [r.name for r in asked if not r.marker or r.marker.evaluate({"extra": ""})]
     modules = metadata.packages_distributions().items()
-    hidden = [module for module, names in modules if not needed & {*map(canonicalize_name, names)}]
+    return [module for module, names in modules if not needed & {*map(canonicalize_name, names)}]
+
+
+def test_a_comparison_imports_only_what_compare_only_asks_for(tmp_path: Path) -> None:
+    hidden = modules_not_installed_with(*compare_only())
     assert {"torch", "matplotlib"} <= {*hidden}
     hidden += ["scipy.stats", "scipy.optimize"]  # slow to import
     write_clips(tmp_path)
@@ -153,6 +157,16 @@ def test_a_comparison_imports_only_what_compare_only_asks_for(tmp_path: Path) ->
     assert "student against base: passed" in said
     assert (tmp_path / "out" / "base" / "report.html").is_file()
     assert (tmp_path / "history" / "history.html").is_file()
+
+
+def test_the_quickstart_imports_only_what_its_session_installs(tmp_path: Path) -> None:
+    """TensorBoard stays visible, since a run looks for it in the packages' metadata, which is not hidden."""
+    hidden = modules_not_installed_with("torch", "safetensors", "tensorboard", *compare_only())
+    assert {"diffusers", "peft"} <= {*hidden}
+    train = ["train", "--teacher=pans", "--set=generator_steps=4", "--set=probe_every=0", "--out=run"]
+    bench = ["bench", "--suite=motion", "--model=run", "--with-teacher", "--limit=4", "--seeds=1", "--report-only"]
+    said = run(sys.executable, "-c", HIDING, json.dumps(hidden), json.dumps([train, bench]), cwd=tmp_path)
+    assert "run against pans" in said
 
 
 def test_the_citation_names_this_version() -> None:
