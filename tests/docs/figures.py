@@ -75,7 +75,7 @@ NOT_ESTIMATES = {
         "docs/settings.md": ["after 30 minutes", "a run of more than an hour"],
     },
     "a time that was measured on a CPU, or extrapolated from such a time": {
-        "README.md": ["7 CPU minutes", "about 10 minutes on two cores", "a quarter of an hour"],
+        "README.md": ["2.5 CPU minutes", "about 10 minutes on two cores", "a quarter of an hour"],
         "docs/metrics.md": ["about 9 minutes of one core, and RAFT about five days"],
         "docs/train.md": ["about two hours of one core"],
     },
