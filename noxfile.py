@@ -259,7 +259,7 @@ def lowest(session: nox.Session) -> None:
 
     `-- --quick` runs a few minutes of them, and keeps the tested torch, which spares a download of gigabytes.
     """
-    versions = {"click": "8.1.8", "pyarrow": "17"}  # later ones break the lowest typer and numpy, unknown to pip
+    versions = {"click": "8.1.8"}  # later ones break the lowest typer, unknown to pip
     versions |= {"wandb": "0.22", "mlflow-skinny": "2.22"}  # optional, so only the dev extra has their floors
     for requirement in tomllib.loads(Path("pyproject.toml").read_text())["project"]["dependencies"]:
         name, floor = requirement.partition(",")[0].split(">=")
@@ -281,7 +281,7 @@ def newest(session: nox.Session) -> None:
 def torture(session: nox.Session) -> None:
     """Kills, full disks, changed bytes, numbers that are not finite, hostile files and long runs, at full size.
 
-    On Linux as root (a disk is mounted), Python 3.11 to 3.13, with Chromium. A test that is skipped fails the session,
+    On Linux as root (a disk is mounted), with Chromium. A test that is skipped fails the session,
     which says what it wants. The variables PDMD_KILLS, PDMD_EXAMPLES, PDMD_STEPS and PDMD_CLIPS choose other sizes.
     The fuzzer is guided only by Python code, not by the decoders.
     """

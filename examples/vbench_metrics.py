@@ -1,6 +1,6 @@
 """VBench's dimensions as metrics of pdmd, which adds paired intervals and gates to them.
 
-    pip install --no-deps vbench==0.1.5 decord==0.6.0 easydict==1.14
+    pip install --no-deps vbench==0.1.5 decord==0.6.0 easydict==1.15
     pdmd compare examples/base examples/student --metric examples/vbench_metrics.py:temporal_flickering
 
 The margins are examples. Choose yours from the difference between two seeds of your base model.

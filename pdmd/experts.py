@@ -66,5 +66,5 @@ def velocity_at(velocity: Velocity, expert: nn.Module, phase: Phase, step: int, 
     # `velocity` fails on that, the members are taken for experts.
     try:
         return velocity(expert, x, t, cond)
-    except (NotImplementedError, AttributeError, KeyError, TypeError):
+    except NotImplementedError, AttributeError, KeyError, TypeError:
         return velocity(expert[index], x, t, cond)

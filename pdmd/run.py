@@ -330,7 +330,7 @@ class Run:
             with self.metrics.open(encoding="utf-8") as file:
                 lines = [line for line in file if '"teacher/' in line and line.endswith("\n")]
             return upgraded_teacher_row(dict(parse_json(lines[-1]))) if lines else {}
-        except (OSError, ValueError, TypeError):
+        except OSError, ValueError, TypeError:
             return {}
 
     def log(self, step: int, **row: float) -> None:

@@ -259,7 +259,7 @@ def small_disk(tmp_path):
     folder.mkdir()
     try:
         subprocess.run(["mount", "-t", "tmpfs", "-o", "size=64m", "tmpfs", folder], check=True, capture_output=True)
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         pytest.skip("this process may not mount a disk; run it as root")
     yield folder
     subprocess.run(["umount", "-l", folder], check=True)

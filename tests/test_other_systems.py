@@ -26,11 +26,14 @@ def test_no_module_begins_with_an_import_that_windows_lacks(pattern):
     assert [file for file in ROOT.glob(pattern) if POSIX_IMPORT.search(file.read_text(encoding="utf-8"))] == []
 
 
-def test_the_stated_python_versions_are_those_that_ci_installs():
-    workflow = (ROOT / ".github/workflows/versions.yml").read_text(encoding="utf-8")
-    versions = re.findall(r'python: "(3\.\d+)"', workflow)
+def test_the_stated_python_version_is_the_one_that_ci_installs():
+    version = (ROOT / ".python-version").read_text(encoding="utf-8").strip()
+    assert f'requires-python = ">={version}"' in (ROOT / "pyproject.toml").read_text(encoding="utf-8")
     for page in "README.md", "docs/install.md":
-        assert f"Python {min(versions)} to {max(versions)}" in (ROOT / page).read_text(encoding="utf-8")
+        assert f"Python {version}" in (ROOT / page).read_text(encoding="utf-8")
+    for workflow in ROOT.glob(".github/workflows/*.yml"):
+        text = workflow.read_text(encoding="utf-8")
+        assert text.count("actions/setup-python") == text.count("python-version-file: .python-version")
 
 
 def test_sudo_is_told_each_variable_that_the_faults_workflow_needs():

@@ -24,7 +24,7 @@ jobs:
       - uses: actions/checkout@v7
       - uses: actions/setup-python@v7
         with:
-          python-version: "3.11"
+          python-version-file: .python-version
       - run: pip install -c constraints.txt -r compare-only.txt
       - run: pip install --no-deps .
       - run: python -m tests.support.two_folders .

@@ -18,15 +18,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        include:
-          - session: lowest
-            python: "3.11"
-          - session: slow
-            python: "3.11"
-          - session: weights
-            python: "3.11"
-          - session: newest
-            python: "3.14"  # onnxruntime has no build for 3.15
+        session: [lowest, slow, weights, newest]
     runs-on: ubuntu-latest
     timeout-minutes: 300  # two slow tests distil a published model
     env:  # `newest` takes the torch that pip gives on Linux, which is built for CUDA
@@ -36,5 +28,5 @@ jobs:
       - uses: actions/checkout@v7
       - uses: actions/setup-python@v7
         with:
-          python-version: ${{ matrix.python }}
+          python-version-file: .python-version
       - run: pip install nox && nox -s ${{ matrix.session }}

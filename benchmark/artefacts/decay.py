@@ -125,7 +125,7 @@ def colour_changes(rows: Sequence[Mapping[str, str]]) -> list[str]:
     """
     try:
         changes = np.array([_aspects(row[END_TONES]) - _aspects(row[START_TONES]) for row in rows])
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         return []
     medians = np.median(changes, axis=0)
     words = []

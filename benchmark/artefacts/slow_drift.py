@@ -72,7 +72,7 @@ def _motion(row: Mapping[str, str]) -> _Motion | None:
         height, width = int(row["height"]), int(row["width"])
         score_limit = THRESHOLD_SHARE * still_threshold(height, width)
         drifts_far = flow * int(row["frames"]) > MAX_DRIFT * min(height, width)
-    except (KeyError, ValueError, OverflowError):
+    except KeyError, ValueError, OverflowError:
         return None
     mean_score = sum(pair_scores) / len(pair_scores)
     return _Motion(

@@ -262,7 +262,11 @@ def _requests(options: Options, suites: Sequence[Suite], command: str, call: Cal
     settings |= call.request
     if options.lacks_gpu:  # a dry run for another machine: the Request would refuse a GPU that is not here
         settings["device"] = "cpu"
-    return [Request(**settings | {"suite": suite, "out": options.folder_of(suite.name)}) for suite in suites]
+    requests = []
+    for suite in suites:
+        settings |= {"suite": suite, "out": options.folder_of(suite.name)}
+        requests.append(Request(**settings))
+    return requests
 
 
 def _names_media_first() -> bool:

@@ -14,7 +14,7 @@ dis-2 follow its class, and those of dis-1 are near the end. reports/speed/READM
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import Any, TypeVar
+from typing import Any
 
 import cv2
 import numpy as np
@@ -59,8 +59,6 @@ EPSILON = 1e-3  # keeps a division finite
 # The settings of dis-3
 SMALLEST_SIDE = 12  # pixels: OpenCV refuses smaller frames
 UNEXPLAINED = 0.5  # the largest share of the squared change that a flow may leave. On noise, DIS leaves 0.6 to 0.7
-
-Frame = TypeVar("Frame")
 
 
 class Dis(Estimator):
@@ -318,7 +316,7 @@ class PlainDis(Estimator):
             yield PairFlow(flow, flow, stride)
 
 
-def frame_pairs(frames: Iterable[Frame], interval: int) -> Iterator[tuple[Frame, Frame, int]]:
+def frame_pairs[Frame](frames: Iterable[Frame], interval: int) -> Iterator[tuple[Frame, Frame, int]]:
     """Yield (earlier frame, later frame, stride) for consecutive frames, and for every `interval`-th frame.
 
     For example, the frames a, b, c and an interval of 2 give (a, b, 1), (b, c, 1) and (a, c, 2).

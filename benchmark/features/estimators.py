@@ -144,7 +144,7 @@ def warp(image: np.ndarray, flow: np.ndarray, interpolation: int) -> np.ndarray:
     ends = flow + pixel_grid(*flow.shape[:2])
     # `ends` has both x and y, so remap's second map is unused. It has to be None and not an empty array, because
     # OpenCV 5 would read from that array unless the image has two channels.
-    return cv2.remap(image, ends, None, interpolation, borderMode=cv2.BORDER_REPLICATE)  # type: ignore[call-overload]
+    return cv2.remap(image, ends, None, interpolation, borderMode=cv2.BORDER_REPLICATE)
 
 
 @lru_cache(4)

@@ -111,7 +111,7 @@ def record_in(folder: Path) -> Mapping[str, Any] | None:
     try:
         record = parse_json((folder / RECORD).read_bytes())
         _series_name(record)  # raises if a part of the record is missing or has the wrong type
-    except (OSError, ValueError, KeyError, TypeError, AttributeError):
+    except OSError, ValueError, KeyError, TypeError, AttributeError:
         return None
     return record
 
@@ -297,7 +297,7 @@ def warn_of_other_libraries(out: Path) -> None:
     """Warn if reused samples were made with other library versions, since the next result records today's versions."""
     try:
         recorded = dict(parse_json((out / "result.json").read_bytes())["provenance"]["packages"])
-    except (OSError, ValueError, KeyError, TypeError):  # a run that was killed has no result yet
+    except OSError, ValueError, KeyError, TypeError:  # a run that was killed has no result yet
         return
     changed = [f"{name} {recorded[name]}" for name in SAMPLING if recorded.get(name) not in (None, version_of(name))]
     if changed:

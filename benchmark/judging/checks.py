@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
-from typing import Generic, TypeVar
 
 from ..metrics.table import title
 
@@ -71,9 +70,6 @@ class Statement:
         return self.decides and self.status in (FAILED, UNDECIDED)
 
 
-AnyCheck = TypeVar("AnyCheck", bound=Statement)
-
-
 @dataclass(frozen=True)
 class Caveat:
     """Something that a verdict does not cover.
@@ -90,7 +86,7 @@ class Caveat:
 
 
 @dataclass(frozen=True, repr=False, kw_only=True)
-class CheckedResult(Generic[AnyCheck]):
+class CheckedResult[AnyCheck: Statement]:
     """A comparison of any kind. Its `checks` decide the verdict, whereas its `caveats` and `notes` do not."""
 
     checks: Sequence[AnyCheck] = ()

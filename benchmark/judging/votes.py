@@ -298,7 +298,7 @@ def _variance(scores: np.ndarray, groups: Sequence[str] | range) -> float:
     return float(len(sums) / (len(sums) - 1) * (sums**2).sum() / len(scores) ** 2)
 
 
-def _effective_votes(share: float, variance: float | np.ndarray, n: float | np.ndarray) -> np.ndarray:
+def _effective_votes(share: float, variance: float | np.ndarray, n: float | np.ndarray) -> float | np.ndarray:
     """Return the number of independent votes, at most `n`, whose share would have this variance.
 
     The share of k independent votes has the variance share * (1 - share) / k, which is solved for k.

@@ -18,7 +18,6 @@ from urllib.parse import quote
 
 from pdmd.errors import visible
 from pdmd.io.files import write_atomically
-from pdmd.io.libraries.differences import add_stream_like
 from pdmd.io.outputs import write_output
 from pdmd.media import Size, read_video, write_png
 from pdmd.media.video_file import opened_video
@@ -86,7 +85,7 @@ def _repack(path: Path, copy: Path) -> None:
     import av  # slow to import, and only needed here
 
     with opened_video(path) as (source, stream), av.open(str(copy), "w") as target:
-        track = add_stream_like(target, stream)
+        track = target.add_stream_from_template(stream)
         for packet in source.demux(stream):
             if packet.dts is not None:  # the last packet is empty
                 packet.stream = track

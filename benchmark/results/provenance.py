@@ -194,6 +194,6 @@ def _git(folder: Path, *arguments: str) -> str | None:
         process = subprocess.run(
             ["git", "-C", str(folder), *arguments], capture_output=True, encoding="utf-8", errors="replace", timeout=20
         )
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return None
     return process.stdout.strip() if process.returncode == 0 else None

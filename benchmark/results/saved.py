@@ -432,7 +432,7 @@ def _result_folders_in(sets_file: Path) -> list[str] | None:
         if "teacher" not in content:  # a comparison of two folders writes a sets.json too, but without this key
             return None
         return [Path(name).name for name in content.get("results", [])]
-    except (OSError, ValueError, TypeError, AttributeError):
+    except OSError, ValueError, TypeError, AttributeError:
         return None
 
 
@@ -445,7 +445,7 @@ def is_result(path: Path) -> bool:
         return True
     try:
         return "schema_version" in parse_json(file.read_bytes())
-    except (OSError, ValueError, TypeError):
+    except OSError, ValueError, TypeError:
         return True  # so that reading it as a result tells the user what is wrong
 
 

@@ -11,7 +11,6 @@ import zipfile
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TypeVar
 
 import numpy as np
 
@@ -21,8 +20,6 @@ from pdmd.io.files import is_pointer, write_atomically
 FILE = "signatures.npz"
 #: For image-to-video, the input image has a signature too. Its key is this prefix, followed by the clip's sha256.
 INPUT = "input-"
-
-T = TypeVar("T")
 
 
 def save(signatures: Mapping[str, str], path: Path) -> None:
@@ -41,7 +38,7 @@ def save(signatures: Mapping[str, str], path: Path) -> None:
 
 
 @contextmanager
-def reader(path: Path, parse: Callable[[bytes], T]) -> Iterator[Callable[[str], T | None]]:
+def reader[T](path: Path, parse: Callable[[bytes], T]) -> Iterator[Callable[[str], T | None]]:
     """Open a file of signatures, and yield a function that reads one signature by its key.
 
     That function returns what `parse` makes of the signature's bytes, or None if the key or the whole file is missing.

@@ -185,7 +185,7 @@ def _checksum_of_function(formula: Callable[..., Any]) -> str:
     """Return the checksum of a function's code, and of the numbers and texts among its defaults and in its closure."""
     try:
         code: object = inspect.getsource(formula)
-    except (OSError, TypeError):  # it was typed at Python's prompt
+    except OSError, TypeError:  # it was typed at Python's prompt
         compiled = getattr(formula, "__code__", None)
         code = formula.__name__
         if compiled:

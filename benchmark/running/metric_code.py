@@ -21,6 +21,7 @@ reached   covers only the code that the metric reaches. It also leaves out the u
 from __future__ import annotations
 
 import ast
+import copy
 import dis
 import inspect
 import os
@@ -39,7 +40,6 @@ from pdmd.io.user_code.python_imports import (
     folders_with,
     imports_in,
     package_root,
-    source_of,
     syntax_tree,
     users_imports,
     without_main_block,
@@ -135,7 +135,7 @@ def code_in_memory(formula: Callable[..., Any], version: str) -> MetricCode:
             if inspect.isfunction(definition):
                 variables = inspect.getclosurevars(definition).globals
                 bound += [*enumerate(definition.__defaults__ or ()), *variables.items()]
-    except (OSError, TypeError, SyntaxError):  # there is no source, as for a function typed at Python's prompt
+    except OSError, TypeError, SyntaxError:  # there is no source, as for a function typed at Python's prompt
         code = MetricCode(version, version)
 
     # Add the bound values: `checksum` gets all of them, and `reached` gets those that the function never assigns.
@@ -215,7 +215,7 @@ def _statements(tree: ast.Module, metric: str = "", fields: Set[str] = DESCRIPTI
     statements: list[ast.stmt] = []
     for statement in without_main_block(tree):
         if isinstance(statement, ImportStatement):
-            statements += [type(statement)(**vars(statement) | {"names": [alias]}) for alias in statement.names]
+            statements += [copy.replace(statement, names=[alias]) for alias in statement.names]
         else:
             statements.append(statement)
     return statements
@@ -224,7 +224,7 @@ def _statements(tree: ast.Module, metric: str = "", fields: Set[str] = DESCRIPTI
 def _function_called(node: ast.expr) -> str:
     """Return the name of the function that a node calls, or an empty string if the node is no call. The PLAIN_CALLS are
     named without their modules, so `functools.partial(f)` gives "partial"."""
-    name = source_of(node.func) if isinstance(node, ast.Call) else ""
+    name = ast.unparse(node.func) if isinstance(node, ast.Call) else ""
     if name.endswith(".MetricSpec"):
         return "MetricSpec"
     return name.removeprefix("dataclasses.").removeprefix("functools.")
@@ -244,7 +244,7 @@ def _copies_of_specs(tree: ast.Module, metric: str) -> list[ast.expr]:
             continue
         call = statement.value
         names = _names_in(_targets(statement))
-        copies_a_spec = bool(call.args) and source_of(call.args[0]) in specs
+        copies_a_spec = bool(call.args) and ast.unparse(call.args[0]) in specs
         if _function_called(call) == "replace" and (metric in names or copies_a_spec):
             copies.append(call)
         if _function_called(call) == "MetricSpec" or call in copies:
@@ -259,7 +259,7 @@ def _names_defined_by(statement: ast.stmt) -> set[str]:
     names are unused. For any other statement the set is empty, which means that the statement always counts.
     """
     if isinstance(statement, Definition):
-        decorators = {source_of(node).partition("(")[0].rpartition(".")[2] for node in statement.decorator_list}
+        decorators = {ast.unparse(node).partition("(")[0].rpartition(".")[2] for node in statement.decorator_list}
         return {statement.name} if decorators <= PLAIN_DECORATORS else set()
     if isinstance(statement, ImportStatement):
         return {alias.asname or alias.name.partition(".")[0] for alias in statement.names}

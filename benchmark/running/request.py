@@ -298,5 +298,5 @@ def _is_taken(result_folder: Path, new_media: Path | None) -> bool:
             return False
         is_same_folder = new_media and new_media.exists() and earlier_media.samefile(new_media)
         return not is_same_folder
-    except (UserError, OSError, AttributeError):  # there is no readable result to lose
+    except UserError, OSError, AttributeError:  # there is no readable result to lose
         return False

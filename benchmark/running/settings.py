@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import is_dataclass
 from functools import partial
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from pdmd.errors import check_known
 from pdmd.io.arguments import (
@@ -31,8 +31,6 @@ from pdmd.io.arguments import (
     unchanged,
 )
 from pdmd.io.files import named_files
-
-T = TypeVar("T")
 
 
 def converted(settings: Mapping[str, Any]) -> dict[str, Any]:
@@ -54,7 +52,7 @@ def checked(function: str, settings: Mapping[str, Any], known: Iterable[str]) ->
     return converted(settings)
 
 
-def _one_or_more(name: str, values: Any, convert: Callable[[str, Any], T]) -> list[T]:
+def _one_or_more[T](name: str, values: Any, convert: Callable[[str, Any], T]) -> list[T]:
     """Return the converted values of a setting that the command line may repeat. A single value needs no list."""
     if isinstance(values, set | frozenset):  # its order changes between runs
         values = sorted(values, key=str)

@@ -19,7 +19,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from fractions import Fraction
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
@@ -40,7 +40,6 @@ from ..scoring.workers import FramesWithProgress, TaskProgress
 if TYPE_CHECKING:
     from ..features.lpips import Lpips
 
-T = TypeVar("T")
 NAMED_CAUSES = 2  # a pair's line names at most this many causes, since a longer list would hide the main one
 
 
@@ -143,7 +142,7 @@ class Pair:
     prompt: str = ""
     problem: str = ""
 
-    def read(self, measure: Callable[[Frames, Frames], T]) -> T:
+    def read[T](self, measure: Callable[[Frames, Frames], T]) -> T:
         """Return `measure(reference_frames, new_frames)`. Files are decoded while `measure` runs."""
 
         def with_new(reference: Frames, _: Fraction | None) -> T:
@@ -338,7 +337,7 @@ def damage_beyond_compression(
         return outcomes
     # A large failure is only excused if the compressed frames equal the reference exactly.
     is_small_failure = max(damage.excess for damage in failed) <= MAX_EXCUSED_EXCESS
-    if not is_small_failure and not all(map(np.array_equal, reference, compressed)):
+    if not is_small_failure and not all(map(np.array_equal, reference, compressed, strict=False)):
         return outcomes
     new_differences = replace(differences_of(reference, compressed), rates=differences.rates)
     new_outcomes = damage_of(new_differences, tolerance)

@@ -299,7 +299,7 @@ def _number(text: str) -> float | None:
     numerator, _, denominator = text.partition("/")
     try:
         return float(numerator) / float(denominator or 1)
-    except (ValueError, ZeroDivisionError):
+    except ValueError, ZeroDivisionError:
         return None
 
 

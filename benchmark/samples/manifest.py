@@ -17,15 +17,12 @@ import re
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path, PurePosixPath
-from typing import Any, TypeVar
+from typing import Any
 
 from pdmd.errors import UserError
 from pdmd.io.checksums import json_sha256
 from pdmd.io.files import decode, parse_json
 from pdmd.media import path_inside
-
-T = TypeVar("T")
-K = TypeVar("K", bound=Hashable)
 
 MANIFEST_FILE = "manifest.jsonl"
 #: The further manifests in a folder that pdmd has written, which recorded.py explains.
@@ -153,7 +150,7 @@ def _sample_from(row: dict[str, Any], is_by_pdmd: bool) -> Sample | None:
     if not is_by_pdmd:
         try:
             values = _in_our_types(values)
-        except (ValueError, AttributeError, TypeError):
+        except ValueError, AttributeError, TypeError:
             return None
     types = {"id": str, "prompt": str, "seed": int, "file": str}
     is_valid = all(isinstance(values[name], kind) for name, kind in types.items())
@@ -177,7 +174,7 @@ def is_foreign(path: Path) -> bool:
     """
     try:
         row = parse_json(decode(path.read_bytes()).lstrip().partition("\n")[0])
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False  # read_manifest will say what is wrong
     return isinstance(row, dict) and not row.keys() & {"id", "file", "check"}
 
@@ -246,7 +243,7 @@ def is_file(folder: Path, file: str) -> bool:
         return False
 
 
-def grouped(items: Iterable[T], key: Callable[[T], K]) -> dict[K, list[T]]:
+def grouped[T, K: Hashable](items: Iterable[T], key: Callable[[T], K]) -> dict[K, list[T]]:
     """Group items by their key. The groups, and the items in each group, keep the order of `items`."""
     groups: dict[K, list[T]] = {}
     for item in items:

@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import TypeVar
 
 import cv2
 import numpy as np
@@ -23,8 +22,6 @@ from .spool import spool
 STRIP = 6  # the number of frames in a strip
 STRIP_SIDE = 128  # pixels: largest short side of a frame in a strip
 SMALL = 128  # pixels: reports enlarge frames of up to this height without smoothing
-
-T = TypeVar("T")
 
 
 def preview_of(path: Path) -> list[np.ndarray]:
@@ -40,7 +37,7 @@ def preview_of(path: Path) -> list[np.ndarray]:
     return [shrunk(frame, STRIP_SIDE) for frame in frames]
 
 
-def evenly(items: Sequence[T], n: int) -> list[T]:
+def evenly[T](items: Sequence[T], n: int) -> list[T]:
     """Return at most n of the items, evenly spaced from the first to the last."""
     indices = np.linspace(0, len(items) - 1, min(n, len(items))).round().astype(int).tolist()
     return [items[index] for index in sorted({*indices})]

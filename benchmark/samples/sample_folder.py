@@ -9,7 +9,7 @@ import os
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import numpy as np
 
@@ -25,8 +25,6 @@ from .inventory import Inventory
 from .manifest import MANIFEST_FILE, Sample, read_manifest
 from .record import GenerationRecord
 from .speed import Speed
-
-T = TypeVar("T")
 
 
 def read_record(folder: Path) -> dict[str, Any] | None:
@@ -44,7 +42,7 @@ def read_record(folder: Path) -> dict[str, Any] | None:
         if is_another_tools:
             return None
         _assert_layout(content)
-    except (OSError, ValueError, KeyError, TypeError, AttributeError, AssertionError):
+    except OSError, ValueError, KeyError, TypeError, AttributeError, AssertionError:
         raise UserError(f"{path} is damaged; delete it, or generate the samples again") from None
     return dict(content)
 
@@ -151,10 +149,10 @@ class SampleFolder:
         """Return the sha256 of a sample's file; empty if the file cannot be read."""
         try:
             return digest(path_inside(self.path, file))
-        except (OSError, UserError):
+        except OSError, UserError:
             return ""
 
-    def read_through(self, sample: Sample, measure: Callable[[Clip], T], moving: bool = False) -> T:
+    def read_through[T](self, sample: Sample, measure: Callable[[Clip], T], moving: bool = False) -> T:
         """Call `measure` with a sample's clip, which is decoded lazily at its size in `sizes`, and return the result.
 
         With `moving`, a WebP of a single frame counts as a clip that stands still.

@@ -45,7 +45,7 @@ class Spool:
                     np.save(file, array)
                 file.flush()
                 self._entries[key] = start, len(arrays)
-            except (OSError, UserError):
+            except OSError, UserError:
                 self._clear()
 
     def get(self, key: Hashable) -> list[np.ndarray] | None:

@@ -103,7 +103,7 @@ class ScoreCache:
                 (sample.seed, sample.prompt, folder.first_frame(sample), path.suffix, digest(path))
                 for sample, path in zip(samples, paths, strict=True)
             ]
-        except (OSError, UserError):
+        except OSError, UserError:
             return None
         # `folder.sizes` has the files that are measured at another size than their own, as with --downscale.
         sizes = [(sample.seed, folder.sizes[sample.file]) for sample in samples if sample.file in folder.sizes]
@@ -166,7 +166,7 @@ def read(cache_file: CacheFile | None) -> dict[str, Any] | None:
         return None
     try:
         row = parse_json(read_cached(cache_file.path))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     if not isinstance(row, dict):
         return None

@@ -30,7 +30,7 @@ from functools import partial
 from importlib.util import find_spec
 from pathlib import Path
 from threading import Lock
-from typing import Any, TypeVar
+from typing import Any
 
 import numpy as np
 
@@ -44,7 +44,6 @@ from ..results.stored_user_metrics import LACKED_PROMPT, NAME_THE_PROMPTS, Metri
 from ..samples.matching.file_names import prompt_in
 from .items import Item, PromptScore
 
-View = TypeVar("View", SampleView, SeedsView, ClipView)
 #: One call at a time, so that a function can load its network in its first call.
 _LOCK = Lock()
 ABSOLUTE_PATHS = "open files by absolute paths, such as Path(__file__).parent / NAME"
@@ -261,7 +260,9 @@ def _as_array(frames: Frames) -> np.ndarray:
     return array
 
 
-def watching_prompt(view: View, facts_of_samples: Sequence[Any], name: str, source: str) -> View:
+def watching_prompt[View: (SampleView, SeedsView, ClipView)](
+    view: View, facts_of_samples: Sequence[Any], name: str, source: str
+) -> View:
     """Return the view to pass to the metric's formula. If the sample's prompt is known, that is `view` itself.
 
     A folder may come without prompts, which deserves a warning only if the metric reads them. To find out, the formula

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Iterator
 from fractions import Fraction
 from os import PathLike
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import numpy as np
 
@@ -19,10 +19,8 @@ from pdmd.media.pixels import as_pixels, samples_of
 from ..samples.clips_and_images import videos_come_first
 from ..samples.listing import list_folder
 
-T = TypeVar("T")
 
-
-def measure_clip(clip: Any, measure: Callable[[Frames, Fraction | None], T], moving: bool = False) -> T:
+def measure_clip[T](clip: Any, measure: Callable[[Frames, Fraction | None], T], moving: bool = False) -> T:
     """Call `measure` with a clip's frames and frame rate, and return its result.
 
     A file is decoded while it is measured. A clip in memory has no frame rate, and an image is a single frame. With

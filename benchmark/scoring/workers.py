@@ -15,7 +15,6 @@ from dataclasses import dataclass
 from functools import partial
 from itertools import islice
 from threading import Event
-from typing import TypeVar
 
 import cv2
 import numpy as np
@@ -23,12 +22,10 @@ import numpy as np
 from pdmd.io.console.progress import Update, no_progress
 from pdmd.media import Frames
 
-T = TypeVar("T")
-R = TypeVar("R")
 PROGRESS_INTERVAL = 0.5  # seconds between two reports of progress, at most
 
 
-def in_parallel(
+def in_parallel[T, R](
     tasks: Sequence[T],
     measure: Callable[[T, TaskProgress], R],
     progress: Update = no_progress,
@@ -62,7 +59,7 @@ def in_parallel(
     return [future.result() for future in futures]
 
 
-def _wait_for_all(futures: Mapping[Future[R], TaskProgress], workers: int, progress: Update) -> None:
+def _wait_for_all[R](futures: Mapping[Future[R], TaskProgress], workers: int, progress: Update) -> None:
     """Wait until all tasks have ended, and report their progress meanwhile. Raises the error of a task that fails."""
     unfinished = dict(futures)
     while unfinished:

@@ -123,7 +123,7 @@ def _read_cache(path: Path) -> tuple[np.ndarray, np.ndarray] | None:
     try:
         with np.load(io.BytesIO(read_cached(path)), allow_pickle=False) as file:
             return file["pixels"], file["embeddings"]
-    except (OSError, ValueError, KeyError, EOFError, zipfile.BadZipFile):
+    except OSError, ValueError, KeyError, EOFError, zipfile.BadZipFile:
         return None
 
 

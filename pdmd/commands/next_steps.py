@@ -92,7 +92,7 @@ def _triggers(task: Task) -> list[str]:
         return []
     try:
         return list(stated_triggers(file for file in map(local_lora_file, task.config.lora_files) if file))
-    except (OSError, SafetensorError, UserError):  # a file may have gone while the run trained
+    except OSError, SafetensorError, UserError:  # a file may have gone while the run trained
         return []
 
 

@@ -21,7 +21,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 from pathlib import Path
 from threading import Timer
-from typing import Any, TypeVar
+from typing import Any
 
 import torch
 import torch.distributed as dist
@@ -38,7 +38,6 @@ TIMEOUT = timedelta(hours=12)
 RENDEZVOUS_TIMEOUT, WARN_AFTER = timedelta(minutes=30), 10
 #: How often rank 0 looks for ranks that have arrived.
 POLL_SECONDS = 0.01
-T = TypeVar("T")
 
 
 def world_size() -> int:
@@ -276,7 +275,7 @@ def check_shared_disk(folder: Path) -> None:
         )
 
 
-def own_share(missing: Sequence[T], folder: Path, advice: str = "") -> Sequence[T]:
+def own_share[T](missing: Sequence[T], folder: Path, advice: str = "") -> Sequence[T]:
     """Return this rank's share of the files that are `missing` in a cache folder. All ranks must call this.
 
     The ranks split the work of making these files. But each machine may have its own cache at that path, and then needs

@@ -24,7 +24,6 @@ from functools import cache
 from importlib.resources import files
 from itertools import count
 from random import Random
-from typing import TypeVar
 
 #: `{red|blue}` is a random choice. Choices in a line that have the same number agree: `{1:She|He} ... {1:her|his}`.
 CHOICE = re.compile(r"\{(?:(\d):)?([^{}]*)\}")
@@ -56,7 +55,6 @@ Scene = dict[str, list[str]]
 Sentence = tuple[int, str]
 #: A function that says whether a teacher's text encoder reads all of a caption.
 Fits = Callable[[str], bool]
-T = TypeVar("T")
 
 
 def compose(n: int, seed: int, clips: bool, fits: Fits | None = None) -> list[str]:
@@ -176,9 +174,9 @@ def fill_choices(line: str, rng: Random) -> str:
 # every version of Python.
 
 
-def pick(options: Sequence[T], rng: Random) -> T:
+def pick[T](options: Sequence[T], rng: Random) -> T:
     return options[int(rng.random() * len(options))]
 
 
-def shuffled(items: Iterable[T], rng: Random) -> list[T]:
+def shuffled[T](items: Iterable[T], rng: Random) -> list[T]:
     return sorted(items, key=lambda _: rng.random())

@@ -226,7 +226,7 @@ def _terminal_width() -> int:
         if not stream.isatty():
             return 0
         width = os.get_terminal_size(stream.fileno()).columns
-    except (AttributeError, OSError, ValueError):  # a caller's own stream may have no descriptor
+    except AttributeError, OSError, ValueError:  # a caller's own stream may have no descriptor
         return 0
     columns = os.environ.get("COLUMNS", "")
     return int(columns) if columns.isdecimal() else width

@@ -13,11 +13,10 @@ import os
 import sys
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from pdmd.errors import UserError
 
-T = TypeVar("T")
 #: An error message shows a value if its repr has at most this many characters, and otherwise names its type.
 MAX_SHOWN = 40
 
@@ -88,7 +87,7 @@ def as_float(name: str, value: object) -> float:
     raise refusal(name, value, "a number")
 
 
-def as_list(name: str, values: object, convert: Callable[[str, Any], T]) -> list[T]:
+def as_list[T](name: str, values: object, convert: Callable[[str, Any], T]) -> list[T]:
     """Return a list of the items, each converted by `convert`.
 
     It accepts a list, a tuple, a range, an iterator, an array, a tensor or a Series. A set is refused, because its
@@ -102,18 +101,18 @@ def as_list(name: str, values: object, convert: Callable[[str, Any], T]) -> list
     return [convert(f"{name}[{i}]", item) for i, item in enumerate(items)]
 
 
-def as_items(name: str, values: object, convert: Callable[[str, Any], T]) -> list[T]:
+def as_items[T](name: str, values: object, convert: Callable[[str, Any], T]) -> list[T]:
     """Return a list as `as_list` does, but also accept a set or the keys of a dict. Their items keep the order in which
     a loop in the caller's program would get them."""
     return as_list(name, list(values) if isinstance(values, dict | set | frozenset) else values, convert)
 
 
-def unchanged(name: str, value: T) -> T:
+def unchanged[T](name: str, value: T) -> T:
     """Return the value as it is. This is the converter for an argument that may have any type."""
     return value
 
 
-def as_request(
+def as_request[T](
     prompts: object, seeds: object, frames: object, images: Sequence[T] | None, only_text: bool = True
 ) -> tuple[list[str], list[int], int | None, Sequence[T] | None]:
     """Return the converted arguments of a model's `generate`: the prompts, seeds, number of frames and input images.
@@ -135,7 +134,7 @@ def as_request(
     return prompt_list, seed_list, optional(as_int, "frames", frames), images
 
 
-def optional(convert: Callable[[str, Any], T], name: str, value: object) -> T | None:
+def optional[T](convert: Callable[[str, Any], T], name: str, value: object) -> T | None:
     return None if value is None else convert(name, value)
 
 

@@ -56,7 +56,7 @@ def changed_file(listing: Path) -> Path | None:
     """
     try:
         lines = listing.read_text(encoding="utf-8").splitlines(keepends=True)
-    except (OSError, UnicodeDecodeError):
+    except OSError, UnicodeDecodeError:
         return listing
     if not lines:
         return listing
@@ -64,7 +64,7 @@ def changed_file(listing: Path) -> Path | None:
         name = line.rstrip("\n").partition("  ")[2]
         try:
             same = line == sums(listing.parent, [name])
-        except (OSError, ValueError):  # missing, a folder, or no possible name
+        except OSError, ValueError:  # missing, a folder, or no possible name
             same = False
         if not same:
             return listing.parent / name

@@ -267,6 +267,8 @@ def check_place(option: str, path: Path, folder: bool = False) -> None:
     if is_device(path) and not folder:
         return
     try:
+        with contextlib.suppress(FileNotFoundError):
+            path.lstat()  # fails for a name that is too long, which `is_dir` would hide
         if path.is_dir() and not folder:
             raise IsADirectoryError(errno.EISDIR, os.strerror(errno.EISDIR))
         _try_writing_in(nearest_existing(path if folder else path.parent))

@@ -14,11 +14,9 @@ from collections.abc import Mapping, Sequence
 from dataclasses import MISSING, dataclass, fields, is_dataclass
 from functools import cache
 from types import NoneType, UnionType
-from typing import Annotated, Any, Literal, TypeVar, Union, get_args, get_origin, get_type_hints
+from typing import Annotated, Any, Literal, Union, get_args, get_origin, get_type_hints
 
 from pdmd.errors import UserError, suggest
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True)
@@ -58,7 +56,7 @@ TYPE_NAMES = {
 }
 
 
-def read(kind: type[T], values: Any, where: str) -> T:
+def read[T](kind: type[T], values: Any, where: str) -> T:
     """Return the dataclass `kind`, built from a table of its fields.
 
     Raises UserError for a key that is unknown or missing, and for a value of the wrong type or out of range.

@@ -15,13 +15,12 @@ from contextlib import contextmanager
 from fractions import Fraction
 from itertools import count
 from pathlib import Path
-from typing import BinaryIO, TypeVar, cast
+from typing import BinaryIO, cast
 
 import numpy as np
 from PIL import Image, ImageOps, PngImagePlugin
 
 from pdmd.errors import UserError
-from pdmd.io.libraries.requirements import require
 
 from .picture import check_picture, in_srgb
 from .timing import Times
@@ -39,8 +38,6 @@ HEADER_BYTES = 2**16
 #: for the workflows that ComfyUI stores in its images.
 MAX_NOTE_BYTES = 64 * 2**20
 SETTINGS_LOCK = threading.Lock()  # Python's filter of warnings and Pillow's limits belong to all threads
-
-T = TypeVar("T")
 
 
 def image_times(path: Path) -> Times:
@@ -124,8 +121,6 @@ def opened_image(path: Path) -> Iterator[Image.Image]:
     except Exception as error:  # whatever a damaged file makes Pillow raise
         if "MAX_TEXT" in str(error):
             raise UserError(f"{path} has more than {MAX_NOTE_BYTES >> 20} MB of notes; save it without them") from error
-        if path.suffix.lower() == ".avif":
-            require("avif", str(path))  # raises a clearer error if the installed Pillow cannot read AVIF
         raise UserError(f"{path} is not a readable image of 8 or 16 bits a channel, or it is cut short") from error
 
 
@@ -142,7 +137,7 @@ def _pillow_settings() -> Iterator[None]:
             PngImagePlugin.MAX_TEXT_CHUNK = previous_limit
 
 
-def _map_frames(image: Image.Image, function: Callable[[Image.Image], T]) -> Iterator[T]:
+def _map_frames[T](image: Image.Image, function: Callable[[Image.Image], T]) -> Iterator[T]:
     """Yield the result of `function` for an image, or for each frame of an animation.
 
     An animated PNG may begin with a fallback picture for viewers that cannot play it. That picture is skipped.

@@ -70,7 +70,7 @@ def is_read_by_pillow(path: Path) -> bool:
     """
     ending = path.suffix.lower()
     if ending not in VIDEOS:
-        return ending in IMAGES or ending == ".avif" or is_picture(path)  # an old Pillow knows no AVIF
+        return ending in IMAGES or ending == ".avif" or is_picture(path)
     with path.open("rb") as file:
         return file.read(8).startswith((b"GIF8", b"\x89PNG"))
 

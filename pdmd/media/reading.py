@@ -12,7 +12,7 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 from fractions import Fraction
 from pathlib import Path
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 import numpy as np
 from PIL import Image
@@ -36,7 +36,6 @@ MAX_ARRAY = 8 * 10**8
 #: How often a stored frame may be repeated, on average. The limit refuses a damaged file that states a length of years.
 MAX_REPEATS = 10**4
 
-T = TypeVar("T")
 Size = tuple[int, int]  # width and height, in pixels
 
 
@@ -142,7 +141,7 @@ def read_video(path: Path, size: Size | None = None) -> Video:
     return read_through(path, lambda clip: Video(clip.whole(), clip.fps, clip.still), size=size)
 
 
-def read_through(path: Path, measure: Callable[[Clip], T], moving: bool = False, size: Size | None = None) -> T:
+def read_through[T](path: Path, measure: Callable[[Clip], T], moving: bool = False, size: Size | None = None) -> T:
     """Call `measure` with the file as a lazily decoded clip, and return its result. Memory does not grow with the clip.
 
     `measure` may be called twice. A video's timestamps are first read from its packets, which is quick. If decoding

@@ -18,13 +18,14 @@ from typing import TYPE_CHECKING, Any, Literal, cast
 import numpy as np
 
 from pdmd.errors import UserError
-from pdmd.io.libraries.differences import colour_options, is_cover_art, lacks_timestamps, open_options
+from pdmd.io.libraries.differences import colour_options, open_options
 
 from .picture import check_picture, is_wide, on_screen
 from .timing import MAX_FPS, Times
 
 if TYPE_CHECKING:
     from av.container import InputContainer
+    from av.rational import AVRational
     from av.video.codeccontext import VideoCodecContext
     from av.video.frame import VideoFrame
     from av.video.reformatter import VideoReformatter
@@ -67,13 +68,13 @@ def packet_times(path: Path) -> Times:
         for packet in container.demux():  # audio packets count towards the file's length, too
             if packet.pts is not None and packet.time_base:
                 last_end = max(last_end, (packet.pts + (packet.duration or 0)) * packet.time_base)
-            if packet.stream.index != stream.index or not packet.size:
+            if packet.stream_index != stream.index or not packet.size:
                 continue
             if packet.is_corrupt:
                 raise _truncation_error(path, len(appearances))
             if not packet.is_discard:
                 appearances.append((packet.pts, packet.duration or 0))
-        if _is_truncated(path, container, last_end, stream.average_rate):
+        if _is_truncated(path, container, last_end, _exact_fraction(stream.average_rate)):
             raise _truncation_error(path, len(appearances))
         if all(start is not None for start, _ in appearances):
             appearances.sort()
@@ -142,7 +143,7 @@ def _decoded(path: Path, container: InputContainer, stream: VideoStream) -> Iter
             yield frame
 
 
-def _exact_fraction(rate: Fraction | None) -> Fraction | None:
+def _exact_fraction(rate: AVRational | Fraction | None) -> Fraction | None:
     """Convert a PyAV rational to a Fraction, since PyAV 19 has its own type. Returns None for a missing value or 0."""
     return Fraction(rate.numerator, rate.denominator) if rate else None
 
@@ -152,7 +153,7 @@ def _as_times(appearances: Sequence[Appearance], container: InputContainer, stre
 
     The timestamps are left out unless every frame has one. The stated frame rate is left out if it is implausible.
     """
-    is_raw = lacks_timestamps(container)  # a bare stream without a container; FFmpeg invents its frame rate
+    is_raw = _lacks_timestamps(container)  # a bare stream without a container; FFmpeg invents its frame rate
     unit = _exact_fraction(stream.time_base) or Fraction(1)
     fps = _exact_fraction(stream.average_rate)
     if is_raw or (fps and fps > MAX_FPS):
@@ -197,7 +198,17 @@ def opened_video(path: Path) -> Iterator[tuple[InputContainer, VideoStream]]:
 
 def _video_streams(container: InputContainer) -> list[VideoStream]:
     """Return the video streams, without cover art."""
-    return [stream for stream in container.streams.video if not is_cover_art(stream)]
+    import av
+
+    cover_art = av.stream.Disposition.attached_pic
+    return [stream for stream in container.streams.video if not stream.disposition & cover_art]
+
+
+def _lacks_timestamps(container: InputContainer) -> bool:
+    """Return whether a file is a bare video stream without timestamps."""
+    import av
+
+    return av.format.Flags.no_timestamps in av.format.Flags(container.format.flags)
 
 
 def kind_by_ffmpeg(path: Path) -> Kind:
@@ -214,11 +225,11 @@ def kind_by_ffmpeg(path: Path) -> Kind:
                 return "image"
             if file_format.name.startswith("image2") or file_format.name.endswith("_pipe"):  # formats of still images
                 return "unknown"
-            is_unreliable = file_format.name == "mp3" or lacks_timestamps(container)
+            is_unreliable = file_format.name == "mp3" or _lacks_timestamps(container)
             if is_unreliable and path.suffix[1:].lower() not in file_format.extensions:
                 return "unknown"
             return "video" if _video_streams(container) else "nothing"
-    except (av.FFmpegError, OSError, ValueError):
+    except av.FFmpegError, OSError, ValueError:
         return "unknown"
 
 

@@ -40,7 +40,7 @@ def read_line(options: ReproduceOptions, file_stem: str, model_name: str) -> dic
         row = parse_json(text)
         saved_checksum = row.pop("sha256")
         intact = saved_checksum == json_sha256(row)
-    except (ValueError, KeyError, AttributeError):
+    except ValueError, KeyError, AttributeError:
         intact = False
     if not intact:
         raise UserError(f"{file}: the line of {model_name} was changed; restore it, or delete it to measure again")

@@ -134,7 +134,7 @@ def t_test(differences: np.ndarray) -> float | None:
 def holm(p_values: Sequence[float]) -> list[float]:
     """Return the p-values in the same order, adjusted by Holm's step-down method (Scand. J. Statist. 6:65, 1979)."""
     adjusted, largest = [1.0] * len(p_values), 0.0
-    for rank, i in enumerate(np.argsort(p_values, kind="stable")):
+    for rank, i in enumerate(np.argsort(p_values, kind="stable").tolist()):
         largest = max(largest, min(1.0, (len(p_values) - rank) * p_values[i]))
         adjusted[i] = largest
     return adjusted

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 from pdmd.errors import UserError
 
@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     import numpy as np
 
 #: What comes with one prompt: an image, uint8 (H, W, 3) of any size, or a tuple of several reference images.
-References: TypeAlias = "np.ndarray | tuple[np.ndarray, ...]"
+type References = np.ndarray | tuple[np.ndarray, ...]
 #: The images of some prompts; None if the prompts have none.
 Images = Sequence[References] | None
 #: An image has the shape of the samples if their aspect ratios differ by at most this factor.

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import pairwise
-from typing import TypeVar
 
 import torch
 from torch import Tensor, nn
@@ -12,8 +11,6 @@ from torch import Tensor, nn
 from pdmd.flow import euler
 from pdmd.io.console.progress import Update
 from pdmd.teachers import Cond, Teacher
-
-T = TypeVar("T")
 
 
 def noise(teacher: Teacher, seeds: Sequence[int], frames: int) -> Tensor:
@@ -23,7 +20,7 @@ def noise(teacher: Teacher, seeds: Sequence[int], frames: int) -> Tensor:
     return torch.stack(latents).to(teacher.device)
 
 
-def counted(steps: Iterable[T], progress: Update | None) -> Iterator[T]:
+def counted[T](steps: Iterable[T], progress: Update | None) -> Iterator[T]:
     """Yield the steps, and call `progress(done, total)` before each step and at the end."""
     all_steps = list(steps)
     for done, step in enumerate(all_steps):

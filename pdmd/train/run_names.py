@@ -95,7 +95,7 @@ def _stopped_runs(folders: Iterable[Path]) -> list[Run]:
         try:
             if not (has_student(folder / STUDENT) or is_locked(folder)):
                 runs.append(ReadOnlyRun.reopen(folder))
-        except (UserError, OSError):  # whatever is wrong with an earlier run, it must not stop the new run
+        except UserError, OSError:  # whatever is wrong with an earlier run, it must not stop the new run
             continue
     return runs
 
@@ -136,7 +136,7 @@ def _recorded_name(folder: Path) -> str:
     try:
         settings = parse_json((folder / "config.json").read_bytes())["config"]
         return _default_name(settings["teacher"], settings["method"])
-    except (OSError, ValueError, KeyError, TypeError):
+    except OSError, ValueError, KeyError, TypeError:
         return ""
 
 

@@ -121,7 +121,7 @@ class WandbClient:
 
     def _init(self, config: Mapping[str, Any], **identity: str | None) -> None:
         # W&B would store every redraw of the progress bar as the console's output.
-        options = {"console": "off"} | wandb_upload_limit(self.wandb_settings, UPLOAD_SECONDS)
+        options: dict[str, Any] = {"console": "off"} | wandb_upload_limit(self.wandb_settings, UPLOAD_SECONDS)
         init: Callable[..., Any] = self.wandb.init
         settings = self.wandb.Settings(**options)
         self.run = init(**identity, config=dict(config), resume="allow", allow_val_change=True, settings=settings)

@@ -63,7 +63,7 @@ def reporting(run: Run, config: Config, clients: dict[str, Client]) -> Iterator[
     try:
         yield trackers
         outcome = "finished"
-    except (Interrupted, Stopped):
+    except Interrupted, Stopped:
         outcome = "interrupted"
         raise
     finally:

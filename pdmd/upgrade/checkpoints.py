@@ -64,7 +64,7 @@ def is_intact(checkpoint: Path) -> bool:
     """Return whether a single file matches its checksum."""
     try:
         return bool(json.loads(checksum_file(checkpoint).read_bytes())["sha256"] == sha256(checkpoint))
-    except (OSError, ValueError, KeyError, TypeError):
+    except OSError, ValueError, KeyError, TypeError:
         return False
 
 

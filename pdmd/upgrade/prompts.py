@@ -11,7 +11,6 @@ import re
 from collections.abc import Callable, Sequence
 from importlib.resources import files
 from pathlib import Path
-from typing import TypeVar
 
 import numpy as np
 
@@ -32,7 +31,6 @@ from pdmd.io.prompt_files.prompt_file import (
 )
 from pdmd.io.prompt_files.prompt_table import Row
 
-T = TypeVar("T")
 #: What 0.2.0 left out as options after a prompt. It also matches parts of some sentences.
 OPTIONS_OF_0_2 = re.compile(
     r"(?:^|\s+)(?:(?:--|—)[a-z]+[\s=]+[\d.]|--[a-z]+(?=\s*$|\s+--[a-z])|--(?:n|no|neg|i|ei|ci|cn|ctr|style|[cs]ref)\s).*",
@@ -40,7 +38,7 @@ OPTIONS_OF_0_2 = re.compile(
 )
 
 
-def prompts_of_file(
+def prompts_of_file[T](
     path: Path, if_recorded: Callable[[Sequence[Row]], T | None], with_images: bool, warn: Log | None
 ) -> T | None:
     """Return a run's prompts as an earlier release read them from a file; None if no release read them so.

@@ -28,7 +28,7 @@ NOT_RUN = {
     "pdmd train --resume --processes 8 --teacher wan2.1-1.3b --device cuda --out runs/job &": (
         "tests/train/test_scheduler.py runs its whole script"
     ),
-    "pip install --force-reinstall -c constraints.txt torch==2.13.0+cu126 torchvision==0.28.0+cu126 "
+    "pip install torch==2.13.0+cu126 torchvision==0.28.0+cu126 "
     "--extra-index-url https://download.pytorch.org/whl/cu126": NEEDS_INDEX,
     "hf download Wan-AI/Wan2.1-T2V-1.3B-Diffusers": "it is Hugging Face's program, and only fills its cache",
     "pdmd doctor --fetch raft --fetch dinov3 --fetch lpips_trunk --fetch dinov2": NEEDS_WEIGHTS,

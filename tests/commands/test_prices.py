@@ -585,7 +585,7 @@ def test_every_figure_of_a_benchmark(words: str, dry_run, tmp_path) -> None:
     assert shows(cells_of(screen, "the downloads:")[0], sum(downloads.values()))
     stated = re.findall(r"^  \S+ \((\S+ GB), or half", screen, re.MULTILINE)
     assert len(stated) == len(downloads)
-    assert all(map(shows, stated, downloads.values()))
+    assert all(map(shows, stated, downloads.values(), strict=False))
 
 
 @pytest.mark.parametrize(
@@ -665,8 +665,8 @@ def test_samples_that_exist_cost_nothing(cli, dry_run, tmp_path, monkeypatch) ->
     (tmp_path / "mine.py").write_text("def make(prompt, seed): ...")
     screen = dry_run(*command, "--limit=4", "--model=mine.py:make")
     seconds = (8 - 2) * 6 * tiny.forward_flops / (1e5 * 0.5)
-    assert all(map(shows, cells_of(screen, "wan"), [6, 8, 2, seconds, seconds / 10]))
-    assert all(map(shows, cells_of(screen, "slow"), [seconds, seconds / 10]))
+    assert all(map(shows, cells_of(screen, "wan"), [6, 8, 2, seconds, seconds / 10], strict=False))
+    assert all(map(shows, cells_of(screen, "slow"), [seconds, seconds / 10], strict=False))
     assert "together, at least" in screen  # the function's cost is not known
     sample_bytes = (8 - 2) * 3 * tiny.frames * math.prod(tiny.pixels)
     assert f"before compression: {sample_bytes} MB, plus those of unknown size" in " ".join(screen.split())

@@ -211,7 +211,7 @@ def gpus() -> list[str]:
     """Return each GPU's name, memory, driver and power limit as a line, or [] if nvidia-smi does not answer."""
     try:
         answer = subprocess.run(NVIDIA_SMI, capture_output=True, text=True, timeout=20, check=True)
-    except (OSError, subprocess.SubprocessError):
+    except OSError, subprocess.SubprocessError:
         return []
     return answer.stdout.strip().splitlines()
 

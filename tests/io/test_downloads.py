@@ -198,6 +198,14 @@ def test_a_silent_hub_is_not_waited_for_again(model_hub, monkeypatch) -> None:
         hub.look_up(MODEL)
 
 
+def test_a_timeout_of_years_does_not_stop_a_download(model_hub, monkeypatch) -> None:
+    for name in "HF_HUB_ETAG_TIMEOUT", "HF_HUB_DOWNLOAD_TIMEOUT":
+        monkeypatch.setattr(constants, name, 10**9)
+    snapshot = hub.look_up(MODEL)
+    snapshot.download(snapshot.files[:1])
+    assert (snapshot.folder / snapshot.files[0]).is_file()
+
+
 # What arrives is checked
 
 

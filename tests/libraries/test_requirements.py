@@ -16,7 +16,6 @@ from pdmd.benchmark.features import weights
 from pdmd.errors import warn_once
 from pdmd.io.libraries import installed
 from pdmd.io.libraries.requirements import FEATURES, FLOORS, LibraryError, missing_module, problem_of
-from pdmd.media import read_video
 from pdmd.teachers.sources.published import HUB_IDS
 from pdmd.version import is_newer, version_numbers
 from tests.support.installation import ROOT, run
@@ -107,10 +106,10 @@ def test_an_unsafe_torch_reads_no_weights_and_is_not_replaced(pretend, refused, 
 
 
 def test_advice_names_what_is_lacking_and_holds_the_users_packages(pretend) -> None:
-    """Unless they are pinned, pip replaces torch for the newest torchvision, and numpy 1 for the newest OpenCV."""
-    pretend(torch="2.11.0+cu128", lpips=None, torchvision=None, numpy="1.26.4", rapidocr=None, opencv_python="4.10.0")
+    """Unless torch is pinned, pip replaces it for the newest torchvision."""
+    pretend(torch="2.11.0+cu128", lpips=None, torchvision=None, rapidocr=None, opencv_python="4.10.0")
     assert problem_of("lpips_trunk").endswith("run: pip install 'torchvision>=0.25' 'lpips>=0.1.4' torch==2.11.0")
-    assert missing_module("matplotlib.figure").endswith("run: pip install 'matplotlib>=3.9' 'numpy<2'")
+    assert missing_module("matplotlib.figure").endswith("run: pip install 'matplotlib>=3.10.5'")
     assert "run: pip install --no-deps 'rapidocr>=3.10' && pip install pyclipper" in problem_of("ocr")
     assert "pip" not in missing_module("my_engine")
 
@@ -124,13 +123,6 @@ def test_the_advice_for_rapidocr_has_all_that_it_requires() -> None:
 def test_versions_in_a_gap_are_refused(pretend, version, is_refused) -> None:
     pretend(transformers=version)
     assert bool(problem_of("diffusers")) == is_refused
-
-
-def test_an_avif_file_is_not_called_damaged_if_pillow_is_too_old(pretend, tmp_path) -> None:
-    pretend(pillow="10.4.0")
-    (tmp_path / "a.avif").write_bytes(b"what this Pillow cannot read")
-    with pytest.raises(LibraryError, match=r"a\.avif needs pillow 11\.3 or newer"):
-        read_video(tmp_path / "a.avif")
 
 
 def test_a_usual_network_without_its_library_costs_only_its_metric(pretend) -> None:

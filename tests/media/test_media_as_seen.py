@@ -14,9 +14,7 @@ from PIL import Image, ImageCms, PngImagePlugin
 
 from pdmd import media
 from pdmd.errors import UserError
-from pdmd.io.libraries.differences import add_stream_like
 from pdmd.media.video_file import upright
-from tests.support.versions import skip_before
 
 RED, WHITE = (255, 0, 0), (255, 255, 255)
 #: Four colours, so that each way to turn and mirror them looks different.
@@ -177,7 +175,7 @@ def test_an_empty_packet_repeats_the_frame_before_it(tmp_path) -> None:
     """So Theora stores a frame that does not change."""
     path = encode(tmp_path / "a.nut", moving(4), "mpeg4", max_b_frames=0)
     with av.open(str(path)) as old, av.open(str(tmp_path / "b.nut"), "w") as new:
-        stream = add_stream_like(new, old.streams.video[0])
+        stream = new.add_stream_from_template(old.streams.video[0])
         for number, packet in enumerate(old.demux(video=0)):
             if packet.size:
                 same = av.Packet(0 if number == 2 else packet)
@@ -259,7 +257,6 @@ def test_colour_profiles_of_images_are_applied(tmp_path) -> None:
 
 def test_an_hdr_picture_is_refused(tmp_path) -> None:
     """PNG states it in the chunk cICP, which Pillow ignores."""
-    skip_before("pillow", "11.3")  # to write that chunk
     for transfer in (16, 1):
         chunk = PngImagePlugin.PngInfo()
         chunk.add(b"cICP", bytes([9, transfer, 0, 1]))

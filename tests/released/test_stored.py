@@ -30,7 +30,7 @@ from tests.released.store import counting_trainer, module_teacher
 pytestmark = pytest.mark.integration
 
 HERE = Path(__file__).parent
-SAFELY = {"filter": "data"} if hasattr(tarfile, "data_filter") else {}  # Python has it from 3.11.4 on
+
 WITH_A_UNET = ARCHIVES[2:]  # from version 0.3.0 on
 WITH_A_MODULE = ARCHIVES[4:]  # from version 0.5.0 on
 WITH_PANS = ARCHIVES[5:]  # from version 0.6.0 on
@@ -42,7 +42,7 @@ WITH_AN_EARLY_STOP = ARCHIVES[9:]  # from version 0.10.0 on
 def stored(request, tmp_path) -> Path:
     """A folder with a version's samples."""
     with tarfile.open(request.param) as archive:
-        archive.extractall(tmp_path, **SAFELY)
+        archive.extractall(tmp_path)
     adapters = tmp_path / "lora" / "student.json"
     student = content(adapters)
     student["lora"]["base"] = str(tmp_path / "teacher")  # it was stored with its path on another machine

@@ -150,7 +150,7 @@ def test_the_experts_of_one_transformer_take_their_own_steps(wan, tmp_path, capf
     assert "to save that memory, give the student's folder in place of the model" in capfd.readouterr().err
     base = load_teacher(str(wan)).experts[0]
     experts = load_model(str(wan), lora=files, lora_strength=[float(k == 1) for k in order]).teacher.experts
-    is_unchanged = [all(map(torch.equal, net.parameters(), base.parameters())) for net in experts]
+    is_unchanged = [all(map(torch.equal, net.parameters(), base.parameters(), strict=False)) for net in experts]
     assert is_unchanged == [k != 1 for k in sorted(order)]
 
 

@@ -27,7 +27,7 @@ def outcomes(folder: Path) -> dict[str, bool]:
     comparison = pdmd.compare(*files)
     print(f"{folder.name}: {comparison.answer}", flush=True)
     key_frames = [read_through(file, lambda clip: clip.pick(key_frame_indices(len(clip)))) for file in files]
-    worst = min(map(ssim, *key_frames))
+    worst = min(map(ssim, *key_frames, strict=False))
     return {"pairs": True, "pdmd": not comparison.passed} | {f"SSIM < {limit}": worst < limit for limit in SSIM_LIMITS}
 
 

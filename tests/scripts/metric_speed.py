@@ -16,7 +16,6 @@ from collections.abc import Callable
 from functools import partial
 from itertools import combinations
 from pathlib import Path
-from typing import TypeVar
 
 import cv2
 import numpy as np
@@ -40,16 +39,14 @@ FRAMES, FPS, CLIP_SIZE = 9, 16, (416, 240)
 SEEDS, IMAGE_SIZE = 8, (512, 512)
 ROUNDS = 3
 
-T = TypeVar("T")
 
-
-def timed(call: Callable[[], T]) -> tuple[T, float]:
+def timed[T](call: Callable[[], T]) -> tuple[T, float]:
     start = time.process_time()
     value = call()
     return value, time.process_time() - start
 
 
-def race(ours: Callable[[], T], theirs: Callable[[], T]) -> tuple[T, T, str]:
+def race[T](ours: Callable[[], T], theirs: Callable[[], T]) -> tuple[T, T, str]:
     """Both values, and a text with the median seconds and the ratios of ROUNDS rounds."""
     our_seconds, their_seconds, ratios = [], [], []
     for _ in range(ROUNDS):

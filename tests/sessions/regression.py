@@ -66,7 +66,7 @@ def compare(base: Path, student: Path, report: Path, *options: str) -> Compariso
     try:
         pdmd("compare", base, student, *options, *report_options(report), codes=VERDICTS)
         return {report: json.loads(json_file.read_text(encoding="utf-8"))}
-    except (CommandFailed, FileNotFoundError):
+    except CommandFailed, FileNotFoundError:
         return {report: {"verdict": "not comparable", "outcomes": []}}
 
 

@@ -31,7 +31,7 @@ from pathlib import Path
 #: pdmd comes first, because torchvision needs it.
 PRELOADED = (
     *("pdmd", "torch", "torch.distributed.checkpoint", "pandas", "peft", "transformers.modeling_utils"),
-    *("diffusers.models.autoencoders", "diffusers.pipelines.wan.pipeline_wan", "diffusers.pipelines.onnx_utils"),
+    *("diffusers.models.autoencoders", "diffusers.pipelines.wan.pipeline_wan"),
     *("av", "cv2", "jinja2", "matplotlib.figure", "rich.progress", "torch.utils.tensorboard", "typer"),
 )
 STANDARD_STREAMS = [0, 1, 2]

@@ -4,7 +4,7 @@ import copy
 import threading
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any, TypeVar
+from typing import Any
 from unittest import mock
 
 import torch
@@ -12,7 +12,6 @@ from torch import Tensor
 
 from pdmd.distributed import processes, sharding
 
-T = TypeVar("T")
 #: Seconds. A rank waits this long only if another rank never makes the same call.
 TIMEOUT = 60
 
@@ -43,7 +42,7 @@ class Collectives:
         finally:
             self.turn.acquire()
 
-    def exchange(self, value: T) -> list[T]:
+    def exchange[T](self, value: T) -> list[T]:
         """A copy of each rank's value."""
         self.sent[self.get_rank()] = value
         self.barrier()
@@ -71,7 +70,7 @@ class Collectives:
         x.copy_(reduce(received, 0))
 
 
-def on_ranks(count: int, work: Callable[[int], T]) -> list[T]:
+def on_ranks[T](count: int, work: Callable[[int], T]) -> list[T]:
     """What work(rank) returns on each of `count` ranks. If one rank fails, its error is raised."""
     collectives = Collectives(count)
 

@@ -19,7 +19,6 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from itertools import compress
 from operator import itemgetter
-from typing import TypeVar
 
 import numpy as np
 
@@ -40,7 +39,6 @@ from ..gate_files import SMALL_FRAMES
 from .availability import Availability, availability_of
 from .pair_checks import format_pairs, formats_of
 
-T = TypeVar("T")
 #: Reads a sample's signature by the sample's sha256. It returns None if the signature is not stored.
 ReadSignature = Callable[[str], Signature | None]
 #: Two samples show different scenes if their thumbnails correlate less than this.
@@ -106,7 +104,7 @@ class AlignedResults:
         base_rows, student_rows = self.base.built_in_rows, self.student.built_in_rows
         return {key_of(row): row for row in base_rows}, {key_of(row): row for row in student_rows}
 
-    def in_both(self, base: Mapping[Key, T], student: Mapping[Key, T]) -> tuple[dict[Key, T], dict[Key, T]]:
+    def in_both[T](self, base: Mapping[Key, T], student: Mapping[Key, T]) -> tuple[dict[Key, T], dict[Key, T]]:
         """Return both mappings without the samples that only one of them has, except in `prompts_with_other_seeds`."""
         keys = {(prompt, seed) for prompt, seed in (*base, *student) if prompt in self.prompts_with_other_seeds}
         keys |= base.keys() & student.keys()

@@ -217,7 +217,7 @@ def _measure_partners(
         try:
             path = saved.file_of(clip.partner)
             return measure_with_noise(metric, path, size_of(clip.partner), clip.extra_noise, dis_class())
-        except (OSError, UserError):
+        except OSError, UserError:
             return None
 
     return list(zip(clips, in_parallel(clips, measure), strict=True))

@@ -106,7 +106,7 @@ def count_damage(
         cause += ", among other faults"
     description = f"{FAULTS[fault_name].description} ({cause})"
     status = _status(damage_by_sample, severities, gates)
-    is_notable = status != PASSED or (severities > GROSS_SEVERITY).mean() >= HEADLINE_RISE
+    is_notable = status != PASSED or float((severities > GROSS_SEVERITY).mean()) >= HEADLINE_RISE
     return (count_check(count_against_reference(fault_name, description, severities, results, status, is_notable)),)
 
 

@@ -8,12 +8,10 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Iterable, Sequence
-from typing import TypeVar
 
 import cv2
 import numpy as np
 
-T = TypeVar("T")
 MAD = 1.4826  # turns a median absolute deviation into the standard deviation of a normal distribution
 #: The reasons for which a clip has no value in several metrics of motion.
 ONE_FRAME = "a clip of one frame has no flow"
@@ -52,7 +50,7 @@ def mean(values: Iterable[float]) -> float:
     return finite(math.fsum(values) / len(values), "mean")
 
 
-def mean_over_prompts(prompts: Iterable[Sequence[T]], value: Callable[[T], float]) -> float:
+def mean_over_prompts[T](prompts: Iterable[Sequence[T]], value: Callable[[T], float]) -> float:
     """Return the mean of `value(sample)`, in which each prompt counts equally, however many samples it has.
 
     `prompts` holds the samples of each prompt.

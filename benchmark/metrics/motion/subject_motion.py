@@ -293,7 +293,7 @@ def _positions(height: int, width: int) -> np.ndarray:
 
 def _read_at(image: np.ndarray, positions: np.ndarray, interpolation: int) -> np.ndarray:
     border = cv2.BORDER_REPLICATE
-    return cv2.remap(image, positions, None, interpolation, borderMode=border)  # type: ignore[call-overload]
+    return cv2.remap(image, positions, None, interpolation, borderMode=border)
 
 
 SPEC = MetricSpec(

@@ -13,7 +13,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
 from enum import Enum, auto
 from pathlib import Path
-from typing import Any, ClassVar, Generic, TypeVar
+from typing import Any, ClassVar
 
 from rich.console import Console
 
@@ -22,7 +22,6 @@ from . import findings, markup
 from .findings import Findings
 from .public_text import public
 
-Result = TypeVar("Result", bound=CheckedResult[Any])
 #: Markdown and JUnit XML get this check for an undecided verdict, so that they agree with the exit code.
 UNDECIDED_FAILS = Statement("verdict", FAILED, "The verdict is undecided, so the student has not passed.")
 
@@ -35,7 +34,7 @@ class Medium(Enum):
     PAGE = auto()
 
 
-class Reporter(ABC, Generic[Result]):
+class Reporter[Result: CheckedResult[Any]](ABC):
     """Writes a `comparison`. An undecided verdict is a failure in JUnit XML, unless `allow_undecided` is set."""
 
     template: ClassVar[str]  # the page's template, which extends findings.html.j2

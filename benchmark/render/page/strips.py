@@ -53,7 +53,7 @@ def with_tinted_subjects(saved: SavedResult, row: Row) -> str:
     estimator = dis_version(name if name in VERSIONS else domain_of(saved.result.made.model.domain).flow)
     try:
         frames = read_through(saved.file_of(row), partial(tinted_frames, estimator), moving=True, size=size_of(row))
-    except (UserError, ValueError):  # the page already lists this problem, from the measuring
+    except UserError, ValueError:  # the page already lists this problem, from the measuring
         return ""
     return picture_uri(np.hstack(frames))
 

@@ -17,9 +17,6 @@ from collections.abc import Hashable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 from pathlib import PurePosixPath
-from typing import Generic, TypeVar
-
-T = TypeVar("T", bound=Hashable)
 
 #: How Wan's own script names a clip: TASK_SIZE_GPUS_PROMPT_TIME. Wan2.1 states two numbers of GPUs, and Wan2.2 one.
 WAN = re.compile(
@@ -273,7 +270,7 @@ def in_file_name(text: str) -> str:
     return text.replace(" ", "_").replace("/", "_")
 
 
-class TextIndex(Generic[T]):
+class TextIndex[T: Hashable]:
     """Looks items up by a text, or by its beginning, since tools cut long prompts to fit them into a file name.
 
     The entries are pairs of a text and an item. Several items may have the same text. Empty texts are skipped.

@@ -65,7 +65,7 @@ def announce_resumed_trackers(job: Job, old: Config, new: Config, checkpoint_ste
         try:
             record = read_record(path)
             sent_step = int(record.get("step", NO_STEP))
-        except (OSError, ValueError, TypeError):  # the tracker itself reports a damaged record
+        except OSError, ValueError, TypeError:  # the tracker itself reports a damaged record
             continue
         if not record:
             continue

@@ -73,7 +73,7 @@ def _without_lora_names(identity: Any) -> Any:
     try:
         fine_tune = identity["fine_tune"]
         return identity | {"fine_tune": fine_tune | {"files": list(fine_tune["files"].values())}}
-    except (KeyError, TypeError, AttributeError):  # it has no LoRA, or the record is damaged
+    except KeyError, TypeError, AttributeError:  # it has no LoRA, or the record is damaged
         return identity
 
 

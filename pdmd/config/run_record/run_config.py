@@ -83,7 +83,7 @@ def stored_method(folder: Path) -> str | None:
     try:
         method = parse_json((folder / "config.json").read_bytes())["config"]["method"]
         return method if method in METHODS else None
-    except (OSError, ValueError, KeyError, TypeError):
+    except OSError, ValueError, KeyError, TypeError:
         return None
 
 

@@ -71,7 +71,7 @@ def run_command(command: Callable[[], object]) -> None:
     try:
         with one_command():
             command()
-    except (Stopped, KeyboardInterrupt):
+    except Stopped, KeyboardInterrupt:
         _exit("interrupted", INTERRUPTED)
     except Exception as error:
         # A signal during an import leaves that library half imported, and `Stopped` may turn into any other error. That
@@ -183,7 +183,7 @@ def machine_is_busy() -> bool:
                 return False
             time.sleep(0.01)
         return True
-    except (OSError, ValueError, IndexError):
+    except OSError, ValueError, IndexError:
         return False
 
 

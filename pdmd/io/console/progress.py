@@ -201,7 +201,7 @@ class _BarPart:
         size = self.size or total
         position = done * size / total if total else size  # within this part: 3 of 10 in a part of size 40 gives 12
         if task.total is None:  # the first call for the whole bar, which starts its clock
-            fields = task.fields | {"done_before": position}
+            fields: dict[str, Any] = task.fields | {"done_before": position}
             self.bars.reset(self.task_id, total=self.bar_total or total, **fields)
         elif not self.has_started:  # the first call of a later part
             self.bars.update(self.task_id, done_before=task.fields["done_before"] + position)

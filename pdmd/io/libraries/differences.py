@@ -19,9 +19,7 @@ from pdmd.io.libraries.installed import install_command, is_before, version_of
 
 if TYPE_CHECKING:
     import torch
-    from av.container import InputContainer, OutputContainer
     from av.video.frame import VideoFrame
-    from av.video.stream import VideoStream
     from torch import nn
 
 # diffusers and transformers
@@ -123,6 +121,16 @@ def hub_uses_requests() -> bool:
     return is_before("huggingface-hub", "1")
 
 
+def limit_hub_timeouts() -> None:
+    """Shorten the hub's timeouts to at most a day. People set huge values to mean "wait for ever", but the HTTP client
+    of huggingface_hub 2.10 cannot connect at all with a timeout of more than 24 days."""
+    from huggingface_hub import constants
+
+    a_day = 24 * 60 * 60
+    constants.HF_HUB_ETAG_TIMEOUT = min(constants.HF_HUB_ETAG_TIMEOUT, a_day)
+    constants.HF_HUB_DOWNLOAD_TIMEOUT = min(constants.HF_HUB_DOWNLOAD_TIMEOUT, a_day)
+
+
 def has_answer(error: BaseException) -> bool:
     """Return whether an error carries a response from the hub. Before version 1, the error's class does not tell."""
     return getattr(error, "response", None) is not None
@@ -180,34 +188,6 @@ def compile_keeps_addmm_whole() -> bool:
 def open_options() -> dict[str, Any]:
     """Return the options that let PyAV open a file whose title is not UTF-8. PyAV 19 needs none."""
     return {"metadata_errors": "ignore"} if is_before("av", "19") else {}
-
-
-def lacks_timestamps(container: InputContainer) -> bool:
-    """Return whether a file is a bare video stream without timestamps. From PyAV 14 on, the flags are an enum."""
-    import av
-
-    if is_before("av", "14"):
-        return bool(container.format.no_timestamps)  # type: ignore[attr-defined,unused-ignore]
-    return av.format.Flags.no_timestamps in av.format.Flags(container.format.flags)
-
-
-def is_cover_art(stream: VideoStream) -> bool:
-    """Return whether a stream is only a file's cover picture, and not its video.
-
-    PyAV reports that from 14.1 on. In earlier versions, any JPEG or PNG stream without a frame rate counts.
-    """
-    import av
-
-    if is_before("av", "14.1"):
-        return not stream.average_rate and stream.codec_context.name in ("mjpeg", "png")
-    return bool(stream.disposition & av.stream.Disposition.attached_pic)
-
-
-def add_stream_like(container: OutputContainer, template: VideoStream) -> VideoStream:
-    """Add and return a stream that can take the packets of `template`. From 14 on, PyAV has a method for that."""
-    if is_before("av", "14"):
-        return container.add_stream(template=template)  # type: ignore[call-overload,unused-ignore]
-    return container.add_stream_from_template(template)
 
 
 def colour_options(frame: VideoFrame) -> dict[str, Any]:

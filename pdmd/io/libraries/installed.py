@@ -25,8 +25,6 @@ LIGHT_BUILDS = {"mlflow": "mlflow-skinny"}
 SAMPLING = ("torch", "diffusers", "transformers", "peft")
 #: The packages that depend on torch. Unless it is pinned, pip may replace torch to install their newest version.
 DEPEND_ON_TORCH = frozenset({"torchvision", "timm", "lpips", "peft", "accelerate"})
-#: The packages whose newest versions may ask for numpy 2.
-DEPEND_ON_NUMPY = frozenset({OPENCV, "scipy", "pandas", "matplotlib", "onnxruntime", "pyarrow"})
 #: The dependencies of rapidocr, except for the headless OpenCV and those that `pdmd compare` needs anyway.
 OCR_REQUIREMENTS = "pyclipper shapely omegaconf colorlog pyyaml requests six tqdm"
 
@@ -99,8 +97,6 @@ def install_command(floors: Mapping[str, str | None]) -> str:
     torch_version = version_of("torch")
     if torch_version and "torch" not in requirements and DEPEND_ON_TORCH & requirements.keys():
         extra_requirements.append(f"torch=={torch_version.partition('+')[0]}")  # without a suffix such as +cpu
-    if DEPEND_ON_NUMPY & requirements.keys() and is_before("numpy", "2"):
-        extra_requirements.append("numpy<2")
     pip_calls.append([*requirements.values(), *extra_requirements])
     return " && ".join(f"pip install {shlex.join(arguments)}" for arguments in pip_calls)
 

@@ -12,7 +12,7 @@ from pdmd.errors import UserError
 from pdmd.io.libraries.installed import OPENCV, install_command, is_before, package_of, version_of
 
 #: VBench's own requirements conflict with pdmd's, so this command leaves them out.
-INSTALL_VBENCH = "pip install --no-deps vbench==0.1.5 decord==0.6.0 easydict==1.14"
+INSTALL_VBENCH = "pip install --no-deps vbench==0.1.5 decord==0.6.0 easydict==1.15"
 #: The lowest supported version of each package, its "floor", as in pyproject.toml. pdmd checks them itself, because
 #: pip may not have: a user who only compares samples can install pdmd with just a few of these packages.
 FLOORS = {
@@ -24,24 +24,24 @@ FLOORS = {
     "huggingface-hub": "0.34.3",
     "safetensors": "0.4.5",
     "ftfy": "6.3",
-    "sentencepiece": "0.2",
+    "sentencepiece": "0.2.1",
     "torchvision": "0.25",
     "timm": "1.0.21",  # the first with DINOv3
     "lpips": "0.1.4",
     "rapidocr": "3.10",
-    "onnxruntime": "1.20",
+    "onnxruntime": "1.24.1",
     OPENCV: "4.10.0.84",
-    "av": "13.1",
-    "numpy": "1.26",
-    "pillow": "10.4",
-    "pandas": "2.2.2",
-    "scipy": "1.12",
+    "av": "15.1",
+    "numpy": "2.3.2",
+    "pillow": "11.3",
+    "pandas": "2.3.3",
+    "scipy": "1.16.1",
     "typer": "0.15.2",
     "rich": "13",
-    "matplotlib": "3.9",
+    "matplotlib": "3.10.5",
     "tensorboard": "2.18",
     "jinja2": "3.1",
-    "pyyaml": "6.0.1",
+    "pyyaml": "6.0.3",
     "filelock": "3.30",  # the first with lock_descriptor
 }
 
@@ -70,7 +70,6 @@ TORCH = ("torch", "safetensors")
 #: The key is the class of a pipeline, the name of a metric's network, or a name that the feature's own code uses.
 FEATURES = {
     "compare": Feature("comparing", ("av", "filelock", "jinja2", "numpy", OPENCV, "pillow", "rich", "scipy", "typer")),
-    "avif": Feature("an AVIF file", newer={"pillow": "11.3"}),
     "models": Feature("training or sampling", TORCH),
     "diffusers": Feature(
         "a diffusers model",

@@ -89,7 +89,7 @@ def _has_right_checksums(archive: Path) -> bool:
     try:
         with zipfile.ZipFile(archive) as members:
             return members.testzip() is None
-    except (zipfile.BadZipFile, zlib.error, EOFError):
+    except zipfile.BadZipFile, zlib.error, EOFError:
         return False
 
 

@@ -67,5 +67,5 @@ def _is_safetensors(path: Path) -> bool:
             return all(
                 entry["data_offsets"][1] <= data_size for name, entry in header.items() if name != "__metadata__"
             )
-        except (ValueError, LookupError, TypeError, AttributeError, RecursionError):
+        except ValueError, LookupError, TypeError, AttributeError, RecursionError:
             return False

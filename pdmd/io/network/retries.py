@@ -8,11 +8,8 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
-from typing import TypeVar
 
 from pdmd.errors import causes, first_line, print_message
-
-Answer = TypeVar("Answer")
 
 #: The seconds to wait before each retry.
 PAUSES = 1, 3, 9
@@ -23,7 +20,7 @@ BROKEN_CONNECTIONS = TimeoutError, ConnectionResetError, ConnectionAbortedError,
 EARLY_ENDS = "IncompleteRead", "SSLEOFError", "RemoteProtocolError"
 
 
-def with_retries(request: Callable[[], Answer]) -> Answer:
+def with_retries[Answer](request: Callable[[], Answer]) -> Answer:
     """Return the result of `request`, which is repeated after each of the PAUSES as long as it fails transiently."""
     for pause in PAUSES:
         try:

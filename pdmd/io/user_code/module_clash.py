@@ -31,7 +31,6 @@ from pdmd.io.user_code.python_imports import (
     imports_of,
     is_installed,
     package_root,
-    source_of,
     syntax_tree,
     users_imports,
     without_main_block,
@@ -273,7 +272,7 @@ def _without_type_checking(statements: Sequence[ast.stmt]) -> list[ast.stmt]:
     """Return the statements without those under `if TYPE_CHECKING`, which only a type checker reads."""
     running = []
     for statement in statements:
-        if isinstance(statement, ast.If) and source_of(statement.test) in ("TYPE_CHECKING", "typing.TYPE_CHECKING"):
+        if isinstance(statement, ast.If) and ast.unparse(statement.test) in ("TYPE_CHECKING", "typing.TYPE_CHECKING"):
             running += statement.orelse
         else:
             running.append(statement)

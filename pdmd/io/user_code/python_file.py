@@ -36,10 +36,17 @@ class _WeakModule(ModuleType):
 
     def __init__(self, module: ModuleType) -> None:
         super().__init__(module.__name__)
-        vars(self)["_pdmd_module"] = weakref.ref(module)
+        super().__setattr__("_pdmd_module", weakref.ref(module))
+        super().__setattr__("_pdmd_file", None)
         # A function keeps its globals alive, but not their module. With the module among its own globals, the weak
         # reference stays valid for as long as any of the file's functions exists.
         vars(module)["_pdmd_module"] = module
+
+    @property
+    def __dict__(self) -> dict[str, Any]:  # type: ignore[override]
+        """The file's globals. torch.compile lets a function write to them only if it finds them here."""
+        module = self._pdmd_module()
+        return vars(module) if module else {}
 
     def __getattr__(self, name: str) -> Any:
         # cloudpickle sends functions to worker processes. If it can find a function in its module, it sends only the
@@ -104,7 +111,7 @@ def run_file(file: Path, called: Sequence[str] = ()) -> ModuleType:
         added = _added_since(sys_path_before)
         described = user_file(path, [*added, *own_folders], added, earlier, called)
         check_no_clash(described, earlier)
-        vars(stand_in)["_pdmd_file"] = described
+        ModuleType.__setattr__(stand_in, "_pdmd_file", described)
     return module
 
 
@@ -149,8 +156,8 @@ def directory_of_calls(file: Path, chosen: Path) -> Path | None:
 
 def _earlier_files() -> list[UserFile]:
     """Return the user's files that have run in this process. Their stand-ins in sys.modules remember them."""
-    stand_ins = [vars(module) for module in list(sys.modules.values()) if type(module) is _WeakModule]
-    return [names["_pdmd_file"] for names in stand_ins if "_pdmd_file" in names]
+    stand_ins = [module for module in list(sys.modules.values()) if type(module) is _WeakModule]
+    return [stand_in._pdmd_file for stand_in in stand_ins if stand_in._pdmd_file]
 
 
 def _join_package(module: ModuleType, file: Path) -> Path:

@@ -19,7 +19,6 @@ import sysconfig
 import warnings
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
-from copy import deepcopy
 from functools import cache, lru_cache
 from importlib.util import find_spec
 from pathlib import Path
@@ -189,7 +188,7 @@ def folders_with(name: str) -> list[Path]:
         return []
     try:
         spec = find_spec(name)
-    except (ImportError, ValueError):  # such as __main__, which has no spec
+    except ImportError, ValueError:  # such as __main__, which has no spec
         return []
     if spec is None:
         return []
@@ -216,38 +215,15 @@ def syntax_tree(file: Path) -> ast.Module:
     try:
         with warnings.catch_warnings(action="ignore"):  # Python warns of its syntax when it is imported
             return ast.parse(file.read_bytes())
-    except (SyntaxError, ValueError):
+    except SyntaxError, ValueError:
         return ast.Module([], [])
-
-
-def source_of(node: ast.AST) -> str:
-    """Return a syntax tree as text, in which its names and strings can be searched.
-
-    This is normally `ast.unparse`, and must stay so: the text decides checksums that users have stored in their
-    results. But Python 3.11 cannot unparse an f-string whose braces hold an unprintable character, such as a no-break
-    space. Only in such a tree are the f-strings written as tuples of their parts.
-    """
-    try:
-        return ast.unparse(node)
-    except ValueError:
-        return ast.unparse(_FStringsAsTuples().visit(deepcopy(node)))
-
-
-class _FStringsAsTuples(ast.NodeTransformer):
-    """Replaces each f-string in a syntax tree by a tuple of its parts."""
-
-    def visit_JoinedStr(self, node: ast.JoinedStr) -> ast.Tuple:
-        return ast.Tuple([self.visit(part) for part in node.values])
-
-    def visit_FormattedValue(self, node: ast.FormattedValue) -> ast.Tuple:
-        return ast.Tuple([self.visit(part) for part in (node.value, node.format_spec) if part])
 
 
 def without_main_block(tree: ast.Module) -> list[ast.stmt]:
     """Return a module's statements without those under `if __name__ == "__main__"`, which an import does not run."""
     statements = []
     for node in tree.body:
-        if isinstance(node, ast.If) and source_of(node.test) == "__name__ == '__main__'":
+        if isinstance(node, ast.If) and ast.unparse(node.test) == "__name__ == '__main__'":
             statements += node.orelse
         else:
             statements.append(node)
@@ -282,4 +258,4 @@ def without_unused(
 
 def words_in(statements: list[ast.stmt]) -> set[str]:
     """Return every word in the statements' source, including the words in strings, which may name something too."""
-    return set(re.findall(r"\w+", source_of(ast.Module(statements, []))))
+    return set(re.findall(r"\w+", ast.unparse(ast.Module(statements, []))))

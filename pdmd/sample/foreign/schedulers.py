@@ -161,7 +161,7 @@ def stops_at_last_sigma(scheduler: Any, sigmas: Sequence[float]) -> bool:
     scheduler = copy.deepcopy(scheduler)
     try:
         scheduler.set_timesteps(sigmas=list(sigmas))
-    except (TypeError, ValueError):  # `with_levels` says what is wrong
+    except TypeError, ValueError:  # `with_levels` says what is wrong
         return False
     return len(scheduler.timesteps) < len(sigmas)
 
@@ -233,7 +233,7 @@ def moves_levels(scheduler: Any, fixed: Any, levels: Mapping[str, Any]) -> bool:
         fixed.set_timesteps()
         try:
             scheduler.set_timesteps(**levels, **any_size)
-        except (TypeError, ValueError):  # it cannot take the levels as stated, without `with_levels` converting them
+        except TypeError, ValueError:  # it cannot take the levels as stated, without `with_levels` converting them
             return True
     return not torch.equal(scheduler.sigmas, fixed.sigmas)
 

@@ -430,7 +430,7 @@ def _finetrainers_config(metadata: Mapping[str, str]) -> dict[str, Any]:
         numbers = [config["r"], config["lora_alpha"]]
         for name in "rank_pattern", "alpha_pattern":
             numbers += (config.get(name) or {}).values()
-    except (ValueError, KeyError, TypeError, AttributeError):
+    except ValueError, KeyError, TypeError, AttributeError:
         return {}
     return config if all(_as_alpha(str(number)) for number in numbers) else {}
 

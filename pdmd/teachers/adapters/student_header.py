@@ -49,7 +49,7 @@ def read_header(file: Path) -> Header | None:
     try:
         with safe_open(file, "np") as opened:
             text = (opened.metadata() or {}).get("pdmd")
-    except (OSError, SafetensorError):  # an unreadable file is reported later, when it is merged into the model
+    except OSError, SafetensorError:  # an unreadable file is reported later, when it is merged into the model
         return None
     if text is None:
         return None

@@ -197,7 +197,7 @@ def _read(path: Path) -> Rows | None:
     try:
         content = path.read_bytes()
         rows = load(content)
-    except (OSError, SafetensorError):
+    except OSError, SafetensorError:
         return None
     header, checksum = _header_and_checksum(content)
     metadata = json.loads(header).get("__metadata__") or {}

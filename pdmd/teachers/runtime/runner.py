@@ -15,7 +15,7 @@ import warnings
 from abc import abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager
-from typing import Any, ClassVar, TypeVar
+from typing import Any, ClassVar
 
 import torch
 from torch import Tensor, nn
@@ -42,7 +42,6 @@ WITHOUT_MASKS = ("WanTransformer3DModel", "FluxTransformer2DModel", "Flux2Transf
 WEIGHTS_ON_GPU = 0.85
 #: The most traces that torch.compile keeps for a block.
 RECOMPILE_LIMIT = 64
-T = TypeVar("T")
 
 
 class Runner(Teacher):
@@ -275,7 +274,7 @@ class Runner(Teacher):
         """The experts that can be offloaded, because they are not sharded."""
         return [net for net in self.experts if not sharding.is_sharded(net)]
 
-    def retry_offloaded(self, run: Callable[[], T]) -> T:
+    def retry_offloaded[T](self, run: Callable[[], T]) -> T:
         """Return run(). If the device runs out of memory, offload the experts and try once more."""
         try:
             return run()
@@ -422,5 +421,5 @@ def _compile_blocks(net: Any) -> None:
     torch._dynamo.config.recompile_limit = RECOMPILE_LIMIT
     # Gradient checkpointing must recompute a block with the graph that its forward pass ran. That holds only if Dynamo
     # does not reorder its graphs by their last use (PyTorch's issue 166926).
-    torch._C._dynamo.eval_frame._set_lru_cache(False)  # type: ignore[attr-defined]
+    torch._C._dynamo.eval_frame._set_lru_cache(False)
     net.compile_repeated_blocks()

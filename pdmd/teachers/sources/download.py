@@ -165,5 +165,5 @@ def _listed_in_cache(folder: Path) -> list[str]:
     """
     try:
         return list(parse_json((folder.parent.parent / "trees" / f"{folder.name}.json").read_bytes())["files"])
-    except (OSError, ValueError, KeyError, TypeError):
+    except OSError, ValueError, KeyError, TypeError:
         return []

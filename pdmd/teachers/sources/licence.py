@@ -89,7 +89,7 @@ def _stated_value(folder: Path, key: str) -> str:
         return ""
     try:
         value = yaml.load(entry[1], Loader=yaml.BaseLoader)  # this loader reads every scalar as text
-    except (yaml.YAMLError, RecursionError):
+    except yaml.YAMLError, RecursionError:
         return entry[1].strip()
     items = value if isinstance(value, list) else [value or ""]
     return ", ".join(item if isinstance(item, str) else OTHER for item in items)

@@ -155,7 +155,7 @@ def refuse_newer(folder: Path) -> None:
     try:
         content = parse_json(path.read_bytes())
         newer = content.get("format", 1) > FORMAT or is_newer(content.get("pdmd", ""))
-    except (OSError, ValueError, TypeError, AttributeError):
+    except OSError, ValueError, TypeError, AttributeError:
         return
     if newer:
         raise UserError(f"{path} was made by a newer pdmd; upgrade pdmd")

@@ -76,7 +76,7 @@ def teacher_places_in_run(run: Path) -> list[str]:
         content = parse_json((run / "config.json").read_bytes())
         places = [content["config"]["teacher"], *earlier_places(content, "teacher")]
         return [path_from_here(place, Path(content.get("started_in", "")), run) for place in places]
-    except (OSError, ValueError, KeyError, TypeError, AttributeError):
+    except OSError, ValueError, KeyError, TypeError, AttributeError:
         return []
 
 

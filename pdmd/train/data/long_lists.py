@@ -7,17 +7,14 @@ default, `prompt_count` is therefore no more than the run can draw (see `make_co
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TypeVar
 
 import torch
 
 from pdmd.config import Config
 from pdmd.draw import Stream, random_stream
 
-T = TypeVar("T")
 
-
-def training_subset(prompts: Sequence[T], config: Config) -> Sequence[T]:
+def training_subset[T](prompts: Sequence[T], config: Config) -> Sequence[T]:
     """Return at most `prompt_count` of a file's prompts, in their order. The run's seed chooses them."""
     if len(prompts) <= config.prompt_count:
         return prompts

@@ -42,7 +42,7 @@ def settings_that_save(size: Size, config: Config, processes: int, room: Room, r
     with all of them. A `resumed` run may change only the settings in ON_RESUME.
     """
     samples_per_process = max(1, config.batch * config.context // processes)
-    savings = SAVINGS | {"accumulate": samples_per_process}  # one sample in each micro-batch
+    savings: dict[str, Any] = SAVINGS | {"accumulate": samples_per_process}  # one sample in each micro-batch
     changes: dict[str, Any] = {}
     share = share_of_memory(size, config, processes, room)
     for key, value in savings.items():

@@ -315,7 +315,7 @@ def build_encoder(blueprint: Blueprint) -> nn.Module:
 
     Raises UserError if its class is not a model of transformers.
     """
-    config = dict(blueprint.text_encoder, attn_implementation=None)  # it may name a kernel on the hub
+    config: dict[str, Any] = dict(blueprint.text_encoder, attn_implementation=None)  # it may name a kernel on the hub
     encoder_class = model_class(config.pop("_class_name"))
     if encoder_class is None:
         raise UserError("its text encoder is not a model of transformers")

@@ -124,7 +124,8 @@ def _block_and_inputs(teacher: Runner, cond: Cond) -> tuple[nn.Module, Any, Any]
         try:
             teacher.velocity(net, x, x.new_full((1,), 0.9), cond)
         except _BlockReachedError as reached:
-            return block, *reached.args
+            args, kwargs = reached.args
+            return block, args, kwargs
     raise AssertionError("a transformer runs all of its blocks")
 
 
@@ -158,7 +159,7 @@ def _timed(block: nn.Module, args: Any, kwargs: Any, compute: Compute) -> tuple[
         start = time.perf_counter()
         with torch.autocast(hidden.device.type, torch.bfloat16, enabled=compute.dtype == "bfloat16"):
             outputs = [x.float() for x in tree_leaves(block(*fresh_args, **fresh_kwargs))]
-        loss = sum(x.pow(2).sum() for x in outputs)
+        loss = torch.stack([x.pow(2).sum() for x in outputs]).sum()
         gradients = torch.autograd.grad(loss, [hidden, *queries], materialize_grads=True)
         float(gradients[0].sum())  # reading a value waits for a GPU
         seconds.append(time.perf_counter() - start)

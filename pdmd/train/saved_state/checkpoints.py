@@ -384,7 +384,7 @@ def _check_version(path: Path) -> None:
     upgrade.check_not_pickled(path)
     try:
         is_newer = json.loads((path / NOTE).read_bytes())["version"] > VERSION
-    except (OSError, ValueError, KeyError, TypeError):
+    except OSError, ValueError, KeyError, TypeError:
         is_newer = False  # the note is damaged or missing
     if is_newer:
         raise UserError(f"checkpoint {path} was made by a newer pdmd; upgrade pdmd")
@@ -424,7 +424,7 @@ def is_regular(checkpoint: Path, config: Config) -> bool:
     """Return whether a checkpoint is regular. If its note does not say, the run's `config` decides."""
     try:
         return bool(json.loads((checkpoint / NOTE).read_bytes())[REGULAR])
-    except (OSError, ValueError, KeyError, TypeError):
+    except OSError, ValueError, KeyError, TypeError:
         return retention.is_regular(config, step_of(checkpoint))
 
 
@@ -483,7 +483,7 @@ def damaged_file_of_groups(checkpoint: Path, groups: Collection[str]) -> Path | 
         for path, checksum in checksums.items():
             if RANK_IN_NAME.sub("", path.name) in needed_names and cached_sha256(path) != checksum:
                 return path
-    except (OSError, ValueError, SafetensorError):
+    except OSError, ValueError, SafetensorError:
         return path
     if not needed_names:  # no listed file has these groups, so the list of checksums must itself be damaged
         return checkpoint / SUMS

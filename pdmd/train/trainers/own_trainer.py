@@ -83,7 +83,7 @@ class OwnTrainer:
         """
         try:
             yield
-        except (UserError, Interrupted):
+        except UserError, Interrupted:
             raise
         except Exception as error:
             if processes.lost_peer(error):  # another rank has ended, so the cause is not in this traceback

@@ -85,7 +85,6 @@ def results(tmp_path_factory) -> Path:
 
 def extracted(file: Path, folder: Path) -> Path:
     with tarfile.open(file) as archive:
-        archive.extraction_filter = getattr(tarfile, "data_filter", None)  # since Python 3.11.4
         archive.extractall(folder)
     return folder
 

@@ -41,7 +41,6 @@ def in_its_folder(tmp_path, monkeypatch) -> None:
 
 def stored(archive: str, *folders: str) -> list[Path]:
     with tarfile.open(REPORTS / archive) as files:
-        files.extraction_filter = getattr(tarfile, "data_filter", None)  # since Python 3.11.4
         prefixes = tuple(f"{folder}/" for folder in folders)
         files.extractall("stored", [member for member in files if member.name.startswith(prefixes)])
     return [Path("stored", folder) for folder in folders]

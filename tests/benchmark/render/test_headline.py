@@ -55,7 +55,6 @@ def screen(comparison: Comparison) -> list[str]:
 def real(tmp_path_factory) -> dict[str, Comparison]:
     folder = tmp_path_factory.mktemp("real")
     with tarfile.open(ARCHIVE) as archive:
-        archive.extraction_filter = getattr(tarfile, "data_filter", None)  # since Python 3.11.4
         archive.extractall(folder)
     return {
         f"{pair.parent.name}/{pair.name}": pdmd.compare(pair / "base", pair / pair.name) for pair in folder.glob("*/*")

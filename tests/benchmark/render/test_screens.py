@@ -40,7 +40,6 @@ def dmd(tmp_path_factory) -> Comparison:
     """Wan's DMD student has lost its motion, and some of its clips are burnt, though too few to fail."""
     folder = tmp_path_factory.mktemp("real")
     with tarfile.open(Path(__file__).parents[3] / "reports/real/excerpts.tar.xz") as archive:
-        archive.extraction_filter = getattr(tarfile, "data_filter", None)  # since Python 3.11.4
         archive.extractall(folder, [member for member in archive if "mogan-wan/dmd/" in member.name])
     return pdmd.compare(folder / "mogan-wan/dmd/base", folder / "mogan-wan/dmd/dmd")
 

@@ -51,7 +51,6 @@ def compared(base: str, student: str, **settings: object) -> Comparison:
 
 def unpacked(archive: str) -> Path:
     with tarfile.open(REPORTS / archive) as files:
-        files.extraction_filter = getattr(tarfile, "data_filter", None)  # since Python 3.11.4
         files.extractall("stored")
     return Path("stored")
 

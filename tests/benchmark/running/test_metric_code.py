@@ -172,8 +172,6 @@ def test_a_counter_is_no_code_but_a_constant_is() -> None:
     ["label = TEXT", "label = TEXT.strip()", "label = str(TEXT)", "if TEXT: pass", "@named(TEXT)\ndef other(): pass"],
 )
 def test_a_name_is_followed_out_of_an_f_string_with_an_unprintable_space(line: str, space: str, tmp_path: Path) -> None:
-    """Python 3.11 can read such an f-string, but cannot write it."""
-
     def code(width: int, steps: int):
         (tmp_path / "tools.py").write_text(f"WIDTH = {width}\nSTEPS = {steps}")
         return code_in_file(tmp_path / "mine.py", "level", "")

@@ -108,8 +108,9 @@ def test_the_other_arrays_of_an_npz_are_named(tmp_path, as_sets, cli, capfd):
 
 def test_an_animation_in_a_zip_is_not_taken_for_its_first_frame(tmp_path):
     first, second = map(Image.fromarray, images(0, 2))
-    with zipfile.ZipFile(tmp_path / "set.zip", "w") as archive, archive.open("a.png", "w") as file:
-        first.save(file, "PNG", save_all=True, append_images=[second])
+    first.save(tmp_path / "a.png", save_all=True, append_images=[second])
+    with zipfile.ZipFile(tmp_path / "set.zip", "w") as archive:
+        archive.write(tmp_path / "a.png", "a.png")
     with archives.open_archive(tmp_path / "set.zip") as opened, pytest.raises(UserError, match=r"a\.png is a video"):
         opened.read(0)
 

@@ -57,4 +57,6 @@ def _without_streams() -> Iterator[None]:
     with ExitStack() as stack:
         for name in ("Stream", "Event", "stream", "current_stream", "synchronize"):
             stack.enter_context(mock.patch.object(torch.cuda, name, getattr(torch.cpu, name)))
+        for name in ("stream_id", "device_index", "device_type"):  # the FSDP of torch 2.16 reads them
+            stack.enter_context(mock.patch.object(torch.cpu.Stream, name, 0, create=True))
         yield

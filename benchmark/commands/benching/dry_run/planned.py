@@ -26,7 +26,6 @@ from pdmd.config.run_record.run_config import read_config, recorded_teacher, tra
 from pdmd.errors import OptionError, UserError, explained, warn, warn_once
 from pdmd.io.network import hub
 from pdmd.io.user_code.function_name import FUNCTION_NAME
-from pdmd.io.user_code.python_imports import source_of
 from pdmd.sample.foreign.fastwan import FastWanPipeline, FastWanScheduler
 from pdmd.sample.foreign.function_model import DEFAULT_FPS
 from pdmd.sample.foreign.noise import noise_order
@@ -213,7 +212,7 @@ def _text_assigned(statement: ast.stmt, target: str) -> str:
     """Return the constant that a statement assigns to `target`, as text. For any other statement, return ""."""
     if not (isinstance(statement, ast.Assign) and isinstance(statement.value, ast.Constant)):
         return ""
-    return str(statement.value.value) if target in map(source_of, statement.targets) else ""
+    return str(statement.value.value) if target in map(ast.unparse, statement.targets) else ""
 
 
 def _plan_module(model: PlannedModel) -> PlannedModel:

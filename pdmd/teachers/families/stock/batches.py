@@ -80,7 +80,7 @@ def check_batch(loop: Loop, network: Network, conditions: Sequence[Condition], d
     """
     latents = torch.randn(2, 1, *loop.latent_shape, generator=torch.Generator().manual_seed(0)).to(loop.device)
     levels = torch.tensor([[0.8], [0.4]], device=loop.device)
-    first, second = map(Sample, latents, levels, conditions)
+    first, second = map(Sample, latents, levels, conditions, strict=False)
     calls = [loop.calls(*first), loop.calls(*second)]
     if len(_joinable_groups(loop, calls)) > 1:  # the prompts may differ in length, so try one prompt for both samples
         calls[0] = loop.calls(first.latent, first.t, second.condition)
@@ -120,7 +120,7 @@ def _can_join_calls(first: Calls, other: Calls, batch_sizes: Sequence[int]) -> b
     """Return whether each call for one sample can be joined with the same call for the other sample."""
     if len(first.arguments) != len(batch_sizes) or len(other.arguments) != len(batch_sizes):
         return False
-    return all(map(can_join, first.arguments, other.arguments, batch_sizes))
+    return all(map(can_join, first.arguments, other.arguments, batch_sizes, strict=False))
 
 
 def _run_joined(loop: Loop, network: Network, calls: Sequence[Calls]) -> list[list[Any]]:
