@@ -22,7 +22,7 @@ FLOORS = {
     "peft": "0.17.1",
     "accelerate": "1.0",
     "huggingface-hub": "0.34.3",
-    "safetensors": "0.4.5",
+    "safetensors": "0.5",
     "ftfy": "6.3",
     "sentencepiece": "0.2.1",
     "torchvision": "0.25",
