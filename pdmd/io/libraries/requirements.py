@@ -26,7 +26,7 @@ FLOORS = {
     "ftfy": "6.3",
     "sentencepiece": "0.2.1",
     "torchvision": "0.25",
-    "timm": "1.0.21",  # the first with DINOv3
+    "timm": "1.0.25",  # earlier ones cannot be imported with torch 2.16
     "lpips": "0.1.4",
     "rapidocr": "3.10",
     "onnxruntime": "1.24.1",
