@@ -134,14 +134,14 @@ def test_a_usual_network_without_its_library_costs_only_its_metric(pretend) -> N
 def test_fetch_downloads_nothing_that_cannot_run(pretend, monkeypatch) -> None:
     pretend(timm="1.0.12", transformers="4.49.0")
     monkeypatch.setattr(weights, "download", lambda name, _: pytest.fail(f"{name} was downloaded"))
-    with pytest.raises(LibraryError, match=r"DINOv3 needs timm 1\.0\.21 or newer, but this is 1\.0\.12"):
+    with pytest.raises(LibraryError, match=r"DINOv3 needs timm 1\.0\.25 or newer, but this is 1\.0\.12"):
         weights.fetch_missing(["raft", "dinov3"], {})
     assert isinstance(weights.fetch_missing(["qwen_vl"], {})["qwen_vl"], LibraryError)  # it is optional
 
 
 def test_fetch_names_all_missing_packages_at_once(pretend) -> None:
     pretend(timm=None, lpips=None)
-    with pytest.raises(LibraryError, match=r"needs timm, lpips, .* pip install 'timm>=1\.0\.21' 'lpips>=0\.1\.4'"):
+    with pytest.raises(LibraryError, match=r"needs timm, lpips, .* pip install 'timm>=1\.0\.25' 'lpips>=0\.1\.4'"):
         weights.fetch_missing(["dinov3", "lpips_trunk"], {})
 
 

@@ -129,7 +129,7 @@ def unmet(name: str) -> dict[str, str]:
 def advice_on(lacking: Mapping[str, str]) -> str:
     """Describe the packages that `unmet` has returned, and say how to get them.
 
-    An example is "needs timm 1.0.21 or newer, but this is 1.0.12; run: pip install ...". It never advises upgrading
+    An example is "needs timm 1.0.25 or newer, but this is 1.0.12; run: pip install ...". It never advises upgrading
     torch, because the user's kernels may have been compiled for the installed version.
     """
     if "torch" in lacking and version_of("torch"):
